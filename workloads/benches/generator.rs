@@ -1,11 +1,11 @@
-//! How fast operations are generated, recorded and judged, against a client that does nothing.
+//! Benchmark of how fast operations are generated, recorded and checked, against an in-memory store.
 //!
 //! ```text
 //! cargo bench -p workloads --bench generator
 //! ```
 //!
-//! One thread does it all, as one core would: the generator says what is next, the recorder writes invocation
-//! and completion to a file, and the monitor judges the same events as they come.
+//! Everything runs on one thread, as it would on one core: the generator chooses the next operation, the recorder
+//! writes its invocation and completion to a file, and the online checker checks those events as they arrive.
 
 use std::collections::BTreeMap;
 use std::hint::black_box;
@@ -18,12 +18,12 @@ use workloads::recorder::Recorder;
 use workloads::system::Outcome;
 use workloads::workload::{LoadOptions, Workload};
 
-/// How many operations are done.
+/// The number of operations in one measurement.
 const OPERATIONS: u64 = 200_000;
-/// How many processes take turns.
+/// The number of client processes, which take turns.
 const PROCESSES: u64 = 2_000;
 
-/// A store that is one map: what it answers is right.
+/// An in-memory store whose responses are always correct.
 #[derive(Default)]
 struct Perfect(BTreeMap<String, Value>);
 
@@ -64,7 +64,7 @@ fn main() {
     }
 }
 
-/// How long it takes, in seconds.
+/// The seconds that it takes to generate all operations and, if the flags say so, to record and check them.
 fn measure(workload: &Workload, records: bool, judges: bool) -> f64 {
     let options = LoadOptions {
         seed: 1,
@@ -101,7 +101,7 @@ fn measure(workload: &Workload, records: bool, judges: bool) -> f64 {
         let outcome = store.answer(&invocation);
         if let Some(recorder) = &recorder {
             recorder.complete(ProcessId(process), "n1", &invocation, &outcome);
-            // A run does so ten times a second.
+            // A real run also flushes periodically, ten times a second.
             if number % 1000 == 0 {
                 recorder.flush().expect("written");
             }
@@ -114,7 +114,7 @@ fn measure(workload: &Workload, records: bool, judges: bool) -> f64 {
     }
     let took = begun.elapsed().as_secs_f64();
     drop(recorder);
-    // It may not be there, where nothing was recorded.
+    // The file does not exist if nothing was recorded.
     let _ = std::fs::remove_file(&folder);
     took
 }

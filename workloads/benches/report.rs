@@ -4,9 +4,10 @@
 //! cargo bench -p workloads --bench report
 //! ```
 //!
-//! A store is simulated, once sound and once with a few stale reads; the history is judged, and the files for
-//! people are written as a run writes them. With Chromium and its driver at hand (as for the tests) the page is
-//! opened from disk: the time until it and its script are done, the driver's own way there and back included.
+//! It simulates a store twice: once correct, and once with a few stale reads. Each history is checked, and its reports
+//! are written as in a run. If Chromium and its driver are installed (as for the tests), it also opens the page from
+//! disk, and measures the time until the page has loaded and its script has run. That time includes the round trip to
+//! the driver.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -17,9 +18,9 @@ use checker::history::Nanos;
 use checker::{CheckOptions, Verdict};
 use workloads::report::{FaultSpan, NodeReport, ReportInput, RunInfo, html, junit, summary};
 
-/// Operations of the run.
+/// The number of operations in the simulated run.
 const OPERATIONS: u64 = 1_000_000;
-/// Faults of it, one after the other.
+/// The number of faults in the simulated run. They do not overlap.
 const FAULTS: u64 = 200;
 /// How many times a page is opened; the median is reported.
 const TIMES: usize = 5;
@@ -75,7 +76,7 @@ fn main() {
     }
 }
 
-/// What stands around a history: as many faults and nodes as a long run has.
+/// Made-up run metadata for `history`, with as many faults and nodes as a long run has.
 fn around(history: &checker::history::History) -> RunInfo {
     let ends = history
         .operations()

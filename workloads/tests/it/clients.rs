@@ -267,7 +267,7 @@ fn the_doctor_reports_a_program_whose_failed_write_takes_effect() {
     let dir = folder();
     let read = |name: &str| fs::read_to_string(format!("{ROOT}/clients/{name}")).expect(name);
     let careless = read("python/kvnode.py").replace("error, ConnectionRefusedError", "error, OSError");
-    // The connection stays open, so that the node cannot drop the request.
+    // Keep a duplicate of the socket open, so that the node cannot discard the request of a closed connection.
     let careless = careless.replace(
         "self.connection.close()",
         "kept.append(self.connection.sock and self.connection.sock.dup()); self.connection.close()",

@@ -70,7 +70,7 @@ impl Database {
         fs::write(at("own.pem"), own.cert.pem()).expect("written");
         fs::write(at("own.key"), own.signing_key.serialize_pem()).expect("written");
         fs::set_permissions(at("own.key"), PermissionsExt::from_mode(0o600)).expect("changed");
-        // Neither server can choose its port.
+        // Neither server can pick a free port itself, so find one for it.
         let free = TcpListener::bind("127.0.0.1:0").and_then(|socket| socket.local_addr());
         let port = free.expect("a port").port();
         let log = fs::File::create(at("log")).expect("created");

@@ -13,7 +13,7 @@ const DATA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data");
 /// Runs `system` with these flags. Returns the exit code, everything printed, and the run's folder.
 fn run_file(dir: &Path, system: &Path, flags: &str) -> (Option<i32>, String, PathBuf) {
     let output = workloads(dir)
-        // The space must survive the shell commands.
+        // The space in this path tests that paths in shell commands are quoted.
         .env("ORDEAL_STORE", dir.join("the store"))
         .args("run --rate 50 --concurrency 6 --timeout 5s --seed 1 --system".split(' '))
         .arg(system)
@@ -116,7 +116,8 @@ fn faults_reach_every_process_and_the_exit_of_any_is_a_crash() {
     let dir = folder();
     let faults = [
         json!({"fault": "pause", "target": "n2"}),
-        // A sidecar that survived would keep its port, and its successor would exit with code 1.
+        // The kill must reach the sidecar too. Otherwise it would keep its port, and the restarted sidecar would exit
+        // with code 1.
         json!({"fault": "kill", "target": "n2"}),
         json!({"fault": "damage", "target": "n1", "damage": {"kind": "truncate", "bytes": 3}, "files": "*.blk"}),
         json!({"fault": "action", "name": "stop-sidecar", "target": "n2"}),

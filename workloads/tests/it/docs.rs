@@ -220,7 +220,8 @@ fn every_command_in_the_docs_can_be_typed() {
             let Line::Code(line) = line else { continue };
             let Some(arguments) = typed(line) else { continue };
             count += 1;
-            // `init` is no variant of the released `Command`, which is noticed only after its arguments are accepted.
+            // The released `Command` has no `init`, so `parse` rejects it, but only after it has accepted the
+            // arguments.
             let is_init = arguments.first().is_some_and(|command| command == "init");
             let parsed = parse(std::iter::once("workloads".to_owned()).chain(arguments));
             if let Err(error) = parsed

@@ -170,7 +170,7 @@ fn without_a_way_to_inject_faults_every_command_runs_without_them() {
         "{again}"
     );
 
-    // The same seed on the same data: valid only on fresh keys.
+    // These repeat the same seed against the same data, so they are valid only if each run uses fresh keys.
     let load = format!("{LOAD} --ops 80 --runs 1");
     for line in [
         format!("soak {load}"),
@@ -292,7 +292,7 @@ fn transactions_watches_and_retries_stay_within_the_prefix() {
     let (home, dir) = (folder(), folder());
     let kvnode = Kvnode::start(home.path());
     kvnode.request("POST /set", r#"{"key":"k0","value":"mine"}"#);
-    // `retries` twice, because the second run would otherwise repeat the request ids of the first.
+    // `retries` runs twice, to check that the second run does not reuse the request ids of the first.
     for workload in [
         "watch",
         "watch-delete",

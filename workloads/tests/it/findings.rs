@@ -10,7 +10,7 @@ const BRIEF: &str = "--recovery 200ms..2s --rate 100 --seed 1";
 #[test]
 fn revisions_that_start_again_after_a_restart_are_invalid() {
     let dir = folder();
-    // With one key, the first write after a restart shows it.
+    // With a single key, the first write after a restart already reuses a revision.
     let flags = format!("{FRAGILE}:counted {BRIEF} --nemesis kill-one --keys 1 --time-limit 10s");
     let run = run(dir.path(), &flags, 1);
     assert_eq!(

@@ -12,7 +12,7 @@ use crate::program::{folder, said, workloads};
 use crate::schema;
 
 const FRAGILE: &str = "workloads/tests/data/fragile.toml";
-/// The store is slow, and syncs nothing.
+/// Flags for a light load without power failures, because the store is slow and syncs nothing.
 const GENTLY: &str = "--concurrency 4 --rate 60 --except power-failure";
 
 /// Runs a command line that must exit with `code`, and returns its output.
@@ -180,7 +180,7 @@ fn a_failed_assertion_is_a_finding_even_if_a_restart_erases_it() {
 #[test]
 fn a_store_that_restarts_more_slowly_than_planned_gets_all_its_faults() {
     let dir = folder();
-    // Its first restarts are slow, and only under a plan, so that the earlier runs do not show it.
+    // The node's first two restarts are slow, but only in a run with a plan, so the hunt's earlier runs are unaffected.
     let script =
         "echo >> starts; case $(wc -l < starts) in 2|3) grep -q ^plan ../test.toml && sleep 5;; esac";
     let system = after_script(dir.path(), script);

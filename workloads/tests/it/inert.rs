@@ -1,4 +1,4 @@
-//! A store's text stays text, in the terminal, in CI logs and in the summary.
+//! Text from a store cannot inject control characters or CI commands into the terminal, CI logs or the summary.
 
 use std::fs;
 
@@ -16,7 +16,7 @@ fn assert_inert(text: &str, what: &str) {
 
 #[test]
 fn responses_logs_and_digests_are_shown_and_not_obeyed() {
-    // Error bodies, a crash, a failed start, and the digests of replicas.
+    // The variants put their text in an error body, a crash, a failed start, and the digests of replicas.
     for (variant, nodes, code) in [
         ("error", "1", 2),
         ("die", "1", 1),

@@ -208,7 +208,7 @@ fn faults_and_clients_follow_a_pod_to_its_new_address() {
     let kill = r#"{"fault": "kill", "target": "db-0"}"#;
     let plan = plan(&mock, "12s", "200ms", &[delete, PARTITION, kill]);
     let (code, out, errors) = mock.run(&format!("run {LOAD} {PODS} --yes {plan}"));
-    // That needs final reads through every node, and the old address serves none.
+    // A valid verdict needs final reads through every node, which would fail at the pod's old address.
     assert_eq!(code, Some(0), "{out}{errors}");
     assert!(
         mock.read("pods/db-0").contains("mock://127.0.0.5+"),

@@ -168,7 +168,7 @@ fn on_kvnode(dir: &Path, edit: impl Fn(&str) -> String) -> String {
 fn nodes_are_upgraded_and_downgraded_one_at_a_time() {
     let dir = folder();
     let dir = dir.path();
-    // A run builds kvnode if it is missing.
+    // This first run makes sure that kvnode is built, because the scripts below start it.
     expect(
         dir,
         &format!("run --nodes 1 --workload register {LIGHT} --nemesis none --time-limit 2s"),

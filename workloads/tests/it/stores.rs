@@ -336,7 +336,7 @@ fn ctrl_c_while_the_cluster_starts_ends_it() {
         current.join("n1/node.log").exists()
     };
     wait_until(begun, || "no node was started".to_owned());
-    // Signals are handled once the cluster is up, shortly after its first process starts.
+    // Wait for `cluster.json`: signals are handled only once the cluster is up, shortly after its first process starts.
     let pid = Pid::from_raw(i32::try_from(child.id()).expect("a pid"));
     wait_until(
         || current.join("cluster.json").exists(),

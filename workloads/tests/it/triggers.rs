@@ -97,7 +97,7 @@ fn the_nodes_beside_a_held_majority_lose_power_too_and_return_last() {
     let dir = folder();
     let hold = json!({"fault": "hold-fsync", "target": "n1,n2"});
     let flags = plan(dir.path(), "2m", &[("500ms", "1m", hold)]);
-    // Three unrelated nodes, which acknowledge at once.
+    // Three independent nodes, which acknowledge writes at once.
     let store = FRAGILE.replace("--nodes 1", "--nodes 3 --rate 50 --keep-going");
     let cut = run_until(dir.path(), &format!("{store} {flags}"), "healed power-failure", 2);
     let events = [

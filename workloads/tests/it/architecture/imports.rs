@@ -13,7 +13,7 @@ pub(crate) type ItemPath = Vec<String>;
 
 #[derive(Default)]
 struct Module {
-    /// As written, with `crate`, `super` and `self` resolved.
+    /// The paths that the module mentions, as written, but with `crate`, `super` and `self` resolved.
     paths: Vec<ItemPath>,
     /// What `use` declarations bind.
     names: BTreeMap<String, ItemPath>,
