@@ -191,7 +191,7 @@ mod tests {
         assert_eq!(one.allow(0, 40), Ok(()));
         assert_eq!(two.allow(0, 40), Ok(()));
         assert!(!some.is_over());
-        // The second meter reaches its own limit, but the shared budget has moves left.
+        // The second meter exceeds its own move limit, although the shared budget has moves left.
         assert_eq!(two.allow(0, 40), Err(Exhausted::Time));
         assert!(some.pay(20));
         assert!(some.is_over());

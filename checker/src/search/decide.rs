@@ -103,7 +103,7 @@ pub(crate) fn search_one<D: Compile>(
             assert_eq!(replayed, Ok(()), "the order of blocks must replay");
             return Finding::Legal(order);
         }
-        // The explanation will locate the violation.
+        // The first completion is only a starting point. The explanation will locate the violation.
         Blocks::Illegal => return Finding::Illegal(Lead::Stuck(first_completed(&problem))),
         Blocks::NotApplicable => {}
     }
@@ -125,7 +125,8 @@ pub(crate) fn search_one<D: Compile>(
     if let Some(witness) = precheck::find(&problem) {
         let witness: FxHashSet<OpId> = witness.into_iter().map(|call| problem.call(call).op).collect();
         let alone = Moments::some(history, moments.packed(), &witness);
-        // Confirm the reduced problem with a search, which is now cheap. The explanation rediscovers the details.
+        // Confirm the contradiction by searching only its operations, which is cheap. Report just the last of them,
+        // since the explanation finds the rest again.
         if is_illegal(history, domain, &alone, meter) == Some(true) {
             let last = witness
                 .into_iter()

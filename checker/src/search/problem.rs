@@ -103,7 +103,8 @@ impl<M: Machine> Problem<M> {
         spans
     }
 
-    /// Slots for the required calls, reused as calls complete, and how many there are.
+    /// Assigns each required call a slot, which is reused after the call completes. Returns the slot of each call and
+    /// the number of slots.
     pub(crate) fn slots(&self) -> (Vec<u32>, usize) {
         let mut slots = vec![u32::MAX; self.calls.len()];
         let (mut free, mut count) = (Vec::new(), 0);
@@ -172,8 +173,8 @@ pub(crate) trait Machine: Debug {
         Blocks::NotApplicable
     }
 
-    /// Whether only an overwrite can leave this state. In a lost state, exchanges and observations of a particular
-    /// state are impossible, and total operations leave it unchanged.
+    /// Whether this state is *lost*, which means that only an overwrite can leave it. In a lost state, exchanges and
+    /// observations of a particular state are impossible, and total operations leave it unchanged.
     fn is_lost(&self, _state: StateId) -> bool {
         false
     }

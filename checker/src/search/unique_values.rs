@@ -92,7 +92,8 @@ pub(crate) fn decide<M: Machine>(problem: &Problem<M>) -> Blocks {
     let mut order = Order::with_room(calls.len());
     for repair in 0..REPAIRS {
         if !order.lay_out(&clusters, &blocks, &calls) {
-            // If the sorted order violates real time, every order does. A repaired order proves nothing.
+            // If the initial, sorted order violates real time, every order does. After blocks have been moved, a
+            // violation proves nothing.
             return if repair == 0 {
                 Blocks::Illegal
             } else {
@@ -384,7 +385,8 @@ impl Clusters {
                 });
             }
         }
-        // Unvisited values form a cycle of exchanges, which no write can start.
+        // A value that was not visited lies on a cycle of exchanges. No write leads into such a cycle, so it is
+        // impossible.
         (visited == seen).then_some((blocks, calls))
     }
 
@@ -581,7 +583,8 @@ struct Order {
     earliest: Vec<u32>,
 }
 
-/// An observation that the register did not hold `value`, which fits into no gap from `gap` on.
+/// An observation that the register did not hold `value`, for which no place was found. `gap` is the first gap that
+/// real time allows for it.
 struct Homeless {
     differs: CallId,
     value: StateId,
@@ -634,10 +637,12 @@ impl Order {
         };
         let mut placed: Vec<(u32, CallId)> = Vec::with_capacity(clusters.differs.len());
         let mut homeless = Vec::new();
-        // Observations come in invocation order, so three gaps only move forward: the first after all completed
-        // calls, the last one taken by a completed observation, and the next at which the value changes.
+        // Observations come in invocation order, so these three gap indexes only move forward. `least` is the first gap
+        // after all calls that have completed, `after_done` is the last gap taken by a completed observation, and
+        // `change` is the next gap at which the value changes.
         let (mut least, mut after_done, mut change) = (0, 0, 0);
-        // Observations that were delayed until the value changed. Those invoked after them must not precede them.
+        // Observations that were delayed until the value changed, as (completion, gap). An observation invoked after
+        // one of them completed must not be placed before it.
         let mut waiting = BinaryHeap::new();
         for &(differs, value) in &clusters.differs {
             let span = clusters.span(differs);

@@ -1,8 +1,9 @@
 //! Decision procedures for sets, queues and counters, tried before the general search.
 //!
-//! Each works on intervals alone. If a process completes one operation and invokes the next in the same instant (a
-//! tie), the two are ordered although their intervals overlap. A history with ties is therefore tried twice: with
-//! narrowed intervals, where only a linearization is conclusive, and with the original ones, where a violation is.
+//! Each procedure sees only the intervals of the operations. If a process completes one operation and invokes the next
+//! in the same instant (a tie), the two are ordered although their intervals overlap. A history with ties is therefore
+//! tried twice. With intervals narrowed to keep that order, only a linearization is conclusive. With the original
+//! intervals, a violation is conclusive.
 
 mod counter;
 mod queue;
@@ -30,7 +31,8 @@ pub(crate) enum Decision {
 #[derive(Clone, Debug)]
 pub(crate) struct Violation {
     pub(crate) operations: Vec<OpId>,
-    /// The operations not yet known to be necessary. If each of them is, the violation is minimal.
+    /// The operations that have not yet been shown to be necessary. If all of them turn out to be necessary, the
+    /// violation is minimal.
     pub(crate) doubtful: Vec<OpId>,
 }
 
@@ -81,7 +83,7 @@ pub(crate) fn decide<D: Domain>(domain: &D, moments: &Moments<'_>, meter: &mut M
     }
     match solve(&timeline, Goal::Verdict) {
         Decision::Legal(order) if replay(domain, moments, &order).is_err() => Decision::Undecided,
-        // With the ties, fewer operations may suffice.
+        // The procedure ignored the ties. With them, fewer operations may suffice, so do not claim minimality.
         Decision::Illegal(violation) => Decision::Illegal(Violation::among(violation.operations)),
         decision => decision,
     }

@@ -15,7 +15,7 @@ struct Read {
 }
 
 struct Set {
-    /// The initial elements have the numbers below this.
+    /// The number of initial elements. They are numbered first, from 0.
     initial: u32,
     /// The adds in invocation order, each with its element.
     adds: Vec<(Interval, u32)>,
@@ -27,7 +27,7 @@ struct Set {
 pub(super) fn decide(timeline: &Timeline<'_>, init: &[Value]) -> Decision {
     let mut set = Set::of(timeline, init);
     set.reads.sort_by_key(|read| read.interval.completed);
-    // A pair is minimal because no single read is a violation by then.
+    // Single reads are checked first. A pair found after that is minimal, since neither operation is a violation alone.
     let violation = match set.impossible_read() {
         Some(read) => Violation::minimal([read]),
         None => match set.missed_element().map_or_else(|| set.linearize(), Err) {
@@ -46,7 +46,7 @@ impl Set {
         }
         let initial = numbering.count();
         let (mut adds, mut reads) = (Vec::new(), Vec::new());
-        // By element, the number of the last read that returned it, from 1.
+        // Used to drop duplicates within a read: for each element, the last read that returned it, counted from 1.
         let mut marks: Vec<u32> = Vec::new();
         for &interval in &timeline.intervals {
             let operation = timeline.operation(&interval);
@@ -75,7 +75,7 @@ impl Set {
         }
     }
 
-    /// A read that lacks an initial element, or has one whose add had not been invoked.
+    /// Finds a read that lacks an initial element, or that returned an element before any add of it was invoked.
     fn impossible_read(&self) -> Option<OpId> {
         let impossible = |read: &&Read| {
             let initial = read.elements.iter().filter(|&&element| element < self.initial);
@@ -119,10 +119,11 @@ impl Set {
     fn linearize(&mut self) -> Result<Vec<OpId>, [OpId; 2]> {
         self.reads
             .sort_by_key(|read| (read.elements.len(), read.interval.invoked));
-        // By element, how many reads come before it.
+        // `levels` holds, for each element, the number of reads that precede its first appearance, or `unseen`.
         let unseen = self.reads.len() as u32;
         let mut levels = vec![unseen; self.requested.len()];
-        // For each number of reads: the earliest possible time after them, and the read that forces that time.
+        // Entry `n` is the earliest time by which the first `n` reads can have taken effect, and the read that forces
+        // it.
         let mut earliest = vec![(0, OpId(0))];
         let mut points = Vec::with_capacity(self.adds.len() + self.reads.len());
         for (level, read) in self.reads.iter().enumerate() {

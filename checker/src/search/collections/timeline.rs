@@ -5,7 +5,7 @@ use crate::model::Role;
 
 /// The interval in which an operation took effect. An indeterminate one may take effect at any time after it began.
 ///
-/// No two ends of intervals have the same time. A linearization point `t` is just after the end that has time `t`.
+/// All invocations and completions have distinct times. Linearization point `t` lies just after the one with time `t`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Interval {
     pub(super) op: OpId,
@@ -62,8 +62,9 @@ impl<'h> Timeline<'h> {
         required.map(|interval| interval.op)
     }
 
-    /// The same operations with intervals that also express the ties, or `None` if there is no tie. Within an instant,
-    /// the events of ties keep the order of the file; other invocations go before them and other completions after.
+    /// The same operations, with intervals narrowed so that tied operations no longer overlap. `None` if there is no
+    /// tie. Within an instant, the events of ties keep their order in the file. Other invocations go before them, and
+    /// other completions after them.
     pub(super) fn narrowed(&self, moments: &Moments<'_>) -> Option<Timeline<'h>> {
         if !moments.has_ties() {
             return None;
@@ -74,7 +75,8 @@ impl<'h> Timeline<'h> {
             let at = intervals.binary_search_by_key(&op, |interval| interval.op).ok()?;
             intervals[at].is_required().then_some(at)
         };
-        // Interval `i` has the ends `2 i` and `2 i + 1`.
+        // Marks the events that are part of a tie. Interval `i` has its invocation at `2 i` and its completion at
+        // `2 i + 1`.
         let mut tied = vec![false; 2 * intervals.len()];
         for (at, interval) in intervals.iter().enumerate() {
             if let Some(before) = moments.after(interval.op, required) {

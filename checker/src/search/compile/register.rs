@@ -263,7 +263,8 @@ impl<'h> Compiler<'h> {
             (true, Some(current)) if current == from => Effect::Impossible,
             (true, Some(current)) => Effect::Reads(current),
             (true, None) => Effect::Differs(from),
-            // A cas of a value to itself changes the revision only.
+            // A cas of a value to itself changes only the revision. If revisions are not tracked, it is a read when it
+            // succeeded and irrelevant when it is indeterminate.
             (false, _) if from == to && !self.revisions && !known => return None,
             (false, _) if from == to && !self.revisions => Effect::Reads(from),
             (false, _) if self.revisions => self.versioned(Versioned::Exchanges {
@@ -401,7 +402,8 @@ impl<'h> Compiler<'h> {
         if self.appends {
             let text = appended(value, &Value::Nil);
             let text = text.as_str().expect("appending makes a text");
-            // Nil and the empty string read differently, and an append can only produce a string.
+            // Keep a non-string value apart from its string form: nil and the empty string are different read results,
+            // and an append can only produce the string.
             let hash = self.spine.hash(text);
             if value.as_str().is_some() {
                 self.texts.insert(hash, number);

@@ -118,7 +118,8 @@ impl Texts {
         self.hashes.insert(state, hash);
     }
 
-    /// Registers a non-string state that appends extend as this string, but can never produce.
+    /// Registers a state that is not a string, such as nil. An append treats it as the string with this hash, but never
+    /// produces it.
     pub(crate) fn name(&mut self, state: StateId, hash: TextHash) {
         self.hashes.insert(state, hash);
     }

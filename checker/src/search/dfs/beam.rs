@@ -125,7 +125,7 @@ const PROOF: usize = 256;
 const SCOUTS: usize = 8;
 /// The maximum number of doublings of any limit.
 const FURTHEST: usize = 40;
-/// The number of failures from which on a refutation is attempted.
+/// A refutation is attempted once a hard spot has failed this many times.
 const DOUBTFUL: usize = 2;
 /// The number of failures after which the cause is sought further back.
 const LOCAL: usize = 3;
@@ -137,7 +137,7 @@ const CHECKPOINTS: usize = 128;
 const TRIED_PER_LOOK: usize = 512;
 /// The cost of trying one configuration, in moves.
 const MOVES_PER_TRY: usize = 4;
-/// The minimum number of links at which dead ones are collected.
+/// The links of dead trails are not collected until there are at least this many links.
 const LINKS: usize = 1 << 16;
 
 /// The trails, checkpoints and buffers of one beam search.
@@ -258,7 +258,7 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
         Answer::Exhausted { limit, furthest }
     }
 
-    /// The supply index of the state that the call completing at `at` needs.
+    /// The state that the call completing at `at` needs, as an index into the supply.
     fn needed_at(&self, at: usize) -> Option<usize> {
         let Moment::Completed(call) = self.problem.moments[at].moment() else {
             return None;
@@ -269,8 +269,8 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
             .needed_by(self.problem.call(call).class)
     }
 
-    /// The class and position of the last indeterminate operation on a trail that produced a state which is now
-    /// lacking.
+    /// Finds the last indeterminate operation on a trail that produced one of the states now lacking, and so may have
+    /// been used too early. Returns its class and position.
     fn wasted(&self, frontier: &Frontier<B>, mut trail: u32) -> Option<(ClassId, usize)> {
         let classes = self.heuristic.wanted(self.window.supply.as_ref()?);
         while let Some(link) = frontier.links.get(trail as usize) {
@@ -506,8 +506,8 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
         Ok(())
     }
 
-    /// Keeps the best `width` configurations that no other subsumes. Returns whether none was discarded for lack of
-    /// room.
+    /// Keeps the best `width` configurations that no other subsumes. Returns `false` if one had to be discarded for
+    /// lack of room.
     fn choose(&self, level: &mut Level<B>, width: usize) -> bool {
         if level.kept.len() < 2 {
             return true;
@@ -516,7 +516,7 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
             .kept
             .sort_by_cached_key(|kept| Reverse(self.promise(&kept.here)));
         let mut chosen: Vec<Kept<B>> = Vec::with_capacity(width.min(level.kept.len()));
-        // A configuration can subsume another only if both have the same key here.
+        // The grouping key. A configuration can subsume another only if their keys are equal.
         let fixed = |here: &Configuration<B>| {
             let mut fixed = here.done.without(&self.window.traceless);
             fixed.take_all(&level.loose);

@@ -23,7 +23,7 @@ pub(super) struct Frames<B> {
     frames: Vec<Frame<B>>,
     /// For each packed frame (a prefix of `frames`), the start of its entries in `differences`.
     packed: Vec<usize>,
-    /// Each entry is a word index and the XOR of `done` and of `spare` with those of the next frame.
+    /// The words in which a packed frame differs from the next frame, as (word index, XOR of `done`, XOR of `spare`).
     differences: Vec<(usize, u64, u64)>,
 }
 

@@ -22,11 +22,11 @@ pub(crate) struct Heuristic {
 
 /// The weight that one failure adds.
 const FAILURE_WEIGHT: u32 = 4;
-/// The penalty added to a class of indeterminate operations each time that one is lacking.
+/// The amount by which a class's penalty rises each time that a failure is blamed on using it too early.
 const SPARE: u32 = 8;
-/// The penalty at which a class is no longer considered for further increases.
+/// A class whose penalty has reached this value is not penalized further.
 const DEAREST: u32 = 24;
-/// Ways to produce a state beyond this number add no score.
+/// The maximum number of ways to produce a state that count towards the score.
 const PLENTY: u32 = 4;
 
 impl Heuristic {
@@ -77,7 +77,8 @@ impl Heuristic {
         }
     }
 
-    /// The indeterminate classes that produce the most-lacking states, except those already at the maximum penalty.
+    /// The indeterminate classes that produce the states with the highest weights, except those already at the maximum
+    /// penalty.
     pub(crate) fn wanted<B: Mask>(&self, supply: &Supply<B>) -> Vec<ClassId> {
         let most = self.worth.iter().copied().max().unwrap_or(0);
         let missing = supply.values().iter().zip(&self.worth);

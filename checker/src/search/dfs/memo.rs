@@ -48,9 +48,9 @@ const LONGEST_CHAIN: usize = 64;
 impl<B: Mask> Configuration<B> {
     /// Whether everything that is possible from the other configuration is possible from this one.
     ///
-    /// This holds if position and state are equal, every call linearized here is linearized there, every further
-    /// call that is linearized or spare there is spare here, and this one has used no more indeterminate operations
-    /// of any class.
+    /// This holds if all of the following do: the position and the state are equal; every call linearized here is also
+    /// linearized there; every other call that is linearized or spare there is spare here; and this configuration has
+    /// used no more indeterminate operations of any class.
     pub(crate) fn covers(&self, other: &Self, usages: &Usages) -> bool {
         self.at == other.at
             && self.state == other.state

@@ -176,7 +176,8 @@ const MORE_STUCK: u64 = 8;
 const FAILURES: usize = 12;
 /// The factor by which `FAILURES` grows with each turn.
 const MORE_FAILURES: usize = 3;
-/// Beyond this failure limit, the depth-first search runs to the end if states are not known in advance.
+/// Once the beam search's failure limit exceeds this, the depth-first search runs to the end. This applies only if the
+/// states are not known in advance.
 const MOST_FAILURES: usize = 100;
 /// The approximate number of masks scanned or copied per move.
 const MASKS: usize = 8;
@@ -188,7 +189,7 @@ enum Rank {
     /// The demanded call, if it is an overwrite whose value another open call needs.
     Wanted,
     Spare,
-    /// Possible only in the present state.
+    /// An exchange that is possible only in the current state.
     Exchange,
     Demanded,
     /// Makes the demanded call possible.
@@ -209,8 +210,8 @@ impl<'p, M: Machine, B: Mask> Search<'p, M, B> {
         }
         let window = Window::new(problem, slots, count);
         let heuristic = Heuristic::new(window.supply.as_ref());
-        // Loose counting terminates only if the states are known in advance, and so finite. With unlimited
-        // indeterminate enqueues, a queue would grow forever.
+        // Loose counting terminates only if there are finitely many states, which holds if they are known in advance.
+        // With unlimited indeterminate enqueues, for example, a queue would grow forever.
         let counts_loosely = window.supply.is_some();
         Search {
             problem,
@@ -316,7 +317,7 @@ impl<'p, M: Machine, B: Mask> Search<'p, M, B> {
             {
                 return Some(self.exhausted(limit));
             }
-            // Listing moves may also have charged the meter.
+            // Read the total from `effort`, because listing moves may also have charged the meter.
             let spent = self.effort.spent();
             if spent != counted {
                 counted = spent;

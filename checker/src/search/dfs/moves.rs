@@ -46,7 +46,7 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
                 self.consider_optional(here, class, demanded, &left);
             }
         }
-        // Moves are taken from the end. Among equals, what completes first goes first.
+        // Sort the best move last, since moves are popped from the end. Within a rank, the earliest completion is best.
         self.candidates
             .sort_unstable_by_key(|&(rank, deadline, _)| std::cmp::Reverse((rank, deadline)));
         self.moves
@@ -105,9 +105,9 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
         let chosen = Move::Slot(slot as u32);
         if self.window.kind(call) != Kind::Bound {
             self.effort.compared(self.tried.len());
-            // Spare and non-spare calls are not interchangeable: using one leaves a call that must take effect
-            // later, and using the other leaves an optional one with less time. Overwrites are, as each hides the
-            // other.
+            // Of identical calls, only the one that completes first is tried. A spare and a non-spare call do not count
+            // as identical: using the spare one leaves a call that must take effect later, and using the other leaves
+            // an optional one with less time. Overwrites are the exception, because each hides the other.
             let spare =
                 here.spare.has(slot) && !matches!(self.problem.machine.shape(class), Shape::Overwrite(_));
             let twin = self.tried.iter_mut().find(|one| (one.0, one.1) == (class, spare));

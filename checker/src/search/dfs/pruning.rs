@@ -125,8 +125,8 @@ impl<M: Machine, B: Mask> Search<'_, M, B> {
         next != here.state && self.lets_observe(here, next)
     }
 
-    /// Whether the tied predecessor `before`, if any, has been dealt with. A process stays ordered within an
-    /// instant.
+    /// Whether a call's tied predecessor `before`, if any, is no longer open or is linearized or spare. This keeps the
+    /// calls of a process in order within an instant.
     pub(super) fn is_in_turn(&self, here: &Configuration<B>, before: Option<CallId>) -> bool {
         before.is_none_or(|before| {
             let slot = self.window.slot(before);

@@ -35,7 +35,7 @@ pub(crate) struct Window<B> {
     optional: Vec<ClassId>,
     /// Single-call indeterminate classes, each with the tied call that must precede it.
     optional_after: Vec<(ClassId, CallId)>,
-    /// Per call, which call its slot held before.
+    /// For each call, the previous occupant of its slot, which is restored when the window moves back.
     before: Vec<CallId>,
     slots: Vec<u32>,
     kinds: Vec<Kind>,

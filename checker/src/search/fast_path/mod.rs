@@ -159,7 +159,7 @@ pub(crate) struct FastPath {
     /// The indeterminate operations.
     unknown: Vec<(RegisterOp, Nth)>,
     moments: Vec<Moment>,
-    /// The numbers of calls that have not completed.
+    /// Maps each operation that has not completed yet to its call number.
     waiting: Numbering,
     free: u64,
     // The remaining fields are the state of the search.
@@ -170,8 +170,8 @@ pub(crate) struct FastPath {
     about: [[u64; KINDS]; VALUES as usize],
     /// The open call of each slot.
     slots: [u32; SLOTS as usize],
-    /// The steps taken: call numbers, or indeterminate operations marked with `OFFERED`. Sized for all of them plus
-    /// one.
+    /// The steps taken: call numbers, or indeterminate operations marked with `OFFERED`. It has room for every possible
+    /// step plus one.
     steps: Vec<u32>,
     /// The number of steps taken.
     taken: usize,
@@ -475,7 +475,8 @@ impl FastPath {
                 moves.unknown &= !(1 << number);
                 continue;
             };
-            // Among those that produce the same value, trying the earliest-invoked one is enough.
+            // Of the indeterminate operations that produce the same value, only the earliest-invoked one needs to be
+            // tried.
             known |= 1 << to;
             let rank = (!enables(to, call.effect), number);
             best = Some(best.map_or(rank, |best| best.min(rank)));
@@ -536,7 +537,8 @@ impl FastPath {
         };
         let undone = self.open & !here.done;
         here.value = effect.to;
-        // Any open write may have come right before a write. After an exchange, writes of the new value are no-ops.
+        // Find the writes that become spare. After a write, all open writes do, since they may have come right before
+        // it. After an exchange, the writes of the new value do, since they are now no-ops.
         let (spare, steps) = match effect.kind {
             Kind::Writes => (self.kinds[WRITES], self.taken - 1),
             Kind::Exchanges => (self.about[usize::from(effect.to)][WRITES], self.taken),

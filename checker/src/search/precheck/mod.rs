@@ -199,8 +199,9 @@ impl Precheck {
         if self.values.iter().all(|value| value.times != 1) {
             return;
         }
-        // For each position, among the calls invoked from there on: the one that completes first, and the first to
-        // complete that leaves a different value than that one.
+        // For each position, record two of the calls invoked from there on: the one that completes first, and the first
+        // to complete among those that leave a different value. For any given value, one of the two is then the
+        // earliest call that contradicts it.
         let moments = problem.moments.len();
         let mut earliest: Vec<[Option<(u32, StateId, CallId)>; 2]> = vec![[None, None]; moments + 1];
         for at in (0..moments).rev() {

@@ -189,8 +189,8 @@ impl<'h> Texts<'h> {
         if text.len().saturating_mul(lengths.len()) > MOST_STEPS {
             return;
         }
-        // For each prefix length: the earliest time by which its pieces had all been invoked, and the previous
-        // boundary.
+        // For each prefix length, `asked` is the earliest time by which appends of all the prefix's pieces had been
+        // invoked, and `before` is where its last piece can begin.
         let mut asked = vec![NEVER; text.len() + 1];
         let mut before = vec![Before::Nothing; text.len() + 1];
         asked[self.start.len()] = 0;
@@ -300,7 +300,8 @@ impl<'h> Texts<'h> {
                 alone.push((append.completed, number, append));
             }
         }
-        // For each prefix of these appends in completion order, the one whose piece comes last in the string.
+        // `alone` holds the completed appends whose piece was appended only once. Sort them by completion, then let
+        // each entry name the append so far whose piece comes last in the string.
         alone.sort_unstable_by_key(|&(completed, _, append)| (completed, append.op));
         for at in 1..alone.len() {
             let (completed, ..) = alone[at];

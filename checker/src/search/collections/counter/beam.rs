@@ -1,4 +1,5 @@
-//! A beam search for the linearization of a growing counter with different amounts, some of them indeterminate.
+//! A beam search for a linearization of a counter that only grows, has adds of different amounts, and has some
+//! indeterminate adds.
 //!
 //! Using the wrong indeterminate add can go unnoticed for hundreds of reads, which is too far for a depth-first search
 //! to back up. So this keeps a few configurations for each value that was read: those with the most time left for their
@@ -30,7 +31,8 @@ const MOST_SUCCESSORS: usize = 96;
 /// The maximum number of distinct indeterminate amounts. Every configuration keeps a count for each.
 const MOST_AMOUNTS: usize = 128;
 
-/// Searches if the counter is of that kind and its reads overlap few adds. It never proves a history invalid.
+/// Runs the beam search, which never proves a history invalid. Returns `None` if it does not apply: the counter must
+/// only grow, have indeterminate adds and more than one amount, and its reads must overlap few adds.
 pub(super) fn search(counter: &Counter, meter: &mut Meter<'_>) -> Option<Outcome> {
     let first = counter.optional.first().filter(|_| counter.only_grows)?;
     let mut all = counter.optional.iter().chain(&counter.adds.all);
@@ -77,18 +79,18 @@ struct Usage {
 }
 
 struct Configuration {
-    /// A bit for each open add of its level that has taken effect.
+    /// The open adds of the configuration's level that have taken effect, one bit each.
     taken: u128,
     usage: Rc<Usage>,
     parent: u32,
 }
 
-/// A configuration that may be kept.
+/// A candidate configuration for the next level. Only the best candidates are kept.
 #[derive(Clone, Copy)]
 struct Successor {
     taken: u128,
     parent: u32,
-    /// The cost of the indeterminate adds that it newly uses. `uses` is their range in `Beam::uses`.
+    /// The cost of the indeterminate adds that this step uses. `uses` is their range in `Beam::uses`.
     cost: f32,
     uses: (u32, u32),
     optional_sum: i64,
@@ -103,7 +105,7 @@ struct Open {
     invoked: u32,
     completed: u32,
     amount: i64,
-    /// The logarithm of how many reads it can still wait for.
+    /// The score for leaving this add untaken: the logarithm of the number of reads expected before it completes.
     weight: f32,
     /// The sum of its amount and those of the untaken adds that complete after it.
     onward: i64,
@@ -117,7 +119,8 @@ struct Choice {
     rest: i64,
     /// Only adds invoked before this can be taken.
     horizon: u32,
-    /// A bit for each amount of which an add was skipped. Later adds of that amount would be no better.
+    /// The amounts of the adds that were skipped, one bit each. No later add of such an amount is taken, because it
+    /// would be no better than the skipped one.
     left_out: u64,
     taken: u128,
     weight: f32,
@@ -127,9 +130,9 @@ struct Choice {
 struct Origin<'a> {
     parent: u32,
     usage: &'a Usage,
-    /// The largest sum of further indeterminate adds.
+    /// The largest sum of indeterminate adds that a choice may use.
     room: i64,
-    /// Whether it may use more than one of them.
+    /// Whether a choice may use more than one indeterminate add.
     combines: bool,
     /// The length of `Beam::successors` at which to stop.
     limit: usize,
@@ -424,7 +427,7 @@ impl Beam<'_> {
         }
         // An add of 0 can go anywhere.
         let is_zero = |at: usize| adds.get(at).is_some_and(|add| add.value == 0);
-        // By level, the earliest time after all earlier levels.
+        // For each level, the earliest time at which everything in the earlier levels can have taken effect.
         let mut starts = vec![0; levels.len() + 2];
         for (_, &(depth, invoked, _)) in placed.iter().enumerate().filter(|&(at, _)| !is_zero(at)) {
             starts[depth as usize + 1] = invoked.max(starts[depth as usize + 1]);

@@ -13,7 +13,8 @@ pub(super) fn find(counter: &Counter) -> Option<Violation> {
     })
 }
 
-/// A read below the sum of the increments that completed before it and all decrements that were invoked in time.
+/// Finds a read below its lower bound, after multiplying all values by `sign`. The bound is the sum of the increments
+/// that completed before the read began and of the decrements that were invoked before it completed.
 fn too_low(counter: &Counter, sign: i64) -> Option<Violation> {
     let reads = &counter.reads.all;
     let mut lowest = vec![0; reads.len()];
@@ -40,10 +41,11 @@ fn too_low(counter: &Counter, sign: i64) -> Option<Violation> {
     None
 }
 
-/// In a counter that only grows: a read below an earlier read plus the adds between the two. The beginning counts as a
-/// read of 0.
+/// For a counter that only grows, finds a read that is less than an earlier read plus the adds between the two. The
+/// start of the history counts as a read of 0.
 fn behind_an_earlier_read(counter: &Counter) -> Option<Violation> {
-    // Completed reads whose bound exceeds all earlier ones, as (completion time, excess).
+    // Each completed read sets a lower bound for later reads: its value plus the adds since. `bound` is the highest
+    // one. `steps` lists the reads whose bound exceeds that of all earlier reads, as (completion time, excess).
     let mut steps: Vec<(u32, i64)> = Vec::new();
     let mut bound = 0;
     let mut reads = counter.reads.by_completion().peekable();
@@ -56,7 +58,8 @@ fn behind_an_earlier_read(counter: &Counter) -> Option<Violation> {
             }
         }
         while let Some(add) = adds.next_if(|add| add.completed < read.invoked) {
-            // It raises the bounds of only the reads that completed before it began.
+            // The add raises only the bounds of the reads that completed before it began. The excess of the later reads
+            // shrinks accordingly, and `bound` rises by what is left of the amount.
             let (at, mut rise) = (steps.partition_point(|&(time, _)| time < add.invoked), add.value);
             while rise > 0 && at < steps.len() {
                 let absorbed = rise.min(steps[at].1);
@@ -93,8 +96,8 @@ fn from_the_latest_read(counter: &Counter, read: &Entry) -> Violation {
     exceeding(&[read], between, read.value)
 }
 
-/// A violation of the reads and the fewest adds whose sum exceeds `limit`. Adds of equal amount are
-/// interchangeable.
+/// A violation that consists of `reads` and the fewest adds whose sum exceeds `limit`. Adds of equal amount are
+/// interchangeable, so only one of each amount has to be checked for minimality.
 fn exceeding(reads: &[&Entry], mut adds: Vec<&Entry>, limit: i64) -> Violation {
     adds.sort_by_key(|add| Reverse(add.value.abs()));
     let mut sum = 0;

@@ -1,4 +1,4 @@
-//! The values that a growing counter was read at, each with the adds that are open around its reads.
+//! Groups the reads of a growing counter by value into levels, and lists the adds that are open at each level.
 
 use std::ops::Range;
 
@@ -8,9 +8,9 @@ use super::operations::Counter;
 pub(super) struct Level {
     /// The range in [`Levels::reads`].
     pub(super) reads: Range<usize>,
-    /// The last invocation of a read of at most this value. Adds that completed before it are counted.
+    /// The last invocation of a read of at most this value. The value includes every add that completed before then.
     pub(super) earliest: u32,
-    /// The first completion of a read of at least this value. Adds that were invoked after it are not counted.
+    /// The first completion of a read of at least this value. The value includes no add that was invoked after then.
     pub(super) latest: u32,
     /// The part of the value that open and indeterminate adds must make up.
     pub(super) slack: i64,
@@ -19,7 +19,7 @@ pub(super) struct Level {
     open: Range<usize>,
 }
 
-/// The previous-level index of an add that was not open in the previous level.
+/// Stands in for an add's index in the previous level if the add was not open there.
 pub(super) const NEW: u8 = u8::MAX;
 
 pub(super) struct Levels {

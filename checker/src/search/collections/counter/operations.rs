@@ -23,7 +23,8 @@ pub(super) struct Entries {
 
 impl Entries {
     fn of(all: Vec<Entry>) -> Entries {
-        // Neighbours are nearly in order, so inserting from the back is linear unless very many overlap.
+        // Invocation order is nearly completion order, so an insertion sort takes linear time unless very many entries
+        // overlap. In that case, fall back to a full sort.
         let mut deadlines: Vec<u32> = Vec::with_capacity(all.len());
         let mut moves = 0;
         for (entry, at) in all.iter().zip(0..) {
@@ -45,7 +46,7 @@ impl Entries {
     }
 }
 
-/// A counter that begins at 0. One that only decreases is mirrored.
+/// The operations of a counter, normalized to start at 0. If the counter only decreases, all values are negated.
 #[derive(Debug)]
 pub(super) struct Counter {
     pub(super) adds: Entries,
@@ -119,7 +120,8 @@ impl Counter {
         order
     }
 
-    /// A relaxation that has only some of the reads, and the operations that it requires.
+    /// An easier problem that keeps only these reads, so that a violation in it is also one of the whole counter. Also
+    /// returns the operations that must take effect in it.
     pub(super) fn window(&self, reads: &[u32], earlier: Earlier) -> (Counter, Vec<OpId>) {
         let mut reads: Vec<Entry> = reads.iter().map(|&at| self.reads.all[at as usize]).collect();
         reads.sort_by_key(|read| read.invoked);

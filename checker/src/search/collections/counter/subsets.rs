@@ -7,7 +7,7 @@ use rustc_hash::FxHashSet;
 pub(super) struct Group {
     pub(super) amount: i64,
     pub(super) count: u32,
-    /// An earlier group of the same amount, which must be used before this one.
+    /// An earlier group of the same amount. This group may be used only if that one is used too.
     pub(super) after: Option<u32>,
 }
 
@@ -28,8 +28,8 @@ pub(super) enum Step {
     Done,
 }
 
-/// A depth-first enumeration that takes as much of the earlier groups as it can. It remembers unreachable sums, so that
-/// it is pseudo-polynomial in the time between two results.
+/// Enumerates the choices of adds that reach a sum, depth first, taking as many adds from the earlier groups as it can.
+/// It remembers unreachable sums, so the time between two results is pseudo-polynomial.
 #[derive(Debug, Default)]
 pub(super) struct Subsets {
     pub(super) groups: Vec<Group>,
@@ -37,7 +37,8 @@ pub(super) struct Subsets {
     chosen: Vec<u32>,
     /// The value of `live` when each group of `chosen` was entered.
     entered: Vec<u64>,
-    /// Counts results, and choices that `Group::after` forbade. A sum is unreachable only if it led to neither.
+    /// Counts the results found and the choices that `Group::after` forbade. A remaining sum is recorded as unreachable
+    /// only if this count did not change while the sum was explored.
     live: u64,
     unreachable: FxHashSet<(u32, i64)>,
     rest: i64,
@@ -69,7 +70,7 @@ impl Subsets {
         (self.rest, self.steps, self.backtracks) = (sum, 0, false);
     }
 
-    /// The largest sum of all groups.
+    /// The largest sum that the groups can reach.
     pub(super) fn highest(&self) -> i64 {
         self.reach[0].high
     }
@@ -83,7 +84,7 @@ impl Subsets {
         (self.unreachable.capacity() * size_of::<(u32, i64)>()) as u64
     }
 
-    /// After a result, skips those that differ from it only in the groups from index `place` on.
+    /// Called after a result. Skips the results that differ from it only in the groups from index `place` on.
     pub(super) fn skip_from(&mut self, place: usize) {
         while self.chosen.len() > place {
             self.leave();

@@ -18,9 +18,9 @@ use crate::search::budget::{Exhausted, Meter};
 /// How indeterminate adds are accounted for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mode {
-    /// Tries one choice of them for each sum. Proves only that a history is valid.
+    /// Tries only one choice of indeterminate adds for each sum. A linearization is conclusive, but a failure is not.
     Greedy,
-    /// Lets each be used before every read. Proves only that a history is invalid.
+    /// Lets each indeterminate add be used again before every read. A failure is conclusive, but a success is not.
     Relaxed,
     /// Tries every choice. It gives up only if the counter also decreases.
     Exact,
@@ -105,10 +105,10 @@ impl Remaining {
 #[derive(Default)]
 struct Class {
     amount: i64,
-    /// The indeterminate ones, with their invocations, in order.
+    /// The indeterminate adds of this amount, as (invocation time, operation), in invocation order.
     optional: Vec<(u32, OpId)>,
     used: u32,
-    /// Its last group in the enumeration that is being prepared.
+    /// The index of this class's last group in `Sweep::subsets`, while the groups are being collected.
     group: Option<u32>,
 }
 
@@ -133,9 +133,9 @@ enum Supply {
 struct Move {
     /// How many reads come before it.
     depth: usize,
-    /// The number of earliest-completing adds that it takes first.
+    /// The number of adds that the move takes first, from the front of the remaining adds in completion order.
     due: usize,
-    /// Where its other operations begin in `Sweep::planned`. The last is the read.
+    /// The start of the move's other operations in `Sweep::planned`. The last of them is the read.
     start: usize,
 }
 
@@ -147,7 +147,8 @@ struct Sweep<'a> {
     class_of: Vec<u32>,
     /// The classes that have indeterminate adds, largest amount first.
     supplied: Vec<u32>,
-    /// In a counter that only grows, by depth: the largest sum of indeterminate adds that no later read rules out.
+    /// For each depth, the largest sum of indeterminate adds that all reads from there on allow. Empty unless the
+    /// counter only grows.
     room: Vec<i64>,
 
     adds_by_invocation: Remaining,
@@ -175,7 +176,7 @@ struct Sweep<'a> {
     subsets: Subsets,
     /// What each group of `subsets` stands for.
     sources: Vec<Taken>,
-    /// The adds that complete first, each with the sum and the fingerprint of those before it.
+    /// The remaining adds that complete first, each with the sum and the fingerprint reached just before taking it.
     due: Vec<(u32, i64, u128)>,
     candidates: Vec<u32>,
 }
@@ -365,7 +366,8 @@ impl<'a> Sweep<'a> {
             .extend(open.take(if counter.only_grows { 1 } else { usize::MAX }));
         self.candidates
             .sort_by_key(|&at| u64::from(read(at).invoked) + u64::from(read(at).completed));
-        // A read of the present sum is the only move if no add must come before it: it rules nothing out.
+        // If a read returned the current sum and no add must precede it, plan only that read. Taking it now rules out
+        // no linearization.
         let first_add = self.adds_by_completion.iter().next();
         let first_due = first_add.map_or(NEVER, |at| counter.adds.all[at as usize].completed);
         let is_free = |at: &u32| read(*at).value == self.sum && read(*at).invoked < first_due;
@@ -412,7 +414,8 @@ impl<'a> Sweep<'a> {
         }
     }
 
-    /// Plans moves that linearize one read before the deadline of all reads, until there are `limit` moves.
+    /// Plans moves that linearize the read at index `at` before `deadline`, the earliest completion of a remaining
+    /// read. Stops once there are `limit` moves.
     fn plan_read(
         &mut self,
         at: u32,
@@ -457,7 +460,9 @@ impl<'a> Sweep<'a> {
             };
             self.subsets.start(read.value - sum);
             if counter.only_grows && self.subsets.highest() < read.value - sum {
-                // An earlier horizon offers even less, unless adds were held back for the amount that was left out.
+                // The open adds cannot reach the read's value. An earlier horizon has fewer adds, so stop. The
+                // exception is that `collect_groups` omitted the adds with the amount of `left_out`, which an earlier
+                // horizon may offer.
                 match left_out {
                     None => break,
                     Some(_) => continue,
@@ -483,7 +488,8 @@ impl<'a> Sweep<'a> {
         Ok(())
     }
 
-    /// Gives `subsets` the adds that are open at the horizon, and returns how many of its groups are completed adds.
+    /// Gives `subsets` the adds that are open at time `horizon`, except those with the amount of `left_out`. Returns
+    /// the number of groups that stand for completed adds, which come first.
     fn collect_groups(&mut self, horizon: u32, left_out: Option<&Entry>, supply: Supply) -> usize {
         let adds = &self.counter.adds.all;
         let is_useful = |amount| amount != 0 && left_out.is_none_or(|add| add.value != amount);

@@ -6,7 +6,7 @@ use crate::history::{NEVER, OpId, Value, Word};
 use crate::model::{Numbering, Role, returned};
 use crate::search::collections::timeline::{Interval, Timeline};
 
-/// One end of an element's stay in the queue.
+/// An enqueue or a dequeue, with its interval. These are the two ends of an element's stay in the queue.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct End {
     /// `None` for the enqueue of an initial element, and for a dequeue that never happens.
@@ -37,7 +37,7 @@ pub(super) enum Kind {
     Matched,
     /// An element that only an indeterminate dequeue can have removed.
     Unmatched,
-    /// A dequeue that found the queue empty. Both ends are that dequeue.
+    /// A dequeue that found the queue empty. The item's `enqueue` and `dequeue` both hold that dequeue.
     Empty,
 }
 
@@ -47,20 +47,20 @@ pub(super) struct Item {
     pub(super) kind: Kind,
     pub(super) enqueue: End,
     pub(super) dequeue: End,
-    /// Whether its dequeue is the step of a drain that follows the previous item's.
+    /// Whether this item's dequeue and the previous item's are consecutive steps of one drain.
     pub(super) follows: bool,
 }
 
-/// What to do with a value that was dequeued, and enqueued more than once.
+/// How to treat a value that was enqueued more than once and also dequeued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Repeated {
-    /// Match its dequeues with its enqueues in order, which restricts the history.
+    /// Match its dequeues with its enqueues in order. This may rule out valid linearizations.
     Guess,
-    /// Treat its operations as indeterminate, which relaxes the history.
+    /// Treat its operations as indeterminate. This may hide violations.
     Indeterminate,
 }
 
-/// The element of a dequeue that found the queue empty.
+/// Stands in for the element of a dequeue that found the queue empty.
 pub(super) const EMPTY: u32 = NEVER;
 
 pub(super) struct Queue {
@@ -172,7 +172,8 @@ impl Queue {
         (0..self.counts.len() as u32).any(|element| self.is_repeated(element))
     }
 
-    /// The dequeues of a value, if at some point it was returned more often than its enqueue had been invoked.
+    /// Finds a value that, at some point, had been dequeued more often than enqueues of it had been invoked. Returns
+    /// its dequeues up to that point.
     pub(super) fn excess_dequeues(&self) -> Option<Vec<OpId>> {
         let dequeues = || self.returning.iter().map(|&at| self.dequeues[at as usize]);
         let mut returned = vec![0; self.counts.len()];
@@ -186,12 +187,14 @@ impl Queue {
         Some(excess.filter_map(|(dequeue, _)| dequeue.op).collect())
     }
 
-    /// The completed dequeues by invocation, then the unmatched elements by the completion of their enqueues. No value
-    /// may have [excess dequeues](Queue::excess_dequeues).
+    /// Pairs dequeues with enqueues. The items of completed dequeues come first, in invocation order. The unmatched
+    /// elements follow, in the order in which their enqueues completed. Requires that no value has [excess
+    /// dequeues](Queue::excess_dequeues).
     pub(super) fn items(&self, repeated: Repeated) -> Vec<Item> {
         let is_ignored = |element| repeated == Repeated::Indeterminate && self.is_repeated(element);
         let mut unmatched = Vec::new();
-        // By element, the enqueues for its dequeues. Indeterminate ones are used only if the others are too few.
+        // Choose the enqueues that each element's dequeues are matched with. Indeterminate enqueues are chosen only if
+        // there are too few completed ones.
         let (mut matched, mut next) = (Vec::with_capacity(self.returning.len()), Vec::new());
         for (&count, element) in self.counts.iter().zip(0..) {
             let (first, enqueues) = (matched.len(), self.enqueues_of(element));
@@ -300,7 +303,7 @@ impl Occupied {
         Occupied(stays)
     }
 
-    /// The first time from this one on at which the queue can be empty.
+    /// The first time at or after `time` at which the queue can be empty.
     pub(super) fn next_free(&self, time: u32) -> u32 {
         let begun = &self.0[..self.0.partition_point(|&(from, _)| from <= time)];
         begun.last().map_or(time, |&(_, to)| to.max(time))

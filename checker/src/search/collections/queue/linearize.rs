@@ -42,7 +42,8 @@ impl Ordered {
 /// The items whose enqueue can go next.
 struct Ready<'a> {
     items: &'a [Item],
-    /// By item, how many of its conditions are unmet: its enqueue is invoked, the previous step of its drain is placed.
+    /// For each item, the number of conditions that it still waits for. Its enqueue must have been invoked and, if it
+    /// is part of a drain, the previous step must have been placed.
     unmet: Vec<u8>,
     empties: Vec<usize>,
     /// The ready elements, keyed by the invocation time of their dequeues.
@@ -63,11 +64,13 @@ impl Ready<'_> {
     }
 }
 
-/// Chooses the order in which the items pass through a FIFO queue, and gives each end the earliest possible point.
+/// Chooses the order in which the items pass through a FIFO queue, and gives each enqueue and dequeue the earliest
+/// possible linearization point.
 ///
-/// An item can go next if no remaining operation that must follow one of its ends completed before that end began. An
-/// empty dequeue goes as soon as it can. Otherwise the element whose dequeue was invoked first goes: moving it to the
-/// front of any linearization delays no empty dequeue, so the choice is never wrong.
+/// An item can go next unless real time forces a remaining operation to come before the item's enqueue or dequeue,
+/// although the queue's order would put it after. An empty dequeue goes as soon as it can. Otherwise the next element
+/// is the one whose dequeue was invoked first. That choice is never wrong, because moving this element to the front of
+/// any linearization delays no empty dequeue.
 pub(super) fn fifo(items: &[Item]) -> Option<Vec<OpId>> {
     let mut invocations = Ordered::by(items, |item| item.enqueue.invoked);
     let mut enqueue_deadlines = Ordered::by(items, |item| item.enqueue.completed);
@@ -110,15 +113,15 @@ pub(super) fn fifo(items: &[Item]) -> Option<Vec<OpId>> {
             ready.meet_condition(at + 1);
         }
     }
-    // These stay in the queue.
+    // The items that were not placed stay in the queue, so only their enqueues are linearized.
     for (item, _) in items.iter().zip(placed).filter(|&(_, placed)| !placed) {
         points.extend(point(item.enqueue.invoked.max(enqueued), &item.enqueue));
     }
     Some(by_points(points))
 }
 
-/// In an unordered queue every dequeue goes as early and every enqueue as late as possible. Each empty dequeue then
-/// needs a time at which no element is present.
+/// Linearizes the items of an unordered queue. Every dequeue goes as early as possible, and every enqueue as late as
+/// possible. Each empty dequeue then needs a time at which no element is present.
 pub(super) fn bag(items: &[Item]) -> Option<Vec<OpId>> {
     let mut earliest: Vec<u32> = Vec::with_capacity(items.len());
     for item in items {
@@ -133,7 +136,8 @@ pub(super) fn bag(items: &[Item]) -> Option<Vec<OpId>> {
     let timed = || items.iter().zip(earliest.iter().copied());
     let elements = || timed().filter(|(item, _)| item.kind != Kind::Empty);
     let occupied = Occupied::by(elements().map(|(item, time)| (item.enqueue.completed, time)));
-    // At one point, dequeues come first, then empty dequeues, then enqueues that cannot wait any longer.
+    // Operations with the same linearization point keep the order in which they are pushed: dequeues, then empty
+    // dequeues, then enqueues that cannot wait any longer.
     let mut points = Vec::with_capacity(2 * items.len());
     for (item, time) in elements() {
         if time > item.dequeue.completed {

@@ -42,12 +42,13 @@ struct Move {
     dequeue: Option<u32>,
 }
 
-/// A state, as a move from an earlier one.
+/// A state of the search, stored as its parent state and the move made from there.
 #[derive(Clone, Copy, Default)]
 struct State {
     parent: u32,
     made: Move,
-    /// How many moves lead here, how many completed dequeues they take, and how many indeterminate operations.
+    /// The number of moves that lead here. `matched` counts the completed dequeues that they take, and `indeterminate`
+    /// the indeterminate operations.
     depth: u32,
     matched: u32,
     indeterminate: u32,
@@ -103,7 +104,8 @@ struct Search<'a> {
     queue: &'a Queue,
     /// The element of each enqueue.
     elements: Vec<u32>,
-    /// By invocation: the completed enqueues, the next step of each completed dequeue or drain, and the empty dequeues.
+    /// The remaining completed enqueues, in invocation order. Likewise, `dequeues` lists the next step of each
+    /// completed dequeue or drain, and `empties` the empty dequeues.
     enqueues: Remaining,
     dequeues: Remaining,
     empties: Remaining,
@@ -111,7 +113,7 @@ struct Search<'a> {
     optional: Vec<Vec<u32>>,
     /// How many indeterminate dequeues are taken.
     removals: usize,
-    /// After each move, the latest invocation of a dequeue that is taken.
+    /// For each move made, the latest invocation among the dequeues taken so far.
     dequeued: Vec<u32>,
     /// A random number for each enqueue and then each dequeue. `required_mark` is the XOR of those of the completed
     /// operations taken, and `optional_mark` of the indeterminate enqueues taken. The two identify the state.
@@ -124,7 +126,8 @@ struct Search<'a> {
 
 pub(super) fn search(queue: &Queue, meter: &mut Meter<'_>) -> Matching {
     let mut search = Search::new(queue);
-    // The score of a linearization that needs every indeterminate operation still grows on average.
+    // The penalty for each indeterminate operation used. It is low enough that the score still grows on average along a
+    // linearization that needs all of them.
     let cost = (0.6 * queue.dequeues.len() as f64 / queue.indeterminate() as f64).min(HIGHEST_COST);
     let score =
         |state: &State| (16.0 * (f64::from(state.matched) - cost * f64::from(state.indeterminate))) as i64;
@@ -160,7 +163,8 @@ pub(super) fn search(queue: &Queue, meter: &mut Meter<'_>) -> Matching {
         if visited.contains(&fingerprint) {
             continue;
         }
-        // A different choice of as many indeterminate operations rarely helps, so postpone it to the end.
+        // If the same completed operations were already reached with no more indeterminate ones, this state rarely
+        // helps. Postpone it until all others have been tried.
         if is_fresh && state.indeterminate > 0 {
             let fewest = cheapest.entry(search.required_mark as u64).or_insert(u32::MAX);
             if *fewest <= state.indeterminate {
@@ -216,7 +220,7 @@ impl<'a> Search<'a> {
                 .collect(),
             required_mark: 0,
             optional_mark: 0,
-            // Setting up takes time too, and a short search must notice a limit.
+            // Charge for the setup, and start above the threshold so that even a short search checks the limits once.
             steps: STEPS_PER_LOOK + dequeues.len() as u64,
         }
     }
@@ -375,8 +379,8 @@ impl<'a> Search<'a> {
     }
 }
 
-/// The remaining operations that were invoked before `deadline` and before any of them completed, in completion
-/// order. Also returns the earliest of their completions and `deadline`.
+/// The remaining operations that can go next, in completion order: those invoked before `deadline` and before any
+/// remaining operation completed. Also returns the minimum of `deadline` and their completions.
 fn available(remaining: &Remaining, mut deadline: u32, end: impl Fn(u32) -> End) -> (Vec<u32>, u32) {
     let mut places = Vec::new();
     for place in remaining.iter() {

@@ -4,8 +4,8 @@ use super::items::{Item, Kind, Occupied};
 use crate::history::OpId;
 use crate::search::collections::Violation;
 
-/// Violations among matched elements come first, because they need only a few operations. A lost element needs every
-/// earlier dequeue, since any of them could have taken it if its result were unknown.
+/// Finds a violation, preferring those among matched elements because they need only a few operations. A lost element
+/// needs every earlier dequeue, since any of them could have taken it if its result were unknown.
 pub(super) fn find(items: &[Item], is_fifo: bool) -> Option<Violation> {
     let stays = Stays::of(items.iter().filter(|item| item.kind == Kind::Matched));
     if is_fifo && let Some(violation) = overtaken(items, &stays).or_else(|| drained_out_of_order(items)) {
@@ -40,7 +40,7 @@ impl<'a> Stays<'a> {
         before.last().map(|&(_, item)| item)
     }
 
-    /// The first empty dequeue during all of which some element was present.
+    /// The first empty dequeue that is impossible because the queue held some element throughout its interval.
     fn never_empty(&self, items: &'a [Item]) -> Option<&'a Item> {
         let occupied = Occupied::by(self.0.iter().map(|&(from, item)| (from, item.dequeue.invoked)));
         let empties = items.iter().filter(|item| item.kind == Kind::Empty);
@@ -67,7 +67,7 @@ impl<'a> Stays<'a> {
     }
 }
 
-/// One element was enqueued before another, and dequeued after it.
+/// Finds an element that was enqueued before another one but dequeued after it.
 fn overtaken(items: &[Item], stays: &Stays<'_>) -> Option<Violation> {
     let matched = items.iter().filter(|item| item.kind == Kind::Matched);
     let pairs = matched.filter_map(|second| Some((stays.longest_before(second.enqueue.invoked)?, second)));
@@ -78,7 +78,7 @@ fn overtaken(items: &[Item], stays: &Stays<'_>) -> Option<Violation> {
     Some(Violation::among(operations.into_iter().flatten()))
 }
 
-/// Finds such a reordering within one drain.
+/// Finds an element that a drain returned after one that was enqueued later.
 fn drained_out_of_order(items: &[Item]) -> Option<Violation> {
     let mut latest = 0;
     let overtaken = items.iter().find(|item| {
@@ -89,8 +89,8 @@ fn drained_out_of_order(items: &[Item]) -> Option<Violation> {
     Some(Violation::among(operations.into_iter().flatten()))
 }
 
-/// More unmatched elements were ahead of a dequeue than indeterminate dequeues can have removed. Also returns when
-/// that dequeue completed.
+/// Finds a dequeue that had more unmatched elements ahead of it than the indeterminate dequeues can have removed. Also
+/// returns the time at which that dequeue completed.
 ///
 /// The violation has exactly one element too many. Without any of its enqueues, or with one more indeterminate
 /// dequeue, the counts are equal, so it is minimal unless it contains an earlier violation.
@@ -107,8 +107,8 @@ fn lost(items: &[Item], is_fifo: bool) -> Option<(Violation, u32)> {
     Some((Violation::minimal(keeping(items, left, deadline)), deadline))
 }
 
-/// The operations that show that an unmatched element stays until some time: the unmatched enqueues up to its own, and
-/// the dequeues that were invoked by then and returned something else.
+/// The operations that prove that `unmatched` is still in the queue at time `until`: the unmatched enqueues up to its
+/// own, and the dequeues that were invoked by then and returned something else.
 fn keeping(items: &[Item], unmatched: &Item, until: u32) -> Vec<OpId> {
     let needed = |item: &Item| match item.kind {
         Kind::Unmatched => item
