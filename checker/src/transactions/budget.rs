@@ -299,7 +299,7 @@ mod tests {
             );
         }
         let history = History::read(text.as_bytes(), None, &ReadOptions::default()).expect("a history");
-        // The million pairs of the two halves take some 50 MB.
+        // The two batches form a million pairs, which take about 50 MB.
         let little = TransactionOptions {
             memory_limit: Some(4 << 20),
             ..TransactionOptions::default()

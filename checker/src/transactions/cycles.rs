@@ -183,8 +183,8 @@ impl Component<'_> {
         vertex < self.transactions
     }
 
-    /// A cycle of permitted edges that begins with a wanted edge: there is one exactly if such an edge joins two
-    /// vertices of one strongly connected component.
+    /// Finds a cycle of permitted edges that begins with a wanted edge. One exists exactly if a wanted edge joins two
+    /// vertices of the same strongly connected component.
     fn any_cycle(
         &self,
         permitted: Permitted,
@@ -227,7 +227,7 @@ impl Component<'_> {
         best
     }
 
-    /// A cycle with exactly one rw edge, its first.
+    /// Finds a cycle that begins with an rw edge and has no other.
     fn single(&self, base: Permitted, effort: &mut usize) -> Option<Vec<Edge>> {
         let first = Permitted { rw: true, ..base };
         let rank = self.graph.ranks(|link| base.allows(link));
@@ -304,7 +304,7 @@ impl Component<'_> {
         best
     }
 
-    /// The shortest closed walk from `from` over usable edges. Steps into relays are free.
+    /// The shortest closed walk from `from` over usable edges. Steps into relays do not add to its length.
     fn walk_back(
         &self,
         from: Vertex,
@@ -387,8 +387,8 @@ impl Component<'_> {
     }
 }
 
-/// Advances a walk along an edge, unless that makes two rw edges in a row. Continuing an edge past a relay
-/// does not count.
+/// Advances a walk along an edge, or returns `None` if that makes two rw edges in a row. An rw edge that continues past
+/// a relay counts as one edge.
 fn step(stand: Stand, link: &Link, to: Vertex) -> Option<Stand> {
     let rw = link.relation == Relation::Rw;
     (!rw || !stand.after_rw || link.continues).then_some(Stand {

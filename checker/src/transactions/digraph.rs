@@ -8,7 +8,8 @@ use crate::verdict::{Evidence, Relation, Shape};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Grounds {
     pub(super) evidence: Evidence,
-    /// The minimum shape reported for a cycle with this edge. Weaker models do not justify the edge.
+    /// A cycle with this edge is reported as at least this shape, because models that allow the shape do not justify
+    /// the edge.
     pub(super) least: Shape,
     /// Whether the edge counts only in cycles that need neither process order nor real time.
     pub(super) data_only: bool,
@@ -22,8 +23,9 @@ impl Grounds {
         data_only: false,
     };
 
-    /// Reads and writes, where a write that was read may have aborted. If it did, that alone is
-    /// [`G1a`](crate::verdict::AnomalyKind::G1a), which every model that forbids `G1c` also forbids.
+    /// The edge follows from reads and writes, but relies on a write that was read and may have aborted. If it did
+    /// abort, the read alone is [`G1a`](crate::verdict::AnomalyKind::G1a), which every model that forbids `G1c` also
+    /// forbids. So a cycle with this edge is reported as at least `G1c`.
     pub(super) const UNLESS_ABORTED: Grounds = Grounds {
         least: Shape::G1c,
         ..Grounds::DATA
@@ -160,9 +162,9 @@ impl Digraph {
 /// mostly lead to later vertices, so the stack stays shallow and the ranks follow the order of the history.
 pub(crate) fn ranks<I: Iterator<Item = usize>>(vertices: usize, successors: impl Fn(usize) -> I) -> Vec<u32> {
     const UNVISITED: u32 = 0;
-    // A vertex on `open` holds its position there, from 1. Finished ones hold their rank, which counts down from the
-    // top and so is never below a position (Pearce, "A space-efficient algorithm for finding strongly connected
-    // components", 2016).
+    // For a vertex on the `open` stack, `numbers` holds its position there, counted from 1. For a finished vertex, it
+    // holds the rank. Ranks count down from `u32::MAX`, so a rank is never below a position (Pearce, "A space-efficient
+    // algorithm for finding strongly connected components", 2016).
     let mut numbers = vec![UNVISITED; vertices];
     let mut rank = u32::MAX;
     let mut open: Vec<u32> = Vec::new();

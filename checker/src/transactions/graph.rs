@@ -293,7 +293,7 @@ mod tests {
             let readers = some(&mut rng);
             let mut writers: Vec<(OpId, WriteId)> = Vec::new();
             for id in some(&mut rng) {
-                // Some write twice.
+                // Some transactions write twice.
                 for _ in 0..rng.random_range(1..3) {
                     writers.push((id, WriteId(writers.len() as u32)));
                 }

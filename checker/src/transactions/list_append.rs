@@ -1,10 +1,10 @@
 //! The list-append checker, in which each read shows the order of the writes before it.
 //!
-//! The longest read of a list gives the order of its versions, provided that every other read is a prefix of
-//! it. Appends that no read shows come after all that were read; their own order is unknown but unobserved,
-//! so it does not matter. This makes the dependency graph complete. If the graph is acyclic and none of the
-//! anomalies that need no graph occurs, any topological order of it is a serial order. With the real-time
-//! edges included, that order also respects real time.
+//! The longest read of a list gives the order of its versions, provided that every other read is a prefix of it.
+//! Appends that no read shows come after all that were read; their own order is unknown but unobserved, so it does not
+//! matter. So the graph contains every dependency. If the graph is acyclic and none of the anomalies that need no graph
+//! occurs, any topological order of it is a serial order. With the real-time edges included, that order also respects
+//! real time.
 //!
 //! If lost updates are allowed, a store may buffer appends until commit and place them after whatever has
 //! committed meanwhile. Where a transaction sees its own appends then says nothing about their final position
@@ -27,7 +27,7 @@ pub(super) struct Lists<'a> {
     lists: Vec<List<'a>>,
     /// The place of a write's element in the order of its list, [`UNREAD`] if no read shows it.
     places: Vec<u32>,
-    /// Whether some read shows a write of the transaction.
+    /// For each transaction, whether some read shows one of its writes.
     seen: Vec<bool>,
     /// Elements that no transaction wrote.
     garbage: Numbers<'a>,
@@ -479,8 +479,8 @@ impl<'a> Lists<'a> {
         let list = &self.lists[key as usize];
         let end = list.agreed.unwrap_or(list.order.len());
         let mut committed: Vec<(usize, OpId, WriteId)> = Vec::with_capacity(end);
-        // The last writer that certainly committed. Those after it may have aborted, so no cycle may depend
-        // on them.
+        // The last writer that certainly committed. The indeterminate writers after it may have aborted, so it also
+        // gets a direct edge to the next committed writer, and a cycle need not pass through them.
         let mut certain: Option<OpId> = None;
         for (at, element) in list.order[..end].iter().enumerate() {
             let Some(write) = element.write else { continue };
@@ -524,8 +524,8 @@ impl<'a> Lists<'a> {
         graph.link_all(&latest, unread, Relation::Rw, Grounds::DATA);
     }
 
-    /// Orders a reader of the first `len` elements before the first append that it did not see. If it saw all
-    /// of them, adds it to `latest`.
+    /// Orders a reader of the first `len` elements before the first append that it did not see. If it saw every append
+    /// in `committed`, adds the reader to `latest` instead.
     fn link_first(
         &self,
         reader: OpId,
@@ -544,8 +544,8 @@ impl<'a> Lists<'a> {
         }
     }
 
-    /// An indeterminate transaction whose write was read has committed, unless the store allows aborted
-    /// reads. A ww edge that involves one is therefore less certain.
+    /// The grounds of a ww edge between two writers. The edge is less certain if one of them is indeterminate: that its
+    /// write was read proves a commit only if the store allows no aborted reads.
     fn grounds(&self, one: OpId, two: OpId) -> Grounds {
         let certain = |id| self.transactions.outcome(id) == Outcome::Ok;
         if certain(one) && certain(two) {

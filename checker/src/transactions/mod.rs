@@ -222,7 +222,7 @@ fn decide(
         }));
     }
     let mut analysis = by_graph(&transactions, &prefilled, criteria, budget);
-    // A stronger model infers more dependencies, so its search may succeed where this one was given up.
+    // If a search was abandoned, retry with stronger models. They infer more dependencies, so their search may succeed.
     let orders = Evidence::ALL
         .into_iter()
         .rev()
@@ -422,13 +422,15 @@ fn seek(
         true => AnomalyKind::NoSnapshotOrder(respects),
         false => AnomalyKind::NoSerialOrder(respects),
     };
-    // One of several models may require an order that does not prove the others.
+    // With several requested models, one may require an order that does not satisfy the others. Search for such orders
+    // too: finding one proves nothing, but its absence is a violation.
     let needed = whole.into_iter().chain(apart.clone().rev());
     let needed = needed.filter(|order| !proves(order) && options.forbids(none(order.0, order.1)));
     let apart = apart.filter(proves).take(1);
     let (mut given_up_whole, snapshots_do) = (false, apart.clone().count() > 0);
     for (respects, snapshots) in whole.into_iter().filter(proves).chain(apart).chain(needed) {
-        // If snapshots suffice, spend the remaining time on them.
+        // If a search for a serial order was abandoned and an order of snapshots is enough, skip the other serial
+        // searches and spend the remaining time on snapshots.
         if given_up_whole && snapshots_do && !snapshots {
             continue;
         }
@@ -450,8 +452,8 @@ fn seek(
                      every read reached its limit"
                         .to_owned(),
                 );
-                // For serial orders of lists the graph is complete: an acyclic history without an order is
-                // internally inconsistent.
+                // A search for a serial order of lists does not count as abandoned. Their graph contains every
+                // dependency, so an acyclic history can lack an order only by being internally inconsistent.
                 if snapshots || seeker.transactions.form == Form::RwRegister {
                     given_up.push(none(respects));
                 }

@@ -36,7 +36,7 @@ pub(super) struct Registers<'a> {
     orders: Orders,
     /// The first and the last version of each key that a transaction touched, by key.
     touches: Vec<Vec<Touch>>,
-    /// Whether some read shows a write of the transaction.
+    /// For each transaction, whether some read shows one of its writes.
     seen: Vec<bool>,
     assumed: Vec<(Because, Grounds)>,
 }
@@ -412,7 +412,7 @@ impl<'a> Registers<'a> {
                 .iter()
                 .map(|order| (self.transactions.write(order.after).by, order.after))
                 .collect();
-            // The groups are sorted by version, like the reads.
+            // The groups and the reads are both sorted by version, so the reads of earlier versions can be dropped.
             reads = &reads[reads.iter().take_while(|&&(other, _)| other < version).count()..];
             let of_version = reads.iter().take_while(|&&(other, _)| other == version);
             let readers: Vec<OpId> = of_version.map(|&(_, id)| id).collect();
@@ -442,8 +442,8 @@ impl<'a> Registers<'a> {
         }
     }
 
-    /// The pairs of transactions in which the second overwrote the first, under any assumptions. A process or
-    /// real-time edge for such a pair adds nothing, and would make a cycle look weaker than it is.
+    /// The pairs of transactions in which the second certainly overwrote the first. Inferring the same ww edge from
+    /// process order or real time adds nothing, and would make a cycle look weaker than it is.
     fn certainly_replaced(&self) -> Vec<(OpId, OpId)> {
         let certain = self.orders.all().iter();
         let certain = certain.filter(|order| self.grounds(order.because).is_certain());
@@ -549,9 +549,9 @@ impl<'a> Registers<'a> {
 /// What is known of one key while going through a transaction.
 struct Known<'a> {
     key: u32,
-    /// The version that was read before anything was written.
+    /// The version that the transaction read first, if its first step on the key was a read.
     read: Option<Version>,
-    /// The version that was read last before anything was written.
+    /// The version that the transaction read last before it wrote the key.
     replaces: Option<Replaced>,
     /// The last write.
     written: Option<WriteId>,

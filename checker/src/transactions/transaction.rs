@@ -76,7 +76,7 @@ pub(super) struct Write {
     pub(super) replaced: bool,
 }
 
-/// The values of all operations, packed. Offsets beyond the history's own are those of `loose`.
+/// The values of all operations, packed. An offset past the end of `pooled` refers to `loose`.
 struct Values<'a> {
     pooled: &'a Packer,
     /// Nil, then the values that the history does not hold packed.
@@ -372,7 +372,7 @@ impl<'p> Parser<'p> {
                 }
                 Kind::Write => self.add_write(operation.id(), key),
             };
-            // Nil is the first of the loose values.
+            // A step without a value points to nil, which is the first of the loose values.
             let value = value.map_or(values.pooled.end(), |value| offset + value.offset_in(list));
             self.steps.push(StoredStep { key, write, value });
         }

@@ -99,7 +99,8 @@ impl TransactionAnalysis {
 
 fn counterexample(history: &History, worst: &Anomalies, sentence: String, init: Value) -> Counterexample {
     let case: &Case = &worst.cases[0];
-    // An indeterminate operation does not end the prefix, whenever its `info` was recorded.
+    // The prefix ends at the last completion. Indeterminate operations do not count, no matter when their `info` was
+    // recorded.
     let last = case
         .transactions
         .iter()

@@ -36,16 +36,16 @@ pub(super) enum Because {
     Realtime,
 }
 
-/// What one transaction touched of one key.
+/// The first and the last version of one key that one transaction read or wrote.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Touch {
     pub(super) by: OpId,
     pub(super) process: u64,
     pub(super) invoked: u32,
     pub(super) completed: u32,
-    /// What it read first, or else wrote.
+    /// The version that the transaction read first or, failing that, the one that it wrote.
     pub(super) first: Version,
-    /// What it wrote last, or else read.
+    /// The version that the transaction wrote last or, failing that, the one that it read.
     pub(super) last: Version,
 }
 
@@ -153,7 +153,7 @@ impl Because {
     }
 }
 
-/// The vector of orders may have grown to twice their size.
+/// The memory for this many orders. It is doubled, because a growing vector may have twice the capacity that it needs.
 fn bytes_of(orders: usize) -> u64 {
     (orders * 2 * size_of::<Order>()) as u64
 }

@@ -5,10 +5,11 @@
 
 use crate::history::Packed;
 
-/// Writes by their numbers. The methods take a function from a number to that write's key and value.
+/// An index from key and value to write number. It stores only fingerprints, so its methods take a function that
+/// returns the key and value of a write.
 #[derive(Default)]
 pub(super) struct WriteIndex {
-    /// By key, where its entries start; then where the last ones end.
+    /// The start of each key's entries in `entries`, followed by the end of the last key's.
     starts: Vec<u32>,
     /// Fingerprints of values, each with its write.
     entries: Vec<(u64, u32)>,

@@ -234,7 +234,8 @@ fn contradiction(flows: &Flows, account: &Value, before: Seen<'_>, after: Seen<'
     Finding::new(Some(account.clone()), sentence, named)
 }
 
-/// The balance of a missing account until its first transfer, from the header's `untouched-balance`.
+/// The balance to assume for an account that a read omits and that no transfer has touched yet. It comes from the
+/// header's `untouched-balance`.
 struct Untouched {
     balance: Option<Amount>,
     /// By account, the completion position and ID of the first completed transfer.
@@ -242,7 +243,8 @@ struct Untouched {
 }
 
 impl Untouched {
-    /// Unless a requested model forbids stale reads, any read may be ordered before all transfers.
+    /// Records when each account was first touched, but only if a requested model forbids stale reads. Otherwise any
+    /// read may be ordered before all transfers, so every account counts as untouched.
     fn of(history: &History, options: &TransactionOptions) -> Untouched {
         let mut untouched = Untouched {
             balance: Amount::in_header(history, "untouched-balance"),
@@ -293,7 +295,8 @@ fn as_vector(output: &Value) -> Option<&[Value]> {
     output.as_list().filter(is_vector)
 }
 
-/// A vector does not name its accounts. If transfers number them otherwise than from 0, balances would be misread.
+/// Rejects transfers that name an account outside the vector of balances that reads return. A vector does not name its
+/// accounts, so balances would be misread if transfers did not number them from 0.
 fn refuse_accounts_beyond_vector(history: &History) -> Result<(), HistoryError> {
     let reads = history
         .operations()

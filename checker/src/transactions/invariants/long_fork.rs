@@ -46,7 +46,7 @@ pub(in crate::transactions) fn check_within(
     let written = writes(history, budget)?;
     let mut groups = groups(history, written, &mut findings, budget)?;
     for (keys, reads) in &mut groups {
-        // The reads are sorted, and each is compared with the previous one.
+        // Charge for sorting the reads and comparing each with the previous one.
         if !budget.goes_on(reads.len().saturating_mul(2 * keys.len())) {
             break;
         }
@@ -103,7 +103,7 @@ fn writes(history: &History, budget: &mut WorkBudget) -> Result<Written, History
                 ));
                 return Err(history.malformed(operation.id(), flaw));
             }
-            // A retry writes the same value, and may succeed.
+            // If the earlier write failed, this one is a retry of it and may succeed, so it becomes the writer.
             if history.operation(*by).outcome() == Outcome::Fail {
                 *by = operation.id();
             }

@@ -307,7 +307,8 @@ impl<'a> Numbers<'a> {
             let completed = self.history.operation(read.by).record().completed;
             let nth = |(key, number): &(Value, i64)| {
                 let at = usize::try_from(number.checked_sub(1)?).ok()?;
-                // An increment invoked after the read shows that the number is wrong, not when it was read.
+                // Ignore an increment that was invoked after the read completed. It shows that the number is wrong, and
+                // says nothing about when the read took effect.
                 asked.get(key)?.get(at).copied().filter(|&at| at < completed)
             };
             let from = read.saw.iter().filter_map(nth).max().unwrap_or(0);
@@ -480,8 +481,9 @@ impl<'a> Numbers<'a> {
     }
 }
 
-/// Whether the revisions are global, so that they order increments of different keys. They may be per key if
-/// they always differ from each key's numbers by a constant, and per partition if one occurs twice.
+/// Whether the revisions are global, so that they order increments of different keys. Two signs count against that. If
+/// each key's revisions differ from its numbers by a constant, they may be counted per key. If a revision occurs twice,
+/// they may be counted per partition.
 fn are_of_the_store(by_key: &BTreeMap<&Value, Vec<(i64, i64, OpId)>>) -> bool {
     let mut all: Vec<i64> = by_key.values().flatten().map(|&(_, rev, _)| rev).collect();
     all.sort_unstable();

@@ -12,7 +12,7 @@ pub(super) struct Seen {
     pub(super) key: Value,
     /// The key to report, if it differs from the `key` used for comparison.
     pub(super) name: Value,
-    /// What it saw or wrote.
+    /// The revision or number that the operation saw or wrote.
     pub(super) at: i64,
     /// Whether it wrote the value, so that no earlier operation can have seen it.
     pub(super) writes: bool,

@@ -359,7 +359,8 @@ impl Case<'_> {
     fn sequence(&self, watch: &Watch, findings: &mut Findings, budget: &mut WorkBudget) -> bool {
         let by = watch.by;
         let mut last = watch.from;
-        // One watch can repeat thousands of changes. It gives one example of a kind, so that other watches are shown too.
+        // One watch can repeat thousands of changes. Keep only one example of each kind per watch, so that the examples
+        // cover other watches too.
         let mut reported = BTreeSet::new();
         for (place, (rev, key, value)) in watch.changes.iter().enumerate() {
             let earlier = watch.changes[..place].iter().rev();
@@ -548,7 +549,8 @@ impl Case<'_> {
                 let at = last.entry(key).or_insert(*rev);
                 *at = (*at).max(*rev);
             }
-            // A watch may lag, but the changes that it reported have happened.
+            // A watch may lag, so it is not checked for staleness. But the changes that it reported have happened, so
+            // later operations must see them.
             let latest = last.into_iter().map(|(key, rev)| {
                 Seen::new(self.history.operation(watch.by), key.clone(), rev, false).telling()
             });
@@ -633,7 +635,8 @@ impl Case<'_> {
         if findings.kinds().into_iter().any(|kind| options.forbids(kind)) {
             return true;
         }
-        // Floors need consistent revisions. The register check ignores revisions.
+        // Floors need consistent revisions, so they are checked only if nothing was found so far. The register check
+        // ignores revisions and always runs.
         let agree = findings.is_empty();
         registers::check(self.history, options, findings, budget)
             && (!agree || floors::check(self, findings, budget))

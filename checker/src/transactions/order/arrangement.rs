@@ -83,11 +83,11 @@ pub(super) enum Tried {
 /// Step budget of a search: this many per part, plus `LEAST_STEPS`, which take a few seconds.
 const STEPS_PER_PART: usize = 4096;
 const LEAST_STEPS: usize = 1 << 28;
-/// A search that can only strengthen the witness gets this fraction of them.
+/// The step budget is divided by this for a search that can only strengthen the witness.
 const OPTIONAL_SHARE: usize = 64;
 
-/// Searches for an order of some of the transactions that follows the permitted edges of their graph, also through
-/// other transactions. `is_needed` says whether the verdict depends on it.
+/// Searches for an order of the transactions marked in `among`. The order follows the permitted edges of the graph,
+/// including paths through other transactions. `is_needed` says whether the verdict depends on the result.
 pub(super) fn arrange(
     seeker: Seeker<'_, '_>,
     among: &[bool],
@@ -118,7 +118,8 @@ pub(super) fn arrange(
     }
 }
 
-/// The marks of snapshots have keys and versions of their own, which follow those of the registers.
+/// Builds the polygraph to solve. The marks that snapshots write (see the module documentation) get their own keys and
+/// versions, numbered after those of the registers.
 fn polygraph(
     seeker: Seeker<'_, '_>,
     footprints: Vec<(usize, Footprint)>,

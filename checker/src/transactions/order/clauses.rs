@@ -27,7 +27,7 @@ impl Not for Literal {
 }
 
 struct Clause {
-    /// The first two of a learned clause are watched.
+    /// The clause's literals. In a learned clause, the first two are watched.
     literals: Vec<Literal>,
     /// The clauses that it was resolved from.
     parents: Vec<u32>,
@@ -37,13 +37,13 @@ struct Clause {
 
 #[derive(Clone, Copy, Default)]
 struct Variable {
-    /// Its literal that is true.
+    /// Whichever of the variable's two literals is true, or `None` if it is unassigned.
     value: Option<Literal>,
     /// How many decisions had been made when it got its value.
     level: usize,
     /// The clause that forced the value, unless it was decided.
     reason: Option<u32>,
-    /// Whether the running analysis of a conflict has met it.
+    /// Whether the current conflict analysis has visited the variable.
     is_seen: bool,
 }
 
@@ -214,7 +214,8 @@ impl Clauses {
         }
     }
 
-    /// The support of all clauses that a conflict without decisions follows from.
+    /// Collects the support of every clause that `conflict` was derived from. The conflict must not depend on a
+    /// decision.
     fn support(&self, conflict: u32) -> Vec<u32> {
         let mut is_visited = vec![false; self.clauses.len()];
         let (mut stack, mut support) = (vec![conflict], Vec::new());

@@ -158,7 +158,8 @@ impl<'p, 'a> Projection<'p, 'a> {
                     Some(last.map_or(INITIAL, |write| write.0))
                 }
             };
-            // Later steps find what the first one left.
+            // Only a transaction's first step on a key finds another's version. Its later steps find what the first one
+            // left.
             let (_, new) = met.meet(key);
             footprint
                 .finds

@@ -2,11 +2,10 @@
 //!
 //! An order that respects real time is sought first, without a graph ([`sweep`]).
 //!
-//! For lists the dependency graph is complete, and any topological order of it is a witness. For registers it
-//! is not, so the order of the writes that no read relates is searched for ([`arrangement`], [`polygraph`]).
-//! If none exists, the history has no serial order even if its graph is acyclic (view serializability,
-//! Papadimitriou 1979), and a small subset of transactions without an order is the proof. The problem is
-//! NP-complete, so the search is bounded.
+//! For lists the graph contains every dependency, so any topological order of it is a witness. For registers, reads
+//! leave some writes unordered, so their order is searched for ([`arrangement`], [`polygraph`]). If none exists, the
+//! history has no serial order even if its graph is acyclic (view serializability, Papadimitriou 1979), and a small
+//! subset of transactions without an order is the proof. The problem is NP-complete, so the search is bounded.
 //!
 //! If snapshot isolation is enough, snapshots and commits are ordered in the same way. For lists, only unread
 //! appends then leave a choice ([`overlaps`]).
@@ -207,7 +206,8 @@ impl Seeker<'_, '_> {
         let Some(needed) = self.refutation(&all, respects) else {
             return Sought::Open;
         };
-        // For lists, the order of appends may depend on reads that the refutation does not name.
+        // Start from the transactions that the refutation names, if they suffice. For lists they may not, because the
+        // order of appends may depend on other reads.
         let mut core = if none(&needed) { needed } else { all };
         let mut size = core.iter().filter(|&&there| there).count();
         if self.transactions.form == Form::RwRegister && size > MOST_REDUCED {
@@ -233,7 +233,7 @@ impl Seeker<'_, '_> {
         }
         match size <= MOST_REPORTED {
             true => {
-                // Weaker evidence may be enough.
+                // Report the weakest evidence under which these transactions still have no order.
                 let least = Evidence::ALL
                     .into_iter()
                     .find(|&least| self.has_none(&core, least));

@@ -121,9 +121,9 @@ impl Polygraph {
         }
     }
 
-    /// A topological order, if there is one. Writers come in completion order and other nodes as early as
-    /// possible, which suits stale reads. Independent components come smallest first, so that a hard one
-    /// cannot hide an easy one.
+    /// The topological order that the search starts from, if there is one. Writers come in completion order and other
+    /// nodes as early as possible, which suits stale reads. Independent components come smallest first, so that a hard
+    /// one cannot use up the budget before an easy one is reached.
     fn first_order(&self) -> Option<Vec<u32>> {
         let count = self.nodes.len();
         let mut successors: Vec<Vec<u32>> = vec![Vec::new(); count];
@@ -132,7 +132,8 @@ impl Polygraph {
                 successors[from as usize].push(to);
             }
         }
-        // A node took effect before any of its successors completed, which also places indeterminate transactions.
+        // A node took effect before any of its successors completed, so it inherits their earliest deadline. This also
+        // gives indeterminate transactions a deadline.
         let mut deadlines: Vec<u32> = self.nodes.iter().map(|node| node.completed).collect();
         for &at in self.topological(&successors, |_| ())?.iter().rev() {
             for &(from, _) in &self.nodes[at as usize].predecessors {
@@ -161,7 +162,7 @@ impl Polygraph {
             .filter(|&at| waits[at] == 0)
             .map(|at| (priority(at), at))
             .collect();
-        // Kept out of the heap, which they would make deep.
+        // The nodes without predecessors stay in a sorted list, because they would make the heap large and slow.
         sources.sort_unstable();
         let mut sources = sources.into_iter().peekable();
         let mut order = Vec::with_capacity(waits.len());
@@ -205,11 +206,12 @@ struct Search {
     places: Vec<u32>,
     /// How many nodes of the order were replayed and found what they read.
     replayed: usize,
-    /// By key, its version after those nodes. By version, the one that it replaced.
+    /// For each key, its version after the replayed nodes. `replaced` holds, for each version, the one that it
+    /// replaced.
     current: Vec<u32>,
     replaced: Vec<u32>,
     clauses: Clauses,
-    /// By variable, its two versions; its positive literal puts the first one first.
+    /// For each variable, the two versions that it orders. Its positive literal means that they come in this order.
     pairs: Vec<(u32, u32)>,
     variables: FxHashMap<(u32, u32), Literal>,
     /// By node, the edge by which the running traversal reached it.
@@ -269,7 +271,8 @@ impl Search {
         }
     }
 
-    /// Replays the order up to a read that finds another version than its own, and chooses an order for the two.
+    /// Replays the order until a node finds a different version from the one that it read. Returns a literal that
+    /// orders the two versions, or `None` if the whole order replays.
     fn next_choice(&mut self) -> Option<Literal> {
         let Polygraph { nodes, versions, .. } = &self.graph;
         loop {
@@ -354,8 +357,9 @@ impl Search {
         }
     }
 
-    /// Marks the nodes that would precede `target` through these new edges but follow it in the order, and says whether
-    /// it is one of them itself. Paths without choices are followed first, so that a cycle has few choices.
+    /// Marks and returns the nodes that the new `edges` would force before `target`, but that do not precede it in the
+    /// current order. The flag is set if `target` is among them, which means a cycle. Edges that are not choices are
+    /// followed first, so that a cycle involves few choices.
     fn ancestors_after(&mut self, target: u32, edges: &[(u32, Cause)]) -> (Vec<u32>, bool) {
         let lowest = self.places[target as usize];
         let (mut plain, mut chosen) = (VecDeque::new(), VecDeque::new());

@@ -21,14 +21,16 @@ use crate::transactions::transaction::{Form, Step, Transactions};
 const NONE: u32 = u32::MAX;
 /// The sweep gives up after this many examinations per transaction of the history.
 const EFFORT: usize = 2048;
-/// It also gives up after this many per transaction without progress, clamped to the bounds below.
+/// The sweep also gives up after this many examinations per transaction without progress. The total is clamped to the
+/// bounds below.
 const STALL: usize = 64;
 const LEAST_STALL: usize = 1 << 14;
 const MOST_STALL: usize = 1 << 23;
 /// The set of dead ends is cleared when it reaches this size.
 const MOST_DEAD_ENDS: usize = 1 << 20;
 
-/// What a transaction does to one key. Versions are numbered like writes; the initial ones follow, by key.
+/// What a transaction does to one key. A version has the number of its write. The initial versions are numbered after
+/// all writes, in key order.
 #[derive(Clone, Copy)]
 struct Access {
     key: u32,
@@ -47,11 +49,12 @@ struct Version {
 
 #[derive(Clone, Copy)]
 struct Entry {
-    /// Its accesses end where those of the next transaction start.
+    /// The start of the transaction's entries in `Sweep::accesses`. They end where those of the next transaction start.
     first_access: u32,
-    /// It precedes every transaction that was invoked later than this.
+    /// The transaction must precede every transaction that was invoked after this position.
     deadline: u32,
-    /// The previous transaction of its process, or [`NONE`]. Times cannot order those with equal timestamps.
+    /// The previous transaction of its process, or [`NONE`]. It is needed because times cannot order transactions with
+    /// equal timestamps.
     previous: u32,
 }
 
@@ -183,7 +186,8 @@ impl<'a> Sweep<'a> {
         Some(())
     }
 
-    /// Also gives each writer the deadline of its readers.
+    /// Counts the readers of each version, and lowers each writer's deadline to those of its readers. Returns `None` if
+    /// a transaction read an intermediate or failed write.
     fn count_readers(&mut self) -> Option<()> {
         let transactions = self.transactions;
         for (id, transaction) in transactions.list.iter().enumerate().rev() {
@@ -293,7 +297,7 @@ impl<'a> Sweep<'a> {
         self.entries[id as usize].deadline
     }
 
-    /// Moves into the window every transaction that need not wait for one that is in it.
+    /// Moves into the window every transaction that was invoked before the earliest deadline in the window.
     fn admit(&mut self) {
         let mut horizon = self
             .window
@@ -321,7 +325,7 @@ impl<'a> Sweep<'a> {
         self.accesses(id).iter().all(may) && (previous == NONE || self.taken[previous as usize])
     }
 
-    /// The blind writes of a transaction that others read.
+    /// The transaction's blind writes whose versions other transactions read.
     #[inline]
     fn blind_writes(&self, id: u32) -> impl Iterator<Item = &Access> {
         let accesses = self.accesses(id).iter();
@@ -360,7 +364,8 @@ impl<'a> Sweep<'a> {
         }
     }
 
-    /// Whether another writer would have to overwrite one of its blind writes before the last reader was invoked.
+    /// Whether it is too early to take this transaction: another writer in the window would have to overwrite one of
+    /// its blind writes before the last reader of that write was invoked.
     fn is_too_early(&self, id: u32) -> bool {
         self.blind_writes(id).any(|write| {
             let last_reader = self.versions[write.leaves as usize].last_reader;

@@ -49,7 +49,7 @@ impl Promise {
 enum Scale<'n> {
     Time,
     Key(&'n Value),
-    /// Needed besides time, which does not order operations with equal timestamps.
+    /// The order within one process. `Time` does not imply it, because timestamps may be equal.
     Process(ProcessId),
     Revisions,
 }

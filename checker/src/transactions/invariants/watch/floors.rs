@@ -84,14 +84,14 @@ enum Clash {
         rev: i64,
         reporter: OpId,
     },
-    /// An operation found the value of this revision after another had shown a later value without a reported
-    /// revision.
+    /// An operation found the value written at `floor.rev`, although an earlier operation had already shown a newer
+    /// value, one without a reported revision.
     Back { floor: Floor, reporter: OpId },
     /// An indeterminate cas took effect, but expected a value that was never written.
     Baseless(OpId),
 }
 
-/// What has completed so far in a sweep.
+/// What the operations that have completed so far in a sweep imply for later ones.
 #[derive(Default)]
 struct Passed {
     highest: Option<FloorId>,
@@ -314,16 +314,16 @@ impl<'c> Floors<'c> {
         Ok(())
     }
 
-    /// The operation's floor, the revision of its key's last change up to that floor, and the reporter of
-    /// that change. `None` if the value that it found is at least as new.
+    /// Finds a change that overwrote the value that `op` found: the last change of its key up to its floor. Returns the
+    /// floor, the change's revision and its reporter. `None` if the value found is at least as new as that change.
     fn other_change(&self, op: OpId) -> Option<(FloorId, i64, OpId)> {
         let (access, floor) = (self.access(op)?, self.of[op.0 as usize]?);
         let changes = self.changes.get(&access.key)?;
         let made = changes.partition_point(|&(rev, ..)| rev <= self.all[floor.0].rev);
         let own = usize::from(self.reported_rev(op).is_some());
         let &(rev, value, reporter) = changes[..made - own].last()?;
-        // The floor may still be below the write that was found, and an older change cannot have overwritten
-        // that.
+        // The floor may still be below the revision of the write that was found. A change older than that write cannot
+        // have overwritten it, so it does not count.
         let found_at = access
             .source
             .and_then(|source| Some(self.reported_rev(source)?.0));
@@ -459,7 +459,8 @@ impl Floors<'_> {
         std::iter::successors(Some(op), next).collect()
     }
 
-    /// The chain of floors that leads to `floor`, without the watches that only raise it above `needed`.
+    /// The chain of floors that leads to `floor`. A step by rule 4 is omitted if the floor had already reached `needed`
+    /// without it.
     fn chain(&self, mut floor: Floor, mut needed: i64) -> Vec<Floor> {
         let mut chain = Vec::new();
         loop {

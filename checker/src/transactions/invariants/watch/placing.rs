@@ -149,7 +149,7 @@ struct Part {
 /// A state of the search.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Configuration {
-    /// The number of moments passed, and of applied writes with a reported revision.
+    /// The number of moments passed. `made` counts the applied writes that have a reported revision.
     passed: usize,
     made: usize,
     /// What was invoked and has not taken effect, in the order of invocation.
@@ -360,7 +360,8 @@ impl Part {
                 Some(rev) => self.revisions[now.made] == rev,
                 None => !self.watched[now.made],
             };
-            // An overwritten value never returns, and an unobserved write is useful only to make a cas fail.
+            // Try an optional write only if a failed cas needs the current value to be gone. Never overwrite a value
+            // that another operation still needs, because it cannot return.
             step.writes
                 && has_room
                 && self.can(now, step)
