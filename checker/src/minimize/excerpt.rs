@@ -44,7 +44,8 @@ impl Excerpt<'_> {
             return alone;
         }
         let mut left = OPERATION_BUDGET;
-        // Zeller & Hildebrandt, "Simplifying and isolating failure-inducing input", 2002: larger parts first.
+        // Delta debugging: try removing chunks of the other operations, halving the chunk size in each round (Zeller &
+        // Hildebrandt, "Simplifying and isolating failure-inducing input", 2002).
         let mut part = others.len().div_ceil(2);
         loop {
             let mut at = 0;
@@ -79,7 +80,8 @@ impl Excerpt<'_> {
     fn with_writers(&self, whole: &FxHashSet<OpId>, writers: &FxHashMap<Version, OpId>) -> Vec<Kept> {
         let seen = whole.iter().flat_map(|&op| self.seen(self.history.operation(op)));
         let mut wrote: FxHashSet<OpId> = seen.filter_map(|seen| writers.get(&seen).copied()).collect();
-        // Omitting a transfer would make later balances look wrong.
+        // For a stale read of a bank, also keep the transfers invoked before the last completion in `whole`. Omitting
+        // one would make later balances look wrong.
         if self.found.anomaly == Anomaly::Isolation(AnomalyKind::StaleRead) && self.model == ModelName::Bank {
             let ends = whole
                 .iter()

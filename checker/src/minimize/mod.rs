@@ -13,10 +13,10 @@ use excerpt::Excerpt;
 
 /// Reduces an invalid history to the operations of its counterexample, in Ordeal's format.
 ///
-/// An operation that the counterexample treats as indeterminate gets an unknown outcome and a new process,
-/// since a process issues nothing after an indeterminate operation. In a violation of sequential consistency,
-/// operations stay unchanged. All others are dropped, which leaves the history invalid, except that for
-/// registers and transactions the writers of the values read are kept. Imported histories, which are ordered
+/// An operation that the counterexample treats as indeterminate gets an unknown outcome and a new process, since a
+/// process issues nothing after an indeterminate operation. In a violation of sequential consistency, the operations
+/// stay unchanged instead. Operations outside the counterexample are dropped, which leaves the history invalid. For
+/// registers and transactions, however, the writers of the values read are kept. Imported histories, which are ordered
 /// by line, get times that preserve that order.
 ///
 /// `analysis` must have been made with `options`. Returns `None` if it found no violation, or one of a broker or of
@@ -35,7 +35,7 @@ pub fn minimize(
         (Asked::Transactions, Ok(model)) if model.needs_whole_history() => return None,
         (Asked::Transactions, Ok(model)) => {
             let mut check_options = options.transactions_of(history);
-            // The header supplies these.
+            // Clear these options, because the reduced history's header supplies them.
             (check_options.registers.unwritten, check_options.bank.total) = (None, None);
             let excerpt = Excerpt {
                 history,
@@ -53,8 +53,7 @@ pub fn minimize(
                 known: question == Asked::Sequential || known(core.weakened, core.id),
             });
             let kept: Vec<Kept> = kept.collect();
-            // Under sequential consistency, an added writer that can come at any time could make the history
-            // valid.
+            // Add no writers under sequential consistency: one that can come at any time could make the history valid.
             let makers = match question {
                 Asked::Sequential => Vec::new(),
                 _ => makers(history, &kept, &found.init),
@@ -128,9 +127,9 @@ fn makers(history: &History, kept: &[Kept], init: &Value) -> Vec<Kept> {
     makers
 }
 
-/// Whether an operation can be kept as an indeterminate one of a new process. A failed operation cannot,
-/// since it had no effect. Nor can one invoked at the timestamp at which its process completed another, since
-/// it would be free to come first.
+/// Whether an operation can be kept as an indeterminate one of a new process. A failed operation cannot, since it had
+/// no effect. Neither can an operation that was invoked in the instant in which its process completed another: in a new
+/// process, it could be ordered before that one.
 fn may_have_happened(history: &History, kept: &[Kept], op: OpId) -> bool {
     let operation = history.operation(op);
     let follows = |before: &Kept| {

@@ -74,11 +74,12 @@ pub(crate) fn dequeue(result: Option<Value>) -> Invocation {
 #[derive(Debug)]
 pub(crate) struct Numbering<'h> {
     pool: &'h Pool,
-    /// The numbers of the integers below `dense`, which most histories use, or [`NEVER`].
+    /// For each integer below `dense`, its number, or [`NEVER`] if it has none yet. Most histories use only such
+    /// values.
     integers: Vec<u32>,
     dense: usize,
     words: FxHashMap<Word, u32>,
-    /// Values that have no word, or more than one.
+    /// The numbers of values without a unique word: pairs, and values that are not in the pool.
     others: FxHashMap<Value, u32>,
     count: u32,
 }

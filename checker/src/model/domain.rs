@@ -44,8 +44,8 @@ pub(crate) trait Domain: Sync {
         false
     }
 
-    /// Canonicalizes a state that no operation observes. If the value is not in `seen` and can become such a value
-    /// only by being overwritten, it is replaced by `instead`, for which the same must hold.
+    /// Merges states that no operation can observe. The value is replaced by `instead` if it is not in `seen` and only
+    /// an overwrite can turn it into a value in `seen`. `instead` must be such an unobservable value itself.
     fn forget(
         &self,
         state: <Self::Rules as Model>::State,

@@ -54,7 +54,8 @@ impl<M: Model> Domain for General<M> {
             let results = drained.as_list().unwrap_or_default().iter().cloned();
             return results.chain([Value::Nil]).map(Some).map(dequeue).collect();
         }
-        // An indeterminate drain may have removed any number of elements, but only those certainly enqueued matter.
+        // An indeterminate drain may have removed any number of elements. Only the elements that were certainly
+        // enqueued can need removing, so one indeterminate dequeue for each of them is enough.
         let is_certain = |op: &OpId| {
             let operation = moments.operation(*op);
             operation.f() == "enqueue"

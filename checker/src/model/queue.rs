@@ -121,10 +121,10 @@ impl Model for Fifo {
 
 /// The possible contents of a bag.
 ///
-/// An indeterminate dequeue removes an arbitrary element. Tracking every choice would take exponentially many
-/// states, but it is enough to record how many such dequeues followed which elements. A consistent choice exists
-/// exactly if, in every prefix, the remaining elements are at least as many as those dequeues (Hall 1935; the sets
-/// that they choose from are nested).
+/// An indeterminate dequeue removes an arbitrary element. Tracking every choice would take exponentially many states,
+/// so the elements are grouped into eras, which record only how many such dequeues followed them. The dequeues can be
+/// assigned distinct elements exactly if every prefix of the eras has at least as many remaining elements as dequeues
+/// (Hall 1935; the sets that they choose from are nested).
 ///
 /// Invariants: every era but the last has `taken > 0`, no era is empty, and every prefix of the eras has more
 /// elements than were taken (a fully consumed prefix is dropped). So there are no eras exactly if the bag is empty.

@@ -135,7 +135,7 @@ impl Model for RegisterRules {
     }
 
     fn only_observes(&self, operation: &Invocation) -> bool {
-        // A cas of a value to itself gives it a new revision.
+        // A successful cas is never read-only: even a cas of a value to itself gives it a new revision.
         operation.f == "get" || matches!(operation.result, Observed::Mismatch(_))
     }
 
@@ -195,8 +195,9 @@ fn matches_expected(value: &Value, rev: Option<i64>, expected: &Value, asked: Op
     }
 }
 
-/// The revision to store after a delete that returned revision `reported`. It is negated: stores disagree on the
-/// revision of an absent key, but none of the key's earlier revisions can match any more.
+/// The revision to store after a delete that returned revision `reported`. Stores disagree on the revision of an absent
+/// key, so all that is known is that the key's earlier revisions no longer match. The revision is negated to mark this
+/// case.
 pub(crate) fn gone_at(reported: Option<i64>) -> Option<i64> {
     reported
         .filter(|&reported| reported > 0)

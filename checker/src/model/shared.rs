@@ -180,7 +180,7 @@ impl PartialEq for Line {
     fn eq(&self, other: &Line) -> bool {
         let first = |line: &Line| line.places.get_min().map(|(place, _)| *place);
         let alike = self.hash == other.hash && self.len() == other.len();
-        // Queues that start at the same position may share nodes, which map comparison skips.
+        // Queues that start at the same position may share nodes. Compare them as maps, which skips the shared nodes.
         alike
             && match first(self) == first(other) {
                 true => self.places == other.places,

@@ -280,8 +280,8 @@ impl Frontier {
             if here.spare & bit != 0 && next != Some(here.state) {
                 return None;
             }
-            // An indeterminate operation may have come first even though this one does not need it. That
-            // matters only if it can lead to a different state.
+            // An indeterminate operation may have come first even though this operation does not need it. Ignoring that
+            // is safe only if there is none, or if this operation succeeds and leads to the same state either way.
             let to_one = matches!(action, Action::Writes(_) | Action::Exchanges { .. });
             let suffices = self.offers.is_empty() || to_one && next.is_some();
             if !suffices {
@@ -512,7 +512,8 @@ impl Frontier {
             match action {
                 Action::Reads(value) => wanted.push(value),
                 Action::Exchanges { from: Some(from), .. } => wanted.push(from),
-                // To hide this write, a write of the current value is enough.
+                // An indeterminate write of the current value is enough to hide this open write, so that value is
+                // wanted.
                 Action::Writes(_) if here.spare & (1 << slot) == 0 => {
                     wanted.push(here.state.value);
                 }

@@ -36,7 +36,8 @@ pub(super) struct Lane {
     /// Operations without effect that were open at an anchor. They are left out of the log and kept here
     /// until they complete.
     idle: FxHashSet<OpId>,
-    /// Number of entries that were waiting at the last look ahead past an open operation.
+    /// Number of entries that were waiting at the last look. A look is a check that treats open operations as
+    /// indeterminate.
     looked_at: usize,
     /// Number of events since that look.
     news: usize,
@@ -106,7 +107,7 @@ enum Known {
     Not,
 }
 
-/// Number of events kept before the anchor moves, so that a violation can be explained.
+/// Minimum number of events between anchors. They are kept so that a violation can be explained.
 const KEPT: usize = 128;
 /// Minimum number of completions between offline searches.
 const LEAST: usize = 16;
@@ -221,8 +222,8 @@ impl Lane {
     /// Processes the log as far as outcomes are known.
     pub(super) fn advance(&mut self, builder: &mut Builder, domain: &Registers) {
         self.take(builder, domain, Until::Unanswered);
-        // An operation that stays open for long must not hide a later violation, and it is safe to treat it
-        // as indeterminate. Such a look may scan the whole log, so it waits until a fraction of the log is
+        // An operation that stays open for long must not hide a later violation. So look ahead, treating it as
+        // indeterminate, which is safe. A look may scan the whole log, so it is due only once a fraction of the log is
         // new.
         let is_due = self.waiting() > LEAST.max(2 * self.looked_at) && self.news >= self.log.len() / PART;
         if self.stuck.is_none() && is_due {
@@ -259,8 +260,8 @@ impl Lane {
         explained && self.stuck.is_none()
     }
 
-    /// Whether a valid verdict of the offline search can be trusted. The search starts without a revision,
-    /// which permits more orders.
+    /// Whether a valid verdict of the offline search can be trusted. That search does not know the revision at the
+    /// anchor, so it may accept orders that the revision rules out.
     fn engines_know_all(&self) -> bool {
         !self.revisions.asked || self.anchor.state.rev.is_none()
     }
@@ -310,8 +311,8 @@ impl Lane {
         }
         let (state, known) = match certain {
             Some(state) => (state, Known::Certainly),
-            // If some operation is always in flight, no point has a known state. The frontier does not need
-            // one.
+            // If some operation is always in flight, there is no point with a known state. Anchor without one, since
+            // the frontier still holds every possible configuration.
             None if !self.frontier.is_partial() => (self.anchor.state, Known::Not),
             None => match self.frontier.decide() {
                 Some(state) => (state, Known::Possibly),
@@ -601,7 +602,8 @@ impl Lane {
 
     /// Restarts the frontier from `order`, a linearization of the processed part of the log.
     fn follow(&mut self, builder: &mut Builder, rules: &RegisterRules, order: &[OpId]) {
-        // The offline search starts without a revision.
+        // The offline search does not know the revision at the anchor, so its order may be wrong if operations compare
+        // revisions.
         if self.revisions.asked {
             return;
         }

@@ -41,9 +41,9 @@ pub(super) struct Online {
     forgot: bool,
     values_before: usize,
     violated: Option<u32>,
-    /// The index after the latest event at the last look.
+    /// The index of the next event at the time of the last look. A look is skipped if no event has arrived since.
     looked_at: Option<u64>,
-    /// The latest finished timestamp at a look that found every key valid.
+    /// The latest timestamp whose events had all arrived when a look found every key valid.
     fine_until: Option<Nanos>,
     budget: Budget,
 }
@@ -58,7 +58,7 @@ struct Held {
 const BYTES_PER_OPERATION: u64 = 256;
 /// Default memory limit, in bytes.
 const MEMORY: u64 = 256 << 20;
-/// Minimum allowance for values, in bytes, because discarding takes time too.
+/// Minimum memory allowance for values, in bytes. With less, too much time would go into discarding them.
 const LEAST_FOR_VALUES: usize = 64 << 10;
 
 impl Online {

@@ -39,9 +39,9 @@ pub(super) struct Whole {
     looked_at: u64,
     /// Memory limit for the history, in bytes. Events beyond it are dropped.
     room: u64,
-    /// The latest finished timestamp at a look that ran to completion and found no violation.
+    /// The latest timestamp whose events had all arrived when a look ran to completion and found no violation.
     fine_until: Option<Nanos>,
-    /// What a look has found.
+    /// The analysis of the violation that a look found, if any.
     found: Option<Analysis>,
 }
 
@@ -124,7 +124,7 @@ impl Whole {
         }
     }
 
-    /// What a look has found.
+    /// The analysis of the violation that a look found, if any.
     pub(super) fn noticed(&self) -> Option<Analysis> {
         let found = self.found.clone()?;
         Some(Analysis {

@@ -39,7 +39,7 @@ pub(super) struct Claim {
     pub(super) question: Option<Asked>,
     /// Whether only part of the history was checked.
     pub(super) streamed: bool,
-    /// The keys of all violations, where more than the first was asked for.
+    /// The keys of all violations, if the check was asked to continue after the first.
     pub(super) illegal_keys: Vec<Json>,
     /// The consistency models required of transactions. Older versions record them only in full results.
     pub(super) consistency_models: Option<Json>,

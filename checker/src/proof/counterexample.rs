@@ -17,7 +17,7 @@ use crate::verdict::{Asked, Counterexample};
 const STEPS: u64 = 2_000_000;
 /// Step budget when a cycle already proves the violation, or when the proof does not depend on the search.
 const FEW_STEPS: u64 = 100_000;
-/// A key or a counterexample of more operations than this is not searched.
+/// The reference search is skipped for a key or a counterexample with more operations than this.
 const MAX_SEARCHED: usize = 5000;
 /// Minimality takes one search per operation. For a collection with more than `LONG_COLLECTION` events, it is
 /// verified only if the counterexample has at most `MOST_RELAXED` operations.
@@ -27,7 +27,8 @@ const MOST_RELAXED: usize = 4;
 /// A counterexample has no operations if none were requested or the checker had discarded most of them.
 pub(super) const NO_OPERATIONS: &str = "the counterexample names no operations, so there is nothing to check";
 
-/// Describes a counterexample, given its operations and whether they are minimal. Only a note depends on it.
+/// Describes a counterexample, given its operations and whether they are minimal. The description affects only a note,
+/// never whether the proof holds.
 pub(super) type Describe<'a> = &'a dyn Fn(&Moments<'_>, &[OpId], bool) -> Counterexample;
 
 /// The operations that a counterexample names, looked up in the history.

@@ -211,7 +211,8 @@ impl Facts {
         in_time || in_process || source || taken || growing
     }
 
-    /// Whether the operation rules out that the register holds `value` both before and after it.
+    /// Whether the operation shows that the register did not hold `value` throughout: it wrote or saw another value, or
+    /// failed to match this one.
     fn excludes(&self, at: usize, value: &Value) -> bool {
         let Effect {
             saw, missed, made, ..
@@ -220,7 +221,8 @@ impl Facts {
     }
 }
 
-/// Whether what `a` saw lacks what `b` added, or cannot be an extension of what `b` saw.
+/// For a value that only grows, whether `a` must precede `b`. It must if the value that `a` saw lacks what `b` added,
+/// or cannot be an extension of what `b` saw.
 fn grown(a: &Effect, b: &Effect) -> bool {
     let Some(saw) = &a.saw else { return false };
     let text = |value: &Value| {
@@ -238,7 +240,7 @@ fn grown(a: &Effect, b: &Effect) -> bool {
         }
         (saw, None, Some(other)) if saw == other => false,
         (Value::Str(saw), None, Some(other)) => !saw.starts_with(&text(other)),
-        // An append always produces a string.
+        // `a` saw a non-string value. An append always produces a string, so `a` came before any append.
         (_, None, Some(_)) => true,
         (_, None, None) => false,
     }

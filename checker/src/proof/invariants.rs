@@ -6,7 +6,8 @@ use super::claim::{Claim, ClaimedVerdict, same};
 use super::outcome::{Fault, Proof, UNKNOWN};
 use crate::verdict::{Asked, Counterexample};
 
-/// Compares a claim with the violation that the invariants report now. Returns `None` if the claim is the model's.
+/// Compares a claim with the violation that the invariants report now. Returns `None` if the claim must be verified
+/// against the program's model instead.
 pub(super) fn verify(claim: &Claim, violation: Option<&Counterexample>, has_model: bool) -> Option<Proof> {
     let holds = |shown: &str| Proof::Holds {
         question: Asked::Transactions,

@@ -126,8 +126,8 @@ fn of_operations(
         with_domain(history, &by, question).map_err(|problem| CheckError::Init { model, problem })?
     };
     let proof = answers(claim.question.unwrap_or(Asked::Linearizable))?;
-    // Older results do not record the property. A wrong proof of linearizability may be a correct one of
-    // sequential consistency.
+    // Older results do not record the property, so linearizability is assumed. If the proof fails for that but holds
+    // for sequential consistency, it is undecided instead of wrong.
     let is_other = claim.question.is_none()
         && matches!(proof, Proof::Wrong(_))
         && matches!(answers(Asked::Sequential)?, Proof::Holds { .. });
@@ -170,7 +170,8 @@ impl Question<'_> {
             .refuse_other_values(domain.name())
             .map_err(CheckError::from)?;
         let subhistories = Subhistories::of(history, whole);
-        // A check that stopped early may not have known these values yet.
+        // A mismatch is ignored for an unknown verdict, because a check that stopped early may not have known these
+        // values.
         let fits = claim.check_settings(&domain.init_value(), subhistories.len());
         if let Err(fault) = fits
             && !matches!(claim.verdict, ClaimedVerdict::Unknown)

@@ -8,7 +8,8 @@ struct Piece {
     call: Invocation,
     invoked: usize,
     completed: usize,
-    /// The previous step of a drain, or the operation of the same process and instant, that must come first.
+    /// The piece that must come before this one: the previous step of its drain, or the operation that its process
+    /// completed in the instant of its invocation.
     after: Option<usize>,
     taken: bool,
 }

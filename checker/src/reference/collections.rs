@@ -65,8 +65,9 @@ fn reads<'h>(moments: &Moments<'h>) -> Vec<Timed<'h>> {
     }
 }
 
-/// A read takes effect after its invocation and after the first add of each of its elements. It must have every element
-/// that is in the set by then, and of two reads one must contain the other.
+/// Whether some read of a set is impossible. A read takes effect after its invocation, and after an add of each of its
+/// elements was invoked. It must return every element that is in the set by then. Also, of any two reads, one must
+/// contain the other.
 fn set_is_refuted<D: Domain>(domain: &D, moments: &Moments<'_>) -> bool {
     let mut numbering = Numbering::new(moments.history(), moments.operations());
     let mut numbers =
@@ -109,8 +110,8 @@ pub(crate) struct OutOfBounds {
     pub(crate) is_too_high: bool,
 }
 
-/// Finds a counter read that is out of bounds. Since the start or an earlier read, the adds that lie entirely
-/// in between took effect, and overlapping ones may have.
+/// Finds a counter read that is out of bounds. The bounds count from the initial value or from an earlier read: the
+/// adds that lie entirely in between took effect, and overlapping ones may have.
 pub(crate) fn out_of_bounds<D: Domain>(domain: &D, moments: &Moments<'_>) -> Option<OutOfBounds> {
     let pool = &moments.history().pool;
     let init = i128::from(domain.init_value().as_int()?);
@@ -210,8 +211,8 @@ pub(crate) struct LostElements {
     pub(crate) indeterminate: usize,
 }
 
-/// An element must be gone before a later dequeue finds the queue empty. In a FIFO queue, it must also be gone before an
-/// element that was enqueued later is dequeued.
+/// Finds elements that a queue lost. An element must be gone before a later dequeue finds the queue empty. In a FIFO
+/// queue, it must also be gone before an element that was enqueued later is dequeued.
 pub(crate) fn lost_elements<D: Domain>(domain: &D, moments: &Moments<'_>) -> Option<LostElements> {
     let mut numbering = Numbering::new(moments.history(), moments.operations());
     let all: Vec<Timed<'_>> = timed(moments).collect();

@@ -51,8 +51,8 @@ pub(crate) fn reference_search<D: Domain>(
     steps: u64,
 ) -> Ruling<StateOf<D>> {
     let case = Case::new(domain, moments);
-    // A step costs more with drains, whose steps it scans, and with grow-only states, for which it scans all
-    // read results.
+    // Lower the step limit where steps are expensive. With drains, each step scans the drains' pieces. With grow-only
+    // states, each step scans all read results.
     let drained = case
         .pieces
         .windows(2)
@@ -66,7 +66,8 @@ pub(crate) fn reference_search<D: Domain>(
         .sum();
     let steps = steps / (1 + drained / 8 + read / 64);
     for uses in [Uses::Few(1), Uses::Any, Uses::Near, Uses::Few(3), Uses::Counted] {
-        // With unlimited uses, a queue would grow forever.
+        // Skip the variants with unlimited uses unless the states are bounded. A queue, for example, would grow
+        // forever.
         let bounded = domain.compares_values() || case.grows;
         if matches!(uses, Uses::Any | Uses::Near) && !bounded {
             continue;
@@ -115,7 +116,8 @@ struct Case<'a, D> {
 struct Piece {
     op: OpId,
     call: Invocation,
-    /// The previous step of a drain, or the operation of the same process and instant, that must come first.
+    /// The piece that must come before this one: the previous step of its drain, or the operation that its process
+    /// completed in the instant of its invocation.
     after: Option<usize>,
 }
 

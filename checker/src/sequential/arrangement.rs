@@ -24,7 +24,8 @@ pub(super) fn arrange(graph: Graph, required: usize, meter: &mut Meter<'_>) -> A
     let mut arrangement = Arrangement::of(graph);
     let mut toll = Toll::new(meter);
     let found = arrangement.search(&mut toll);
-    // Minimization runs thousands of searches, each of which may end before it charges the meter.
+    // Charge the remaining work. Minimization runs thousands of searches, each of which may be too short to charge the
+    // meter on its own.
     let _ = toll.pay(arrangement.bytes());
     match found {
         Ok(true) => Answer::Legal(arrangement.order()),
@@ -243,8 +244,8 @@ impl Arrangement {
         Ok(true)
     }
 
-    /// Adds the edges implied by the lane's last write that precedes operation `at`. The lane's earlier
-    /// writes were handled when that write was propagated.
+    /// Finds the lane's last write that precedes operation `at`, and adds the edges that this implies. The lane's
+    /// earlier writes were handled when that write was propagated.
     fn follow_writes(&mut self, at: usize, lane: usize) {
         let key = self.keys[at].expect("it has lanes");
         let Lane { process, writes, .. } = &self.lanes[key][lane];
@@ -253,7 +254,7 @@ impl Arrangement {
         let Some(&write) = passed.checked_sub(1).map(|last| &writes[last]) else {
             return;
         };
-        // The write precedes the one that `at` read.
+        // If `at` read another write, this write must precede that one.
         if let Some(read) = self.sources[at]
             && read != write
         {

@@ -43,7 +43,7 @@ pub(crate) struct Program<'d, D: Domain> {
     /// becomes a process of its own, because it may take effect much later. Only the last operation of a
     /// process can therefore be indeterminate.
     pub(super) processes: Vec<Vec<Piece>>,
-    /// By process: where it branches off, if it stands for such an operation.
+    /// For each process that stands for such an indeterminate operation, where it branches off its original process.
     pub(super) branches: Vec<Option<Branch>>,
     pub(super) keys: usize,
     states: Catalogue<<D::Rules as Model>::State>,

@@ -88,7 +88,7 @@ pub(super) fn saturate<D: Domain>(program: &Program<'_, D>, domain: &D, meter: &
     if !register || counts > MOST {
         return Saturated::Nothing;
     }
-    // Besides the clocks, reads of the initial value may add an edge for each process and operation.
+    // Allow for more than the clocks: reads of the initial value may add an edge for each process and operation.
     let bytes = 3 * size_of::<u32>() * counts;
     if meter.allow(bytes as u64, 0).is_err() {
         return Saturated::Nothing;
@@ -101,7 +101,7 @@ pub(super) fn saturate<D: Domain>(program: &Program<'_, D>, domain: &D, meter: &
         match graph.count(&mut toll) {
             Ok(true) => {}
             Ok(false) => return Saturated::Contradiction,
-            // The constraints derived so far still hold.
+            // A limit was reached. Stop, and use the constraints derived so far, which still hold.
             Err(_) => break,
         }
         if toll.pay(graph.bytes()).is_err() || !matches!(graph.grow(&mut toll), Ok(true)) {
@@ -154,11 +154,11 @@ pub(super) struct Graph {
     pub(super) ops: Vec<OpId>,
     /// The process of each operation.
     pub(super) process: Vec<usize>,
-    /// Whether each operation took effect: it is required, or one that took effect read its value.
+    /// Whether each operation took effect: it is required, or an operation that took effect read its value.
     pub(super) happened: Vec<bool>,
     /// Each read with its key and source.
     pub(super) reads: Vec<(usize, u32, Source)>,
-    /// By key, the writes of each process that certainly happened, in its order.
+    /// For each key and process, the writes that certainly took effect, in process order.
     pub(super) writes: FxHashMap<u32, Vec<(usize, Vec<usize>)>>,
     /// The direct predecessors of each operation, other than the previous one in its process.
     pub(super) preceding: Vec<Vec<u32>>,
@@ -334,8 +334,8 @@ impl Graph {
                 break;
             }
             for (process, own) in writers {
-                // The process's last write before the read, and so its earlier ones, must precede the read's
-                // source.
+                // The process's last write that precedes the read must also precede the read's source. Its earlier
+                // writes then do too.
                 let passed = self.before.counts[read * self.before.processes + process] as usize;
                 let passed = own.partition_point(|&other| other - self.before.first[*process] < passed);
                 if let Some(&other) = passed.checked_sub(1).map(|last| &own[last])
@@ -344,7 +344,8 @@ impl Graph {
                 {
                     new.push((other, write));
                 }
-                // The process's first write after the source, and so its later ones, must follow the read.
+                // The process's first write that follows the source must also follow the read. Its later writes then do
+                // too.
                 let later = own.partition_point(|&other| !self.precedes(write, other));
                 if let Some(&other) = own.get(later)
                     && other != read

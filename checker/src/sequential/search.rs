@@ -60,7 +60,8 @@ pub(super) fn search<D: Domain>(program: &mut Program<'_, D>, meter: &mut Meter<
         Saturated::Order(graph) => {
             let before = graph.before.clone();
             match arrange(*graph, program.required(), meter) {
-                // Validity may depend on more than the reads-from relation.
+                // The arrangement respects only the reads-from relation, so its order may not replay. Then fall back to
+                // the depth-first search.
                 Answer::Legal(order) if !program.explains(&order) => before,
                 answer => return answer,
             }
@@ -81,7 +82,8 @@ pub(super) fn search<D: Domain>(program: &mut Program<'_, D>, meter: &mut Meter<
         program,
     };
     let found = walk.search(meter);
-    // Minimization runs thousands of searches, each of which may end before it charges the meter.
+    // Charge the remaining work. Minimization runs thousands of searches, each of which may be too short to charge the
+    // meter on its own.
     let _ = walk.look(meter);
     match found {
         Ok(true) => Answer::Legal(walk.order()),

@@ -447,7 +447,8 @@ fn any_order(history: &History, domain: &Registers, order: &mut Vec<OpId>, left:
         return true;
     }
     for process in 0..left.len() {
-        // Indeterminate operations do not block, so the first determinate one or any before it may come next.
+        // An indeterminate operation does not block its process. So the next operation can be any up to and including
+        // the process's first one with a known outcome.
         let known = left[process].iter().position(|op| !is_unknown(op));
         let next = known.map_or(left[process].len(), |known| known + 1);
         for at in 0..next {

@@ -158,7 +158,8 @@ fn cycle(claimed: &ClaimedCase<'_>, facts: &Facts<'_>) -> Result<(), Fault> {
         return Err(claimed.fault("there is no cycle"));
     }
     let is = kind_of(&edges);
-    // A cycle through an inferred order of versions is reported as G-single, although that order may also be certain.
+    // The checker reports a cycle through an inferred order of versions as G-single. That order may also be certain,
+    // which makes the cycle a stronger anomaly here, so accept the weaker claim.
     let understated = matches!(claimed.kind, AnomalyKind::Cycle(Shape::GSingle, evidence)
         if !facts.lists
             && facts.criteria.orders_versions(evidence) == Some(false)
@@ -221,7 +222,7 @@ fn incompatible(facts: &Facts<'_>, one: OpId, two: OpId, key: &Value) -> bool {
         })
 }
 
-/// Whether `reader` saw an intermediate write: one that another named transaction later overwrote itself.
+/// Whether `reader` saw an intermediate write: another named transaction wrote the value and then wrote the key again.
 fn intermediate(facts: &Facts<'_>, reader: OpId, key: &Value, named: &[OpId]) -> bool {
     facts.reads(reader, key).any(|(_, read)| {
         let last = facts.shown(read).last();

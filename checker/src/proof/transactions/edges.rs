@@ -34,7 +34,8 @@ impl Facts<'_> {
                 let certain = |id: OpId| self.of_id(id).outcome == Outcome::Ok;
                 match certain(from) && certain(to) {
                     true => rests,
-                    // If the indeterminate transaction aborted after all, reading its write is G1a.
+                    // The indeterminate transaction may have aborted. Reading its write would then be G1a, so the cycle
+                    // counts as at least G1c.
                     false => Rests {
                         least: rests.least.max(Shape::G1c),
                         ..rests
@@ -136,7 +137,8 @@ impl Facts<'_> {
         if self.predates(key, earlier) {
             return Some(DATA);
         }
-        // In the other order the two would depend on each other, by a write and a read: a G1c.
+        // If `by` read `earlier` and then wrote `later`, the opposite order would form a cycle of a ww and a wr edge,
+        // which is G1c. So a cycle that relies on this order counts as at least G1c.
         let replaced = self.replaced(by, key) == (Some(earlier), Some(later));
         let replaced = replaced.then_some(Rests {
             least: Shape::G1c,

@@ -21,7 +21,7 @@ pub(super) struct Facts<'a> {
     writers: FxHashMap<(Value, Value), (OpId, usize)>,
     /// The committed readers and their step indexes, by key.
     readers: FxHashMap<Value, Vec<(OpId, usize)>>,
-    /// By key: the first and the last version that a transaction touched, of registers.
+    /// For each register, the first and the last version that each transaction touched.
     touches: FxHashMap<Value, Vec<Touch>>,
     seen: Vec<bool>,
 }
@@ -210,8 +210,9 @@ impl<'a> Facts<'a> {
         self.prefilled.get(key).unwrap_or(&self.init)
     }
 
-    /// The only value from before the run that reads of a register show. Reads that began after a write of it had
-    /// completed do not count, unless they returned the initial value or their transaction wrote the key too.
+    /// The value that a register held before the run, if its reads show exactly one such value. A read is ignored if it
+    /// began after a write of the register had completed, unless it returned the initial value or its transaction also
+    /// wrote the register.
     fn prefilled(&self, key: &Value, first_written: u32) -> Option<&Value> {
         let mut values = self.readers(key).iter().filter_map(|&(id, at)| {
             let value = &self.of_id(id).steps[at].value;

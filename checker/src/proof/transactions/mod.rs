@@ -69,7 +69,7 @@ pub(super) fn verify(
         let problem = format!("{claimed}, but {asked} was requested; change --consistency-models to match");
         return Ok(Fault::new("consistency_models", problem).into());
     }
-    // What is malformed is bad input, not a wrong proof.
+    // Report a malformed history as an error in the input, not as a wrong proof.
     validate(history, model, &options)?;
     let anomalies = match named_anomalies(claim) {
         Ok(anomalies) => anomalies,

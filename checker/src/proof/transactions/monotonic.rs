@@ -258,8 +258,8 @@ impl Numbers {
     /// Sorts the operations topologically: each takes effect once no operation precedes it in any of its
     /// queues. Returns the first one that never can.
     fn without_place(&self, some: &[&Shown], respects: Evidence) -> Option<OpId> {
-        // For each queue: the operations that it still blocks, by start, and those that have not taken
-        // effect, by end.
+        // Each queue has two sets: the operations that it still blocks, sorted by start rank, and the operations that
+        // have not taken effect, sorted by end rank.
         let mut queues: BTreeMap<Queue<'_>, [BTreeSet<(Rank, usize)>; 2]> = BTreeMap::new();
         let mut held_by = vec![0_usize; some.len()];
         for (at, shown) in some.iter().enumerate() {

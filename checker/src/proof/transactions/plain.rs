@@ -56,7 +56,8 @@ struct Untouched {
 }
 
 impl Untouched {
-    /// Unless a requested model forbids stale reads, the balance applies to every read that returned nil.
+    /// Records each account's first completed transfer, but only if a requested model forbids stale reads. Otherwise
+    /// the untouched balance applies to every read that returned nil.
     fn of(history: &History, options: &TransactionOptions) -> Untouched {
         let in_time = (options.consistency_models.iter()).any(|model| model.forbids(AnomalyKind::StaleRead));
         let setting = history.header().other.get("untouched-balance");

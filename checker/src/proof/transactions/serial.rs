@@ -77,8 +77,8 @@ fn reads(id: OpId, step: &super::facts::Step, there: &Value) -> String {
 fn in_order(facts: &Facts<'_>, order: &[OpId], respects: Evidence) -> Result<(), Broken> {
     // The transaction with the latest invocation so far, overall or by process.
     let mut latest: FxHashMap<Option<u64>, OpId> = FxHashMap::default();
-    // By process, the transaction so far that is last in the history. Times cannot order those with equal
-    // timestamps.
+    // For each process, the highest transaction ID so far. IDs are compared because times cannot order transactions
+    // with equal timestamps.
     let mut turns: FxHashMap<u64, OpId> = FxHashMap::default();
     for &id in order {
         let transaction = facts.of_id(id);
