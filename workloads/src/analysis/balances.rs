@@ -12,7 +12,9 @@ const RECENT: usize = 64;
 pub(super) enum Discrepancy {
     AppliedTwice,
     FailedButApplied,
-    /// Acknowledged changes are absent. `for_good` is `None` if indeterminate changes could have made up for them later.
+    /// Acknowledged changes are absent from the read. `for_good` is whether the last read of the history is still
+    /// wrong. It is `None` if that read is correct, but later indeterminate changes could have made up for the missing
+    /// ones.
     Missing {
         for_good: Option<bool>,
     },
@@ -44,7 +46,7 @@ impl Excess {
         self.0.values().all(|(least, most)| *least <= 0 && 0 <= *most)
     }
 
-    /// Supposes that a change was applied `least` to `most` more times.
+    /// Updates the ranges on the assumption that `change` was applied between `least` and `most` more times.
     fn apply(&mut self, change: &Change<'_>, least: i64, most: i64) {
         for (account, amount) in &change.amounts {
             if let Some(excess) = self.0.get_mut(account) {

@@ -12,7 +12,7 @@ use super::timeline::{Harm, Injection, Timeline};
 
 /// How long after its end a fault can still cause a failure, in nanoseconds: elections and restarts take time.
 pub(super) const AFTERMATH_NS: u64 = 3_000_000_000;
-/// A write that was acknowledged at most this long before a power failure may have been on its way to a file.
+/// How long before a power failure an acknowledged write may still have been on its way to a file, in nanoseconds.
 const IN_FLIGHT_NS: u64 = 250_000_000;
 
 /// A cause, with the fault and the files that point to it.
@@ -74,7 +74,8 @@ pub(super) fn lost_writes(history: &History, timeline: &Timeline<'_>, loss: Disa
         .filter(|fault| fault.overlaps(from, to))
         .collect();
     let first = |harm: Harm| during.iter().copied().find(|fault| fault.harm == harm);
-    // A node that was down already when the write was made did not lose it.
+    // A node that was already down when the write was made cannot have lost it. So ignore the faults that began well
+    // before the write, unless they stopped a majority.
     let stops: Vec<&Injection> = (during.iter().copied())
         .filter(|fault| fault.stops_nodes())
         .filter(|fault| {
@@ -89,7 +90,8 @@ pub(super) fn lost_writes(history: &History, timeline: &Timeline<'_>, loss: Disa
     let same_leader = before
         .zip(after)
         .is_some_and(|(before, after)| before.node == after.node);
-    // Either no majority kept its state, or the leader came back without its own.
+    // Whether these faults can have erased a write: together they hit a majority, or one of them restarted the leader
+    // and it still leads.
     let erases = |faults: &[&Injection]| {
         let nodes: BTreeSet<&String> = faults.iter().flat_map(|fault| &fault.nodes).collect();
         let leader_is_back = |fault: &&Injection| {

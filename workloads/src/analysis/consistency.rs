@@ -56,7 +56,7 @@ impl Consistency {
         (name.transpose().and_then(Self::named)).context("`consistency` in the history's header")
     }
 
-    /// Fails unless histories of the workload `name`, whose model is `model`, can be checked against this one.
+    /// Fails unless the workload `name`, whose data model is `model`, can be checked against this consistency model.
     pub(crate) fn require_fit(self, name: &str, model: &str) -> Result<()> {
         let transactional = model.parse().is_ok_and(ModelName::is_transactional);
         match self {
@@ -78,7 +78,7 @@ impl Consistency {
                 "{} is a model for transactions, and the {name} workload has none; use --workload list-append",
                 promised.as_str()
             ),
-            // The checker would call every history valid.
+            // Under a model that allows wrong totals, the checker would call every bank history valid.
             Self::Transactions(promised) if model == "bank" && !promised.forbids(AnomalyKind::WrongTotal) => {
                 bail!(
                     "the bank workload cannot show a violation of {}; use --workload list-append, or --consistency \
@@ -143,7 +143,8 @@ mod tests {
 
     use super::*;
 
-    /// Checks operations that follow each other: process, function, argument and result. Process 9 ends the load.
+    /// Checks a history of operations that do not overlap, each given as (process, function, argument, result). Process
+    /// 9 stands for the nemesis, whose event ends the load.
     fn checked(model: &str, consistency: &str, operations: &[(u64, &str, Json, Json)]) -> Result<Analysis> {
         let mut lines = vec![json!({"ordeal": 1, "model": model, "consistency": consistency})];
         for (process, f, input, output) in operations {

@@ -20,7 +20,7 @@ pub(crate) const SKIPPED: &str = "skipped, not passed: ";
 pub(crate) const DEPENDENCIES: &str = "dependencies";
 /// The fewest operations of a kind that a run needs, however slow the system is.
 pub(crate) const FEWEST_OPERATIONS: u64 = 5;
-/// The time that a run needs in addition to one full-length fault, in seconds.
+/// The seconds that a run needs besides one fault of the maximum length. Used to suggest a longer time limit.
 const AROUND_A_FAULT_S: u64 = 10;
 
 /// `coverage` in `results.json`; `docs/formats.md` describes the fields.
@@ -85,7 +85,8 @@ fn never_faulted(history: &History, faults: &[Interval]) -> Vec<String> {
         .map(|fault| &fault.effect);
     let faulted: Vec<&str> = effects
         .flat_map(|effect| {
-            // A partition of a dependency cuts it from every other node, so it is the most frequent end of a cut link.
+            // Partitioning a dependency cuts its links to every other node. So the target of a partition is the node
+            // that the most cut links lead to.
             let cuts = || effect.links.iter().filter(|change| change.link.cut);
             let count = move |node: &nemesis::NodeId| cuts().filter(|change| change.to == *node).count();
             let most = cuts().map(|change| count(&change.to)).max();
@@ -164,14 +165,15 @@ impl Coverage {
         coverage
     }
 
-    /// How long each failover took that followed the isolation of a node.
+    /// The duration of each failover that followed the isolation of a node.
     fn takeovers_ms(&self) -> impl Iterator<Item = u64> {
         self.isolations
             .iter()
             .filter_map(|(_, isolation)| isolation.failover_ms)
     }
 
-    /// Returns the disjoint intervals in which some fault was active, and when the first fault started or the load ended.
+    /// Counts the faults. Returns the disjoint intervals in which some fault was active, and the end of the initial
+    /// fault-free period: the start of the first fault, or else the end of the load.
     fn count_faults(&mut self, history: &History) -> (Vec<(Nanos, Nanos)>, Option<Nanos>) {
         let (mut log, mut calm_until) = (FaultLog::default(), None);
         let (mut ready, mut standings) = (Vec::new(), Vec::new());
@@ -239,7 +241,7 @@ impl Coverage {
                 calm_succeeded += u64::from(succeeded);
             }
         }
-        // A system that fails most requests is not slow, and sustains no rate.
+        // Record a sustained rate only if most requests succeeded. Otherwise the system is failing, not slow.
         let calm_until = calm_until.filter(|until| until.0 > 0 && calm_succeeded * 2 > calm);
         self.sustained_rate = calm_until.map(|until| (calm as f64 / until.as_seconds()).round());
     }

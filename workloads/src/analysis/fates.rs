@@ -28,18 +28,19 @@ pub(super) struct MissedWrite<'a> {
     pub(super) fate: Fate,
     /// The operations that missed it, by invocation.
     pub(super) misses: Vec<Operation<'a>>,
-    /// The first of them via a node that was not isolated, or else the first.
+    /// The first miss at a node that was not isolated; if all were isolated, the first miss.
     pub(super) first_miss: Operation<'a>,
     /// The last moment before that miss at which the system may still have had it.
     pub(super) present_at: Nanos,
     /// Whether a read showed later elements of its collection without it, which a node that merely lags never does.
     pub(super) left_gap: bool,
-    /// Whether it is probably lost, though unproven: a node that must have had it missed it repeatedly or after a restart.
+    /// Whether an undecided write is probably lost. That takes two things: it was missed more than once or after a
+    /// restart, and it was missed at the leader or at a majority of the nodes.
     is_suspect: bool,
 }
 
-/// Every missed write, by invocation. The final reads start at `load_end`. Unless the system promises `real_time` order,
-/// it may hide writes, and only those that it lost are returned.
+/// Every missed write, by invocation. The final reads start at `load_end`. A system that does not promise `real_time`
+/// order is allowed to hide writes, so for it only the lost ones are returned.
 pub(super) fn missed_writes<'a>(
     history: &'a History,
     timeline: &Timeline<'_>,
@@ -113,7 +114,7 @@ fn trace<'a>(key: &Key<'a>, place: usize, timeline: &Timeline<'_>, load_end: Nan
         Some(last) if seen_after(last).is_some() => Fate::Hidden,
         Some(_) if ends_with(false) || gap.is_some() => Fate::Lost,
         Some(_) if sightings.is_empty() && timeline.is_cut_off(write) => Fate::Lost,
-        // Another node's lag outlasted the last read of the value.
+        // The write was seen after its first miss, so it survived. The later misses are put down to a lagging node.
         Some(_) if seen_after(misses[0]).is_some() => Fate::Hidden,
         None if !timeline.is_isolated(write) || !sightings.is_empty() => Fate::Hidden,
         _ => Fate::Undecided,

@@ -135,7 +135,8 @@ impl Interval {
     }
 
     fn applied(begun: Option<Nanos>, at: Nanos, applied: &Applied) -> Self {
-        // A manual fault is not announced, and is recorded only after its probes.
+        // A manual fault has no `Begin` note, and is recorded only after its probes have run. So derive its start from
+        // the time that it took.
         let injected = Nanos(at.0.saturating_sub(applied.took_ms.saturating_mul(1_000_000)));
         let fault = FaultSpec::from(&applied.fault);
         Self {

@@ -1,7 +1,7 @@
 //! Checks that a system makes progress again once every fault is healed.
 //!
-//! A stall is a finding only if the requests that fail at its end are of a kind that succeeded earlier, so that a flaw of
-//! the system file is not taken for one. Time in which the runner itself was kept waiting does not count.
+//! A stall is a finding only if the requests that fail at its end are of a kind that succeeded earlier. Otherwise a
+//! mistake in the system file would look like a stall. Time in which the runner itself was starved does not count.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -50,7 +50,7 @@ struct Healed<'a> {
     /// When the last fault was healed.
     at: Nanos,
     measured: Measurements,
-    /// The end and the length in milliseconds of each time in which the runner was starved.
+    /// Each period in which the runner was starved: its end, and its length in milliseconds.
     starved: Vec<(Nanos, u64)>,
 }
 
@@ -119,7 +119,8 @@ impl<'a> Healed<'a> {
         })
     }
 
-    /// The stall in `operations`, if some failed after both the last heal and the last one that made `progress`.
+    /// The stall at the end of `operations`, if any. It starts at the last heal or at the last operation that made
+    /// `progress`, whichever is later. There is a stall only if an operation has failed since then.
     fn stall(
         &self,
         operations: &[Operation<'a>],
@@ -152,14 +153,15 @@ impl<'a> Healed<'a> {
         self.stall(&writes, |write| write.outcome() == Outcome::Ok)
     }
 
-    /// No node has acknowledged a write for as long as the limit.
+    /// The finding, if no node has acknowledged a write within the recovery limit.
     fn stalled_cluster(&self) -> Option<Incident> {
         let stall =
             (self.stalled_writes()).filter(|stall| stall.counted_ms >= self.measured.recovery_limit_ms)?;
         Some(self.incident(&stall, None, "no node acknowledged a write"))
     }
 
-    /// Some nodes have served nothing for as long as the limit, not even one of the final reads that start at `load_end`.
+    /// The finding, if some nodes have served no request within the recovery limit. That includes the final reads,
+    /// which start at `load_end`.
     fn stalled_nodes(&self, load_end: Nanos) -> Option<Incident> {
         let mut by_node: BTreeMap<&str, Vec<Operation<'a>>> = BTreeMap::new();
         for operation in self.history.operations() {
@@ -282,7 +284,8 @@ mod tests {
     ];
     const NO_RECOVERY: &str = "No recovery after the faults were healed";
 
-    /// The headline, "doubt" or "", for a run with a fault from second 2 to 3 and a recovery limit of 60 s.
+    /// Analyzes a run with a fault from second 2 to 3 and a recovery limit of 60 s. Returns the finding's headline,
+    /// "doubt" if the run is inconclusive, or else "".
     fn check(fault: &Value, notes: &[(u64, Value)], operations: &[Did]) -> String {
         let mut events = vec![
             nemesis(

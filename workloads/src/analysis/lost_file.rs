@@ -17,7 +17,7 @@ use super::events::{Entry, Note};
 const WRITE_DELAY_NS: i64 = 250_000_000;
 /// Changes within this many nanoseconds count as a single write of a file.
 const WRITTEN_ONCE_NS: i64 = 100_000_000;
-/// The most files that are named where the clues fit several equally.
+/// The most files that are named when several fit the clues equally well.
 const MOST_NAMED: usize = 4;
 
 /// What is known of a failure besides its time.
@@ -117,7 +117,7 @@ fn rank_by_writes(file: &FileLoss, (first_acknowledged, last_invoked): (Nanos, N
     match file.lost {
         LossKind::FailedSync if late_by <= WRITE_DELAY_NS => Some(0),
         LossKind::Deletion => None,
-        // Data synced to a file is lost too if the file is reachable only by the lost name.
+        // If a file's only name is lost, its data is lost too, even the data that was synced.
         LossKind::Rename | LossKind::Name => (late_by <= WRITE_DELAY_NS).then_some(2),
         _ if was_being_written && late_by <= 0 => Some(1),
         _ if was_being_written && late_by <= WRITE_DELAY_NS => Some(3),

@@ -160,7 +160,7 @@ pub fn doubts(conduct: &Conduct, plan: &Plan) -> Vec<String> {
         }
     }
     for fault in &conduct.faults {
-        // A fault that found no target matters only if no other fault of its family took effect.
+        // A fault that was not applied, for lack of a target, is excused if another of its family took effect.
         let made_up_for = |other: &FaultRecord| other.family == fault.family && other.bit;
         if !fault.bit && (fault.applied || !conduct.faults.iter().any(made_up_for)) {
             doubts.push(format!("{} had no effect: {}", fault.description, fault.seen));
@@ -183,7 +183,8 @@ pub fn doubts(conduct: &Conduct, plan: &Plan) -> Vec<String> {
     doubts
 }
 
-/// What went wrong with the run itself. Too few operations and missing faults usually follow from it.
+/// The reasons that concern the run itself, such as a node that was killed from outside. They usually explain why
+/// operations or faults are missing.
 fn disruptions(conduct: &Conduct) -> Vec<String> {
     let mut doubts = Vec::new();
     for (node, how) in conduct.killed_by_others() {
@@ -263,7 +264,7 @@ fn all_lead(conduct: &Conduct) -> Option<String> {
     })
 }
 
-/// How long a majority may be without the writable node before another must take over. Most elections are faster.
+/// The time that a majority gets to replace the only writable node once it is gone. Most elections are faster.
 const TAKEN_OVER: Duration = Duration::from_secs(3);
 
 /// A reason to call the run inconclusive, if no node took over from the only writable one despite having time to.
@@ -295,7 +296,8 @@ fn uncompared(conduct: &Conduct, wanted: usize) -> Option<String> {
     ))
 }
 
-/// The most frequent error of these operations. The system file is suspect only if none of them ever succeeded.
+/// A clause that quotes the most frequent error of operation `f` in `phase`. It advises checking the system file only
+/// if `f` never succeeded.
 fn excuse(conduct: &Conduct, phase: &str, f: &str) -> String {
     let excuses = if phase == LOAD {
         &conduct.excuses

@@ -16,7 +16,7 @@ fn killed(fault: &Interval) -> Vec<String> {
     }
     let processes = fault.effect.processes.iter().filter(|(_, change)| match change {
         ProcessChange::Pause => false,
-        // The later nodes of a rolling restart may never have their turn.
+        // Of a rolling restart, count only the first node: the fault may end before it reaches the others.
         ProcessChange::Restart { after } => after.0.is_zero(),
         _ => true,
     });
@@ -65,7 +65,7 @@ pub(super) fn restarts(
     for fault in faults {
         let record = &fault.record;
         if record.applied && record.healed && (record.bit || fault.instant) {
-            // An instant fault is confirmed only when its node is back.
+            // An instant fault is confirmed only once its node is back up, so use the fault's start instead.
             let dead_at = if fault.instant {
                 Nanos(record.from_ns)
             } else {

@@ -28,8 +28,8 @@ struct Write<'a> {
 #[derive(Default)]
 struct Sequence<'a> {
     writes: Vec<Write<'a>>,
-    /// For each removal that may start the sequence again: its invocation, and the latest time at which it or an earlier
-    /// one may have taken effect.
+    /// The removals of the key, each of which may reset its revisions. A pair holds the removal's invocation time, and
+    /// the latest time at which it or any earlier removal may have taken effect.
     removals: Vec<(Nanos, Nanos)>,
 }
 
@@ -97,7 +97,7 @@ fn sequences(history: &History, scope: Revisions) -> HashMap<Option<Value>, Sequ
             .completed_at()
             .filter(|_| operation.outcome() == Outcome::Ok);
         if !is_write(f) {
-            // Its own revision says nothing: removing a missing key returns the current one.
+            // Ignore the revision of a removal, because removing a missing key returns the current revision.
             if scope == Revisions::PerKey {
                 let removals = &mut sequences.entry(key).or_default().removals;
                 let earlier = removals.last().map_or(invoked, |(_, latest)| *latest);
@@ -127,7 +127,7 @@ pub(super) fn incident(history: &History) -> Option<Incident> {
         .ok()?;
     let follows_real_time = match Consistency::of(history.header()).ok()? {
         _ if scope == Revisions::Unchecked => return None,
-        // It promises no order of writes.
+        // These models promise no order of writes.
         Consistency::Durable | Consistency::Queue(_) => return None,
         Consistency::Linearizable => true,
         Consistency::Sequential | Consistency::Transactions(_) => false,

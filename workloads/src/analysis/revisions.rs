@@ -28,8 +28,8 @@ pub(super) fn given_twice(history: &History) -> Option<(Operation<'_>, Operation
     })
 }
 
-/// Whether revisions are global rather than per key. If so, nearly every write has its own, except for a few that
-/// diverging logs share.
+/// Whether revisions are global rather than per key. Global revisions span a range about as large as the number of
+/// writes, because only diverging logs give two writes the same one.
 fn count_the_store(history: &History) -> bool {
     let revisions = || written(history).map(|(revision, _)| revision);
     let (Some(first), Some(last)) = (revisions().min(), revisions().max()) else {

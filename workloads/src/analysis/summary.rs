@@ -20,7 +20,7 @@ use crate::record::recorder::REQUEST;
 use crate::system::is_write;
 use crate::workload::{READ_TOGETHER, READING_TXN, REPEATED_APPEND, WRITING_TXN};
 
-/// Why a leader fault was refused, in histories from before `no_leader`.
+/// The messages that mean "no leader" in older histories, whose refusals lack the `no_leader` field.
 const NO_LEADER: [&str; 2] = [
     "no leader is known right now: try again, or name a node",
     "no node reports a leader: try again, or name a node",
@@ -294,7 +294,7 @@ impl Reader {
         };
         let up = |node: usize| !down(&nodes[node]);
         reach.change(at, nodes.len(), up, |from, to| links.at(from, to).is_good());
-        // An intermittent fault leaves no time for a takeover.
+        // For `gone`, ignore intermittent faults, which leave no time for a takeover.
         let steady = || active().filter(|effect| effect.rhythm.is_none());
         let mut links = LinkMatrix::good(nodes);
         steady().for_each(|effect| effect.worsen(&mut links, Duration::ZERO));

@@ -14,7 +14,7 @@ use super::summary::Conduct;
 
 /// How long after a partition or pause a node may still be catching up, in nanoseconds.
 const CATCH_UP_NS: u64 = 1_000_000_000;
-/// How long before its record a fault may already have been undone, in nanoseconds.
+/// How much earlier than its recorded end a fault may really have ended, in nanoseconds.
 const UNDO_NS: u64 = 250_000_000;
 
 /// What a fault can do to a system's data.
@@ -145,7 +145,8 @@ impl<'a> Timeline<'a> {
             fault.nodes.contains(node)
                 && !matches!(fault.harm, Harm::Clock | Harm::DiskError | Harm::Slowness)
         };
-        // A stopped node logs nothing, so its next line is its first after the start.
+        // For a stopped node, the start of the fault is precise enough: the node logs nothing while it is down, so its
+        // next log line is the first after the restart.
         let rejoin = |fault: &Injection| match fault.harm {
             Harm::Isolation => fault.record.to_ns,
             _ => Some(fault.record.from_ns),

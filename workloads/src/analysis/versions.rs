@@ -35,10 +35,11 @@ pub(super) struct Read<'a> {
     replaces: bool,
     /// The writes that it returned, as indexes into [`Key::writes`].
     sources: HashSet<usize>,
-    /// For a register, when the returned value had certainly been written. For a collection, when its newest element
-    /// was invoked.
+    /// How recent the returned state is. For a register, the time by which the value had certainly been written. For a
+    /// collection, the time at which the write of its newest element was invoked.
     as_of: Nanos,
-    /// It must show the writes that were acknowledged before this: its invocation, unless it reads only a queue's head.
+    /// The read must show every write acknowledged before this time. It is the read's invocation or, for a dequeue, the
+    /// invocation of the returned element's enqueue if that is earlier.
     horizon: Nanos,
 }
 
@@ -78,7 +79,8 @@ impl Key<'_> {
             && (self.is_collection || read.as_of <= write.operation.invoked_at())
     }
 
-    /// Whether a read shows a write. A register also shows it through a successor that was written before `cutoff`.
+    /// Whether `read` shows the write at `place`. For a register, returning a later write also counts, if that write
+    /// had taken effect before `cutoff`.
     pub(super) fn shows(&self, read: &Read<'_>, place: usize, cutoff: Nanos) -> bool {
         let is_successor = |source: &usize| *source > place && self.writes[*source].effective_by < cutoff;
         read.sources.contains(&place)
@@ -171,7 +173,7 @@ pub(super) fn keys(history: &History) -> Vec<Key<'_>> {
                 keys.write(operation, key, piece, true);
             }
             ("cas", Value::List(pair)) if pair.len() == 2 => {
-                // The expected value of a cas on a revision says nothing.
+                // A cas that compares revisions does not show the key's value, so it does not count as a read.
                 if operation.asked_rev().is_none() {
                     keys.read(operation, key.clone(), pair[0].clone(), true);
                 }
@@ -246,9 +248,11 @@ impl<'a> Keys<'a> {
         });
     }
 
-    /// Takes each successful dequeue of a FIFO queue as a read of the elements that may have been taken by then.
+    /// Treats each successful dequeue of a FIFO queue as a read that returns all elements that may have been dequeued
+    /// by then.
     ///
-    /// It misses any other element that is ahead of the one that it returns, or any other at all if it returns nothing.
+    /// That read misses any other element that was enqueued before the one that the dequeue returned. If the dequeue
+    /// found the queue empty, the read misses every other element.
     fn dequeues(&mut self, key: &Value, dequeues: &[Operation<'a>]) {
         let with_outcome = |outcome| {
             dequeues

@@ -93,7 +93,8 @@ impl<'a> Evidence<'a> {
                 .erasure(self.proof_span())
                 .unwrap_or_else(|| Blame::of(CauseKind::BrokenLease)),
             (Some(Symptom::Suggests(cause)), _) => Blame::of(cause),
-            // A deposed leader that keeps serving after a failover also makes replicas diverge.
+            // A deposed leader that keeps serving after a failover also makes replicas diverge. The failover is the
+            // cause then, so this arm comes before the one for divergence.
             (_, Some(loss)) if loss.cause == CauseKind::LostInFailover && self.is_split_brain() => loss,
             _ if self.has(Fate::Diverged)
                 || self.findings.iter().any(|finding| finding.kind == "divergence") =>
@@ -141,7 +142,7 @@ impl<'a> Evidence<'a> {
             present_at: first.invoked_at(),
             missed_at: second.completed_at()?,
         });
-        // A delete may reset a key's revisions, so a repeated one is evidence only with a fault in between.
+        // A delete may reset a key's revisions, so a repeated revision shows a loss only if a fault can be blamed.
         blame.fault.is_some().then(|| {
             let revision = first.told_rev().unwrap_or_default();
             blame.because(format!(
@@ -165,7 +166,8 @@ impl<'a> Evidence<'a> {
         (is_unexplained && !self.timeline.is_isolated(last.write)).then_some(blame)
     }
 
-    /// The writes of this fate that had been acknowledged when the first of them was missed.
+    /// The first group of writes that disappeared together: those of this fate that were present before the earliest
+    /// read that missed one of them.
     fn first_disappearance(&self, fate: Fate) -> Option<Disappearance<'a>> {
         let first = self
             .with_fate(fate)
@@ -173,7 +175,8 @@ impl<'a> Evidence<'a> {
         let missed_at = first.first_miss.completed_at()?;
         let together =
             (self.with_fate(fate)).filter(|missed| missed.present_at < first.first_miss.invoked_at());
-        // A write that came after a fault had ended was not lost with those from before that fault.
+        // End the group when the next fault that stops a majority ends. Later writes were not lost together with those
+        // from before that fault.
         let faults = self.timeline.faults.iter().filter(|fault| fault.stops_nodes());
         let faults = faults.filter(|fault| {
             self.timeline.is_majority(fault.nodes.len()) && fault.record.from_ns >= first.present_at.0
@@ -302,7 +305,8 @@ impl<'a> Evidence<'a> {
         if let Some(blame) = self.erasure(undecided.or(self.proof_span())) {
             return blame;
         }
-        // The checker also follows writes that were read but never acknowledged, and the models of queues and locks.
+        // No missed write explains the violation, so go by the checker's anomaly. Unlike `self.missed`, the checker
+        // also covers queues, locks, and writes that were read but never acknowledged.
         match (self.counterexample.map(|found| found.anomaly), self.proof_span()) {
             _ if undecided.is_some() => Blame::cannot_tell(self.lost_or_hidden()),
             (Some(Anomaly::StaleRead), _) => Blame::of(CauseKind::StaleRead),
@@ -328,7 +332,8 @@ impl<'a> Evidence<'a> {
         !self.timeline.faults.iter().any(|fault| fault.overlaps(from, to))
     }
 
-    /// In a system with one log, a node that lags lacks everything from some entry on. One that lacks only one has skipped it.
+    /// Blames replica divergence if a node skipped a write. In a system with one log, a lagging node lacks every entry
+    /// from some point on. So a node that lacks one entry but has later ones has skipped it.
     fn skipped_write(&self) -> Option<Blame> {
         if self.conduct.replicas.is_empty() {
             return None;

@@ -12,8 +12,8 @@ use crate::analysis::cause::CauseKind;
 use crate::analysis::timeline::Harm;
 
 impl Evidence<'_> {
-    /// Names a fault only if no other kind came between the operations, since these histories do not show when the
-    /// state went wrong.
+    /// Blames a fault only if all faults during the counterexample are of one kind. These histories do not show when
+    /// the state went wrong, so there is no way to choose between kinds.
     pub(super) fn cause_from_faults(&self, anomaly: Anomaly) -> Blame {
         let from = self.proof.iter().map(|operation| operation.invoked_at()).min();
         let to = self
@@ -33,7 +33,7 @@ impl Evidence<'_> {
                 _ => "no fault came before it. Start with the counterexample",
             });
         }
-        // An invariant may depend on operations that it does not name.
+        // A broken invariant may depend on operations outside its counterexample, so consider every earlier fault.
         let from = if anomaly == Anomaly::Invariant {
             Nanos(0)
         } else {

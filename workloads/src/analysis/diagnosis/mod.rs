@@ -45,7 +45,7 @@ pub(crate) struct Diagnosis {
     /// What happened to the missed writes, one sentence per fate.
     #[serde(skip)]
     pub(crate) extent: Vec<String>,
-    /// The interval in which the failure arose, for runs in which no operation was wrong.
+    /// The interval in which the failure arose. The report draws it if the run has no counterexample.
     #[serde(skip)]
     pub(crate) failure: (Nanos, Nanos),
     pub(crate) fault: Option<BlamedFault>,
@@ -137,7 +137,7 @@ pub(crate) fn diagnose(
         proof,
         timeline,
     };
-    // In a history that the checker accepts, no read misses a write that it must show.
+    // Skip the search for missed writes if the checker accepted the history: it would find none.
     if !matches!(analysis.verdict, Verdict::Linearizable(_))
         && !evidence.is_workload("lease")
         && evidence.is_about_values()
@@ -211,7 +211,7 @@ impl<'a> Evidence<'a> {
         let is_write = |operation: &Operation<'_>| mutates(*operation) && operation.f() != "dequeue";
         let writes = self.history.operations().filter(is_write);
         let acknowledged = writes.filter(|write| write.outcome() == Outcome::Ok).count() as u64;
-        // With these bugs, writes can look missing although they were applied.
+        // With the causes listed here, writes can look missing although they were applied, so their fates are omitted.
         let is_about_writes = !matches!(
             blame.cause,
             Kind::DuplicateApply

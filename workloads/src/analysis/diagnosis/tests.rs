@@ -280,7 +280,7 @@ fn the_nodes_that_a_fault_hit_decide_between_a_restart_and_a_failover() {
     led()
         .stop("kill", &["n1"], (21_000, 22_000))
         .expect(CauseKind::DroppedWrite);
-    // A follower's restart explains nothing, and does not rule a late effect out.
+    // A follower's restart does not explain the loss, but a delayed effect of it cannot be ruled out.
     led()
         .stop("kill", &["n3"], (6000, 7000))
         .expect(CauseKind::CannotTell);
@@ -314,7 +314,7 @@ fn an_isolated_node_proves_neither_a_loss_nor_a_survival() {
         .get(5001, "n1", "k", 1)
         .set(5100, "n2", "k", 3);
     assert_eq!(fates(&run.expect(CauseKind::StaleRead)), [0, 0, 1, 0]);
-    // It shows a write of its own, which the majority never gets.
+    // The old leader returns a write that only it has, and that the majority never gets.
     let mut run = Run::new("kv", 3);
     run.set(10, "n1", "k", 1)
         .stop("pause", &["n1"], (100, 5000))
