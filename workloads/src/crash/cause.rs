@@ -1,4 +1,4 @@
-//! Words the cause of a minimal failing state, and decides which failures have the same one.
+//! Describes the cause of a minimal failing state in words, and decides which failures have the same cause.
 
 use std::collections::BTreeSet;
 
@@ -13,8 +13,9 @@ pub(super) const PAGE: usize = 4096;
 /// The event that makes a loss harmful.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Trigger {
-    /// A write is acknowledged after this call.
+    /// The acknowledgement of a write, which came after the call with this number.
     Acknowledgement(usize),
+    /// The call with this number.
     Call(usize),
 }
 
@@ -48,16 +49,16 @@ pub(super) struct LostFile {
 #[derive(Debug, Clone)]
 pub(super) struct Cause {
     pub(super) state: Vec<Loss>,
-    /// The point at which `state` is kept.
+    /// The crash point at which the finding's disk images are taken.
     pub(super) point: usize,
     pub(super) files: Vec<LostFile>,
     pub(super) sentence: String,
-    /// Whether no write had been acknowledged.
+    /// Whether no write had been acknowledged by `point`.
     pub(super) is_early: bool,
     pub(super) kill_is_enough: bool,
-    /// The call after which the state is harmful.
+    /// The number of the call after which a crash with these losses is harmful.
     pub(super) harmful_from: usize,
-    /// The call that ends the window by making a loss impossible, if there is one.
+    /// The number of the sync that ends the harmful window by making one of the losses impossible, if there is one.
     pub(super) durable_at: Option<usize>,
     /// Whether `state` is minimal. If not, some of `files` may be harmless.
     pub(super) is_reduced: bool,
@@ -74,7 +75,7 @@ pub(super) struct Group {
 }
 
 impl Cause {
-    /// `state` is minimal and fails on `disks`.
+    /// The cause of `state`, which must be minimal and must fail on `disks`.
     pub(super) fn new(
         timeline: &Timeline<'_>,
         disks: &Disks<'_>,
@@ -104,7 +105,8 @@ impl Cause {
                 never_synced: false,
             });
         }
-        // A kill keeps what the process has changed in a memory map, which the disk sees only later.
+        // Changes to a memory map survive a kill, but reach the disk only later. If such a write-back follows, a kill
+        // may leave more than this state has, so it may not be enough to cause the failure.
         let mapped = timeline.calls[point..]
             .iter()
             .map(|(_, call)| call)
@@ -146,15 +148,17 @@ impl Cause {
         }
     }
 
-    /// `is_delayed` is that of the state's violation.
+    /// The key by which failures of one bug are grouped. `is_delayed` is whether the violation showed only after the
+    /// further writes.
     pub(super) fn group(&self, is_delayed: bool) -> Group {
         let has = |condition: fn(&LostFile) -> bool| self.files.iter().any(condition);
         Group {
             files: self.patterns().collect(),
-            // A file that is never synced is one bug, whatever depends on it.
+            // A file that is never synced is one bug, whether an acknowledgement or a call makes its loss harmful.
             is_before_acknowledgement: self.is_before_acknowledgement && !has(|file| file.never_synced),
             is_early: self.is_early,
-            // Misreading an incomplete file is one bug, and appending to it another.
+            // An incomplete file can expose two bugs. Misreading it shows at once, and appending to it shows only after
+            // further writes.
             is_delayed: is_delayed && has(|file| matches!(file.lost, Lost::Torn | Lost::Nothing)),
         }
     }
@@ -163,7 +167,7 @@ impl Cause {
         self.files.iter().map(|file| (pattern(&file.path), file.lost))
     }
 
-    /// Whether a kill alone leaves incomplete the file that `other` needs a power failure for.
+    /// Whether both causes leave the same file incomplete, this one by a mere kill and `other` by a power failure.
     pub(super) fn is_milder_than(&self, other: &Self) -> bool {
         let files = [self, other].map(|cause| Vec::from_iter(cause.patterns()));
         let ([(path, Lost::Nothing)], [(other_path, lost)]) = (&files[0][..], &files[1][..]) else {
@@ -173,7 +177,7 @@ impl Cause {
         path == other_path && is_incomplete && self.is_early == other.is_early
     }
 
-    /// Whether this is the failure `early`, which has lasted beyond the first acknowledgement.
+    /// Whether this is the same failure as `early`, but at a point after the first acknowledged write.
     pub(super) fn continues(&self, early: &Self) -> bool {
         !self.is_early
             && early.is_early

@@ -28,7 +28,7 @@ const LOG_LINES: usize = 100;
 
 /// The failures that have one cause.
 pub(super) struct Finding {
-    /// The cause of the failure that is kept.
+    /// The cause of the one failure that is kept as the example.
     pub(super) cause: Cause,
     pub(super) violation: Violation,
     pub(super) images: Vec<Image>,
@@ -40,7 +40,7 @@ pub(super) struct Finding {
     pub(super) symptoms: BTreeSet<Symptom>,
 }
 
-/// What an exploration is given.
+/// The inputs of an exploration.
 pub(super) struct Plan<'a> {
     pub(super) timeline: &'a Timeline<'a>,
     pub(super) system: &'a SystemSpec,
@@ -52,7 +52,7 @@ pub(super) struct Plan<'a> {
     pub(super) interrupted: &'a AtomicBool,
 }
 
-/// What it found.
+/// The results of an exploration.
 pub(super) struct Explored {
     pub(super) findings: Vec<Finding>,
     pub(super) checked: u64,
@@ -60,7 +60,7 @@ pub(super) struct Explored {
     pub(super) total: u64,
     /// The number of distinct states, on each of which the store was started.
     pub(super) opened: usize,
-    /// The points that were checked at all, and the number of points.
+    /// The number of points that were checked at least in part, and the total number of points.
     pub(super) points: (usize, usize),
     /// The failures that did not recur on the same state.
     pub(super) unconfirmed: Vec<Violation>,
@@ -75,11 +75,12 @@ pub(super) struct Explorer<'a> {
     points: Vec<usize>,
     /// When the reduction of a failure stops. It needs many starts, each of which is slow if the store hangs.
     reduce_until: Instant,
-    /// The next pair of a pass and a point.
+    /// The next unit of work, as `pass * points.len()` plus an index into `points`.
     next: AtomicUsize,
-    /// By the digests of the images. One image can be right at one point and wrong at the next, so verdicts are not kept.
+    /// A cache of recoveries, by the digests of the disk images. Verdicts are not cached, because the same images can
+    /// be valid at one point and invalid at the next.
     recoveries: Mutex<HashMap<Vec<u64>, Cached>>,
-    /// Few recoveries differ, and each holds large values.
+    /// The distinct recoveries. Most recoveries are equal and each holds large values, so equal ones share memory.
     distinct: Mutex<HashSet<Arc<Recovery>>>,
     findings: Mutex<BTreeMap<Group, Finding>>,
     unconfirmed: Mutex<Vec<Violation>>,
@@ -124,7 +125,7 @@ impl<'a> Explorer<'a> {
             let Some(rounds) = Round::PASSES.get(next / self.points.len()) else {
                 break;
             };
-            // Combinations would mostly repeat what has been found.
+            // Once there is a finding, skip the states with several losses. They would mostly repeat it.
             if rounds[0] >= Round::SomeCombinations && !self.findings.lock().is_empty() {
                 break;
             }
@@ -168,7 +169,7 @@ impl<'a> Explorer<'a> {
         self.plan.interrupted.load(Relaxed) || self.failed.load(Relaxed)
     }
 
-    /// The losses that `except` of `[scope]` allows.
+    /// The possible losses, without those that only a fault excluded by `except` of `[scope]` can cause.
     fn choices(&self, disks: &Disks<'_>) -> Vec<Vec<Loss>> {
         let mut choices = disks.choices();
         for list in &mut choices {
@@ -181,7 +182,8 @@ impl<'a> Explorer<'a> {
     fn check_round(&self, store: &mut Store<'_>, disks: &Disks<'_>, round: Round) -> Result<()> {
         let choices = self.choices(disks);
         for state in round.states(&choices).take_while(|_| !self.is_over()) {
-            // A state adds nothing if a simpler one has failed at this point.
+            // Skip a state if a simpler one fails at this point: the state without losses or, for a single torn file,
+            // the loss of all its unsynced data.
             if let [loss, ..] = state[..]
                 && (self.fails(store, disks, &[])?
                     || state.len() == 1 && loss.is_torn() && self.fails(store, disks, &[whole(loss)])?)
@@ -192,7 +194,8 @@ impl<'a> Explorer<'a> {
             self.checked.fetch_add(1, Relaxed);
             self.checked_points
                 .fetch_add(usize::from(state.is_empty()), Relaxed);
-            // A diagnosis needs further starts, so only the first may outlast the budget.
+            // A diagnosis needs further starts of the store. So after the budget has ended, a failure is diagnosed only
+            // if there is no finding yet.
             let is_late = self.is_over() && !self.findings.lock().is_empty();
             if let Some(violation) = violation.filter(|_| !is_late) {
                 self.diagnose(store, disks, &state, violation.symptom)?;
@@ -205,12 +208,13 @@ impl<'a> Explorer<'a> {
         Ok(self.check(store, disks, state, disks.point)?.is_some())
     }
 
-    /// Whether a reduction can go on with this state. Once its time is up, no state is tried.
+    /// Whether `state` still fails, so that a reduction can continue from it. Always false once the time for reductions
+    /// is up.
     fn reduces_to(&self, store: &mut Store<'_>, disks: &Disks<'_>, state: &[Loss]) -> Result<bool> {
         Ok(self.may_reduce() && self.fails(store, disks, state)?)
     }
 
-    /// Checks a state against the writes until `point`.
+    /// Checks the store's recovery from `state` against the writes that were sent up to `point`.
     fn check(
         &self,
         store: &mut Store<'_>,
@@ -269,7 +273,8 @@ impl<'a> Explorer<'a> {
         Ok(recovery)
     }
 
-    /// A program is forked only if it then recovers the first and the last state as it does in a fresh process.
+    /// Decides whether to start the store by forking. It is forked only if that gives the same recoveries as a fresh
+    /// process, at both the first and the last point.
     fn choose_start(&self, store: &mut Store<'_>) -> Start {
         let timeline = self.plan.timeline;
         let (dirs, limit) = (
@@ -344,17 +349,17 @@ impl<'a> Explorer<'a> {
         Ok(())
     }
 
-    /// A failing state from which no loss can be removed. It loses as little of a journal as it can, and tears a file
-    /// only if losing all of its unsynced data is harmless.
+    /// Reduces `state` until no loss can be removed without making it pass. The result loses as little of a journal as
+    /// it can, and tears a file only if losing all of the file's unsynced data is harmless.
     fn minimise(&self, store: &mut Store<'_>, disks: &Disks<'_>, state: &[Loss]) -> Result<Vec<Loss>> {
         let (mut state, choices) = (disks.explicit(state), self.choices(disks));
-        // The journal goes first: while its loss remains, so does that of the data which depends on it.
+        // First try to remove the journals' losses. While one remains, the data that depends on it is lost anyway.
         state.sort_by_key(|loss| loss.deviation.inode().is_some());
         let only_data = &state[state.partition_point(|loss| loss.deviation.inode().is_none())..];
         if self.reduces_to(store, disks, only_data)? {
             state = only_data.to_vec();
         }
-        // Halving keeps the number of starts small where many files are dirty.
+        // Remove losses in chunks of halving size, which needs few starts even if many files are dirty.
         let mut size = state.len() / 2;
         while size > 1 {
             for start in (0..state.len()).step_by(size).rev() {
@@ -384,7 +389,8 @@ impl<'a> Explorer<'a> {
         }
     }
 
-    /// The event from which on `state` fails. `None` for a torn file, which fails whenever it can be torn like that.
+    /// The event after which `state` begins to fail. `None` if a file is torn, because such a state fails at every
+    /// point at which that tear is possible.
     fn trigger(&self, store: &mut Store<'_>, disks: &Disks<'_>, state: &[Loss]) -> Result<Option<Trigger>> {
         if state.iter().any(|loss| loss.is_torn()) {
             return Ok(None);
@@ -394,8 +400,9 @@ impl<'a> Explorer<'a> {
             .iter()
             .map(|loss| timeline.first_lost_call(disks, *loss))
             .max();
-        // `state` fails at `last`. It does not at `first - 1`, or has lost nothing there. The steps back double until
-        // one passes, so that the search stays within this failure.
+        // Search backwards for the first failing point. Invariant: `state` fails at `last`, and at `first - 1` it
+        // passes or loses nothing. The step starts small and doubles, so that the search does not jump to an earlier,
+        // unrelated failure.
         let (mut first, mut last, mut step) = (lost.unwrap_or(0), disks.point, 1);
         while first < last {
             let middle = last.saturating_sub(step).max(first.midpoint(last));
@@ -416,7 +423,7 @@ impl<'a> Explorer<'a> {
 
 /// Joins the findings that are one bug although their groups differ, and sorts them.
 fn merged(mut findings: Vec<Finding>) -> Vec<Finding> {
-    // A failure that was not reduced may have the cause of any other.
+    // An unreduced failure may duplicate any other finding, so keep one only if there is nothing else.
     findings.sort_by_key(|finding| !finding.cause.is_reduced);
     let reduced = findings.partition_point(|finding| finding.cause.is_reduced);
     findings.truncate(reduced.max(1));
@@ -444,7 +451,7 @@ fn digests(images: &[Image]) -> Vec<u64> {
     images.iter().map(Image::digest).collect()
 }
 
-/// Whether one of these `faults` is what it takes to cause `loss`.
+/// Whether one of these `faults` is needed to cause `loss`: a power failure for any loss, a torn write for a tear.
 fn covers(faults: &[String], loss: Loss) -> bool {
     faults
         .iter()

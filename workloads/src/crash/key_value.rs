@@ -11,10 +11,11 @@ use crate::system::{Durability, Encoding, System};
 
 /// The keys. Replays of stored findings read these, so they must not change.
 const KEYS: [&str; 8] = ["k0", "k1", "k2", "k3", "k4", "k5", "list", "later"];
-/// The first keys, which are set and deleted.
+/// How many of the [`KEYS`], from the first, are set and deleted.
 const REGISTERS: usize = 6;
-/// The steps: a small or Large set, a transaction of small or Large values, append, delete, maintain, reopen, kill. Each
-/// kind of write follows each kind of maintenance or restart, and the store's log is both new and reused.
+/// The steps, one letter each: `s` and `S` set a small or a large value, `t` and `T` are transactions of small or large
+/// values, `a` appends, `d` deletes, `m` runs maintenance, `r` reopens and `k` kills. Each kind of write follows each
+/// kind of maintenance or restart, and writes go to both a new and a reused log.
 const SCRIPT: &str = "sSsaTdt m sSaT r sSta m Tsd m sS k saT m s r";
 /// The lengths of large values: between one page and three.
 const LARGE: std::ops::Range<usize> = 4200..9000;
@@ -124,7 +125,7 @@ impl Workload for KeyValue {
     }
 }
 
-/// Checks that `found` is what a permitted prefix of the writes makes of `state`.
+/// Checks that `found` results from applying a prefix of the writes to `state`, and that `promise` allows that prefix.
 fn check_from(
     mut state: Vec<Value>,
     past: Past<'_>,

@@ -348,7 +348,8 @@ impl Crash {
 
     fn replay(&self, saved: &Saved, folder: &Path, binary: &Binary, handle: &LabHandle) -> Result<u8> {
         let [data, files] = saved.images(folder)?;
-        // A store may have recorded its own path. So it runs where it did, unless the finding has been moved.
+        // A store may have recorded its own path in its files. So replay it in its original directory, unless the
+        // finding has been moved out of there.
         let original = folder
             .ancestors()
             .nth(2)

@@ -15,7 +15,7 @@ use crate::record::notation::IS_FINAL;
 use crate::system::{Durability, SystemSpec};
 use crate::workload::{OwnWorkload, invocation_of};
 
-/// The steps: write, maintain, reopen, kill.
+/// The steps, one letter each: `w` writes, `m` runs maintenance, `r` reopens and `k` kills.
 const SCRIPT: &str = "wwwwwwwmwwwwrwwwwmwwwmwwkwwwmwr";
 /// How many operations are generated to find those writes.
 const GENERATED: usize = 1000;
@@ -24,7 +24,7 @@ pub(super) struct Own {
     workload: Arc<OwnWorkload>,
     steps: Vec<Step>,
     reads: Vec<Invocation>,
-    /// It is started at the first check, in the lab.
+    /// The workload's program. It is started at the first check, in the lab.
     program: Mutex<Option<Program>>,
     failure: OnceLock<String>,
 }
@@ -67,7 +67,8 @@ impl Own {
         })
     }
 
-    /// Why the reads cannot have returned `recovered` after the first `done` writes, and perhaps those up to `sent`.
+    /// Why `recovered` is invalid, if it is. Assumes that the first `done` writes took effect, and that the others up
+    /// to `sent` may have.
     fn objection(
         &self,
         past: Past<'_>,
@@ -159,7 +160,7 @@ impl Workload for Own {
         self.reads.clone()
     }
 
-    /// None, because a user's writes need not be safe to repeat.
+    /// There are no further writes, because a user's writes need not be safe to repeat.
     fn further_writes(&self) -> Vec<Invocation> {
         Vec::new()
     }
@@ -174,7 +175,8 @@ impl Workload for Own {
             .ok()?
     }
 
-    /// The store only has to open again: two results may differ and mean the same.
+    /// Accepts any results, because two results of a user's workload may differ and still mean the same. The store only
+    /// has to open again.
     fn check_again(&self, _recovered: &[Value], _again: &[Value], _promise: Durability) -> Option<Violation> {
         None
     }

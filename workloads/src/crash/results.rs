@@ -65,7 +65,7 @@ pub(super) struct FindingResult {
     folder: PathBuf,
 }
 
-/// What an exploration did besides exploring.
+/// The circumstances of an exploration, which its results report along with the findings.
 pub(super) struct Context<'a> {
     pub(super) system: &'a SystemSpec,
     pub(super) timeline: &'a Timeline<'a>,

@@ -9,13 +9,13 @@ use rand::seq::SliceRandom;
 use super::cause::{PAGE, pattern};
 use super::timeline::{Loss, Timeline};
 
-/// The combinations of each point that are checked before the rest of any.
+/// How many states with several losses are sampled at every point, before the remaining ones at any point.
 const SAMPLE: u64 = 8;
-/// The files of each point whose losses are checked in the first pass: the newest ones.
+/// The first pass checks the losses of only this many files at each point, the newest ones.
 const FIRST_FILES: usize = 5;
 /// A prime that spreads consecutive numbers over all combinations.
 const STRIDE: u128 = (1 << 61) - 1;
-/// Larger numbers of states are not counted. It is below [`STRIDE`], so that is coprime to every count.
+/// The cap on the number of states. It is below the prime [`STRIDE`], so every count is coprime to the stride.
 pub(super) const COUNTLESS: u64 = 1 << 60;
 
 /// A kind of state.
@@ -43,7 +43,7 @@ impl Round {
         &[Self::OtherCombinations],
     ];
 
-    /// Its states, among those that take at most one loss from each list of `choices`.
+    /// The states of this round. Each takes at most one loss from each list of `choices`.
     pub(super) fn states(self, choices: &[Vec<Loss>]) -> Box<dyn Iterator<Item = Vec<Loss>> + '_> {
         let everything: Vec<Loss> = choices.iter().map(|list| list[0]).collect();
         let total = count(choices);
@@ -71,10 +71,12 @@ impl Round {
     }
 }
 
-/// The points from `first` on, ordered so that the situations take turns. A short budget then meets the rare ones too.
+/// The points from `first` on, in an order that alternates between situations, so that even a short budget reaches the
+/// rare ones.
 ///
-/// A situation is the calls before and after a point, whether a write is acknowledged there, and whether a file can tear.
-/// Those in which a write is acknowledged, or a sync is about to end a window, get three turns for one of the others.
+/// Two points are in the same situation if they have the same kinds of call before and after them, and agree on whether
+/// a write is acknowledged there and whether a file can tear. A situation in which a write is acknowledged, or the next
+/// call is a sync, comes up three times as often as the others.
 pub(super) fn points(timeline: &Timeline<'_>, first: usize, seed: u64) -> Vec<usize> {
     let call = |number: usize| timeline.calls.get(number.checked_sub(1)?).map(|(_, call)| call);
     let all = first..=timeline.calls.len();
@@ -103,7 +105,7 @@ pub(super) fn points(timeline: &Timeline<'_>, first: usize, seed: u64) -> Vec<us
     points
 }
 
-/// The round of the state that has only this loss. `is_first` says whether its list has a part in the first pass.
+/// The round of the state whose only loss is `list[place]`. `is_first` is whether the first pass covers `list`.
 fn round_of(list: &[Loss], place: usize, is_first: bool) -> Round {
     let last = list.len() - 1;
     if !is_first || ![0, 1, last / 4, last / 2, last / 2 + 1, last].contains(&place) {
@@ -123,7 +125,8 @@ pub(super) fn count(choices: &[Vec<Loss>]) -> u64 {
         .min(COUNTLESS)
 }
 
-/// The state whose digits, one for each list, make up `number`. Zero is no loss.
+/// The state with this `number`, read as a mixed-radix number with one digit for each list. Digit 0 takes no loss from
+/// its list, and digit `n` takes the `n`-th.
 fn combination(choices: &[Vec<Loss>], mut number: u64) -> Vec<Loss> {
     let digit = |list: &Vec<Loss>| {
         let base = list.len() as u64 + 1;

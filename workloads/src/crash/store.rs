@@ -24,12 +24,12 @@ pub(super) struct Unusable {
     pub(super) timed_out: bool,
 }
 
-/// What a store made of one state of its disks.
+/// What a store recovered from one state of its disks.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Recovery {
-    /// What it held.
+    /// The results of the reads after the first start.
     pub(super) first: Result<Vec<Value>, Unusable>,
-    /// What it held after further writes, a kill and another start.
+    /// The results of the reads after further writes, a kill and another start.
     pub(super) again: Result<Vec<Value>, Unusable>,
 }
 
@@ -82,7 +82,7 @@ pub(super) struct Store<'a> {
     pub(super) runtime: Runtime,
     /// The member that gets the next request.
     place: usize,
-    /// Whether a fork server is running, without the program.
+    /// Whether the fork server is still running after it has killed the store's program.
     is_parked: bool,
 }
 
@@ -97,7 +97,7 @@ pub(super) enum Start {
 /// A request.
 #[derive(Clone, Copy)]
 enum Request<'a> {
-    /// To the member at this place.
+    /// A readiness probe of the member at this index.
     Ready(usize),
     Setup,
     /// An operation that may be repeated whatever its outcome.
@@ -246,7 +246,7 @@ impl<'a> Store<'a> {
                     timed_out: true,
                 });
             };
-            // The crash may have come before `[setup]` was durable.
+            // The crash may have come before the effects of `[setup]` were durable, so run it again.
             let needs_setup =
                 matches!(request, Request::Idempotent(_)) && self.system.setup.is_some() && !is_set_up;
             if needs_setup {
@@ -254,7 +254,7 @@ impl<'a> Store<'a> {
                     .attempt(Request::Setup, deadline)
                     .is_some_and(|result| result.is_ok());
             }
-            // A library has nothing to wait for.
+            // An embedded store is ready as soon as it runs, so waiting does not make its errors go away.
             if self.system.is_embedded() && !error.contains(NOT_RUNNING) && !(needs_setup && is_set_up) {
                 return Err(Unusable {
                     why: error,

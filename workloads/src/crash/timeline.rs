@@ -7,10 +7,10 @@ use nemesis::disk::{Deviation, Image, Replay, TracedCall};
 use super::record::Recording;
 use super::workload::Past;
 
-/// The number of points at which the disks are kept, so that no other is far from one.
+/// The number of evenly spaced points at which the disks are cached, so that reaching any point replays few calls.
 const CHECKPOINTS: usize = 16;
 
-/// A deviation of one node's disk.
+/// One way in which a node's disk lacks what was written to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Loss {
     pub(super) node: usize,
@@ -89,7 +89,7 @@ impl<'a> Timeline<'a> {
         disks.point = point;
     }
 
-    /// The writes until the last moment of `point`.
+    /// The writes that were sent, and those that were acknowledged, before the call that ends `point`.
     pub(super) fn past(&self, point: usize) -> Past<'a> {
         Past {
             results: &self.recording.load.results,
@@ -100,7 +100,8 @@ impl<'a> Timeline<'a> {
         }
     }
 
-    /// Whether `point` is between the parts of one write. Its states are then torn states of the next point.
+    /// Whether `point` is between two parts of a write that the kernel has split. Such a point needs no check: its
+    /// states also occur at the next point, as torn files.
     pub(super) fn is_within_a_write(&self, point: usize) -> bool {
         point > 0 && self.call(point).is_split && !self.acknowledged.contains(&point)
     }
@@ -120,8 +121,8 @@ impl<'a> Timeline<'a> {
 }
 
 impl Disks<'_> {
-    /// The losses for each journal and each dirty file. A state takes at most one from each list. The first of each list
-    /// loses the most.
+    /// The possible losses, as one list for each journal and each dirty file. A state takes at most one loss from each
+    /// list. The first loss in a list is the largest.
     pub(super) fn choices(&self) -> Vec<Vec<Loss>> {
         let of_node = |(node, replay): (usize, &Replay<'_>)| {
             let lists = replay.choices().into_iter();
@@ -134,7 +135,8 @@ impl Disks<'_> {
         self.replays.iter().enumerate().flat_map(of_node).collect()
     }
 
-    /// The same state, with a loss for each file that loses data because it needs a lost change of the journal.
+    /// The same state with its implied losses spelled out: one for each file whose data depends on a lost change of the
+    /// journal.
     pub(super) fn explicit(&self, state: &[Loss]) -> Vec<Loss> {
         let of_node = |(node, replay): (usize, &Replay<'_>)| {
             replay

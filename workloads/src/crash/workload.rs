@@ -28,7 +28,7 @@ pub(super) struct Past<'a> {
     pub(super) writes: &'a [Invocation],
     /// How many of them were acknowledged.
     pub(super) acknowledged: usize,
-    /// What at least those returned.
+    /// The results of the acknowledged writes, in order. The results of later writes may follow.
     pub(super) results: &'a [Value],
 }
 
@@ -76,7 +76,8 @@ pub(super) trait Workload: Sync {
     /// Checks what a store recovered after `past`.
     fn check(&self, past: Past<'_>, recovered: &[Value], promise: Durability) -> Option<Violation>;
 
-    /// Checks what a store holds that had `recovered`, acknowledged the further writes, and was killed.
+    /// Checks the second recovery. The store first held `recovered`, then acknowledged the further writes, was killed,
+    /// and now holds `again`.
     fn check_again(&self, recovered: &[Value], again: &[Value], promise: Durability) -> Option<Violation>;
 
     /// The read-only functions, if the operations are a user's own.
@@ -84,7 +85,7 @@ pub(super) trait Workload: Sync {
         None
     }
 
-    /// Fails if any check could not be made. Its result was then `None`, and means nothing.
+    /// Fails if any check could not be made. Such a check returned `None`, which must not be taken for a pass.
     fn require_success(&self) -> anyhow::Result<()> {
         Ok(())
     }
