@@ -23,7 +23,8 @@ pub(super) struct KnownBug {
 const STALE_READS: &[&str] = &["stale-read", "reads-go-backwards"];
 
 const KNOWN_BUGS: &[KnownBug] = &[
-    // The stream's leader checks a conditional write against what it has applied, not what it has proposed.
+    // The bug: a stream's leader checks a conditional write only against the writes that it has applied, and ignores
+    // those that it has proposed.
     KnownBug {
         rows: &["nats, conditional writes"],
         affected: &[[0, 0, 0]..[2, 9, 21]],
@@ -56,7 +57,7 @@ const KNOWN_BUGS: &[KnownBug] = &[
         is_reliable: true,
         report: "https://github.com/etcd-io/etcd/issues/11456",
     },
-    // A compaction removes the tombstone at its own revision, at which a watch may still start.
+    // The bug: a compaction at revision N removes a deletion at N, although a watch may still start at N.
     KnownBug {
         rows: &["etcd, watches and compaction"],
         affected: &[[0, 0, 0]..[3, 4, 34], [3, 5, 0]..[3, 5, 16]],

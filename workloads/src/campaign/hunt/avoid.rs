@@ -10,7 +10,7 @@ use crate::config::triggers::holds_fsyncs;
 
 /// A fault is left out of this many runs after its first finding, and for good after its second.
 const RESPITE: usize = 4;
-/// An event is given up when triggers have waited for it in this many runs, and none has fired.
+/// The search stops waiting for an event once triggers have waited for it in this many runs without ever firing.
 const UNFIRED_RUNS: usize = 2;
 
 /// Whether a finding needs no fault, or only an operator's action. Its workload would then fail in every scenario.
@@ -39,15 +39,17 @@ pub(super) fn suspects<'a>(past: &'a [Entry], workloads: &[&str]) -> BTreeSet<&'
     suspects
 }
 
-/// Whether a fault has one of the labels, or is a harsher form of a power failure that has.
+/// Whether `fault` has one of the `labels`. All faults that cut the power or hold fsyncs also match the labels
+/// `power-failure` and `hold-fsync`.
 pub(super) fn is_among(fault: &FaultSpec, labels: &BTreeSet<&str>) -> bool {
     let cuts_power = fault.kind.needs() == Ability::PowerFailure || holds_fsyncs(fault);
     labels.contains(plain(fault).label().as_str())
         || cuts_power && (labels.contains("power-failure") || labels.contains("hold-fsync"))
 }
 
-/// Whether a trigger on the event of this name is unlikely to fire. Nothing but a trigger shows a disk call, so those get
-/// a trial.
+/// Whether a trigger on this event is unlikely to fire. Leader changes and snapshots in the logs show in any run, so
+/// they must have been seen before. Other events, such as disk calls, show only through a trigger, so they are tried
+/// until they have failed to fire in [`UNFIRED_RUNS`] runs.
 pub(super) fn is_unlikely(event: &str, past: &[Entry]) -> bool {
     let runs = || past.iter().filter_map(|entry| entry.executed.as_ref());
     let is_shown = match event {

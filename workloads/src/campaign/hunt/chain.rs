@@ -14,7 +14,8 @@ use super::faults::is_damage;
 use crate::config::promises_recovery;
 use crate::system::SystemSpec;
 
-/// The run's `--check-gap`. Scenarios are further apart, so the keys are read through every node after each.
+/// The run's `--check-gap`. The gap between two scenarios is longer than this, so the run reads the keys through every
+/// node after each scenario.
 pub(super) const CHECK_GAP: Duration = Duration::from_millis(1200);
 /// The time between two scenarios, in addition to the second that their own plans leave.
 const BETWEEN: Duration = Duration::from_millis(600);
@@ -27,8 +28,8 @@ pub(super) struct Link {
 }
 
 impl Link {
-    /// Whether the cluster may be short of a copy afterwards, or may not serve. A further scenario could then exceed
-    /// what the system promises to withstand.
+    /// Whether this scenario must be the last of its run, because the cluster may have lost a replica or stopped
+    /// serving after it. A further scenario could then exceed what the system promises to withstand.
     fn is_final(&self, system: &SystemSpec) -> bool {
         self.steps.iter().any(|FaultStep { fault, .. }| {
             is_damage(fault)
@@ -71,8 +72,8 @@ impl<'a> Chain<'a> {
             - BETWEEN
     }
 
-    /// Adds a scenario, before the final one if there is one. Drops it if it is final too, or if the run would then
-    /// outlast `limit`.
+    /// Adds a scenario at the end, or just before the one that must be last. Drops it if both must be last, or if the
+    /// run would then outlast `limit`.
     pub(super) fn offer(&mut self, link: Link, limit: Duration) {
         let is_closed = self.links.last().is_some_and(|last| last.is_final(self.system));
         if !(is_closed && link.is_final(self.system)) && self.length() + BETWEEN + link.length <= limit {

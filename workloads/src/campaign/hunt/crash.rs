@@ -11,10 +11,11 @@ use crate::campaign::{Attempts, bound};
 use crate::config::{ClusterKind, Settings};
 use crate::crash::{RESULTS, unsupported};
 
-/// The stage gets one part in this many of the budget, within these limits. It is skipped if that is too short.
+/// The stage gets the hunt's budget divided by this.
 const SHARE: u32 = 5;
+/// The stage is skipped if its share is below the first limit, and never gets more than the second.
 const LIMITS: (Duration, Duration) = (Duration::from_secs(6), Duration::from_secs(60));
-/// Its results directory, in that of the hunt.
+/// The stage's results directory, inside the hunt's.
 const FOLDER: &str = "crash";
 
 /// The part of `crash.json` that a hunt reports.
@@ -48,7 +49,7 @@ pub(super) fn arguments(args: &HuntArgs, typed: &Flags, config: &Settings) -> Op
     if is_narrowed || !is_single || budget < LIMITS.0 || unsupported(&config.system).is_some() {
         return None;
     }
-    // As in the hunt's runs, the store has been created before any fault.
+    // Pass `--skip-creation` to match the hunt's other runs, which inject no fault before the store has been created.
     let flags = [
         "crash".to_owned(),
         "--skip-creation".to_owned(),
@@ -85,7 +86,7 @@ impl CrashStage {
     }
 
     pub(super) fn discard(out: &Path) {
-        // It may not exist.
+        // The directory may not exist.
         let _ = std::fs::remove_dir_all(out.join(FOLDER));
     }
 

@@ -42,7 +42,8 @@ impl Executed {
         Some(Self::of(planned, &plan.steps, &results))
     }
 
-    /// `executed` has the real times, and lacks the steps that were refused.
+    /// Matches the `executed` steps with the `planned` ones. `executed` has the real times, and lacks the steps that
+    /// were refused.
     fn of(planned: &[FaultStep], executed: &[FaultStep], results: &Value) -> Self {
         let blamed = results["diagnosis"]["fault"]["from_ns"]
             .as_u64()

@@ -180,8 +180,8 @@ impl Entry {
         begun.last().unwrap_or(self.experiment.scenario)
     }
 
-    /// Whether the run is valid, or unknown only because some of its faults did not take effect. It has then tested the
-    /// others as well as a run without those would have.
+    /// Whether the run is valid, or is unknown only because some of its faults did not take effect. Such a run still
+    /// counts as a test of the faults that did.
     pub(super) fn has_passed(&self) -> bool {
         match &self.trial.verdict {
             Verdict::Unknown(reasons) => {

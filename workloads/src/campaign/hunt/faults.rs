@@ -14,14 +14,15 @@ use crate::config::triggers::unsupported;
 use crate::config::{Settings, is_excluded};
 use crate::system::DriverKind;
 
-/// Standard faults, each with the related faults that can be injected, and must be tolerated, whenever it is.
+/// Standard faults, each with its related faults. Wherever the standard fault is used, the related ones can be injected
+/// too, and the system must tolerate them.
 const RELATIVES: [(&str, &[&str]); 4] = [
     ("partition-one", &["partition", "one-way", "flap"]),
     ("kill-one", &["kill", "restart", "crash-loop"]),
     ("pause-one", &["pause"]),
     ("power-failure", &["slow-disk"]),
 ];
-/// The faults that the lab's network adds to partitions.
+/// The link faults, which are used along with partitions if the cluster runs in the lab.
 const LINKS: [&str; 5] = ["delay", "slow-leader", "loss", "duplicate", "reorder"];
 
 /// The faults of the clients' connections, which every system on a network must withstand.
@@ -33,7 +34,7 @@ pub(super) struct FaultSet {
     pub(super) nodes: u8,
     /// The names of the nodes.
     pub(super) names: Vec<NodeId>,
-    /// The names of a default run's faults, as far as a hunt may use them.
+    /// The names of a default run's faults, except those that the hunt must not use.
     pub(super) standard: Vec<String>,
     faults: Vec<FaultSpec>,
     /// What the system does not promise to withstand.
@@ -151,9 +152,9 @@ impl FaultSet {
     /// Sorts the steps by time, and drops those that exceed the system's guarantees, alone or with earlier steps.
     pub(super) fn restrict(&self, mut steps: Vec<FaultStep>) -> Vec<FaultStep> {
         steps.sort_by_key(|step| step.at);
-        // A replaced node and a damaged one are two lost copies.
+        // A plan that damages a node gets no membership changes: a replaced node would be a second lost replica.
         let damages = steps.iter().any(|step| is_damage(&step.fault));
-        // Overlapping crashes can add up to an outage.
+        // Overlapping crashes can take down every node, so allow them only if the system survives that.
         let may_overlap = |fault: &FaultSpec| match fault.kind {
             FaultKind::PowerFailure { .. } => self.faults.contains(&aimed(fault, Target::All)),
             _ => killed(fault).is_none() || self.survives_outage(),

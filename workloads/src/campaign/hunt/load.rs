@@ -77,8 +77,8 @@ pub(super) fn choose(
         Style::Flood => 10_000.0,
         Style::Sparse => log_uniform(LOW_RATES, random),
         _ if varied && random.random_bool(0.5) => log_uniform(RATES, random),
-        // The number of clients limits the number of watches. Only at a low rate do most deletions get a watch that
-        // starts at them.
+        // The number of clients limits the number of watches. So keep the rate low, or most deletions would get no
+        // watch that starts at their revision.
         _ if workload.workload.name == WATCH_DELETE => 150.0,
         Style::Plain | Style::Readers => 1500.0,
         _ => 2500.0,
@@ -184,7 +184,7 @@ impl Load<'_> {
         for f in operations {
             let weight = match (style, *f) {
                 (Style::WritesOnly, f) if is_read(f) => continue,
-                // Every append stays visible, so none is lost unnoticed.
+                // Prefer appends: a later write never overwrites one, so its loss is always noticed.
                 (Style::Writes | Style::WritesOnly, "append" | "add") => 12,
                 (Style::Writes | Style::WritesOnly, "set") => 4,
                 (Style::Writes | Style::WritesOnly, f) => 1 + u32::from(is_read(f)),

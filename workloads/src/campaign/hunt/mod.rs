@@ -50,16 +50,16 @@ use space::Space;
 use summary::{End, Summary};
 use timeline::whole_millis;
 
-/// The hunt gives up when this many runs in a row have no verdict, if none ever had one.
+/// As long as no run has had a verdict, the hunt gives up after this many runs.
 const BROKEN_AT_FIRST: usize = 3;
-/// The same limit once some run has had a verdict.
+/// Once some run has had a verdict, the hunt gives up after this many runs in a row without one.
 const BROKEN_IN_A_ROW: usize = 8;
 /// A cluster of an untried size gets this multiple of the usual startup time, plus [`START_MARGIN`].
 const START_FACTOR: u32 = 4;
 const START_MARGIN: Duration = Duration::from_secs(8);
 /// The load of a run lasts at most this multiple of its plan's length.
 const EXTENSION: u32 = 6;
-/// The same multiple for a default run, as without the hunt.
+/// Like [`EXTENSION`], for a default run. It matches the limit of such a run outside a hunt.
 const DEFAULT_EXTENSION: u32 = 10;
 
 /// A hunt whose settings are valid.

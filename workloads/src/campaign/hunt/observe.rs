@@ -112,7 +112,8 @@ pub(super) struct Observation {
     pub(super) unrecovered: bool,
     /// Whether a node's log mentions a snapshot.
     pub(super) logs_snapshots: bool,
-    /// The reasons for an unknown verdict that only say that a fault did not take effect, while others did.
+    /// Those reasons for an unknown verdict that are due only to faults that had no effect. Empty if no fault took
+    /// effect.
     pub(super) missing_faults: Vec<String>,
 }
 
@@ -235,7 +236,8 @@ impl Observation {
     }
 }
 
-/// The doubts that the run would not have if its plan had only the faults that took effect. Empty if none did.
+/// The reasons for an unknown verdict that disappear when the faults that had no effect are removed from the plan.
+/// Empty if no fault took effect.
 fn missing_faults(mut conduct: Conduct, mut plan: Plan) -> Vec<String> {
     let mut missing = doubts(&conduct, &plan);
     conduct.faults.retain(|fault| fault.bit || !fault.healed);

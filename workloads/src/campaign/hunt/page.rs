@@ -27,7 +27,7 @@ pub(super) fn write(summary: &Summary<'_>, out: &Path) -> Result<()> {
     write_whole(&out.join(PAGE), html(summary, out).as_bytes())
 }
 
-/// The command that reproduces a finding: that of the reduced run, if it failed.
+/// The command that reproduces a finding. It is that of the reduced run, provided that this run failed too.
 fn command(finding: &Finding) -> &str {
     let reduced = finding.reduced.as_ref().filter(|reduced| reduced.failed > 0);
     reduced.map_or(&finding.reproduce, |reduced| &reduced.again)

@@ -79,7 +79,7 @@ pub(super) fn draw(
     (!steps.is_empty()).then_some((Faults::Planned(steps), length))
 }
 
-/// The run paces these faults itself, and so measures the failover for all other scenarios.
+/// Returns a fault for the run to pace itself. The run then measures the failover time, which the other scenarios use.
 fn failover(faults: &FaultSet, pace: &Pace, length: Duration, round: usize) -> Option<(Faults, Duration)> {
     // Without a leader probe, the run tries each node in turn.
     let usable = |names: [&'static str; 3]| {
@@ -114,7 +114,7 @@ fn isolations(plan: &mut Timeline<'_>, of_leader: &[FaultSpec], round: usize) ->
     Some(())
 }
 
-/// The run orders these faults itself, so that they roll through the cluster.
+/// Returns the names of the faults instead of a plan. The run orders them, so that they roll through the cluster.
 fn upgrade(faults: &FaultSet, pace: &Pace, length: Duration) -> Option<(Faults, Duration)> {
     let names = ["upgrade", "downgrade", "kill-one"].into_iter();
     let names: Vec<&str> = names.filter(|name| !faults.named(&[name]).is_empty()).collect();
@@ -146,7 +146,7 @@ fn outage(plan: &mut Timeline<'_>) -> Option<()> {
     for fault in plan.deck(first.clone()).take(first.len()) {
         plan.inject(fault);
     }
-    // A single node restarts quickly, and has no replica to hide the effect of an fsync hold.
+    // On a single node, repeat the fsync holds. It restarts quickly, and has no replica to hide their effect.
     if plan.faults.nodes == 1 {
         holds.iter().for_each(|hold| plan.inject(hold.clone()));
     }
@@ -164,7 +164,7 @@ fn tears(plan: &mut Timeline<'_>) -> Option<()> {
             }
         )
     })?;
-    // Few torn writes fall inside a transaction, and the damage may show only after the next restart.
+    // Inject many torn writes: few fall inside a transaction, and the damage may show only after the next restart.
     while plan.has_time() || plan.now < TEARS {
         plan.inject(torn[0].clone());
     }
@@ -184,7 +184,7 @@ fn crashes(plan: &mut Timeline<'_>) -> Option<()> {
             plan.inject(fault);
             continue;
         }
-        // The others serve on, so a few single nodes can crash in quick succession.
+        // The other nodes keep serving, so several single-node crashes can follow each other without a full recovery.
         for _ in 0..4 {
             let lasting = plan.millis(30..150);
             let lasting = plan.start(fault.clone(), lasting);
@@ -213,7 +213,7 @@ fn lagging(plan: &mut Timeline<'_>) -> Option<()> {
         if plan.chance(0.7) {
             plan.inject_for(fault, lasting);
         } else {
-            // It fails again while it catches up.
+            // Take the node away a second time while it is catching up.
             let lasting = plan.start(fault, lasting);
             plan.now += lasting;
             plan.wait(50..500);
@@ -226,7 +226,7 @@ fn lagging(plan: &mut Timeline<'_>) -> Option<()> {
 
 fn stragglers(plan: &mut Timeline<'_>) -> Option<()> {
     let nodes = usize::from(plan.faults.nodes);
-    // The absences may add up to a majority.
+    // The absent nodes may add up to a majority, so this scenario requires that `kill-majority` is allowed.
     plan.named(&["kill-majority"]).filter(|_| nodes >= 3)?;
     let away = plan.named(&["kill-one", "kill-one", "partition-one"])?;
     let of_leader = plan.named(&OF_THE_LEADER);
@@ -246,7 +246,8 @@ fn stragglers(plan: &mut Timeline<'_>) -> Option<()> {
             plan.start(fault, back - since);
             plan.now = back + restart;
             plan.wait(300..1500);
-            // The node that has just caught up may be elected, and must then repair the next one.
+            // Remove the leader, so that the node that has just caught up may be elected. It must then repair the next
+            // node that returns.
             if let Some(of_leader) = of_leader
                 .as_ref()
                 .filter(|_| !absent.is_empty() && plan.chance(0.7))
@@ -279,7 +280,7 @@ fn relay(plan: &mut Timeline<'_>) -> Option<()> {
             for node in &order[..minority] {
                 plan.start(at_node(&fault, node), lasting);
             }
-            // The only node that both majorities share crashes between them.
+            // The majorities of this fault and the next share only one node. Crash it just before the switch.
             if let Some(crashes) = crashes.as_ref().filter(|_| plan.chance(0.5)) {
                 let crash = at_node(&plan.pick(crashes), &order[nodes - 1]);
                 let (start, brief) = (plan.now, plan.millis(100..200));
@@ -308,7 +309,7 @@ fn elections(plan: &mut Timeline<'_>) -> Option<()> {
     });
     let delays = plan.named(&["delay"]).unwrap_or_default();
     let mut slow = plan.deck(delays.into_iter().chain(slow_disks).collect());
-    // Nodes that have just started know least about what is committed.
+    // Prefer `kill-all`, because nodes that have just started know least about what is committed.
     let causes = plan.named(&["kill-all", "kill-all", "kill-all", "kill-leader"]);
     let mut causes = plan.deck(causes.filter(|_| plan.faults.nodes > 1)?);
     while plan.has_time() || plan.now < ELECTIONS {
@@ -318,7 +319,8 @@ fn elections(plan: &mut Timeline<'_>) -> Option<()> {
             Some(Target::All) => down + plan.pace.restart.mul_f64(1.3),
             _ => down.max(plan.pace.takeover()),
         };
-        // Only the election is slow. The writes before it run at full speed, so that many are in doubt.
+        // Slow down only the election. The writes before it run at full speed, so that many are in flight when it
+        // begins.
         let election = plan.start(slow.next()?, election);
         plan.start(cause, down);
         plan.now += election + plan.pace.least_rest;
@@ -335,7 +337,7 @@ fn membership(plan: &mut Timeline<'_>, round: usize) -> Option<()> {
         .filter(|_| round.is_multiple_of(2))
         .into_iter()
         .chain(plan.deck(changes));
-    // A paused node would hold up the requests that are sent to it.
+    // Do not use a pause here: a paused node would hold up the requests that are sent to it.
     let others = plan.named(&["partition-one", "kill-one"]);
     while plan.has_time() {
         let (mut change, takeover) = (deck.next()?, plan.pace.takeover());
@@ -343,7 +345,8 @@ fn membership(plan: &mut Timeline<'_>, round: usize) -> Option<()> {
         match &others {
             // A node that is removed while it is away still considers itself a member when it returns.
             Some(others) if is_removal(&change) && (round == 0 || plan.chance(0.6)) => {
-                // A node that is cut off keeps campaigning, so a partition comes first.
+                // The first round uses a partition, if there is one, because a node that is cut off keeps calling
+                // elections.
                 let away = match round {
                     0 => others[0].clone(),
                     _ => plan.pick(others),
@@ -457,10 +460,10 @@ fn disks(plan: &mut Timeline<'_>) -> Option<()> {
         let lasting = plan.millis(600..1600);
         plan.start(fault, lasting);
         plan.now += if is_slow {
-            // A slow disk accumulates unsynced writes for the crash to lose.
+            // Crash before the fault ends, while the slow disk has a backlog of unsynced writes to lose.
             lasting - Duration::from_millis(100)
         } else {
-            // A node may have exited at an error.
+            // A node may have exited because of the disk error, so leave time for its restart.
             lasting + plan.pace.restart + Duration::from_millis(200)
         };
         // Only a power failure shows what an ignored error has left unsynced.
@@ -509,7 +512,8 @@ fn absence(plan: &mut Timeline<'_>, round: usize) -> Option<()> {
         .max(ABSENCE.start);
     let lasting = plan.start(at_node(&fault, &node), lasting.max(plan.pace.takeover()));
     let end = plan.now + lasting;
-    // Nodes that restart keep no log before their last snapshot, so the absent one needs a snapshot whatever the rate.
+    // Restart the other nodes meanwhile. They then keep no log from before their last snapshot, so the absent node
+    // needs a snapshot even at a low write rate.
     let kill = plan
         .named(&["kill-all"])
         .filter(|_| round == 0 || plan.chance(0.6));
@@ -519,7 +523,7 @@ fn absence(plan: &mut Timeline<'_>, round: usize) -> Option<()> {
         let others = Target::Named(others.cloned().collect());
         plan.start(aimed(&kill[0], others), Duration::from_millis(200));
     }
-    // TCP backs off during a cut, so the node may notice its end only much later.
+    // Leave extra time: TCP backs off during a partition, so the node may reconnect long after it is healed.
     plan.now = end + lasting.min(ABSENCE.start) + plan.pace.restart;
     Some(())
 }
@@ -549,7 +553,7 @@ fn overlap(plan: &mut Timeline<'_>, faults: Vec<FaultSpec>) -> Option<()> {
         let first = deck.next()?;
         let (lasting, recovery) = (plan.duration(&first), plan.recovery(&first));
         let end = plan.now + plan.start(first.clone(), lasting) + recovery;
-        // No fault has an effect on a single node while it is down.
+        // If the only node is down or paused, a second fault would have no effect, so wait until the first is over.
         match plan.faults.nodes == 1
             && (killed(&first).is_some() || matches!(first.kind, FaultKind::Pause { .. }))
         {

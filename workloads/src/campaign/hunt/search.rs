@@ -60,17 +60,17 @@ pub(super) const DEFAULT_RUN: (Duration, u8) = (Duration::from_secs(30), 5);
 const SHORT: Duration = Duration::from_secs(4);
 /// A slow system gets the time for this many operations in a scenario.
 const OPERATIONS: u32 = 1500;
-/// The longest scenario that a slow system justifies.
+/// The maximum length to which a scenario is extended for a slow system.
 const LONG: Duration = Duration::from_secs(12);
-/// A run's load should last this multiple of the time that its cluster costs, but no more than a fifth of the budget.
+/// A run's load should last this multiple of the run's overhead, but no more than a fifth of the budget.
 const WORTHWHILE: u32 = 4;
-/// A run of the sweep takes further scenarios that are due until its load is at least this long.
+/// During the sweep, the scenarios that are still due are added to a run until its load is at least this long.
 const AGED: Duration = Duration::from_secs(25);
 /// No scenario is added to a load of this length, so that a finding stays quick to reproduce.
 const LONGEST: Duration = Duration::from_secs(120);
-/// The fewest operations in a run, which raises the rate of a short one. Fewer would leave it inconclusive.
+/// The fewest operations in a run; fewer would leave it inconclusive. A short run gets a higher rate to reach this.
 const FEWEST_OPERATIONS: f64 = 500.0;
-/// The operations that are due between two faults, however low the rate.
+/// The rest between two faults lasts long enough for this many operations, however low the rate.
 const BETWEEN_FAULTS: f64 = 8.0;
 
 /// A scenario, with the workload and the cluster size to run it on.
@@ -165,7 +165,8 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// The workloads that work and may show something other than the findings so far, the main one first.
+    /// The workloads that are still worth running, the main one first. A workload is dropped if its runs never reach a
+    /// verdict, or if it has a finding that would recur in every scenario.
     fn workloads(&self) -> Vec<&'a Supported> {
         let sizes = self.sizes();
         let is_open = |supported: &&Supported| {
@@ -177,7 +178,8 @@ impl<'a> Search<'a> {
         self.space.workloads.iter().filter(is_open).collect()
     }
 
-    /// Whether a scenario works and may show something other than the findings so far.
+    /// Whether a scenario is still worth running. It is dropped if its runs never reach a verdict, or after
+    /// [`FINDINGS`] findings.
     fn is_open(&self, scenario: Scenario) -> bool {
         let is_own = |entry: &&Entry| {
             entry.is_finding() && entry.failed_in() == scenario && !avoid::is_inherent(entry)
@@ -205,7 +207,7 @@ impl<'a> Search<'a> {
         let has_actions = usual.all().iter().any(|fault| fault.kind.action().is_some());
         let scenario_for = |workload: &Supported| match workload.workload.name {
             LONG_WATCH if usual.nodes > 1 => Scenario::Absence,
-            // Compaction would remove most of the events that its watches should see.
+            // Not `Actions`: a compaction would remove most of the events that the watches should see.
             "watch" if usual.nodes > 1 => Scenario::Lagging,
             _ if has_actions && !workload.is_transactional() => Scenario::Actions,
             _ => Scenario::Quiet,
@@ -229,15 +231,16 @@ impl<'a> Search<'a> {
             }
             match scenario {
                 Scenario::Stragglers => sweep.push((scenario, main, largest)),
-                // Only a transaction can be torn in half.
+                // Use a transactional workload if there is one, because only a transaction can survive in part.
                 Scenario::Tears => {
                     sweep.push((scenario, transactions.unwrap_or(&main), sized(1).unwrap_or(usual)));
                 }
-                // An absence is the longest scenario, so the sweep has only one.
+                // An absence is the longest scenario. Skip it here if the sweep runs it with the `long-watch` workload.
                 Scenario::Absence if has(LONG_WATCH).is_some() => {}
                 _ => sweep.push((scenario, main, usual)),
             }
-            // Without replicas, nothing hides a write that was acknowledged before it was synced.
+            // Also run an outage on a single node, where no replica hides a write that was acknowledged before it was
+            // synced.
             if scenario == Scenario::Elections && usual.nodes > 1 {
                 sweep.extend(sized(1).map(|alone| (Scenario::Outage, main, alone)));
             }
@@ -329,13 +332,14 @@ impl<'a> Search<'a> {
     ) -> Option<(Faults, Duration)> {
         let short = SHORT.max(pace.time_for(OPERATIONS, LONG));
         let (length, stretch) = match scenario {
-            // The rest of the budget is for the start and the final reads, whose times are not known yet.
+            // Use at most three quarters of the remaining budget. The rest is for the cluster's start and the final
+            // reads, whose durations are not known yet.
             Scenario::Default => (DEFAULT_RUN.0.min(self.left / 4 * 3).max(SHORT / 2), 1.0),
             _ if varied => (
                 short.mul_f64(random.random_range(1.0..2.0)),
                 log_uniform(0.4..3.0, random),
             ),
-            // An action is over in an instant, so it takes many to meet the operations that race with it.
+            // An action is over in an instant, so the scenario needs time for many before one races with an operation.
             Scenario::Actions => (short.max(LONG * 2 / 3), 1.0),
             _ => (short, 1.0),
         };
@@ -390,7 +394,8 @@ impl<'a> Search<'a> {
         Some(experiment)
     }
 
-    /// Adds scenarios to `first`: those that the sweep has due for this load, and then any that suit it.
+    /// Adds scenarios to `first`: those that the sweep still has to run with this load, and then any that suit the
+    /// load.
     fn chain(
         &self,
         first: Link,
@@ -422,7 +427,7 @@ impl<'a> Search<'a> {
         let mut chain = Chain::new(&self.space.config.system, first);
         for (scenario, is_due) in offers {
             let wanted = if is_due { worthwhile.max(AGED) } else { worthwhile };
-            // A trigger may not fire, so it never has a cluster to itself.
+            // A trigger may never fire, so always add another scenario to a run that has only triggered faults.
             let is_gamble =
                 chain.count() == 1 && matches!(lead, Scenario::Triggered | Scenario::Interruptions);
             if (chain.length() < wanted.min(LONGEST) || is_gamble)
@@ -435,7 +440,7 @@ impl<'a> Search<'a> {
                     steps,
                     length,
                 };
-                // A scenario that only fills the time must not hold up the sweep.
+                // A scenario that only fills spare time must not lengthen the run by much, or it would delay the sweep.
                 let most = if varied || is_due || is_gamble {
                     Duration::MAX
                 } else {

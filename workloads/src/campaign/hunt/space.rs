@@ -62,7 +62,8 @@ impl Space {
     /// The search space, restricted by the user's flags (`typed`) and the exclusions.
     pub(super) fn new(typed: &Flags, args: &HuntArgs) -> Result<Self> {
         let mut system = SystemSpec::find(typed.get("system").map_or("kvnode", String::as_str))?;
-        // The hunt applies these itself, to more faults than a run has.
+        // Take the exclusions out of the system file. The hunt applies them itself, because it uses more faults than a
+        // run does.
         let except = [args.except.clone(), std::mem::take(&mut system.scope.except)].concat();
         // `--time-limit` applies only to the search's runs: a short probe run could not fit the standard faults.
         let mut probe = typed.clone();
@@ -89,14 +90,15 @@ impl Space {
             set.standard = standard_faults(set, probe, config);
         }
         if config.nodes > 1 {
-            // Every crash of a single node is an outage, and it has no second copy to repair damage from.
+            // Try a single node only if the system survives an outage, which every crash of that node is. Do not damage
+            // the files of clusters below three nodes, which lack the replicas to repair them from.
             let survives = sizes[0].survives_outage();
             sizes.retain(|set| set.nodes > 1 || survives);
             let small = sizes[1..].iter_mut().filter(|set| set.nodes < 3);
             small.for_each(FaultSet::drop_damage);
         }
 
-        // One node has neither a leader nor a network.
+        // A single node has no leader election and no links to cut, so do not list those faults as skipped.
         let needs_peers =
             |fault: &FaultSpec| fault.needs_leader() || fault.kind.needs() == Ability::Partition;
         let is_pointless =
@@ -215,7 +217,7 @@ fn workloads(flags: &Flags, main: &Settings, except: &[String]) -> Vec<Supported
     let runs = |workload: &&'static Workload| {
         !flags.contains_key("workload")
             && *workload != main.workload
-            // The search adds membership changes to every workload.
+            // Membership workloads are not needed: the search adds membership changes to every workload.
             && !workload.is_about_members()
             && !except.iter().any(|name| name == workload.name)
             && run_of(system, flags, workload.name).is_ok_and(|config| config.workload == *workload)
@@ -238,7 +240,7 @@ fn workloads(flags: &Flags, main: &Settings, except: &[String]) -> Vec<Supported
         .chain(others)
         .map(supported)
         .collect();
-    // Transactions have several workloads, so features with only one workload come first.
+    // Sort the transactional workloads last. They all test one feature, while each of the others tests its own.
     all[1..].sort_by_key(Supported::is_transactional);
     all
 }

@@ -43,7 +43,7 @@ pub(super) fn scenario(plan: &mut Timeline<'_>) -> Option<()> {
             failures + 1
         };
     }
-    // Renames are rare, so this step waits for one during all the others.
+    // Renames are rare, so this trigger starts early and stays armed during all the other steps.
     let side = *[Side::Before, Side::After].choose(plan.random)?;
     let rename = Event::Rename { side, files: None };
     if plan.faults.observes(&rename) && plan.chance(0.5) {
@@ -51,7 +51,7 @@ pub(super) fn scenario(plan: &mut Timeline<'_>) -> Option<()> {
         trigger.nth = plan.random.random_range(1..=3);
         let fault = response(plan.faults, &trigger.event, plan.random)?;
         let end = std::mem::replace(&mut plan.now, Duration::from_millis(500));
-        // It must not fire in the next scenario.
+        // Limit the wait, so that the trigger does not fire in the next scenario.
         trigger.within = Some(Span(whole_millis(end)));
         plan.start(fault.when(trigger), Duration::from_millis(100));
         plan.now = end;
@@ -128,7 +128,7 @@ fn response(faults: &FaultSet, event: &Event, random: &mut Random) -> Option<Fau
     let is_suitable = |fault: &&FaultSpec| {
         let hits = matches!(target(fault), Some(Target::One | Target::All));
         match fault.kind {
-            // These crashes overlap others, which a system that does not survive an outage may not survive either.
+            // A triggered crash may overlap other crashes, so use one only if the system survives an outage.
             _ if killed(fault).is_some() && !faults.survives_outage() => false,
             FaultKind::PowerFailure { .. } => hits,
             FaultKind::Kill { .. } | FaultKind::Pause { .. } => hits && event.disk_call().is_none(),

@@ -17,7 +17,7 @@ use crate::system::System;
 
 /// The maximum size of the archive. It is stored in Secrets, and so in the cluster's etcd.
 const MOST_BYTES: usize = 16_000_000;
-/// Files that are larger than this together are refused without compressing them.
+/// If the files total more bytes than this, they are refused without an attempt to compress them.
 const MOST_UNPACKED: u64 = 20 * MOST_BYTES as u64;
 /// Keys of a system file, at any depth, that never name a file needed by a lab. `params` and `variant` are resolved
 /// first.
@@ -196,11 +196,12 @@ impl Inputs {
         }
     }
 
-    /// Adds the file or folder that a word of a system file in `here` names. Returns whether it names one.
+    /// Adds the file or folder that `word` names, and returns whether it names one. `word` comes from a system file in
+    /// the directory `here`.
     fn add_named(&mut self, word: &str, here: &Path) -> Result<bool> {
         let relative = word.strip_prefix("{here}/").unwrap_or(word);
         let mut path = normalized(&here.join(relative));
-        // Other absolute paths are those of the image.
+        // An absolute path outside `here` and the working directory refers to a file in the image.
         let is_near = |folder: &Path| folder.parent().is_some() && path.starts_with(folder);
         if relative.starts_with('/') && !is_near(here) && !is_near(&self.directory) {
             return Ok(false);
@@ -214,7 +215,7 @@ impl Inputs {
             self.add_imports(&path)?;
         } else if path.is_dir() && !here.starts_with(&path) && !self.directory.starts_with(&path) {
             let files = files_in(&path)?;
-            // A common word, such as `store`, may also be the name of a results directory.
+            // Do not send a results directory, which a common word such as `store` may name by accident.
             if !files.iter().filter_map(|file| file.parent()).any(is_run) {
                 self.files.extend(files);
             }

@@ -119,9 +119,9 @@ fn pod(options: &JobOptions, privilege: Privilege, secrets: &[Value]) -> Value {
             "image": options.image,
             "imagePullPolicy": "IfNotPresent",
             "command": ["workloads", SUBCOMMAND, VERSION, "work", HOME],
-            // With CI set, a run's command to reproduce it starts with `workloads`, not with a path in the image.
+            // With CI set, a run prints its reproduction command with `workloads`, not with a path in the image.
             "env": [{"name": "CI", "value": "true"}],
-            // No limits: a throttled node looks like a paused one.
+            // Set no resource limits, because a throttled node looks like a paused one.
             "resources": {"requests": {"cpu": options.pod_cpu, "memory": options.pod_memory}},
             "securityContext": security,
             "terminationMessagePolicy": "FallbackToLogsOnError",

@@ -30,7 +30,8 @@ const DONE: &str = "done.json";
 const PROGRESS: &str = "progress";
 const POLL: Duration = Duration::from_millis(100);
 const HEARTBEAT: Duration = Duration::from_secs(1);
-/// A pod that starts this long after its Job may replace a lost one. It waits as long for [`DONE`].
+/// A pod that starts later than this after its Job may be the replacement of a lost pod. It then waits up to this long
+/// for [`DONE`], so that it does not repeat finished runs.
 const LATE: Duration = Duration::from_secs(10);
 /// Files that may name paths in the pod, which are changed to the local ones.
 const REWRITTEN: [&str; 6] = ["html", "json", "jsonl", "md", "toml", "xml"];
@@ -94,7 +95,7 @@ fn work(home: &Path) -> Result<u8> {
     if !worker.attempts.interrupted() {
         return Ok(0);
     }
-    // The grace period is the last chance for a violation to be collected.
+    // The pod is being terminated. Use its grace period to let the command collect any remaining violation.
     let until = Instant::now() + 3 * HEARTBEAT;
     while !is_collected() && Instant::now() < until {
         sleep(POLL);
@@ -202,7 +203,7 @@ impl<'a> Worker<'a> {
                         outcome.bytes = bytes;
                         outcome.folder = folder.strip_prefix(&self.store).ok().map(Path::to_owned);
                     }
-                    // The exit code still reports a violation.
+                    // Send the outcome without its folder. Its exit code still reports any violation.
                     Err(error) => outcome.last_words = format!("{error:#}; "),
                 }
                 let _ = fs::remove_dir_all(folder);

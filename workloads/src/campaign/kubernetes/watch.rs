@@ -138,7 +138,7 @@ impl<'a> Watch<'a> {
             State::Pending { pod, message } => self.jobs.why_pending(&pod, &message),
             State::NoPods => self.jobs.why_no_pods(self.job),
         };
-        // A campaign that has results ends with its summary.
+        // If any outcome has arrived, end normally, so that the campaign still prints its summary.
         Ok(Some(match self.status.has_worked {
             true => End::Ended(format!("failed: {cause}")),
             false => End::Broken(cause),

@@ -211,7 +211,7 @@ pub(crate) fn reduce_with(
     args: &ReductionArgs,
     attempts: &Attempts,
 ) -> Result<Option<Reduced>> {
-    // Each candidate has a time limit of its own.
+    // Do not extend the load, because each candidate sets its own time limit.
     let config = &Settings {
         open_ended: false,
         ..config.clone()
@@ -335,7 +335,8 @@ impl Bench<'_> {
         Ok(&shrunk.best)
     }
 
-    /// Runs a candidate until the journal has `--tries` runs of it or, unless it is `measured`, a failure.
+    /// Runs a candidate until the journal has `--tries` runs of it. Stops at the first failure, unless its failure rate
+    /// is being `measured`.
     fn repeat(&mut self, candidate: &Candidate, measured: bool) -> Result<()> {
         let executor = Executor {
             attempts: self.attempts,
@@ -390,8 +391,8 @@ impl Strategy for Repeats<'_, '_> {
         if let Some(folder) = obsolete {
             forget(&self.bench.out.join("runs"), &folder);
         }
-        // A harness failure says nothing about the candidate. Exit code 254 does: settings this small are rejected
-        // (churn without a fault, say), which counts as passing.
+        // A harness failure says nothing about the candidate, so stop reducing. Exit code 254 is different: the
+        // candidate's settings were rejected (churn without a fault, say), which counts as passing.
         if let Verdict::Broken(why) = ran.verdict()
             && ran.code != Some(254)
         {

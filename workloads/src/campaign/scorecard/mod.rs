@@ -209,7 +209,7 @@ impl<'a> Strategy for Remaining<'a> {
         let trial = plan.trial(&ran, busy)?;
         nemesis::say!("{:>4}/{}  {trial}", self.position, self.plans.len());
         self.unexpected |= !trial.as_wanted();
-        // Hundreds of runs would fill a disk.
+        // Delete the runs whose verdict is as expected, since hundreds of runs would fill a disk.
         if let Some(folder) = ran.folder.filter(|_| trial.as_wanted()) {
             forget(&self.out.join("runs"), &folder);
         }

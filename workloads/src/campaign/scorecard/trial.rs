@@ -73,7 +73,7 @@ pub struct Trial {
 }
 
 impl Plan {
-    /// `bug` is `None` for the clean build, and `preset` for the default run.
+    /// `bug` is `None` for the clean build. `preset` is `None` for the default run.
     pub(super) fn new(
         against: Against,
         bug: Option<&str>,

@@ -68,7 +68,7 @@ impl Task {
     }
 }
 
-/// One run of a campaign. [`Task`] is its released form.
+/// One run of a campaign. [`Task`] is its counterpart in the public API.
 pub(super) struct NamedRun {
     /// Its name in the output, such as `seed 7`.
     pub(super) name: String,
@@ -211,7 +211,7 @@ impl<'a> Campaign<'a> {
     fn job(&self, task: &NamedRun, label: String) -> Job {
         let mut estimate = task.config.time_limit + AROUND;
         if task.config.open_ended {
-            // A slow system extends its runs.
+            // The load of a slow system is extended, so expect a run to take as long as the longest one so far.
             let earlier = self.journal.entries().iter().map(|trial| trial.wall_s);
             estimate = estimate.max(Duration::from_secs_f64(earlier.fold(0.0, f64::max)));
         }
@@ -305,7 +305,7 @@ impl<'c> Strategy for Remaining<'c, '_> {
         while let Some(task) = self.tasks.get(self.position) {
             self.position += 1;
             if let Some(trial) = self.campaign.judged(task) {
-                // Its reduction may have been interrupted.
+                // The task has run already, but its reduction may have been interrupted.
                 self.campaign.reduce(task, trial)?;
             } else if self.found && self.campaign.args.stop_on_first {
                 self.skipped += 1;

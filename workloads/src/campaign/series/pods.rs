@@ -89,7 +89,7 @@ impl<'a> Pods<'a> {
         let (out, store, attempts) = (campaign.out, campaign.runs.clone(), campaign.attempts.clone());
         let mut record = |key: &str, ran: Ran| {
             let Some(task) = by_key.get(key) else {
-                // It belongs to an earlier command with more runs.
+                // This outcome belongs to an earlier command, which had more runs than this one.
                 return Ok(ControlFlow::Continue(()));
             };
             let (folder, again) = (
