@@ -340,7 +340,7 @@ impl<G: Generator> Generator for UntilOk<G> {
     }
 
     fn next_of(&mut self, context: Context, f: &'static str) -> Next {
-        // A failed operation with another name stays pending until it is requested.
+        // Retry a failed operation only if it is named `f`. Otherwise it stays pending until its name is requested.
         match self.failed.get(&context.worker) {
             Some(invocation) if invocation.f == f => self.next(context),
             _ => self.inner.next_of(context, f),

@@ -134,8 +134,8 @@ impl Generator for FinalReads {
         } else if !matches!(outcome, Outcome::Fail { error } if ErrorCode::of(error) == Some(ErrorCode::Compacted))
         {
             self.left[context.node].push_back(invocation.clone());
-            // A dequeue removes its element, so none may be skipped. Move this node's reads on until they reach
-            // one that serves.
+            // A dequeue removes its element, so none may be skipped. Pass this node's reads to the next node, and so on
+            // until they reach a node that serves.
             if self.sends_on[context.node] && takes(invocation) {
                 let all = std::mem::take(&mut self.left[context.node]);
                 let next = (context.node + 1) % self.left.len();

@@ -134,7 +134,7 @@ impl Deck {
             let mut first: Vec<Kind> = weighty.map(|(kind, _)| kind).collect();
             rest.shuffle(rng);
             first.shuffle(rng);
-            // Dealt from the end.
+            // The deck is dealt from its end, so `first` goes last.
             self.0 = rest.into_iter().chain(first).collect();
         }
         self.0.pop().expect("some kind of key weighs something")
@@ -207,7 +207,7 @@ impl MixedOptions {
     #[must_use]
     pub fn shares(&self) -> Vec<(&'static str, f64)> {
         let changes = 1.0 - self.reads;
-        // Keys that grow retire sooner.
+        // Keys that grow retire after half as many operations, so their kinds count half.
         let mut sums: std::collections::BTreeMap<&'static str, f64> = [("get", self.reads)].into();
         let lives = |kind: Kind| match kind {
             Kind::Plain | Kind::Register | Kind::Mortal => 1.0,

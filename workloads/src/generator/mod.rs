@@ -346,13 +346,13 @@ mod tests {
         let reads = ["a", "b"].map(|key| Invocation::new("get", key, Value::Nil));
         let mut generator = FinalReads::new(|_| reads.to_vec(), 2, Nanos(0), LONG, Nanos(10_000_000_000));
         let mut asked = Vec::new();
-        // The first node is the leader until its first response, and then the second.
+        // Node 0 is the leader for its first response. After that, node 1 is.
         for (now, node, leads) in [
             (0, 1, false),
             (1, 0, true),
             (2, 0, false),
             (1_000_000_000, 1, true),
-            // It serves now, so it also gets the read that the other node had served.
+            // Node 1 no longer redirects, so it also gets the read that node 0 had served.
             (1_000_000_001, 1, true),
         ] {
             let Next::Invoke { invocation, .. } = generator.next(context(now, node)) else {

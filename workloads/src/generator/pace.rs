@@ -156,7 +156,7 @@ impl<G: Generator> Paced<G> {
                     invocation,
                 }
             }
-            // After the end, do not wait for a backlog that the inner generator cannot supply.
+            // Past the end time, finish instead of waiting for the inner generator to supply the backlog.
             Next::Wait { .. } if context.now.0 as f64 >= self.end_ns => Next::Done,
             other => other,
         }
@@ -295,7 +295,8 @@ mod tests {
             })
         };
         assert_eq!(due_ms(0), [5, 6, 7]);
-        // In a later phase, a late client was delayed by the system under test, so the schedule does not move.
+        // If the schedule begins after time zero, it does not move for a late client: the system under test caused that
+        // delay.
         assert_eq!(due_ms(2), [2, 3, 4]);
     }
 

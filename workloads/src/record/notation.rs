@@ -1,4 +1,4 @@
-//! What the events of some models have in addition to an operation's function, key and value.
+//! The extra fields and special value formats that some models need in their events.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -37,7 +37,7 @@ impl Notation {
         self.is_final.store(true, Ordering::Relaxed);
     }
 
-    /// Completes an event of `invocation`.
+    /// Adds what the model needs to `event`, which belongs to `invocation`.
     pub(super) fn apply(&self, event: &mut Event, invocation: &Invocation) {
         let is_invocation = event.kind == EventKind::Invoke;
         match self.model {
@@ -54,7 +54,8 @@ impl Notation {
     }
 }
 
-/// The value of a send or poll as `jepsen.tests.kafka` writes it. A poll of a whole log ends with one that is empty.
+/// The value of a send or poll as `jepsen.tests.kafka` writes it. A read of a whole log is written as two polls, the
+/// second of them empty.
 fn log_steps(event: &Event, invocation: &Invocation) -> Value {
     let (key, input) = (Value::from(invocation.key.as_str()), invocation.value.clone());
     let result = (event.kind == EventKind::Ok).then(|| event.value.clone());

@@ -246,7 +246,7 @@ mod tests {
             recorder.invoke(ProcessId(0), "n1", &set, None);
             recorder.complete(ProcessId(0), "n1", &set, &Outcome::DONE);
         };
-        // More than any pipe holds.
+        // These events are more than a pipe can hold, so the flush will block.
         let first = 10_000;
         (0..first).for_each(set);
         let mut text = vec![0; 4096];

@@ -123,7 +123,8 @@ impl Brief {
     fn diagnosis(&mut self, diagnosis: &Diagnosis) {
         if let Some(headline) = &diagnosis.headline {
             self.headline.clone_from(headline);
-            // The checker explains only one key, and may call a write hidden when the whole run shows that it was lost.
+            // Drop the checker's explanation. It covers only one key, and may call a write hidden when the whole run
+            // shows that it was lost.
             self.sections.retain(|section| section.label != EXPLANATION);
         }
         self.lead = diagnosis
@@ -133,7 +134,7 @@ impl Brief {
             .collect();
         self.lead.extend(diagnosis.extent.iter().cloned());
         if let Some(fault) = &diagnosis.fault {
-            // It replaces the faults that merely were active at the time.
+            // The suspected fault replaces the list of faults that were merely active at the time.
             self.sections.retain(|section| section.label != ACTIVE_FAULTS);
             let span = FaultSpan {
                 description: fault.description.clone(),
@@ -186,7 +187,8 @@ impl Brief {
             return;
         };
         let mut checked = format!("{} operations", count(analysis.operations as u64));
-        // A history that is checked as a whole has one subhistory, whatever its number of keys.
+        // Mention the keys only if there are several subhistories. A history that is checked as a whole has just one,
+        // however many keys it has.
         if analysis.subhistories > 1 {
             checked += &format!(" on {} keys", count(analysis.subhistories as u64));
         }

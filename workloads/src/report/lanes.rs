@@ -23,8 +23,9 @@ const LABEL_LEFT: f64 = 104.0;
 const LONGEST_LABEL: usize = 26;
 /// The padding at each end of the axis.
 const INSET: f64 = 14.0;
-/// The axis is at least this wide, and this much for each moment.
+/// The minimum width of the axis.
 const NARROWEST: f64 = 670.0;
+/// The minimum width of the axis for each moment on it.
 const PER_MOMENT: f64 = 8.0;
 /// The heights of an operation's row and bar, and of a row in a node's lane.
 const ROW: f64 = 34.0;
@@ -113,7 +114,7 @@ pub(super) fn draw(
          <defs><marker id=\"tip\" viewBox=\"0 0 8 8\" refX=\"7\" refY=\"4\" markerWidth=\"7\" markerHeight=\"7\" \
          orient=\"auto-start-reverse\"><path class=\"tip\" d=\"M0 0 8 4 0 8z\"/></marker></defs>\n"
     );
-    // Without operations, the nodes' own moments are labelled.
+    // If there are no operations, label the times of the marks in the nodes' lanes instead.
     let times = if operations.is_empty() {
         &axis.moments
     } else {

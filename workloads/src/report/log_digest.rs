@@ -13,8 +13,9 @@ use super::logs::{lines, stamp_in};
 const FIRST_ERRORS: usize = 5;
 /// How many of its last warnings and errors are kept.
 const MOST_NOTABLE: usize = 2000;
-/// The number of lines kept before a rejoin, and in total around it.
+/// The number of lines kept from before a rejoin.
 const BEFORE_REJOIN: usize = 5;
+/// The total number of lines kept around a rejoin.
 const AROUND_REJOIN: usize = 45;
 /// How far before a log's last error the reason for a crash is looked for, in lines.
 const CRASH_LINES: usize = 300;
@@ -227,7 +228,7 @@ fn severity(line: &str) -> Option<Severity> {
     {
         return Some(Severity::Fatal);
     }
-    // An informational line may quote anything.
+    // Ignore info and debug lines, even if they quote an error.
     let head = &line[..line.floor_char_boundary(80)];
     if [
         "INFO",

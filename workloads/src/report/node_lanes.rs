@@ -6,8 +6,9 @@ use super::details::Details;
 use super::{ReportInput, Role};
 use crate::analysis::{Conduct, Timeline, disk_losses};
 
-/// The most marks of one kind in a lane: the last roles and faults, and the first files and errors.
+/// The most marks of one kind in a lane. The last roles and faults are kept, and the first files.
 const MOST_MARKS: usize = 6;
+/// The most errors in a lane. The first are kept.
 const MOST_ERRORS: usize = 3;
 
 /// The lane of one node, or of the faults that concern no node in particular.
@@ -18,7 +19,7 @@ pub(super) struct NodeLane {
 
 /// An interval or an instant in a lane.
 pub(super) struct Mark {
-    /// The CSS classes. Marks share a row only if the first is the same.
+    /// The CSS classes. Two marks share a row only if their first class is the same.
     pub(super) class: String,
     pub(super) from: Nanos,
     pub(super) to: Nanos,

@@ -42,7 +42,7 @@ pub(super) struct Group {
 pub(super) struct Bucket {
     /// The operations that completed in this interval.
     pub(super) counts: Counts,
-    /// p50, p95, p99 and the highest latency in nanoseconds, of operations that started here.
+    /// p50, p95, p99 and the highest latency in nanoseconds, of the operations that started in this interval.
     latencies: BTreeMap<Timed, [u64; 4]>,
 }
 

@@ -181,7 +181,8 @@ fn assess(
 
     let mut doubts = doubts(&conduct, &coverage.adjust(&metadata.plan));
     doubts.extend(coverage.doubt().filter(|_| conduct.cut_short.is_none()));
-    // List an outage first, since it explains missing operations and faults, unless a node or the run ended early.
+    // List a failure to recover first, since it explains missing operations and faults. List it last if a node exited
+    // or the run was cut short, since that explains more.
     let is_root = conduct.cut_short.is_none() && conduct.crashes.is_empty() && conduct.suspect.is_empty();
     let place = if is_root { 0 } else { doubts.len() };
     doubts.splice(place..place, unrecovered);
@@ -557,7 +558,8 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    /// A subset sum without a solution: a counter reads 4 n + 2 while many multiples of 4 and a single 1 are being added.
+    /// A history that is too hard to check: a subset sum without a solution. A counter reads 4 n + 2 while many
+    /// multiples of 4 and a single 1 are being added.
     fn too_hard() -> String {
         let event = |index: usize, process: usize, kind: &str, f: &str, value: serde_json::Value| json!({ "index": index, "time": index, "process": process, "type": kind, "f": f, "value": value });
         let mut lines = vec![json!({ "ordeal": 1, "model": "counter" })];
@@ -604,7 +606,7 @@ mod tests {
     fn a_violation_is_reported_even_if_results_cannot_be_written() {
         let dir = tempfile::tempdir().expect("a folder");
         let history = dir.path().join("history.jsonl");
-        // Block the temporary file of `results.json`.
+        // Make writing `results.json` fail, by putting a directory in the place of its temporary file.
         fs::create_dir(dir.path().join("results.part")).expect("a folder");
         fs::write(&history, suspicion::judged(&suspicion::STALE)).expect("written");
         let limit = Duration::from_secs(60);

@@ -160,7 +160,8 @@ struct Tail {
 }
 
 impl Tail {
-    /// How many bytes are compared to detect a rewrite. An earlier change is found when the run ends.
+    /// How many bytes before `offset` are compared to detect a rewrite. A change further back is caught when the run
+    /// ends, and the file is read again from its start.
     const COMPARED: usize = 1 << 20;
 
     fn new(path: PathBuf) -> Self {
@@ -205,7 +206,8 @@ mod tests {
 
     #[test]
     fn only_a_broken_always_and_a_reached_unreachable_fail() {
-        // The type, `hit`, `must_hit` and `condition`, and whether it is reached and failed.
+        // Each case has the type, `hit`, `must_hit` and `condition`, then whether the assertion failed (`None` if it
+        // was not reached).
         for (kind, hit, must_hit, condition, expected) in [
             ("always", true, true, true, Some(false)),
             ("always", true, true, false, Some(true)),

@@ -15,7 +15,7 @@ use crate::analysis::is_mutation;
 use crate::generator::{Context, FinalReads, Generator, Invocation, Next};
 use crate::system::Outcome;
 
-/// The longest that a check takes. The final reads cover whatever it leaves.
+/// The time limit of a check. The final reads cover any keys that it does not get to.
 pub(super) const LIMIT: Duration = Duration::from_secs(3);
 /// How long a check waits for a node that does not serve.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -59,14 +59,14 @@ impl Checks {
         } else {
             Vec::new()
         };
-        // Watches and dequeues depend on the state of the load, or change it.
+        // Keep only plain reads. Watches and dequeues depend on the state of the load, or change it.
         reads.retain(|read| {
             matches!(read.f, "get" | "read" | "txn")
                 && !is_mutation(read.f, &read.value)
                 && !self.checked.contains(&read.key)
         });
         reads.drain(..reads.len().saturating_sub(MOST_READS));
-        // An operation on several keys has an empty one.
+        // An operation on several keys has an empty `key`, which must not be marked as checked.
         let keys = reads.iter().map(|read| read.key.clone());
         self.checked.extend(keys.filter(|key| !key.is_empty()));
         let deadline = Nanos(now.0 + LIMIT.as_nanos() as u64);

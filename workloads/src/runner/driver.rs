@@ -32,7 +32,7 @@ use crate::record::recorder::Recorder;
 const TICK: Duration = Duration::from_millis(20);
 /// The retry interval for a fault that needs a leader while there is none.
 const RETRY: Duration = Duration::from_millis(100);
-/// How much longer than its own duration such a fault waits for a leader.
+/// A fault that needs a leader waits for one for the fault's own duration plus this much.
 const LEADERLESS: Duration = Duration::from_secs(3);
 /// Writes that the system should acknowledge between two faults, so that each fault has new data to lose.
 const FRESH_WRITES: u64 = 10;
@@ -60,7 +60,7 @@ pub(super) struct Driver<'a> {
     executed: Vec<FaultStep>,
     /// The triggered faults with their outcomes, by index in `executed`.
     outcomes: Vec<(usize, FaultSpec)>,
-    /// Seeds the nemesis' choice of nodes: the number of a step in `plan.json`.
+    /// The number of the next step in `plan.json`. It seeds the nemesis' choice of nodes.
     number: u64,
     /// Whether the extension of the load has been announced.
     announced: bool,
@@ -118,14 +118,14 @@ impl<'a> Driver<'a> {
         }
         // A trapped disk call must not block the last operations.
         self.waiting.iter_mut().for_each(Waiting::release);
-        // Without a time limit the load ends here; an explicit one is left to the generator.
+        // If the load can be extended, the driver stops it here. An explicit time limit is enforced by the generator.
         if self.run.config.longest_load() > self.run.config.time_limit {
             self.sleep_until(self.run.config.time_limit).await;
             self.run.stop.send_replace(true);
         }
     }
 
-    /// The nodes whose fault has ended, for the load.
+    /// The nodes whose fault has ended, through which the load rereads its recent keys.
     pub(super) fn returned(&self) -> Returned {
         self.run.events.returned.clone()
     }
@@ -217,7 +217,7 @@ impl<'a> Driver<'a> {
         if let Some(turn) = turn {
             self.start(turn, ready).await;
         }
-        // The provoking fault may have been refused.
+        // If the provoking fault was refused, there is nothing to wait for, and the trigger's timeout starts now.
         self.resume_countdowns();
         true
     }
@@ -267,7 +267,7 @@ impl<'a> Driver<'a> {
             lasting: turn.lasting.max(least),
             ..turn.clone()
         });
-        // A step that starts late waits as long as its plan allowed, but no longer.
+        // Wait at most for the time between the step's planned start and the time limit, even if it starts late.
         let config = self.run.config;
         let planned = (config.plan.as_ref()).and_then(|(_, plan)| plan.steps.get(number as usize));
         let left = planned.map(|step| config.time_limit.saturating_sub(step.at.0));
@@ -289,7 +289,7 @@ impl<'a> Driver<'a> {
         provocation
     }
 
-    /// Starts the timeouts of provoked events, once no fault is active.
+    /// Starts the timeouts of the triggers whose events were provoked, once no fault is active.
     fn resume_countdowns(&mut self) {
         let now = self.now();
         if self.pacing.is_calm() {
@@ -429,7 +429,8 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Has the load read its keys through every node, and then write again.
+    /// Asks the load to read its keys through every node (`--check-gap`). Waits for those reads, and then for new
+    /// writes.
     async fn await_check(&mut self) {
         self.check.store(true, Ordering::Relaxed);
         let end = self.now() + checks::LIMIT;
@@ -439,7 +440,8 @@ impl<'a> Driver<'a> {
         self.await_fresh_writes().await;
     }
 
-    /// Continues a given plan after the wait for the nodes, if the load can be extended for it.
+    /// Called when the wait for the nodes is over, in a run with a given plan and a load that can be extended. If the
+    /// plan is behind, waits for new writes. If the nodes are still not ready after the time limit, stops the load.
     async fn resume_plan(&mut self, is_ready: bool) {
         let (now, config) = (self.now(), self.run.config);
         if !config.open_ended {

@@ -153,7 +153,7 @@ impl Events {
         let places: Vec<usize> = places.collect();
         let is_disk_call = trigger.event.disk_call().is_some();
         let tally = Arc::new(Tally {
-            // Each disk counts its own calls.
+            // Each disk counts its own calls and reports only the nth, so the first report fires the trigger.
             nth: if is_disk_call { 1 } else { trigger.nth },
             count: AtomicU32::new(0),
             fired: OnceLock::new(),
@@ -255,7 +255,7 @@ impl Events {
             while !self.has_rejoined(place).await {
                 tokio::time::sleep(ASK_EVERY).await;
             }
-            // Faults that ended meanwhile belong to the same absence.
+            // Discard the notifications that arrived meanwhile, so that overlapping faults count as one rejoin.
             returning = returning.resubscribe();
             tally.occurred(&self.members[place].id, "rejoined");
         }

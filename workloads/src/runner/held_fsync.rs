@@ -14,7 +14,7 @@ use super::observer::Observer;
 pub(super) struct Hold {
     /// When every target's disk was known to hold its fsyncs.
     since: Duration,
-    /// How many writes had been acknowledged before any disk did.
+    /// How many writes had been acknowledged before any disk began to hold its fsyncs.
     acknowledged: u64,
 }
 
@@ -28,8 +28,9 @@ impl Hold {
 
     /// The reason to cut the power now, if any.
     ///
-    /// No held node has synced a write that was sent during the hold. One that was sent earlier may be synced, so the
-    /// hold runs to its end in case a later write is acknowledged too.
+    /// A write that was sent during the hold cannot have been synced by a held node, so its acknowledgement cuts the
+    /// power at once. A write that was sent earlier may have been synced. Its acknowledgement cuts the power only when
+    /// the hold `is_ending`, in case a later write is acknowledged first.
     pub(super) fn reason(&self, observer: &Observer, nodes: &[NodeId], is_ending: bool) -> Option<String> {
         if let Some(node) = observer.writers(self.since).first() {
             return Some(format!(
@@ -42,10 +43,10 @@ impl Hold {
     }
 }
 
-/// The nodes that lose power together with the `held` ones, and return later.
+/// The other nodes, which lose power together with the `held` ones and return later. Empty unless a majority is held.
 ///
-/// A write that a held majority lacks survives on any other node that has it. So those nodes stay down until the
-/// majority has made progress without them. A held minority cannot make progress alone, so only its disks are tested.
+/// A write that the held majority loses could survive on another node. So the other nodes stay down until the majority
+/// has made progress without them. A held minority cannot make progress alone, so then only its own disks are tested.
 pub(super) fn bystanders(nodes: &[NodeId], held: &[NodeId]) -> Vec<NodeId> {
     let others = nodes.iter().filter(|node| !held.contains(node));
     others.filter(|_| held.len() * 2 > nodes.len()).cloned().collect()

@@ -84,7 +84,7 @@ const SETTLED: Duration = Duration::from_secs(1);
 /// How long a node may go without a successful final read. The final reads as a whole get this long, or as long as the
 /// load if that is longer, since a long load writes more keys.
 const FINAL_READS: Duration = Duration::from_secs(20);
-/// Replaces [`FINAL_READS`] if a node is known not to respond, so that the run cannot be valid.
+/// Replaces [`FINAL_READS`] if a node is known not to respond. The run cannot be valid then, so waiting is pointless.
 const READ_AGAIN: Duration = Duration::from_secs(5);
 /// How long to wait for a healed cluster after a violation. The wait is short, as the final reads only add detail.
 const READY_AGAIN: Duration = Duration::from_secs(5);
@@ -92,9 +92,9 @@ const READY_AGAIN: Duration = Duration::from_secs(5);
 const LEVEL: Duration = Duration::from_secs(5);
 /// Replaces [`LEVEL`] if a node is not ready, since it is unlikely to catch up.
 const LEVEL_AGAIN: Duration = Duration::from_secs(1);
-/// The fraction of the operations allowed by the rate that must succeed.
+/// The fraction of the planned operations that must succeed for the run to be conclusive.
 const LEAST_SHARE: f64 = 0.02;
-/// Caps the rate, in operations per second, used for that minimum. A system may not be able to reach a higher one.
+/// The highest rate, in operations per second, that [`LEAST_SHARE`] is applied to. A system may not reach a higher one.
 const GREATEST_RATE: f64 = 2500.0;
 /// The longest that final reads wait for a system to recover.
 const LONGEST_RECOVERY: Duration = Duration::from_secs(180);
@@ -181,7 +181,7 @@ pub(crate) fn execute(config: &Settings) -> Result<u8> {
     });
     let latest = dir.finish();
     if Link::get().is_some() {
-        // In a pod. The launcher checks the history.
+        // This process runs in a pod. The process that launched it checks the history.
         runtime.shutdown_background();
         return outcome.map(|()| 0);
     }
@@ -286,7 +286,7 @@ impl Recording {
     /// Records how the run ended: with the note of the final phase, or else by a signal.
     fn record_end(&self, over: Option<Note>, signals: &Signals) {
         self.assertions.finish();
-        // Record it, because the final check may time out before it reaches that key.
+        // Record the online checker's violation, because the final check may time out before it reaches that key.
         if let Some(found) = self.violation.borrow().clone() {
             Note::Violated(found).record(&self.recorder, "violation");
         }
@@ -525,7 +525,7 @@ impl Run<'_> {
         );
         let load = async {
             let load = workers.work(load, stop.subscribe()).await;
-            // The load has the time limit; faults end with it.
+            // The load has ended, so stop the faults too.
             stop.send_replace(true);
             Ok(load?.inner.load)
         };
@@ -601,7 +601,7 @@ impl Run<'_> {
         let mut reads = reading(if hopeless { READ_AGAIN } else { FINAL_READS });
         if let Some(pacing) = recovery {
             let deadline = match pacing.recovery_deadline() {
-                // The load has already waited until the limit.
+                // The recovery deadline passed during the load, so give the final reads only a short time.
                 Some(deadline) if deadline < healed => {
                     reads = reading(READ_AGAIN);
                     deadline
@@ -735,8 +735,8 @@ impl Run<'_> {
             Clients::All | Clients::First => 1,
         };
         let after = load.final_reads(0).first().map(|read| match read.f {
-            // A node may legitimately have compacted its changes, and its keys are read as well, so one watch
-            // is enough.
+            // Require only one successful watch. A node may legitimately have compacted its changes, and the keys are
+            // read as well.
             "watch" => (FINAL, read.f, 1),
             f => (FINAL, f, asked),
         });

@@ -41,7 +41,7 @@ pub(super) fn run(config: &Settings) -> Result<u8> {
     let outcome = pods.launch(&launch, catch_signals);
     INTERRUPTED.store(true, Ordering::Relaxed);
     if outcome.as_ref().is_err_and(anyhow::Error::is::<PodsError>) {
-        // Nothing has run.
+        // The run never started, so release its directory.
         let _ = dir.release();
         if !dir.join("cleanup.sh").exists() {
             let _ = std::fs::remove_dir_all(dir.path());

@@ -98,7 +98,7 @@ impl Generator for Rereads {
             let is_exclusive = now.0 < pending.since.0 + EXCLUSIVE_NS;
             if now >= pending.next_attempt {
                 if !is_exclusive {
-                    // Reads that hang must not keep every client from writing.
+                    // Allow only one reread at a time, so that reads that hang cannot keep every client from writing.
                     pending.next_attempt = Nanos(u64::MAX);
                 }
                 self.reading.insert(context.worker);

@@ -8,8 +8,8 @@ use nemesis::effect::Effect;
 /// A set of nodes, by their index in the cluster.
 pub(super) type Nodes = BTreeSet<usize>;
 
-/// The nodes that `effects` leave intact and connected to a majority. Of two nodes one is enough: such a cluster is a
-/// primary with a standby.
+/// The nodes that `effects` leave intact and connected to a majority. In a two-node cluster one node counts as a
+/// quorum, because such a cluster is a primary with a standby.
 pub(super) fn quorum_side(nodes: &[NodeId], effects: &[&Effect]) -> Nodes {
     let intact = |node: &&NodeId| {
         !effects.iter().any(|effect| {

@@ -68,7 +68,8 @@ impl Takeover {
     ) -> Option<Self> {
         let mut others = quorum_side(nodes, &[&applied.effect]);
         if nodes.len() == 2 && others.len() == 2 {
-            // A cut between a primary and its standby.
+            // Both nodes count as a quorum, so the link between a primary and its standby is cut. The standby should
+            // take over.
             let primary = before.leaders.first().or(before.writers.first());
             others.retain(|node| Some(node) != primary);
         }
@@ -111,9 +112,10 @@ impl Takeover {
         self.resumed = resumed.then_some(now);
     }
 
-    /// Whether the others have served for long enough that a client of the isolated nodes could see a stale value:
-    /// for as long as the failover took, and at most for `dwell`. Writes that still hang mean that a failover is under way,
-    /// unless the workload `waits` for locks.
+    /// Whether the other nodes have served for long enough that a client of the isolated nodes could see a stale value.
+    /// They must serve for as long as the failover took, up to `dwell`.
+    ///
+    /// Writes that still hang mean that the failover is not over, unless the workload `waits` for locks.
     pub(super) fn is_complete(
         &self,
         observer: &Observer,

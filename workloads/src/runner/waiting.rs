@@ -41,7 +41,7 @@ impl Waiting {
         injection.or(self.deadline)
     }
 
-    /// Starts the time limit of an event that was provoked.
+    /// Starts the trigger's timeout, if it was put off while a fault provoked the event.
     pub(super) fn resume_countdown(&mut self, now: Duration) {
         (self.deadline).get_or_insert(now + self.trigger.within.unwrap_or_default().0);
     }
@@ -67,7 +67,8 @@ impl Waiting {
         let millis = |time: Duration| Span::from_millis(time.as_millis() as u64);
         let mut trigger = self.trigger.clone();
         if let Some(within) = trigger.within.as_mut().filter(|_| self.provoked) {
-            // A replay counts from the start of the step.
+            // The timeout began only after the provoking fault. A replay counts it from the start of the step, so add
+            // the time that has passed.
             *within = millis(now - self.since + within.0);
         }
         let outcome = |it: &Fired| Outcome::fired(millis(it.at), it.node.clone(), it.detail.clone());

@@ -54,7 +54,8 @@ pub(super) struct Workers {
     pub(super) concurrency: usize,
     /// How many threads they share.
     pub(super) threads: usize,
-    /// Whether only the leader serves, so that workers follow it. One stays at each node, to catch stale reads there.
+    /// Whether only the leader serves, so that workers follow it. One worker stays at each node, to catch stale reads
+    /// there.
     pub(super) follows_leader: bool,
     /// The first process id that no worker used yet, for the next phase.
     pub(super) first_process: u64,
@@ -236,7 +237,8 @@ impl Workers {
             let is_silent = ErrorCode::of(error).is_none() && !is_reply(error);
             let moves = !stays && (is_redirected || self.follows_leader && is_silent);
             turn += usize::from(moves);
-            // A session may not carry over to another node.
+            // Continue as a new process after an unknown outcome. Do so after a move too, because a session may not
+            // carry over to another node.
             if moves || matches!(outcome, Outcome::Info { .. }) {
                 process += stride;
             }

@@ -11,12 +11,13 @@ use crate::runner::sides::Nodes;
 pub(super) struct LeaderSearch {
     /// By kind of fault, the nodes that may be the leader and were not tried yet.
     suspects: BTreeMap<&'static str, Nodes>,
-    /// Whether every node was tried and the others served without it.
+    /// Whether the system seems to have no leader: every node was tried, and each time the others kept serving.
     is_leaderless: bool,
 }
 
 impl LeaderSearch {
-    /// `fault`, aimed at the next suspect. The `writers`, which acknowledged writes just now, come first.
+    /// `fault`, aimed at the next node that may be the leader. The `writers`, which acknowledged writes just now, are
+    /// tried first.
     pub(super) fn next(&mut self, fault: &FaultSpec, nodes: &[NodeId], writers: &Nodes) -> Option<FaultSpec> {
         if self.is_leaderless || nodes.len() < 2 {
             return None;

@@ -38,11 +38,11 @@ const OVERHEAD: Duration = Duration::from_secs(1);
 const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
 /// A system also gets at least this multiple of its slowest start, failover or recovery.
 const RECOVERY_FACTOR: u32 = 5;
-/// While the other nodes serve, a plan waits for a node for this multiple of the startup time.
+/// How long a given plan waits for a node that is not ready while the others serve, as a multiple of the startup time.
 const STRAGGLER_FACTOR: u32 = 3;
 /// How long nodes are without power after a write was acknowledged while their fsyncs were held.
 const OUTAGE: Duration = Duration::from_millis(200);
-/// Steps of a plan that start within this time start together.
+/// Steps of a plan that start less than this far apart count as starting together.
 const TOGETHER: Duration = Duration::from_millis(100);
 
 /// The cluster under test.
@@ -132,7 +132,8 @@ pub(super) struct Pacing<'a> {
     pub(super) schedule: Schedule,
     active: Vec<Active>,
     next_start: Duration,
-    /// Delays up to this time are already included in `next_start`.
+    /// Faults that end late postpone `next_start`. It already includes such delays up to this time, so that overlapping
+    /// ones are not counted twice.
     delayed_until: Duration,
     pub(super) recovery: Recovery,
     search: LeaderSearch,
@@ -235,7 +236,7 @@ impl<'a> Pacing<'a> {
         let is_held = |takeover: &Takeover| {
             let dwell = self.config.timeout.min(SETTLE);
             let waits = self.config.workload.needs.contains(&"lock");
-            // Faults that overlap it may have taken the quorum away.
+            // Stop holding the fault if overlapping faults have left no quorum that could take over.
             !takeover.is_complete(&self.observer, dwell, waits, now)
                 && !self.quorum().is_disjoint(&takeover.others)
         };
@@ -255,7 +256,7 @@ impl<'a> Pacing<'a> {
         if !self.is_paced() || self.is_calm() {
             return true;
         }
-        // The first failover is measured without interference.
+        // Start no further fault while the first failover is being measured.
         let measures = |active: &Active| {
             self.recovery.slowest_failover.is_none()
                 && active.takeover.as_ref().is_some_and(|takeover| takeover.aimed)
@@ -290,8 +291,10 @@ impl<'a> Pacing<'a> {
         end.saturating_sub(now + needed + self.schedule.calm)
     }
 
-    /// Whether the next step of a given plan is due and only arms a trigger, so that a recovery must not delay it. A
-    /// trigger that starts together with a timed fault waits for that fault's effect, so the two stay together.
+    /// Whether the next step of a given plan is due and only arms a trigger. Such a step must not wait for a recovery.
+    ///
+    /// False if a timed fault starts together with the trigger. The trigger waits for that fault's effect, so the two
+    /// must not be separated.
     pub(super) fn is_trigger_next(&self, now: Duration) -> bool {
         let turns = &self.schedule.turns;
         if self.is_paced()
@@ -561,8 +564,8 @@ impl<'a> Pacing<'a> {
         since + self.recovery_limit() + self.config.timeout + SETTLE
     }
 
-    /// Schedules a rest after a system healed at `healed` serves again. One that recovers slowly also catches
-    /// up slowly.
+    /// Called when the system serves again after the heal at `healed`. Schedules a rest before the next fault. The rest
+    /// grows with the recovery time, because a system that recovers slowly also catches up slowly.
     pub(super) fn recovered(&mut self, healed: Duration, now: Duration) {
         let rest = match (self.config.recovery, now - healed) {
             (Some(range), _) => range.min,
@@ -575,7 +578,7 @@ impl<'a> Pacing<'a> {
     /// Whether a given plan should continue without the nodes that are not ready. Further faults can expose data loss
     /// while a node lags, so the plan must not spend its time waiting.
     pub(super) fn is_straggling(&self, healed: Duration, now: Duration) -> bool {
-        // Only a cluster that the run has started has a startup time.
+        // This does not apply to the user's own cluster, whose startup time the run has not measured.
         !self.is_paced()
             && !self.config.placement.is_own()
             && now > healed + self.cluster.startup * STRAGGLER_FACTOR + QUICK
