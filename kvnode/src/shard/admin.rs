@@ -110,7 +110,8 @@ pub(crate) fn find(table: &Table, name: &str) -> Result<GroupId, RouteError> {
     })
 }
 
-/// Makes a running, empty cluster a group of this one. It gets no slots yet. If this fails midway, repeating it completes it.
+/// Adds a running, empty cluster to this one as a group, without any slots yet. If the request fails midway, repeating
+/// it completes the change.
 pub(crate) async fn add_group<S: Service>(
     service: &Arc<S>,
     name: String,
@@ -150,7 +151,8 @@ pub(crate) async fn add_group<S: Service>(
     group::control(service, table.first(), &Control::Edit(add), deadline).await
 }
 
-/// The id under which a cluster can join.
+/// Checks that the cluster with this `status` may join as a group, and returns its group id. The id is new unless an
+/// earlier attempt has already assigned one.
 fn admit(table: &Table, new: &Group, status: &GroupStatus) -> Result<GroupId, RouteError> {
     let is_first = |raft: &String| table.first().members.values().any(|peer| peer.raft == *raft);
     match &status.shard {
@@ -173,7 +175,8 @@ pub(crate) fn fresh_id() -> GroupId {
     rng::random_u64().max(ANY_GROUP + 1)
 }
 
-/// Every member must respond, because one that is down may run a version without sharding.
+/// Checks that all members support sharding. Every one must respond, because a member that is down may run a version
+/// without it.
 pub(super) async fn check_members(node: &Node, members: &Members) -> Result<(), RouteError> {
     let checks = members.iter().map(|(id, peer)| node.groups().check(id, peer));
     try_join_all(checks).await.map(drop).map_err(RouteError::refused)

@@ -16,7 +16,8 @@ use crate::state::command::{Applied, Command};
 use crate::state::control::{Control, Rejection};
 use crate::state::table::Group;
 
-/// How long a group waits for a change. A watch's position advances in between, and must stay within the change log.
+/// How long a request for changes waits if there are none. It is short because the watch learns its new position only
+/// from the response, and that position must not fall out of the change log.
 const POLL: Duration = Duration::from_millis(500);
 
 pub(super) async fn call<S: Service>(
@@ -46,7 +47,8 @@ pub(super) async fn admit(node: &Node, request: &GroupRequest, deadline: Instant
     }
 }
 
-/// A stale read works without a quorum, so it does not wait until a node that has just started is verified.
+/// Fails if the fence forbids a read. A stale read must work without a quorum, so it does not wait for a node that has
+/// just started to be verified.
 pub(super) async fn admit_read(
     node: &Node,
     freshness: Freshness,
@@ -178,7 +180,8 @@ async fn changes<S: Service>(
         batch,
         until: watch.after(),
         latest,
-        // Read last: if slots were handed over before `until`, this table names their new group.
+        // Read the epoch last. Then, if slots were handed over before `until`, the table of this epoch names their new
+        // group.
         epoch: node.shard().map_or(0, |shard| shard.table.epoch),
     })
 }

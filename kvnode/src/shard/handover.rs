@@ -1,9 +1,9 @@
 //! Copies slots to their next owner. The leader of the source group runs this.
 //!
-//! It copies while the group goes on serving, and then what has changed meanwhile, until little is left. Writers that would
-//! outrun it are [throttled](crate::node::throttle). Only then does it freeze the slots and send the rest, so they are
-//! unavailable for a few round trips however much they hold. All decisions are in the two groups' logs: after a failure, any
-//! leader starts the copy again.
+//! The leader first copies the slots while the group keeps serving them. In further rounds it copies what has changed
+//! meanwhile, until little is left. Writers that would outrun the copy are [throttled](crate::node::throttle). Only
+//! then does it freeze the slots and send the rest, so they are unavailable for just a few round trips however much
+//! data they hold. All decisions are in the two groups' logs: after a failure, any leader starts the copy again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,9 +24,10 @@ use crate::state::table::{Group, Move};
 /// Most items and bytes in a chunk, so that applying it does not delay other entries. One item always fits.
 const CHUNK_ITEMS: usize = CHUNK_BYTES / ITEM_BYTES;
 const CHUNK_BYTES: usize = 256 << 10;
-/// The slots are frozen after a round of at most this many chunks,
+/// The slots are frozen once a round has sent at most this many chunks.
 const FEW_CHUNKS: usize = 2;
-/// or after this many rounds, if the destination is so slow that the throttle gives way.
+/// The slots are frozen after this many rounds in any case. This limit is reached if the destination is so slow that
+/// the throttle lets writes through.
 const MAX_ROUNDS: usize = 32;
 /// How long one step may take.
 const STEP: Duration = Duration::from_secs(5);
@@ -60,7 +61,8 @@ pub(super) async fn hand_over<S: Service>(
         Err(RouteError::Rejected(Rejection::Received)) => {}
         Err(error) => return Err(error),
     }
-    // A new leader may not have applied everything yet.
+    // Get the revision from an up-to-date status rather than the local state, because a new leader may not have applied
+    // everything yet.
     Ok(Some(
         group::own_status(service, clock::now() + STEP).await?.revision,
     ))
@@ -96,7 +98,7 @@ impl<S: Service> Handover<'_, S> {
             let chunks = chunks.expect("an export does not panic");
             let count = chunks.len();
             if frozen {
-                // Writes that are waiting belong to the destination now.
+                // Release the throttled writes: the slots are frozen, so these writes go to the destination now.
                 throttling = None;
             } else if round > 1 && throttling.is_none() {
                 throttling = Some(node.throttle().start(slots));
@@ -114,13 +116,14 @@ impl<S: Service> Handover<'_, S> {
                 info!(%slots, rounds = round, frozen_chunks = count, "handed slots over");
                 break;
             }
-            // The first round reads all of the state, so much may have changed during it however little it sent.
+            // Never freeze after the first round. It reads the whole state, so much may have changed during it even if
+            // it sent little.
             if (round > 1 && count <= FEW_CHUNKS) || round >= MAX_ROUNDS {
                 match self
                     .send_control(self.from, Control::Freeze(self.moving.id))
                     .await
                 {
-                    // The next round decides whether to try again.
+                    // If the freeze was rejected, the next round decides whether to try again.
                     Ok(()) | Err(RouteError::Rejected(_)) => {}
                     Err(error) => return Err(error),
                 }
@@ -143,7 +146,7 @@ impl<S: Service> Handover<'_, S> {
         self.chunks += 1;
         let import = Control::Import(chunk);
         match self.send_control(self.to, import.clone()).await {
-            // A failover in the destination need not restart the copy.
+            // Resend the chunk once, so that a failover in the destination does not restart the whole copy.
             Err(RouteError::Write(WriteError::Unknown(_) | WriteError::Timeout)) => {
                 self.send_control(self.to, import).await
             }

@@ -1,4 +1,5 @@
-//! The background work that makes a group match the slot table. It keeps no state of its own, so any leader continues it.
+//! The background work that makes a group match the slot table. It keeps no state of its own, so any leader continues
+//! it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +20,8 @@ use crate::state::table::{Edit, GroupId};
 
 /// How often the state is checked for work.
 const TICK: Duration = Duration::from_millis(20);
-/// How long sending the table may take, and the pause after a move has failed for another reason than timing.
+/// The timeout for sending the table to another group. Also the pause after a move has failed, unless a group merely
+/// refused a step or the slots are frozen.
 const SLOW_TICK: Duration = Duration::from_millis(500);
 /// How long a call may take.
 const CALL: Duration = Duration::from_secs(2);
@@ -41,8 +43,10 @@ async fn follow_table<S: Service>(service: &Arc<S>) {
     );
 }
 
-/// A version without sharding would misread the log, but refuses the snapshot. So the snapshot prevents a downgrade, and
-/// purging the start of the log makes sure that a new member is sent one.
+/// Takes a snapshot once the cluster is sharded, and purges the start of the log.
+///
+/// A version without sharding would misread the log, but refuses such a snapshot. So the snapshot prevents a downgrade,
+/// and the purge makes sure that a new member is sent a snapshot instead of the log.
 async fn snapshot_once(node: &Node) {
     let since = node.shard().map_or(0, |shard| shard.since);
     while node
@@ -53,7 +57,7 @@ async fn snapshot_once(node: &Node) {
         let _ = node.raft().trigger().snapshot().await;
         clock::sleep(TICK).await;
     }
-    // One entry is enough, and followers that lag still get the others.
+    // Purging the first entry is enough. The others are kept for followers that lag.
     let _ = node.raft().trigger().purge_log(0).await;
 }
 
@@ -98,7 +102,7 @@ async fn move_slots<S: Service>(service: &Arc<S>) {
                 if logged.replace(moving.id) != Some(moving.id) {
                     warn!(%slots, to, %error, "cannot move slots; retrying");
                 }
-                // Clients are waiting for frozen slots.
+                // Retry sooner if the slots are frozen, because clients are waiting for them.
                 let is_frozen = service
                     .node()
                     .shard()
@@ -121,7 +125,8 @@ async fn sweep<S: Service>(service: &Arc<S>) {
     }
 }
 
-/// In the first group: sends each new table to the others. They may not know where this group is, as after a restore.
+/// On the first group's leader: sends each new table to the other groups. They cannot always fetch it, because they may
+/// not know this group's addresses, as after a restore.
 async fn push_table<S: Service>(service: &Arc<S>) {
     let mut installed: BTreeMap<GroupId, u64> = BTreeMap::new();
     loop {
@@ -133,7 +138,7 @@ async fn push_table<S: Service>(service: &Arc<S>) {
         let pushes = behind
             .iter()
             .map(|group| group::control(service, group, &install, deadline));
-        // A group that is down must not delay the next table.
+        // Stop waiting as soon as there is a newer table, so that a group that is down does not delay it.
         let is_newer = |shard: &Shard| (shard.table.epoch > epoch).then_some(());
         let pushed = tokio::select! {
             biased;

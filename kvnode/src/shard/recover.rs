@@ -23,13 +23,14 @@ use crate::state::table::{Edit, FIRST_GROUP, Group, Members, Table};
 
 /// How long a node may take to respond before it counts as down.
 const SILENCE: Duration = Duration::from_secs(1);
-/// The lost group's last revision is unknown. Its slots continue this far above the highest known one, so that no
-/// version is used twice: eleven days at 100,000 writes a second.
+/// How far above the highest known revision a lost group's slots continue. The group's own last revision is unknown,
+/// and no version may be used twice. The gap equals eleven days at 100,000 writes a second.
 const REVISION_GAP: u64 = 100_000_000_000;
-/// The same for the epochs of a lost first group, so that its tables never count as newer.
+/// How far the table's epoch jumps when the first group is lost, so that the lost group's tables never count as newer.
 const EPOCH_GAP: u64 = 1_000_000;
 
-/// Makes the cluster at `members` the group `name`. Unless `allow_empty`, it must hold a copy of all that group's slots.
+/// Makes the cluster at `members` the group `name`. Unless `allow_empty`, it must hold a copy of all that group's
+/// slots.
 pub(crate) async fn replace<S: Service>(
     service: &Arc<S>,
     name: &str,
@@ -140,7 +141,8 @@ fn named<'t>(table: &'t Table, name: &str) -> Result<&'t Group, RouteError> {
     table.group(admin::find(table, name)?).ok_or_else(unexpected)
 }
 
-/// The first group's table or, if that group is the lost one, the newest copy. All other groups must then respond.
+/// Returns the first group's table. If the first group is the lost one, returns the newest copy among the other groups,
+/// which must then all respond.
 async fn newest_table<S: Service>(
     service: &Arc<S>,
     lost: &str,
@@ -161,7 +163,7 @@ async fn newest_table<S: Service>(
             .into_iter()
             .filter_map(|status| status.shard);
         match shards.map(|shard| shard.table).max_by_key(|table| table.epoch) {
-            // The newer table may have further groups.
+            // Ask again with the newer table, which may list further groups.
             Some(newer) if newer.epoch > table.epoch => table = newer,
             newest => return Ok(newest.unwrap_or(table)),
         }
@@ -193,7 +195,7 @@ async fn check_version(node: &Node, group: &Group, table: &Table) -> Result<bool
 struct Loss<'t> {
     table: &'t Table,
     lost: &'t Group,
-    /// The other party to the lost group's move, if it has one.
+    /// If the lost group is part of the move in progress: the other group in that move, and its status.
     partner: Option<(&'t Group, GroupStatus)>,
     /// The highest revision of any group that responds.
     revision: u64,
@@ -220,7 +222,8 @@ impl<'t> Loss<'t> {
             ),
         );
         let mut statuses: Vec<_> = table.groups.iter().zip(statuses).collect();
-        // A member of an older release has no report, but a status.
+        // Check the statuses as well as the reports, because a member of an older release returns a status but no
+        // report.
         let has_quorum = statuses
             .iter()
             .any(|(group, status)| group.id == lost.id && status.is_ok());
@@ -256,7 +259,7 @@ impl<'t> Loss<'t> {
         })
     }
 
-    /// Whether a group has got this far with the table's move.
+    /// Whether the group with this `shard` state has reached `progress` in the table's current move.
     fn has_reached(&self, shard: Option<&Shard>, progress: Progress) -> bool {
         shard.is_some_and(|shard| shard.table.moving == self.table.moving && shard.progress == progress)
     }
@@ -273,8 +276,9 @@ impl<'t> Loss<'t> {
         }
     }
 
-    /// Ends the lost group's move in the other party, so that the slots stay with the newest complete copy. Returns the
-    /// edit that records it, if that is the destination's. `restored` is the state that replaces the lost group.
+    /// Ends the lost group's move in the other group of that move, so that the slots stay with the newest complete
+    /// copy. If the destination has that copy, returns the edit that records the handover. `restored` is the state that
+    /// replaces the lost group.
     async fn settle_move<S: Service>(
         &self,
         service: &Arc<S>,
@@ -291,7 +295,8 @@ impl<'t> Loss<'t> {
             revision: Some(status.revision),
         };
         let control = if partner.id == moving.to {
-            // A new attempt makes the destination refuse the lost source's last chunk, unless it has it already.
+            // The source is lost. Start a new attempt in the destination, so that it refuses the source's last chunk
+            // from now on. If it already has that chunk, it rejects this command with `Received`.
             Control::Receive {
                 id,
                 attempt: rng::random_u64(),
@@ -301,13 +306,15 @@ impl<'t> Loss<'t> {
         {
             return Ok(Some(finish));
         } else {
-            // The lost destination may have written to the slots.
+            // The destination is lost, and may have written to the slots. Raise the source's revision before it serves
+            // them again, so that no version is used twice.
             group::advance(service, vec![partner], revision, deadline).await?;
             Control::Thaw(id)
         };
         match group::control(service, partner, &control, deadline).await {
             Err(RouteError::Rejected(Rejection::Received)) => Ok(Some(finish)),
-            // A group that refuses has not begun its part.
+            // Any other rejection means that the partner has not begun its part of the move, so there is nothing to
+            // undo.
             Ok(()) | Err(RouteError::Rejected(_)) => Ok(None),
             Err(error) => Err(error),
         }

@@ -1,7 +1,7 @@
 //! Sends each read and write to the group that serves its key, and merges the scans of all groups.
 //!
-//! A cluster that is not sharded takes the same path: its one group serves every slot. The remote halves are boxed, so that
-//! local requests do not carry their size.
+//! A cluster that is not sharded takes the same path: its one group serves every slot. The futures for remote calls are
+//! boxed, so that they do not enlarge the future of every local request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,7 +75,7 @@ fn elsewhere(node: &Node, key: &str) -> Option<GroupId> {
     node.machine().look(|state| state.elsewhere(key))
 }
 
-/// Asks one group after another, as each directs, until one serves the key.
+/// Sends the request to the group `next`, and follows redirects until a group serves the key.
 async fn follow<S: Service>(
     service: &Arc<S>,
     key: &str,
@@ -87,7 +87,7 @@ async fn follow<S: Service>(
     loop {
         let shard = service.node().shard();
         let result = match shard.as_ref().map(|shard| &shard.table) {
-            // The group may be too new for this node's table.
+            // If `next` is too new to be in this node's table, ask the slot's owner according to that table.
             Some(table) => {
                 let group = table.group(next).unwrap_or_else(|| table.owner(slot_of(key)));
                 group::call(service, group, &request, deadline).await
@@ -100,7 +100,7 @@ async fn follow<S: Service>(
             result => return result,
         }
         if std::mem::replace(&mut redirected, true) {
-            // Two stale replicas could point at each other for ever.
+            // Two stale replicas could redirect to each other forever, so read linearizably from now on.
             if let GroupRequest::Get(_, freshness) = &mut request {
                 freshness.level = Level::Linearizable;
             }
@@ -130,7 +130,8 @@ pub(crate) async fn scan<S: Service>(
         };
         let (table, request) = (&shard.table, GroupRequest::Scan(scan.clone(), freshness));
         let owns = |group: &Group| only.map_or(!group.slots.is_empty(), |slot| group.slots.contains(slot));
-        // The table may be behind, so a second try also asks the groups that own nothing yet. They may well be down.
+        // This node's table may be outdated, so a retry also asks the groups that own none of the slots. Their errors
+        // are ignored, because such groups may well be down.
         let groups = table.groups.iter().filter(|group| retried || owns(group));
         let calls = groups.map(|group| {
             let reply = group::call(service, group, &request, deadline);
@@ -164,8 +165,10 @@ pub(crate) async fn scan<S: Service>(
     }
 }
 
-/// An idle group's revision may be so low that the others no longer keep their changes after it. If so, this advances the
-/// groups that lag, and returns whether a new scan would get an index that a watch can start from.
+/// Makes sure that a watch can start from a scan's index, which is the lowest revision among `pages`.
+///
+/// An idle group's revision may be so low that busier groups no longer keep their changes after it. In that case, this
+/// advances the groups that lag. Returns true if it did, and the scan should then be repeated.
 async fn make_watchable<S: Service>(
     service: &Arc<S>,
     table: &Table,
@@ -187,13 +190,14 @@ async fn make_watchable<S: Service>(
         .is_ok()
 }
 
-/// One page from those of several groups. Its index is the lowest of theirs, so a watch from it misses nothing.
+/// Merges the pages of several groups into one. Its index is the lowest of theirs, so a watch from it misses nothing.
 fn merge(scan: &Scan, mut pages: Vec<Read<Entries>>) -> Read<Entries> {
     pages.sort_by_key(|page| page.index);
     if pages.len() == 1 {
         return pages.remove(0);
     }
-    // Beyond the last key of a full page, that group has keys that were not returned.
+    // A group whose page is full has more keys after its last one. End the merged page at the lowest such last key, so
+    // that none of them is skipped.
     let full = pages.iter().filter(|page| page.found.more);
     let end = full
         .filter_map(|page| page.found.entries.last())

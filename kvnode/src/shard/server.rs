@@ -31,7 +31,7 @@ pub(crate) async fn serve<S: Service>(
     let read = async {
         while let Some((number, call)) = frame::read::<(u64, Call)>(&mut reader).await? {
             let (service, responses) = (service.clone(), responses.clone());
-            // A node that stops waits until the response is written.
+            // Count the call as in flight until its response is written, so that a stopping node waits for it.
             let working = service.node().work().begin();
             tokio::spawn(async move {
                 let response = respond(&service, call).await;
@@ -84,7 +84,8 @@ async fn execute<S: Service>(
     if node.work().is_ending() {
         return Err(RouteError::Unreachable(format!("{} is stopping", node.id())));
     }
-    // Adding or replacing a group addresses nodes that have no id yet, and that may be fenced.
+    // `ANY_GROUP` skips these checks. It is used to add or replace a group, whose nodes have no group id yet and may be
+    // fenced.
     if call.group != ANY_GROUP {
         survey::examine(node, call, deadline).await;
         if node.shard().is_none_or(|shard| shard.group != call.group) {
@@ -99,7 +100,7 @@ async fn execute<S: Service>(
     group::serve(service, &call.request, deadline).await
 }
 
-/// The nearest result that a caller of that release can decode.
+/// Converts a result to the closest one that a caller running release 5551782 can decode.
 fn for_release_5551782(result: Result<GroupReply, RouteError>) -> Result<GroupReply, RouteError> {
     match result {
         Ok(GroupReply::Page(page, _)) => Ok(GroupReply::Scan(page)),

@@ -1,10 +1,11 @@
 //! Compares this node's state with the other groups', and raises the fence if it has been lost or rolled back.
 //!
-//! The nodes of the first group address every member of the others twice a second, and those address every member of the
-//! first. A node that starts addresses all groups before it serves. Both sides of such a call learn the other's table.
+//! Twice a second, each node of the first group calls every member of the other groups, and each of those calls every
+//! member of the first group. A node that starts calls all groups before it serves. Both sides of such a call learn the
+//! other's table.
 //!
-//! A node that merely lags looks like one that has lost its state. So each suspicion is checked again after a read barrier:
-//! whatever another group has seen was committed before then, and must be in this node's state.
+//! A node that merely lags looks like one that has lost its state. So a node repeats a failed check after a read
+//! barrier. Whatever another group has seen was committed before that barrier, so it must then be in this node's state.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +23,7 @@ use crate::state::control::Control;
 use crate::state::shard::Shard;
 use crate::state::table::{Edit, FIRST_GROUP, Group, Table, TableVersion};
 
-/// The pause between surveys, and how long one waits for responses.
+/// The pause between surveys, and also a survey's timeout.
 const INTERVAL: Duration = Duration::from_millis(500);
 /// How long a read barrier or a write may take.
 const CALL: Duration = Duration::from_secs(2);
@@ -37,7 +38,7 @@ pub(super) async fn run<S: Service>(service: &Arc<S>) {
         {
             node.note_verified();
             if node.is_leader() {
-                // The next survey tries again.
+                // Ignore errors: the next survey tries again.
                 let _ = exchange(service, table).await;
             }
         }
@@ -77,7 +78,7 @@ async fn compare(node: &Arc<Node>, shard: &Shard) -> Result<Table, RouteError> {
     Ok(table.clone())
 }
 
-/// The reports of those members that respond as this group.
+/// Asks the members of `group` for their reports. Reports from nodes with another group id are dropped.
 pub(super) async fn reports(node: &Node, group: &Group, table: &Table, limit: Duration) -> Vec<Report> {
     let outcomes = node
         .groups()
@@ -95,7 +96,8 @@ async fn current(node: &Arc<Node>, deadline: Instant) -> Result<Arc<Shard>, Rout
     Ok(node.shard().expect("a cluster stays sharded"))
 }
 
-/// Every table comes from the first group, so no other group can have one that the first has not had.
+/// In the first group: fences this node if another group has `seen` a table that this group never had. Every table
+/// comes from the first group, so this node's state must then be an old copy.
 async fn check_table(node: &Arc<Node>, seen: TableVersion, deadline: Instant) -> Result<(), RouteError> {
     let is_behind = |shard: &Shard| shard.holds_table() && shard.table.version().is_behind(seen);
     if node.fenced().is_some() || !node.shard().is_some_and(|shard| is_behind(&shard)) {
@@ -137,7 +139,8 @@ async fn check_for_twin(node: &Arc<Node>, shard: &Shard, table: &Table) -> Resul
     Ok(())
 }
 
-/// On a leader: keeps the group's copy of the table current, even once it is removed, and reports its members.
+/// On a leader: installs `table` if it is newer than the group's copy, even if the group has been removed from it. Also
+/// reports the group's members to the first group if the table lists different ones.
 async fn exchange<S: Service>(service: &Arc<S>, table: Table) -> Result<(), RouteError> {
     let node = service.node();
     node.check_fence()?;
@@ -153,14 +156,15 @@ async fn exchange<S: Service>(service: &Arc<S>, table: Table) -> Result<(), Rout
     Ok(())
 }
 
-/// Checks this node's state against what a call from another group shows: that a group is expected here, and its table.
+/// Checks this node's state against a call from another group, and fences the node if they disagree. The call shows
+/// that the caller expects a group at this address, and may carry the version of the caller's table.
 pub(super) async fn examine(node: &Arc<Node>, call: &Call, deadline: Instant) {
     let deadline = deadline.min(clock::now() + INTERVAL);
     if let Some(shard) = node.shard() {
         if let Some(Extension::Survey(table)) = call.extension
             && shard.group == call.group
         {
-            // Without a quorum, the next call decides.
+            // The check fails without a quorum. Ignore that, since the next call repeats it.
             let _ = check_table(node, table, deadline).await;
         }
     } else if node.fenced().is_none()

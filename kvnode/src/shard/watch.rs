@@ -1,8 +1,9 @@
 //! A watch over all groups: their changes, merged in the order of revisions.
 //!
-//! Revisions serve as Lamport clocks (Lamport 1978). A change is returned once every group has reached its revision, because
-//! no group can then make an earlier one; groups that lag are told to advance. A handover raises the destination's revision
-//! to the source's, so the changes of one key stay in order across moves, and one number is enough to resume from.
+//! Revisions serve as Lamport clocks (Lamport 1978). A change is returned once every group has reached its revision,
+//! because no group can then make an earlier one; groups that lag are told to advance. A handover raises the
+//! destination's revision to the source's, so the changes of one key stay in order across moves, and one number is
+//! enough to resume from.
 //!
 //! A group without slots makes no changes, so it is asked only for those from before it handed its last slots over.
 
@@ -87,7 +88,8 @@ impl<S: Service> Watch<S> {
             let table = &shard.table;
             let (asked, parts) = match self.ask_all(table, deadline).await {
                 Ok((asked, parts)) if parts.iter().all(|part| part.epoch <= table.epoch) => (asked, parts),
-                // The newer table may have a group that was not asked, or lack one that did not answer.
+                // A group has a newer table or did not respond. Retry, because a newer table may add a group that was
+                // not asked, or drop the one that did not respond.
                 Ok(_) | Err(WatchError::CutOff { .. }) if clock::now() + 2 * RETRY < deadline => {
                     clock::sleep(RETRY).await;
                     continue;
@@ -105,7 +107,8 @@ impl<S: Service> Watch<S> {
                 return Ok(Update::Changes(batch));
             }
             let groups = || asked.iter().copied().zip(&parts);
-            // A group that returned changes has stopped there, and is not what the watch waits for.
+            // Advance only the groups that returned no changes. In the others, `until` is just where the batch ended,
+            // so they do not hold the watch back.
             let lagging = groups().filter(|(_, part)| part.until < latest && part.batch.is_empty());
             let advanced = group::advance(
                 &self.service,
@@ -115,7 +118,7 @@ impl<S: Service> Watch<S> {
             )
             .await;
             if advanced.is_err() {
-                // The deadline is not renewed, so the watch ends if this lasts.
+                // Retry without renewing the deadline, so that the watch ends if the failure lasts.
                 clock::sleep(RETRY).await;
                 continue;
             }
@@ -125,7 +128,8 @@ impl<S: Service> Watch<S> {
                 }
                 let polls =
                     groups().map(|(group, part)| Box::pin(self.ask(group, part.until, true, deadline)));
-                // Only the waiting matters: the next round asks every group again.
+                // Wait until any group responds. The result is not needed, because the next round asks every group
+                // again.
                 let _ = select_all(polls).await;
             }
             deadline = clock::now() + TIMEOUT;
@@ -194,7 +198,9 @@ impl<S: Service> Watch<S> {
         };
         let is_needed = |group: &&Group| !group.slots.is_empty() || group.handed_over_at > self.after;
         let mut replies = try_join_all(table.groups.iter().filter(is_needed).map(ask)).await?;
-        // If the source has not frozen the slots even now, the destination's changes will come after those gathered.
+        // A move's destination that has no slots yet was not asked above. Ask it if the source may have handed over. If
+        // the source has still not frozen the slots, all of the destination's changes will come after those just
+        // gathered.
         if let Some(moving) = table.moving
             && let (Some(from), Some(to)) = (table.group(moving.from), table.group(moving.to))
             && !is_needed(&to)
@@ -236,13 +242,13 @@ impl<S: Service> Watch<S> {
     }
 }
 
-/// Whether a group may have given slots to another that `table` does not show as their owner.
+/// Whether the group with this `status` may have handed over slots without `table` showing it yet.
 fn may_have_handed_over(status: &GroupStatus, table: &Table) -> bool {
     let shard = status.shard.as_ref();
     shard.is_some_and(|shard| shard.frozen().is_some() || shard.table.epoch > table.epoch)
 }
 
-/// The error for a watch at `after` that a group has failed.
+/// Converts a group's error into the error that ends a watch at position `after`.
 fn ended(error: RouteError, after: u64) -> WatchError {
     match error {
         RouteError::Fenced(why) => WatchError::Fenced(why),

@@ -48,12 +48,13 @@ impl Feed {
         }
     }
 
-    /// The index of the newest change, or the one up to which none is kept.
+    /// The index of the newest change. If the log is empty, the index after which it starts.
     pub(crate) fn latest(&self) -> u64 {
         self.changes.back().map_or(self.before, |(index, _)| *index)
     }
 
-    /// An index after which the changes are kept, and are not the next to be dropped.
+    /// An index from which a watch can safely start. Once the log is more than half full, this is its middle, because
+    /// the oldest changes may be dropped before the watch begins.
     pub(crate) fn watchable_from(&self) -> u64 {
         let middle = self.changes.get(self.changes.len() / 2);
         let middle = middle.filter(|_| self.bytes > MAX_BYTES / 2);

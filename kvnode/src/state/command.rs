@@ -96,7 +96,8 @@ pub struct Txn {
     pub otherwise: Vec<Operation>,
 }
 
-/// The maximum nesting depth of operations and outcomes, which a repeated transaction's outcome reaches.
+/// The maximum nesting depth of operations and outcomes. The deepest valid value is the outcome of a repeated
+/// transaction.
 const DEEPEST: usize = 3;
 
 thread_local! {
@@ -236,7 +237,7 @@ impl Operation {
     /// Whether the operation may increase the size of the data.
     pub fn adds(&self) -> bool {
         match self {
-            // The empty key carries the commands of sharding.
+            // A set of the empty key carries a sharding command, not a client's data.
             Operation::Set { key, .. } if key.is_empty() => false,
             Operation::Set { .. } | Operation::Cas { .. } | Operation::Append { .. } => true,
             Operation::Delete { .. } | Operation::Get { .. } | Operation::Tick => false,

@@ -1,8 +1,9 @@
 //! The log entries of sharding, and their results.
 //!
-//! [`Command`] and [`Outcome`] are released types that cannot grow, so these travel inside values that no client can
-//! produce: a write to the empty key, a read of version 0, and a repetition from term 0. A cluster that is never sharded has
-//! none of them, and so keeps the released formats.
+//! [`Command`] and [`Outcome`] are released types that cannot gain variants. So sharding encodes its data in values
+//! that no client can produce: a command as a write to the empty key, a rejection as a read of version 0, and a
+//! revision as a repeated outcome from term 0. A cluster that is never sharded has none of these, and so keeps the
+//! released formats.
 
 use std::sync::Arc;
 
@@ -19,15 +20,15 @@ const MAGIC: &str = "shard1:";
 
 /// A command that changes what a group owns or knows. Repeating one does no harm.
 ///
-/// Release 5551782 applies a command that it cannot decode as a client's write. So `Thaw`, `Adopt`, and the edits `Replace`
-/// and `Discard` may be proposed only if no member runs that release.
+/// If release 5551782 cannot decode a command, it applies the entry as a client's write. So `Thaw`, `Adopt`, and the
+/// edits `Replace` and `Discard` may be proposed only if no member runs that release.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Control {
-    /// Become this group of the table's cluster. The first group keeps its keys; any other must have none.
+    /// Join the table's cluster as the group with this id. The first group keeps its keys; any other must have none.
     Join(GroupId, Table),
     /// In the first group: change the table.
     Edit(Edit),
-    /// In the others: keep this copy of the table, if it is newer.
+    /// In any other group: keep this copy of the table, if it is newer.
     Install(Table),
     /// In the destination of this move: expect the chunks of an attempt.
     Receive { id: u64, attempt: u64 },
@@ -43,7 +44,7 @@ pub(crate) enum Control {
     Advance(u64),
     /// In the source of this move, whose destination is lost: serve the slots again, and abandon the move.
     Thaw(u64),
-    /// In a restored or empty cluster: become this group of the table, which has replaced a lost one.
+    /// In a restored or empty cluster: become the group with this id, which replaces a lost group in the table.
     Adopt(GroupId, Table),
 }
 
@@ -62,7 +63,8 @@ pub(crate) struct Chunk {
     /// The source's clock, to which the times in the items refer.
     pub(crate) clock_ms: u64,
     pub(crate) items: Vec<Item>,
-    /// Whether the source has frozen the slots. Such a chunk is accepted beyond the limits on data: clients wait for it.
+    /// Whether the source has frozen the slots. Clients are then waiting for them, so the destination accepts the chunk
+    /// even beyond its limits on data.
     pub(crate) frozen: bool,
     /// In the last chunk, the source's revision. The destination serves the slots from this entry on.
     pub(crate) last: Option<u64>,
@@ -115,7 +117,8 @@ impl Control {
         }
     }
 
-    /// The log entry that carries it. Only an append counts as [adding data](Operation::adds).
+    /// The log entry that carries this command. A chunk of slots that are not yet frozen is sent as an append, so that
+    /// it counts as [adding data](Operation::adds). Everything else is sent as a set, which is exempt.
     pub(crate) fn command(&self) -> Command {
         let (key, value, ttl_ms) = (Arc::from(""), encode(self), None);
         Command::new(match self {

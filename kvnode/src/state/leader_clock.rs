@@ -43,7 +43,8 @@ impl LeaderClock {
         let shown = match &self.last {
             Some(last) if last.term == term => {
                 let passed = now.saturating_duration_since(last.at).min(MAX_STEP);
-                // The log may hold more than this node had applied when it began.
+                // Never fall behind the replicated clock. It may have jumped, because the log can hold entries that
+                // this node had not yet applied when its term began.
                 last.shown.saturating_add(passed).max(replicated)
             }
             _ => replicated,
@@ -83,7 +84,7 @@ mod tests {
         let mut read = reader(LeaderClock::default());
         read(1, 5_000, 0);
         assert_eq!(read(1, 5_000, 100), 5_100);
-        // An hour later it leads again, and in between the cluster had a leader for a second.
+        // The node leads again an hour later. In between, the cluster had another leader for only a second.
         assert_eq!(read(3, 6_100, 3_600_000), 6_100);
         assert_eq!(read(3, 6_100, 3_600_010), 6_110);
     }

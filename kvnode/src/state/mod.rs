@@ -214,7 +214,7 @@ impl State {
                 Err(rejection) => Some(rejection),
             },
             Ok(None) => self.misrouted(command),
-            // A node stops before it gets here.
+            // A node never gets here, because it stops before applying an entry that it cannot decode.
             Err(error) => Some(Rejection::Refused(error.to_string())),
         };
         match rejection {
@@ -258,7 +258,8 @@ impl State {
     /// The outcome to return instead of executing the request, if it must not be executed.
     fn verdict(&self, request: &RequestId, operation: &Operation) -> Option<Outcome> {
         let verdict = self.sessions.verdict(request, operation, self.clock_ms);
-        // A client that is known here may have been dropped by the group that had the slot before.
+        // In a sharded cluster, check the filter even for a client that has a session here. The slot's previous owner
+        // may have dropped that client, along with its responses.
         let departed = || self.shard.is_some() && self.sessions.departed().may_hold(&request.client);
         verdict.or_else(|| departed().then_some(Outcome::Forgotten))
     }
@@ -364,7 +365,8 @@ impl State {
                 break;
             };
             if self.elsewhere(&key).is_some() {
-                // Only the group that serves a key deletes it, so that watchers see the deletion once.
+                // Postpone the expiry. Only the group that serves a key deletes it, so that watchers see the deletion
+                // once.
                 let mut entry = self.entries[&key].clone();
                 entry.expires_ms = Some(self.clock_ms + TRANSIT_MS);
                 self.put(key, entry);

@@ -83,10 +83,10 @@ pub(crate) enum SessionItem {
 #[derive(Debug, Clone, Default)]
 pub struct Sessions {
     answers: OrdMap<RequestId, Answer>,
-    /// An index of the answers by clock and log index, oldest first. Answers from other groups may share
-    /// both.
+    /// An index of the answers by clock and log index, oldest first. The request id breaks ties, since answers imported
+    /// from other groups may have the same clock and log index.
     order: OrdMap<(u64, u64, RequestId), ()>,
-    /// The slots of the answers. Those from before the cluster was sharded have none, and go with every move.
+    /// The slot of each answer. Answers from before the cluster was sharded have none, and are copied with every move.
     slots: OrdMap<RequestId, Slot>,
     clients: OrdMap<Arc<str>, Client>,
     /// Clients by when they were last heard of.
@@ -249,8 +249,11 @@ impl Sessions {
         self.slots.insert(request, slot);
     }
 
-    /// What the next owner of `slots` needs beyond `sent`, an earlier state of these sessions. Nothing records the slots of
-    /// dropped answers and departed clients, so it gets the marks of all of them.
+    /// The session items that the next owner of `slots` needs, given that it already has those of `sent`, an earlier
+    /// state of these sessions.
+    ///
+    /// The slots of dropped answers and departed clients are not recorded. So every change to a client's `forgotten`
+    /// and to the [`Departed`] filter is exported, whatever the slot.
     pub(super) fn export<'a>(
         &'a self,
         sent: &'a Sessions,

@@ -1,8 +1,8 @@
 //! What a group of a sharded cluster owns, and the state transitions of a move.
 //!
 //! Invariants:
-//! - at most one group serves a slot. The destination starts with the last chunk, which the source builds only from a state
-//!   in which the slot is frozen, and freezing is final;
+//! - at most one group serves a slot. The destination starts with the last chunk, which the source builds only from a
+//!   state in which the slot is frozen, and freezing is final;
 //! - a group that does not serve a slot neither reads nor writes its keys, whatever any copy of the table says;
 //! - a key's versions grow across moves, because the last chunk raises the destination's revision to the source's.
 //!
@@ -29,7 +29,7 @@ const SWEEP_KEYS: usize = 1024;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Shard {
     pub(crate) group: GroupId,
-    /// The log index at which the group joined.
+    /// The log index at which the group joined the sharded cluster.
     pub(crate) since: u64,
     pub(crate) table: Table,
     pub(crate) serving: SlotSet,
@@ -55,7 +55,7 @@ impl Shard {
         self.table.first().id == self.group
     }
 
-    /// The group to ask about a slot, unless this one serves it.
+    /// The group to ask about a slot; `None` if this group serves it.
     pub(crate) fn elsewhere(&self, slot: Slot) -> Option<GroupId> {
         match self.frozen() {
             _ if self.serving.contains(slot) => None,
@@ -105,7 +105,8 @@ impl Shard {
             return Err(Rejection::Received);
         }
         self.reset_progress();
-        // A leftover key would reappear if the source has deleted it since.
+        // Wait for the sweep. A leftover key from an earlier copy would reappear even if the source has since deleted
+        // it.
         if self.sweep.is_some() {
             return Err(refused("the destination is still deleting old keys"));
         }
@@ -113,7 +114,7 @@ impl Shard {
         Ok(())
     }
 
-    /// The source decides once whether a move goes ahead.
+    /// In the source: freezes or abandons a move. The decision is final, so the other one is refused afterwards.
     fn decide(&mut self, id: u64, decision: Progress) -> Result<(), Rejection> {
         let moving = self.party_to(id, |moving| moving.from)?;
         if self.progress != Progress::Idle && self.progress != decision {
@@ -152,7 +153,7 @@ impl State {
         self.shard.as_ref().map_or(SlotSet::ALL, |shard| shard.serving)
     }
 
-    /// The group to ask about a key, unless this one serves it.
+    /// The group to ask about a key; `None` if this group serves it.
     pub(crate) fn elsewhere(&self, key: &str) -> Option<GroupId> {
         self.shard.as_ref()?.elsewhere(slot_of(key))
     }
@@ -166,7 +167,8 @@ impl State {
             return Some(Rejection::Elsewhere(group));
         }
         let other = keys.find(|key| self.elsewhere(key).is_some())?;
-        // The record of a transaction follows its first key, so a retry finds it after the keys were separated.
+        // The keys are in different groups now, but may not have been at the first attempt. A transaction's stored
+        // response moves with its first key, so a retry gets that response instead of `CrossGroup`.
         let verdict = |request| self.verdict(request, &command.operation);
         let is_answered = command.request.as_ref().and_then(verdict).is_some();
         (!is_answered).then(|| Rejection::CrossGroup(first.clone(), other.clone()))
@@ -180,7 +182,8 @@ impl State {
             Control::Install(table) => self.shard_mut()?.install(table),
             Control::Receive { id, attempt } => self.shard_mut()?.receive(id, attempt)?,
             Control::Import(chunk) => self.import(chunk)?,
-            // Keys that are not served do not expire, so one that is overdue would come back to life.
+            // Remove expired keys before freezing. A group postpones the expiry of keys that it does not serve, so an
+            // expired key would come back to life.
             Control::Freeze(_) if self.next_end_ms().is_some_and(|end| end <= self.clock_ms) => {
                 return Err(refused("expired keys are still being deleted"));
             }
@@ -234,8 +237,8 @@ impl State {
         Ok(())
     }
 
-    /// What turns a copy of `slots` as they were in `sent` into a copy of them as they are now. The two states share the
-    /// nodes of their maps, so this takes time in proportion to what changed.
+    /// The items that bring a copy of `slots` up to date, from the earlier state `sent` to this one. The two states
+    /// share the nodes of their maps, so this takes time in proportion to what changed.
     pub(crate) fn export(&self, sent: &State, slots: SlotSet) -> Vec<Item> {
         let changed = sent.entries.diff(&self.entries).map(|change| match change {
             DiffItem::Add(key, entry)

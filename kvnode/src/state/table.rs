@@ -26,12 +26,12 @@ pub(crate) type Members = BTreeMap<NodeId, Peer>;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Table {
-    /// Grows with every change.
+    /// The table's version number, which grows with every change.
     pub(crate) epoch: u64,
-    /// The first one holds the table, and is never removed.
+    /// All groups. The first one holds the table, and is never removed.
     pub(crate) groups: Vec<Group>,
     pub(crate) moving: Option<Move>,
-    /// Changes up to this revision may have been made by a group that is gone.
+    /// The lowest revision from which a watch can start. Changes up to it may have been made by a group that is gone.
     pub(crate) watch_floor: u64,
 }
 
@@ -52,7 +52,7 @@ pub(crate) struct Group {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Move {
-    /// The epoch in which it began.
+    /// The move's id, which is the table's epoch when the move began.
     pub(crate) id: u64,
     pub(crate) from: GroupId,
     pub(crate) to: GroupId,
@@ -83,7 +83,8 @@ pub(crate) enum Edit {
         members: Members,
         revision: u64,
     },
-    /// Removes a lost group at once. The first group takes its slots, which are then spread like those of any that leaves.
+    /// Removes a lost group at once. The first group takes over its slots, which are then spread over the groups as for
+    /// `RemoveGroup`.
     Discard {
         lost: GroupId,
         revision: u64,
@@ -98,7 +99,7 @@ pub(crate) struct TableVersion {
 }
 
 impl TableVersion {
-    /// Whether `other` is neither this table nor an earlier one.
+    /// Whether `other` is a later table than this one, or a different table with the same epoch.
     pub(crate) fn is_behind(self, other: TableVersion) -> bool {
         other.epoch >= self.epoch && other != self
     }
@@ -147,7 +148,8 @@ impl Table {
         }
     }
 
-    /// Every change after this revision was made by a group that still owns the slot.
+    /// The revision of the last handover, or the watch floor if that is higher. Every change after it was made by a
+    /// group that still owns the slot.
     pub(crate) fn settled_at(&self) -> u64 {
         let handovers = self.groups.iter().map(|group| group.handed_over_at);
         handovers.fold(self.watch_floor, u64::max)
@@ -290,7 +292,8 @@ impl Table {
         Ok(())
     }
 
-    /// Drops a lost group's move, and ends all watches: its keys change without an event.
+    /// Records that a group is lost, and drops its move. Also ends all watches by raising the watch floor, because the
+    /// group's keys change without any event.
     fn lose(&mut self, id: GroupId, revision: u64) -> Result<&mut Group, String> {
         self.moving.take_if(|moving| moving.from == id || moving.to == id);
         self.watch_floor = self.watch_floor.max(revision);

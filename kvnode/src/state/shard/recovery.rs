@@ -12,7 +12,7 @@ use crate::state::control::Rejection;
 use crate::state::slots::SlotSet;
 use crate::state::table::{GroupId, Table};
 
-/// How a group's state disagrees with a slot table. No sequence of moves and crashes leads to one.
+/// How a group's state disagrees with a slot table. Moves and crashes alone never lead to a conflict.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Conflict {
     /// It holds slots, but the table has no such group.
@@ -48,7 +48,8 @@ impl fmt::Display for Conflict {
 }
 
 impl Shard {
-    /// How the slots that this group serves differ from those that its table and its part in the move give it.
+    /// Compares the slots that this group serves with those that it should serve, according to its own table and its
+    /// progress in the current move. Returns the difference, if any.
     pub(crate) fn conflict(&self) -> Option<Conflict> {
         let Some(own) = self.table.group(self.group) else {
             return (!self.serving.is_empty()).then_some(Conflict::Unlisted);
@@ -64,11 +65,14 @@ impl Shard {
         })
     }
 
-    /// The conflict with a newer table. This state must include every entry that was committed before that table was.
+    /// Like [`Shard::conflict`], but against a newer table. This state must include every entry that the group
+    /// committed before that table was committed.
     pub(crate) fn conflict_with(&self, table: &Table) -> Option<Conflict> {
         let mut next = self.clone();
         next.install(table.clone());
-        // Slots that left and came back agree with the table again. But a source stays frozen until it sees the handover.
+        // Comparing slots misses an old state whose slots have since left and come back. So also check for a handover
+        // that is new in the table. A source stays frozen until it sees its handover there, so a state that is not
+        // frozen must be from before that handover.
         let handed_over_at = |shard: &Shard| Some(shard.table.group(self.group)?.handed_over_at);
         let is_missed = handed_over_at(&next) > handed_over_at(self).or(Some(0));
         let is_missed = is_missed && self.progress != Progress::Frozen;
@@ -91,7 +95,8 @@ impl Shard {
 }
 
 impl State {
-    /// Becomes this group of the table. Its slots keep the keys that this state has for them, and are otherwise empty.
+    /// Takes the place of `group` in the table. Of that group's slots, those that this state holds keep their keys, and
+    /// the others start empty.
     pub(super) fn adopt(&mut self, group: GroupId, table: Table) -> Result<(), Rejection> {
         let (held, since, offset) = match &self.shard {
             Some(shard) if shard.group == group => return Ok(()),
@@ -122,7 +127,8 @@ impl State {
         let shard = self.shard_mut()?;
         shard.serving = shard.serving.union(slots);
         shard.advance(applied, shard.table.watch_floor);
-        // Old or partial copies would otherwise come back to life.
+        // A pending sweep means that old or partial copies of these slots may remain. Delete them, or they would be
+        // served again.
         if shard.sweep.is_some() {
             self.delete_slots(slots);
         }
