@@ -315,10 +315,11 @@ async fn leave_a_hanging_disk(node: Arc<Node>) {
     }
 }
 
-/// The disk's space level, and the bytes that may be written before it drops. Space is kept for the next
-/// snapshot, which coexists with the previous one until it is complete: without it the log cannot be purged,
-/// and the disk would stay full. `unfinished` bytes of it are already written. The allowance is halved,
-/// because each write may also enlarge that snapshot.
+/// Returns the disk's space level, and the bytes that may be written before the level drops.
+///
+/// `next` bytes are kept free for the next snapshot, of which `unfinished` bytes are already written. That snapshot
+/// coexists with the previous one until it is complete. Without it the log cannot be purged, and the disk would stay
+/// full. Only half of the remaining space may be written, because each write may also enlarge that snapshot.
 fn room(space: fs::Space, unfinished: u64, next: u64) -> (Room, u64) {
     let reserve = RESERVE.min(space.all / 10);
     let spare = (space.free + unfinished).saturating_sub(reserve + next);
@@ -354,15 +355,15 @@ async fn take_snapshots(node: Arc<Node>) {
         if is_due {
             (entries_seen, bytes_seen, live_seen) = (applied, node.log().written(), live);
         }
-        // A trigger is ignored while another snapshot is being written, so repeat it. Entries applied since
-        // then do not justify another.
+        // openraft ignores a trigger while it writes another snapshot. When space is low, repeat the trigger until a
+        // snapshot covers the index at which it was due. Entries applied since then do not justify another.
         let is_missing = little && snapshot.unwrap_or(0) < entries_seen;
         if (is_due || is_missing)
             && let Err(error) = node.raft().trigger().snapshot().await
         {
             warn!(%error, "cannot write a snapshot");
         }
-        // openraft retains a fixed number of entries, but they may be large.
+        // openraft retains a fixed number of entries, but they may be large, so also limit the log by size.
         let most = match little {
             true => KEPT_LOG_BYTES,
             false => MAX_LOG_BYTES.max(config.snapshot_bytes),
@@ -372,7 +373,8 @@ async fn take_snapshots(node: Arc<Node>) {
             node.log().give_up_sending(0);
             continue;
         }
-        // openraft also retains every entry that a follower still lacks, however slow that follower is.
+        // openraft also retains every entry that a follower still lacks, however slow that follower is. If that has
+        // blocked the last purge and the log is far too large or space is low, stop sending those entries.
         if let Some(asked) = asked_to_go
             && node.log().purged().is_none_or(|purged| purged.index < asked)
             && (little || node.log().bytes() > 2 * most.max(enough))

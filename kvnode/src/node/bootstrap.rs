@@ -35,8 +35,8 @@ const ANSWER: Duration = Duration::from_millis(500);
 /// How often to log the members that bootstrap is waiting for.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How long a rejection must persist before this node accepts it. At first, only a lagging member may have
-/// been reached.
+/// How long other members must keep rejecting this node's data directory before the node believes them. At first, it
+/// may have reached only a member with an outdated membership.
 const GRACE: Duration = Duration::from_secs(3);
 
 /// Why a node must not take part.
@@ -127,8 +127,9 @@ struct Rejections {
 }
 
 impl Rejections {
-    /// The member with the latest membership, if it expects another data directory for this node and that has
-    /// been so for [`GRACE`]. A member's last report still counts after it becomes unreachable.
+    /// Returns the member whose rejection this node must believe, if any. That is the member with the latest
+    /// membership, once it has expected another data directory for this node for [`GRACE`]. A member's last report
+    /// still counts after it becomes unreachable.
     fn believed<'s>(
         &mut self,
         standings: &'s BTreeMap<NodeId, Standing>,
@@ -244,7 +245,7 @@ mod tests {
         assert_eq!(believed(&[(0, &away), (LATER, &[])]), [false, true]);
     }
 
-    /// A replacement of the same name: one member was cut off when the old one was removed.
+    /// This node replaces one of the same name, and one member was cut off when the old node was removed.
     #[test]
     fn a_member_that_lags_turns_nobody_away() {
         let (lags, knows) = (member(5, WIPED), member(8, None));
@@ -279,8 +280,8 @@ mod tests {
         );
     }
 
-    /// For every cluster size: an existing cluster lives on a majority, which may include this (wiped) node
-    /// and any silent member.
+    /// For every cluster size, a node initializes only if all others report that they are in no cluster. An existing
+    /// cluster needs only a majority, which may include this (wiped) node and any silent member.
     #[test]
     fn no_second_cluster_can_be_made() {
         for members in 1..=7_usize {

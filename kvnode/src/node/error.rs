@@ -6,7 +6,7 @@ use super::service::{ReadError, WriteError};
 use crate::state::control::Rejection;
 use crate::state::table::GroupId;
 
-/// Only `Write` can mean that the request may have taken effect.
+/// Why a request failed. Only with `Write` may the request still have taken effect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub(crate) enum RouteError {
     #[error(transparent)]
@@ -15,8 +15,8 @@ pub(crate) enum RouteError {
     Read(#[from] ReadError),
     #[error("index {0} was not applied on this node before the deadline")]
     Behind(u64),
-    /// The group that was asked does not serve the slot, and names the one to ask. A client sees this if no group served the
-    /// slot before its deadline.
+    /// The group that was asked does not serve the slot, and names the one to ask. A client sees this if no group
+    /// served the slot before its deadline.
     #[error("a slot is being handed over between groups, and the deadline passed first: retry")]
     Elsewhere(GroupId),
     /// No member of a group took the request.

@@ -19,16 +19,17 @@ use crate::rpc::frame;
 use crate::state::shard::Layout;
 use crate::state::table::GroupId;
 
-/// The protocol number in the handshake. The caller then sends a group's id and a timeout, and receives a [`Head`] or an
-/// error, followed by the snapshot's bytes.
+/// The protocol number in the handshake. The caller then sends a group's id and a timeout, and receives a [`Head`] or
+/// an error, followed by the snapshot's bytes.
 pub(crate) const EXPORT_PROTOCOL: u32 = 1002;
-/// The size of a piece, and how many wait for a slow reader.
+/// The size of one piece of a snapshot in bytes, and the number of pieces that are queued for a slow reader.
 const PIECE_BYTES: usize = 256 << 10;
 const PIECES: usize = 4;
-/// How long the other node may stall. An upload's retries must fit.
+/// How long the other node may stall. This must be long enough for it to retry an upload to the backup store.
 const STALL: Duration = Duration::from_secs(300);
 
-/// A state that is no older than the request. If the transfer breaks, the pieces end before the snapshot's last block.
+/// A stream of a group's state, which is no older than the request. If the transfer breaks, `pieces` ends early,
+/// without the snapshot's last block.
 pub(crate) struct Export {
     pub(crate) head: Head,
     pub(crate) pieces: mpsc::Receiver<Bytes>,
@@ -150,7 +151,8 @@ pub(crate) async fn serve<S: Service>(
         true => local(&service, clock::now() + timeout.min(STALL)).await,
         false => Err(RouteError::Unreachable("the node is not in this group".to_owned()).into()),
     };
-    // The caller shows only the message, and may run a release that cannot decode this variant.
+    // Send `Fenced` as `Unreachable`: the caller may run a release that cannot decode `Fenced`, and it shows only the
+    // message anyway.
     let export = export.map_err(|error| match error {
         ExportError::Route(RouteError::Fenced(why)) => RouteError::Unreachable(why).into(),
         error => error,

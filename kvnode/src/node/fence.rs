@@ -1,9 +1,9 @@
 //! The fence: a node serves nothing while its group's state is known to disagree with the rest of a sharded cluster.
 //!
-//! A [conflict](crate::state::shard::Shard::conflict) with the group's own copy of the table follows from the replicated
-//! state. Other evidence comes from other groups (`shard::survey`), and is kept in a file, so that it outlasts a restart.
-//! The file names the group id that it applies to. Replacing the group changes that id, and so lifts the fence on every
-//! member at the same log entry.
+//! A [conflict](crate::state::shard::Shard::conflict) with the group's own copy of the table follows from the
+//! replicated state. Other evidence comes from other groups (`shard::survey`), and is kept in a file, so that it
+//! outlasts a restart. The file names the group id that it applies to. Replacing the group changes that id, and so
+//! lifts the fence on every member at the same log entry.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -79,7 +79,8 @@ impl Node {
         self.fenced().map_or(Ok(()), |why| Err(RouteError::Fenced(why)))
     }
 
-    /// The same, but a node that has just started first waits until it has asked the other groups.
+    /// Like [`Node::check_fence`], but a node that has just started first waits until it has compared its state with
+    /// the other groups.
     pub(crate) async fn admit(&self, deadline: Instant) -> Result<(), RouteError> {
         if !self.is_verified() {
             Box::pin(self.wait_until_verified(deadline)).await?;
@@ -103,12 +104,12 @@ impl Node {
         !self.fence.is_unverified.load(Ordering::Relaxed)
     }
 
-    /// Records that every group that can be reached has been asked.
+    /// Records that this node's state has been compared with every group that can be reached.
     pub(crate) fn note_verified(&self) {
         self.fence.is_unverified.store(false, Ordering::Relaxed);
     }
 
-    /// Fences this node for as long as it belongs to `group`, or to none.
+    /// Fences this node for as long as its group id equals `group`. `None` stands for a node that is not sharded.
     pub(crate) async fn raise_fence(&self, group: Option<GroupId>, why: String) {
         if self.fenced().is_some() {
             return;

@@ -1,10 +1,11 @@
 //! Calls to the other groups of a sharded cluster: the messages, and the choice of a member.
 //!
-//! They use the Raft port and its TLS, under a protocol number of their own. A version without sharding refuses that
-//! number and accepts the usual one, which is how it is recognised.
+//! The calls use the Raft port and its TLS, under a protocol number of their own. A version without sharding is
+//! recognised by refusing that number while accepting the usual one.
 //!
-//! Release 5551782 ignores the bytes that follow a message, so calls and responses end with a field that it lacks. A call
-//! without that field must get no variant that the release cannot decode.
+//! Calls and responses end with a field that release 5551782 lacks. That is compatible, because the release ignores any
+//! bytes after a message. A call without the field comes from that release, so the response must use only variants that
+//! the release can decode.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -30,11 +31,12 @@ use crate::state::table::{Group, GroupId, Members, Table, TableVersion};
 
 /// The protocol number in the handshake.
 pub(crate) const GROUP_PROTOCOL: u32 = 1001;
-/// Addresses a node whatever its group.
+/// A group id for calls that a node should serve whichever group it belongs to.
 pub(crate) const ANY_GROUP: GroupId = 0;
 /// How long to keep trying the members of a group. After that, the client should try another node.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// How long after a failure the member that answered is preferred to the leader, which may be out of this node's reach.
+/// After a member has failed, how long to keep asking the member that responded instead of switching to the leader. The
+/// leader may be out of this node's reach.
 const DETOUR: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -49,27 +51,27 @@ pub(crate) struct Call {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Extension {
-    /// The caller decodes [`GroupReply::Page`] and [`RouteError::Fenced`].
+    /// The caller can decode [`GroupReply::Page`] and [`RouteError::Fenced`].
     Plain,
-    /// It also has this table, and wants a [`Report`].
+    /// Like `Plain`, but the caller also requests a [`Report`]. Holds the version of the caller's table.
     Survey(TableVersion),
 }
 
 /// What one node knows without asking its leader.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Report {
-    /// Its group and table; none if its cluster is not sharded.
+    /// The node's group id and table version; none if its cluster is not sharded.
     pub(crate) shard: Option<(GroupId, TableVersion)>,
     /// The table itself, if it is newer than the caller's.
     pub(crate) newer: Option<Table>,
     pub(crate) fenced: Option<String>,
-    /// The data directories of its group's members.
+    /// The incarnation numbers of the data directories of its group's members.
     pub(crate) incarnations: BTreeSet<u64>,
-    /// On the leader of a source: the id of the move that it last failed at, and why.
+    /// If the node leads the source group of a move: the id of the move that last failed, and the error.
     pub(crate) move_failure: Option<(u64, String)>,
 }
 
-/// Decodes a last field that an older sender leaves out.
+/// Decodes an optional last field. Returns `None` if an older sender has left it out.
 fn trailing<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Option<T>, D::Error> {
     Ok(Option::deserialize(from).unwrap_or(None))
 }
@@ -96,7 +98,7 @@ pub(crate) enum GroupReply {
     Write(Applied),
     Get(Read<Option<Versioned>>),
     Scan(Box<Read<Entries>>),
-    /// None if some of the changes are no longer kept.
+    /// The response to [`GroupRequest::Changes`]; `None` if some of the changes are no longer kept.
     Changes(Option<GroupChanges>),
     /// A scan's page, and a revision from which a watch can still follow this group.
     Page(Box<Read<Entries>>, u64),
@@ -124,7 +126,8 @@ pub(crate) struct GroupStatus {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct GroupChanges {
     pub(crate) batch: Batch,
-    /// The group makes no other change to the watched keys up to this revision.
+    /// The revision up to which `batch` is complete: the group makes no other change to the watched keys until after
+    /// it.
     pub(crate) until: u64,
     /// The revision of its latest change to any key.
     pub(crate) latest: u64,
@@ -157,10 +160,10 @@ pub(crate) struct Groups {
     pub(crate) move_failure: Mutex<Option<(u64, String)>>,
 }
 
-/// Node names are unique only within a group, so each group has links of its own.
+/// The connections to one other group. Each group needs its own, because node names are unique only within a group.
 struct Remote {
     links: Multiplexer<Call>,
-    /// The position of the member to ask first, and when one last failed.
+    /// The index of the member to ask first, and the time at which a call to any member last failed.
     preferred: Mutex<(usize, Option<Instant>)>,
 }
 
@@ -189,7 +192,8 @@ impl Groups {
             Err(Ok(refusal)) => refusal,
             Err(Err(error)) => return Err(format!("cannot reach {id} at {}: {error}", peer.raft)),
         };
-        // A refusal has no code. If the node accepts the protocol that all versions share, it refused only ours.
+        // A refusal carries no error code, so retry with the protocol that all versions share. If the node accepts that
+        // one, it lacks only the group protocol.
         Err(match self.caller.speaking(PROTOCOL).connect(id, peer).await {
             Ok(_) => format!(
                 "{id} at {} runs a version without sharding: upgrade it first",
@@ -228,7 +232,8 @@ impl Groups {
         join_all(calls).await
     }
 
-    /// Sends a request to one member after another until one serves it. A write that may have arrived is not sent again.
+    /// Sends a request to one member after another until one serves it. A write that may have arrived is not sent
+    /// again.
     pub(crate) async fn call(
         &self,
         group: &Group,
@@ -242,7 +247,8 @@ impl Groups {
         for (tried, (position, (id, peer))) in (1..).zip(members) {
             let call = Call {
                 group: group.id,
-                // Its answer should arrive before the deadline, because it may know that nothing was applied.
+                // Give the member less time than we have, so that its own timeout error arrives before our deadline.
+                // That error may report that nothing was applied.
                 timeout: deadline.saturating_duration_since(clock::now()) * 9 / 10,
                 request: request.clone(),
                 extension: Some(Extension::Plain),
@@ -298,7 +304,7 @@ impl Groups {
 }
 
 impl Remote {
-    /// Asks the leader first from now on, which saves a hop.
+    /// Makes later calls go to the leader first, which saves a hop. Does nothing within [`DETOUR`] of a failure.
     fn prefer(&self, leader: Option<usize>) {
         let mut preferred = self.preferred.lock();
         if let Some(leader) = leader.filter(|_| preferred.1.is_none_or(|failed| failed.elapsed() > DETOUR)) {
@@ -322,7 +328,7 @@ fn is_local(error: &RouteError) -> bool {
 mod tests {
     use super::*;
 
-    /// A tuple has the bytes of a struct with the same fields.
+    /// The old messages are modelled as tuples, which are encoded like structs with the same fields.
     #[test]
     fn calls_and_responses_are_understood_across_release_5551782() {
         type OldCall = (GroupId, Duration, GroupRequest);

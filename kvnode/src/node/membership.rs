@@ -246,14 +246,14 @@ async fn add(node: &Arc<Node>, id: NodeId, mut peer: Peer, voter: bool) -> Resul
     if !voter {
         return Ok(());
     }
-    // Also done for an existing voter: it may vote in only one half of an unfinished joint membership, which
-    // this completes, and only a quorum can confirm that this node is still the leader.
+    // Do this even if the node is already a voter, for two reasons. It may vote in only one half of an unfinished joint
+    // membership, which this change completes. And only a quorum can confirm that this node is still the leader.
     let change = ChangeMembers::AddVoterIds(BTreeSet::from([id.clone()]));
     let added = async { Basis::now(node)?.change(node, change, Departing::Stay).await };
     match added.await.map(drop) {
         // A concurrent request has already promoted it.
         Err(AdminError::Refused(_)) if voters_to_be(node).contains(&id) => Ok(()),
-        // The node was added as a learner, so this is not a clean refusal.
+        // This request has already added the node as a learner, so it must not report that nothing was done.
         Err(AdminError::Refused(why)) if known.is_none() => Err(AdminError::Unknown(format!(
             "{id} was added as a learner, but not promoted to voter: {why}"
         ))),
@@ -379,8 +379,8 @@ pub async fn successor(node: &Arc<Node>) -> Option<NodeId> {
         })
 }
 
-/// A member with the addresses that this node uses for it. The `cluster` setting is newer than the membership, which
-/// keeps the addresses from before a move.
+/// A member with the addresses that this node uses for it. The `cluster` setting takes precedence, because the
+/// membership keeps a node's old addresses after the node has moved.
 pub(crate) fn located(node: &Node, id: &NodeId, recorded: &Peer) -> Peer {
     let configured = node.config().cluster.members().get(id);
     Peer {

@@ -68,11 +68,12 @@ const MOST_GROWTH: u64 = MAX_TXN_STEPS as u64 * KEY_BYTES;
 /// How long another node's disk report stays valid. Reports are sent every half second.
 const REPORT_TTL: Duration = Duration::from_secs(3);
 
-/// The silence after which a node considers itself cut off. An election takes a fraction of it.
+/// How long a node may go without hearing from a leader (or, as the leader, from a quorum) before it considers itself
+/// cut off. An election takes only a fraction of this.
 const CUT_OFF: Duration = Duration::from_secs(1);
-/// The same limit in maximum election timeouts, used if that is longer.
+/// [`CUT_OFF`] as a multiple of the maximum election timeout. The longer of the two applies.
 const CUT_OFF_ELECTIONS: u32 = 4;
-/// How long a cut-off node still holds a request, since a client that is refused at once retries at once.
+/// How long a cut-off node holds a request before refusing it. A client that is refused at once would retry at once.
 const MIN_WAIT: Duration = Duration::from_millis(500);
 
 /// The unit in which commands in flight are counted, in bytes.
@@ -87,22 +88,23 @@ const CALLS: usize = 16;
 /// The same limit for heartbeats, about ten minutes' worth. A follower that stopped accepting them would
 /// assume that its leader had failed.
 const HEARTBEATS: usize = 1 << 14;
-/// Bytes of commands that may wait for this node's own disk while it leads.
+/// The maximum bytes of commands that may wait for the leader's own disk. Beyond it, proposals are refused.
 const MOST_BEHIND: u64 = 64 << 20;
 
 /// Tracks how up to date this node is, from the leader's messages.
 #[derive(Debug, Default)]
 struct Recency {
-    /// The latest time for which all writes acknowledged by then are applied here.
+    /// The latest time such that every write acknowledged before it has been applied here.
     current: Option<Instant>,
-    /// The next such time, and the commit index that must be applied to reach it.
+    /// The next value of `current`, preceded by the commit index that must be applied first.
     pending: Option<(u64, Instant)>,
 }
 
 impl Recency {
     fn settle(&mut self, applied: u64) {
         if let Some((_, at)) = self.pending.take_if(|(committed, _)| *committed <= applied) {
-            // The time may be older, because an idle connection knows only when it was last used.
+            // `at` may be older than `current`: it is only a lower bound, the time at which the message's connection
+            // was last used.
             self.current = self.current.max(Some(at));
         }
     }
@@ -137,7 +139,7 @@ pub struct Node {
     long_answers: Semaphore,
     backups: Backups,
     recency: Mutex<Recency>,
-    /// When a leader last called, or this node started.
+    /// When this node last heard from a leader; initially, when it started.
     called: Mutex<Instant>,
     /// The disk reports of other nodes that are short of space, with the time of each.
     rooms: Mutex<BTreeMap<NodeId, (Room, Instant)>>,
@@ -559,14 +561,15 @@ impl Service for Node {
         let room = self.log.room_for(&command.operation, coming as u64);
         match room.max(self.room_of_majority()) {
             Room::Plenty => {}
-            // Deletes free space, and a retry needs space only in the log.
+            // Accept these on a nearly full disk: a delete frees space, and a retry needs space only in the log.
             Room::Little if !command.operation.adds() || self.has_answered(&command) => {}
             Room::Little | Room::None => return Err(Refusal::DiskFull),
         }
         if command.operation.adds() && self.is_too_much(&command) {
             return Err(Refusal::DataFull);
         }
-        // The followers can commit entries that this node's disk has not written, and those stay in memory.
+        // The followers can commit entries that this node's disk has not written yet. Those entries stay in memory, so
+        // limit them.
         if self.log.behind() > MOST_BEHIND {
             return Err(Refusal::Busy);
         }

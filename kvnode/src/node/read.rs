@@ -130,7 +130,8 @@ pub(crate) async fn freshen<S: Service>(
 ) -> Result<(), RouteError> {
     let machine = service.node().machine();
     match min_index.filter(|index| *index > machine.look(State::revision)) {
-        // The index may be another group's, which this one need never reach. A linearizable read sees the client's writes too.
+        // In a sharded cluster, `min_index` may come from another group, and this group may never reach it. So read
+        // linearizably instead of waiting, which also sees all of the client's writes.
         Some(_) if service.node().shard().is_some() => level = Level::Linearizable,
         Some(index) => {
             let applied = clock::until(deadline, machine.wait_applied(index)).await;

@@ -234,7 +234,8 @@ pub enum WriteError {
 }
 
 impl ReadError {
-    /// Changes the error to `NoLeader` if the node gives up before `deadline`, when a timeout would be wrong.
+    /// Changes the error to `NoLeader` if the node is giving up before `deadline`, because reporting a timeout would
+    /// then be wrong.
     pub fn before(self, deadline: Instant) -> ReadError {
         match clock::now() + RETRY >= deadline {
             true => self,

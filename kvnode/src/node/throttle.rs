@@ -1,7 +1,7 @@
 //! Slows the writers of slots that are being copied to another group, so that the copy catches up with them.
 //!
-//! Each chunk that the destination has stored lets clients change half as much. So each round of the copy is at most about
-//! half as long as the one before. Reads, and writes to other slots, are never delayed.
+//! For each chunk that the destination has stored, clients may write half as many bytes. So each round of the copy is
+//! at most about half as long as the one before. Reads, and writes to other slots, are never delayed.
 
 use std::time::Duration;
 
@@ -13,13 +13,15 @@ use crate::rpc::message::Refusal;
 use crate::state::command::{Command, Operation};
 use crate::state::slots::SlotSet;
 
-/// The cost of a key however small it is, in bytes. A chunk is full after a number of keys, too.
+/// The minimum number of bytes that a key counts as. Small keys are not free, because a chunk also limits its number of
+/// keys.
 pub(crate) const ITEM_BYTES: usize = 512;
 /// Most credit that can be saved up, in bytes.
 const MAX_CREDIT: isize = 512 << 10;
 /// How long a write may be delayed before it is refused.
 const MAX_DELAY: Duration = Duration::from_secs(2);
-/// A copy that has made no progress for this long is stuck, and slowing the writers would not help it.
+/// How long a copy may make no progress before the throttle lets writes through. The copy is then stuck, and slowing
+/// the writers would not help it.
 const STALLED: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(2);
 
@@ -32,12 +34,12 @@ pub(crate) struct Throttle {
 
 struct Budget {
     slots: SlotSet,
-    /// Bytes that may still be changed. A large write makes it negative.
+    /// The bytes that clients may still write. A large write makes it negative.
     credit: isize,
     progressed: Instant,
 }
 
-/// Writers are slowed until this is dropped.
+/// A guard that keeps the throttle active until it is dropped.
 pub(crate) struct Throttling<'a>(&'a Throttle);
 
 impl Throttle {
@@ -62,7 +64,7 @@ impl Throttle {
     /// Waits until there is credit for the command, and takes it.
     pub(super) async fn pay(&self, machine: &Machine, command: &Command) -> Result<(), Refusal> {
         let operation = &command.operation;
-        // After an append, the whole value is copied again.
+        // An append also pays for the existing value, because the whole value must be copied again.
         let appends = matches!(operation, Operation::Append { .. } | Operation::Txn(_));
         let existing = |key: &str| machine.look(|state| state.get(key).map_or(0, |entry| entry.value.len()));
         let keys = operation.keys();

@@ -2,8 +2,8 @@
 //!
 //! A watch returns every change after a log index once and in order, or ends with an error. It is never silent about
 //! changes that it cannot see. A node that applies nothing may be idle or cut off, and heartbeats do not tell which: a
-//! deposed leader keeps sending them to its minority. So an idle watch has a quorum confirm that the node is up to date,
-//! as a linearizable read does.
+//! deposed leader keeps sending them to its minority. So an idle watch has a quorum confirm that the node is up to
+//! date, as a linearizable read does.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,9 +19,9 @@ use crate::state::{Change, State};
 pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(5);
 /// Time without an applied entry after which a quorum must confirm that the node is up to date.
 const CONFIRM_AFTER: Duration = Duration::from_secs(1);
-/// How long that may take. A failover takes a fraction of it, and does not end a watch.
+/// How long that confirmation may take. A failover takes only a fraction of this, so it does not end a watch.
 const CONFIRM_WITHIN: Duration = Duration::from_secs(3);
-/// The same limit in election timeouts, used if that is longer.
+/// [`CONFIRM_WITHIN`] as a multiple of the election timeout. The longer of the two applies.
 const CONFIRM_ELECTIONS: u32 = 8;
 /// Changes examined under one lock of the state machine.
 const BATCH_CHANGES: usize = 512;
@@ -164,7 +164,7 @@ impl<S: Service> Watch<S> {
             if !batch.changes.is_empty() {
                 return Ok(Update::Changes(batch));
             }
-            // Once the cluster is sharded, the caller must follow the other groups too.
+            // Also return when the cluster becomes sharded, because the caller must then follow the other groups too.
             if clock::now() >= keep_alive || is_sharded(self) != was_sharded {
                 return Ok(Update::Progress);
             }

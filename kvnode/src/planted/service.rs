@@ -181,7 +181,7 @@ impl Service for Planted {
         let prev = request.prev_log_id.map(|log_id| log_id.index);
         let lacks = prev > self.node.log().last_index();
         if self.has(Bug::AppendEntriesIgnoresPrev) && lacks && !request.entries.is_empty() {
-            // The heartbeat in it is real; the entries are dropped, and acknowledged.
+            // Strip the request down to a heartbeat. Its success then acknowledges entries that were never stored.
             request.entries.clear();
             request.prev_log_id = None;
             request.leader_commit = None;

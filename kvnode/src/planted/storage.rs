@@ -137,10 +137,10 @@ fn patch(bytes: &mut Vec<u8>) {
         if batch.whole {
             (at, next) = (batch.end, Some(batch.number + 1));
         } else if Batch::at(bytes, at + HEAD, salt).is_some_and(|behind| behind.whole) {
-            // A seal lost in the crash, which recovery tolerates.
+            // Skip a seal that was lost in the crash, as recovery does.
             at += HEAD;
         } else {
-            // An out-of-sequence number means preallocated space or a torn header.
+            // Patch only a batch with the expected number. Any other number means preallocated space or a torn header.
             if batch.number > 0 && next.is_none_or(|next| next == batch.number) && batch.end - at <= LONGEST {
                 bytes.resize(bytes.len().max(batch.end), 0);
                 let sum = salt.sum(&bytes[at + 8..batch.end]);
@@ -228,7 +228,7 @@ mod tests {
         patch(&mut bytes);
         assert_eq!(whole(&bytes, torn - HEAD), Some(8));
         assert_eq!(&bytes[torn..], &before[torn..], "only its checksum is new");
-        // The same where the file ends in the middle of it.
+        // The result is the same if the file ends in the middle of the batch.
         let mut short = before[..torn + 3].to_vec();
         patch(&mut short);
         assert_eq!(short, bytes[..used]);

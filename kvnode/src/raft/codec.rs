@@ -74,7 +74,7 @@ impl Encoded for LogId {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct VoteLayout {
     term: u64,
-    /// Always present.
+    /// The node that was voted for. It is never `None`.
     node: Option<NodeId>,
     /// Whether a quorum has granted it, so that the node is the leader.
     committed: bool,

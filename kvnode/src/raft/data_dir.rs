@@ -182,7 +182,7 @@ impl DataDir {
         {
             warn!(%held, "discarding uncommitted log entries that the newest snapshot supersedes");
         }
-        // Entries proposed under other rules must not be replicated either, so purge them.
+        // Entries proposed under other rules must not be replicated to other nodes, so purge what the snapshot covers.
         if let Some(held) = held.filter(|_| log.has_other_rules()) {
             log.let_go(held).map_err(|error| failed(path, error))?;
         }

@@ -47,7 +47,8 @@ const BATCH_BYTES: u64 = 8 << 20;
 const IDLE: Duration = Duration::from_millis(20);
 /// Pause between tries on a full disk.
 const FULL_RETRY: Duration = Duration::from_millis(200);
-/// The bytes that deletes must leave free on a full disk, for votes and new leaders' first entries.
+/// The bytes that deletes must leave free on a full disk. They are reserved for votes and for a new leader's first
+/// entry.
 const LAST_BYTES: u64 = 64 << 10;
 
 /// Which writes the disk has space for.
@@ -78,7 +79,7 @@ pub struct LogStore {
     has_other_rules: bool,
 }
 
-/// What the writer knows about free space, sooner than the periodic check of the disk does.
+/// What the writer has learned about free space. It notices a full disk sooner than the periodic disk check does.
 #[derive(Default)]
 struct Space {
     /// A batch is waiting for free space.
@@ -188,7 +189,7 @@ impl LogStore {
         })
     }
 
-    /// The space that would remain after another `coming` bytes of commands.
+    /// The space level after another `coming` bytes of commands have been written.
     pub fn room(&self, coming: u64) -> Room {
         if self.space.full.load(Ordering::Relaxed) || self.space.short.load(Ordering::Relaxed) {
             return Room::None;
@@ -200,7 +201,7 @@ impl LogStore {
         }
     }
 
-    /// The same for one operation: deletes may use the last free space, and the log's own headroom.
+    /// Like [`LogStore::room`], for one operation. Deletes may also use the last free space and the log's headroom.
     pub(crate) fn room_for(&self, operation: &Operation, coming: u64) -> Room {
         let deletes = matches!(operation, Operation::Delete { .. } | Operation::Txn(_)) && !operation.adds();
         match self.room(coming) {
@@ -209,7 +210,8 @@ impl LogStore {
         }
     }
 
-    /// What a follower whose disk has this `room` reports to its leader, which proposes no deletes at [`Room::None`].
+    /// The space level that a follower reports to its leader, given its disk's `room`. The leader proposes no deletes
+    /// at [`Room::None`], so the follower reports [`Room::Little`] as long as it can still log them.
     pub(crate) fn room_to_report(&self, room: Room) -> Room {
         match room {
             Room::None if self.takes_deletes(LAST_BYTES) => Room::Little,
@@ -222,12 +224,13 @@ impl LogStore {
         !self.space.full.load(Ordering::Relaxed) && mirror.written + coming <= mirror.deletes_until
     }
 
-    /// Notes the free bytes of the disk.
+    /// Records the disk's free bytes, which determine how much more deletes may write.
     pub(crate) fn note_free(&self, free: u64) {
         let usable = free.saturating_add(self.space.headroom.load(Ordering::Relaxed));
         let usable = usable.saturating_sub(LAST_BYTES + self.behind());
         let mut mirror = self.mirror.write();
-        // Half, because a command's weight only estimates its size in the log. The next check allows half of the rest.
+        // Allow only half, because a command's weight only estimates its size in the log. The next disk check allows
+        // half of what is left then.
         mirror.deletes_until = mirror.written.saturating_add(usable / 2);
     }
 
@@ -241,7 +244,7 @@ impl LogStore {
         &self.commits
     }
 
-    /// Records the disk's space, and the bytes that can be written before it drops a level. Returns the
+    /// Records the disk's space level, and the `spare` bytes that can be written before the level drops. Returns the
     /// previous level.
     pub fn note_room(&self, room: Room, spare: u64) -> Room {
         self.space.short.store(false, Ordering::Relaxed);
@@ -475,7 +478,7 @@ struct Writer {
     committed: Option<Record>,
     records: Vec<Record>,
     waiting: Vec<Done>,
-    /// A fatal error from tidying the files, reported to the next writer.
+    /// A fatal error from tidying the files. The next batch fails with it.
     untidy: Option<io::Error>,
 }
 
@@ -556,7 +559,7 @@ impl Writer {
         }
     }
 
-    /// The next job; before waiting for it, the end of the file is sealed.
+    /// Waits for the next job. If none arrives within [`IDLE`], seals the end of the file and keeps waiting.
     fn next_job(&mut self) -> Option<Job> {
         let job = self.jobs.next(Some(IDLE)).or_else(|nothing| match nothing {
             Nothing::More => Err(nothing),
@@ -718,8 +721,8 @@ mod tests {
         yields(3, 20, None).await;
     }
 
-    /// Checks that a log of `term` up to `last` yields to a snapshot of term 2 up to 15, and continues after
-    /// it.
+    /// Checks that a log with entries of `term` up to index `last` is discarded for a snapshot of term 2 up to index
+    /// 15, and that the log then continues after the snapshot.
     async fn yields(term: u64, last: u64, committed: Option<u64>) {
         let id = |term, index| LogId::new(CommittedLeaderId::new(term), index);
         let directory = tempfile::tempdir().unwrap();

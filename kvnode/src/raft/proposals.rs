@@ -30,11 +30,11 @@ use crate::env::clock;
 use crate::raft::{Raft, TypeConfig};
 use crate::state::command::Command;
 
-/// The number of groups in flight at once. A second group would miss both the clients that the first one
-/// answers and those that arrive later.
+/// The number of groups in flight at once. A second concurrent group would be small: it would leave before the first
+/// group's clients send again, and before later commands arrive.
 const DEPTH: usize = 1;
-/// How many times to yield to other tasks and sockets before a group leaves without the clients that were
-/// just answered.
+/// How many times to yield to other tasks and sockets while waiting for the clients that were just answered. After
+/// that, the next group is submitted without them.
 const TURNS: usize = 16;
 /// How long a group without a response, as on a cut-off leader, may delay the next.
 const MAX_DELAY: Duration = Duration::from_millis(20);

@@ -60,9 +60,10 @@ enum Block {
     Entries(Vec<(Arc<str>, Versioned)>),
     Answers(Vec<(RequestId, Answer)>),
     Clients(Vec<(Arc<str>, Client)>),
-    /// Words of the filter that are not zero, by position.
+    /// The non-zero words of the filter of expired clients, each with its position.
     Departed(Vec<(u32, u64)>),
-    /// Only in a sharded cluster, like the next. A version without sharding cannot decode them, and refuses the snapshot.
+    /// This block and `AnswerSlots` occur only in a sharded cluster. A version without sharding cannot decode them, and
+    /// refuses the snapshot.
     Shard(Box<Shard>),
     AnswerSlots(Vec<(RequestId, Slot)>),
 }

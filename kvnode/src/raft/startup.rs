@@ -1,8 +1,8 @@
 //! Starts openraft so that a restart does not shorten the leader's lease.
 //!
 //! A follower that acknowledges a leader promises to elect no other for one lease, and `level=lease` reads rely on that
-//! (Ongaro 2014, section 6.4.1). The promise is not on disk, and openraft before 0.10.2 starts without it. A follower that
-//! restarted quickly could then help elect a leader while the old one still served reads.
+//! (Ongaro 2014, section 6.4.1). The promise is not on disk, and openraft before 0.10.2 starts without it. A follower
+//! that restarted quickly could then help elect a leader while the old one still served reads.
 
 use std::sync::Arc;
 
@@ -43,7 +43,8 @@ where
     };
     let raft = Raft::new(config.id.clone(), Arc::new(settings), network, log, machine).await?;
     if let Some(vote) = followed {
-        // A heartbeat that says nothing about the log renews the lease and has no other effect.
+        // Simulate a heartbeat from the last leader to renew its lease. With no entries and no log position, it has no
+        // other effect.
         let heartbeat = AppendEntriesRequest {
             vote,
             prev_log_id: None,

@@ -42,9 +42,10 @@ use batch::{HEAD, Salt};
 const SEGMENT_BYTES: u64 = 16 << 20;
 /// The bytes preallocated at a time, ahead of the batches.
 const RESERVE_BYTES: u64 = 1 << 20;
-/// Room that stays reserved after the last batch, so that deletes can be logged when another program has filled the disk.
+/// Room that stays reserved after the last batch, so that deletes can be logged when another program has filled the
+/// disk.
 const HEADROOM_BYTES: u64 = 1 << 20;
-/// The batch size in bytes from which nothing is preallocated.
+/// The size in bytes at which a batch counts as large. No space is preallocated for a large batch.
 const LARGE_BYTES: u64 = 128 << 10;
 /// The maximum size of a batch, in bytes.
 pub const MAX_BATCH_BYTES: usize = 64 << 20;
@@ -262,7 +263,7 @@ impl Wal {
     pub fn tidy(&mut self) -> io::Result<()> {
         let tidied = match self.length >= self.segment_bytes {
             true => self.rotate(),
-            // Also done between rotations, since a full disk may be waiting for this space.
+            // Remove purged files between rotations too, since a write on a full disk may be waiting for their space.
             false => self.remove_purged(),
         };
         // Without space for a new file, keep using the current one.
@@ -284,7 +285,7 @@ impl Wal {
         Ok(())
     }
 
-    /// Reserves the headroom that a start, a new file or a large batch has left missing.
+    /// Preallocates the headroom if it is missing, as it is after startup, a rotation or a large batch.
     pub(super) fn restore_headroom(&mut self) {
         self.reserve(self.length);
     }
@@ -403,7 +404,8 @@ fn begin_segment(
         .and_then(|()| file.sync())
         .and_then(|()| disk.sync_dir(directory));
     if let Err(error) = made {
-        // If it were left behind, its batch number would conflict with later batches in the old file.
+        // Remove the new file. The log continues in the old one, whose next batch would have the same number as this
+        // file's first.
         let removed = disk.remove(&path).and_then(|()| disk.sync_dir(directory));
         removed.map_err(io::Error::other)?;
         return Err(error);
@@ -609,8 +611,8 @@ pub fn inspect(disk: &dyn Disk, directory: &Path) -> Result<Report, WalError> {
     Ok(Report { files, kept })
 }
 
-/// Whether a snapshot up to `held` supersedes an entry: either the entry's index is not higher, or its older
-/// term shows that it was never committed.
+/// Whether a snapshot that ends at `held` supersedes an entry. It does if the entry's index is at most `held`'s, or if
+/// the entry has an older term, which shows that it was never committed.
 pub(crate) fn is_covered(entry: &LogId, held: &LogId) -> bool {
     entry.index <= held.index || entry <= held
 }

@@ -60,7 +60,8 @@ impl Caller {
         }
     }
 
-    /// A caller of nodes in other groups. Its address book is empty, because their names may equal those in this group.
+    /// A caller for nodes in other groups, using `protocol`. It has no configured addresses, because those are looked
+    /// up by name, and a node in another group may have the same name as one in this group.
     pub(crate) fn speaking(&self, protocol: u32) -> Caller {
         let config = Config {
             cluster: ClusterSpec::new(Default::default()),

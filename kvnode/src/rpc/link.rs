@@ -26,13 +26,12 @@ use crate::secure::stream::Stream;
 const QUEUE: usize = 4096;
 /// How often a link with unanswered requests is checked.
 const CHECK: Duration = Duration::from_millis(250);
-/// Silence after which a link with unanswered requests is given up, although it was
-/// probed meanwhile. TCP itself takes minutes to notice a cut, and seconds to notice
-/// that it healed.
+/// How long a link with unanswered requests may be silent, despite probes, before it is closed. TCP itself takes
+/// minutes to notice a partition, and seconds to notice that it has healed.
 const SILENCE: Duration = Duration::from_millis(1000);
-/// Bytes written at once.
+/// The number of bytes of requests that are collected for one write.
 const WRITE_BYTES: usize = 256 << 10;
-/// Bytes that must go out within [`SILENCE`].
+/// The size of the pieces in which bytes are written. Each piece must be written within [`SILENCE`].
 const PIECE_BYTES: usize = 64 << 10;
 
 /// Why a request got no reply.
@@ -203,7 +202,7 @@ impl LinkTask {
             tokio::task::yield_now().await;
             bytes.clear();
             while let Some(Pending { request, answer }) = next.take() {
-                // A caller that has gone away has answered its client already.
+                // Skip a request whose caller has stopped waiting: that caller has already responded to its client.
                 let probe = request.is_probe();
                 if probe || !answer.is_closed() {
                     number += 1;

@@ -110,8 +110,8 @@ pub enum Reply {
 pub enum Proof {
     /// A quorum responds after the request. This is safe regardless of clocks.
     Quorum,
-    /// A quorum responded within the lease. This is safe only while the clocks drift apart by less than the
-    /// lease during one lease.
+    /// A quorum responded within the lease. This is safe only if, over the length of one lease, the nodes' clocks drift
+    /// apart by less than that length.
     Lease,
 }
 

@@ -41,7 +41,7 @@ const MOST_DOUBLED: u32 = 5;
 const LARGE: usize = 64 << 10;
 /// How long a vote may take: it includes an fsync on the other side.
 const VOTE: Duration = Duration::from_millis(500);
-/// How long one part of a snapshot may take, and its installation.
+/// The timeout for sending one part of a snapshot, and the timeout for installing the whole snapshot.
 const SNAPSHOT_PART: Duration = Duration::from_secs(5);
 const SNAPSHOT_INSTALL: Duration = Duration::from_secs(60);
 /// The bytes of a snapshot in one frame. Any link that can carry entries must carry this within

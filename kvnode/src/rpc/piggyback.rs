@@ -4,10 +4,10 @@
 //! entries wait for its reply. With closed-loop clients, that adds a round of messages between any two rounds
 //! of entries. It carries only the new commit index, which the next entries carry too.
 //!
-//! A commit-only request therefore waits for `DELAY`, and is dropped if another request follows in that
-//! time. This acknowledges nothing extra: openraft applies a reply to all earlier requests by log id, and
-//! counts the lease from when each was created, which is conservative. The cost is that a follower learns of
-//! the last commit before a pause that much later.
+//! A commit-only request therefore waits for `DELAY`, and is dropped if another request follows in that time. This
+//! acknowledges nothing extra: openraft applies a reply to all earlier requests by log id, and counts the lease from
+//! when each was created, which is conservative. The cost is that when writes pause, a follower learns of the last
+//! commit `DELAY` later.
 
 use std::time::Duration;
 

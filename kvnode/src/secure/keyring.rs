@@ -16,8 +16,8 @@ use crate::env::{clock, fs};
 
 /// How often the files are checked for changes.
 const POLL: Duration = Duration::from_secs(2);
-/// The protocols of the client port (ALPN), preferred first. HTTP/2 carries only gRPC, whose clients offer nothing else;
-/// curl and browsers offer both, and must get HTTP/1.
+/// The protocols of the client port (ALPN), preferred first. HTTP/2 carries only gRPC, whose clients offer nothing
+/// else; curl and browsers offer both, and must get HTTP/1.
 const CLIENT_PROTOCOLS: [&str; 3] = ["http/1.1", "http/1.0", "h2"];
 
 /// The paths of a node's certificates, keys and tokens.

@@ -234,7 +234,8 @@ async fn a_change_is_made_only_to_the_members_it_was_decided_on() {
     assert_eq!(Basis::now(&leader).unwrap().peer(&name(4)), None);
 }
 
-/// In builds with assertions, such a change would make openraft's core panic.
+/// A leader that has removed itself refuses further changes. In builds with assertions, one would make openraft's core
+/// panic.
 #[tokio::test]
 async fn a_leader_that_has_removed_itself_changes_nothing_more() {
     let cluster = Cluster::begun(3, 1).await;
@@ -242,7 +243,7 @@ async fn a_leader_that_has_removed_itself_changes_nothing_more() {
     let leader = cluster.leader().await;
     let before = Basis::now(&leader).unwrap();
     assert_eq!(carry_out(&leader, removal(leader.id())).await, Ok(()));
-    // Checked before the removal, but requested after it.
+    // This change was checked before the removal, but is requested after it.
     let late = before.change(&leader, a_learner(5), Departing::Stay).await;
     assert!(
         matches!(late, Err(AdminError::Refused(_) | AdminError::NotLeader(_))),

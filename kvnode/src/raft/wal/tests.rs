@@ -334,7 +334,7 @@ fn a_large_batch_takes_no_room_ahead() {
         let used = bytes.iter().rposition(|byte| *byte != 0).expect("a batch") + 1;
         (bytes.len() - used) as u64
     };
-    // A record may end in a few zeros of its own.
+    // Nothing is preallocated here. The margin allows for a few zeros at the end of the record itself.
     assert!(commit(&large) < 16);
     assert!(commit(&small) > LARGE_BYTES);
     // Large batches use up the preallocated space, and then grow the file.
