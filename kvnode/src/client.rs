@@ -404,7 +404,7 @@ impl Client {
         deliver: &mut (dyn FnMut(&str) -> anyhow::Result<()> + Send),
     ) -> anyhow::Error {
         let mut position = Position::new();
-        // Nodes in a row that had compacted the changes.
+        // The number of consecutive nodes that had compacted the changes.
         let mut compacted = 0;
         loop {
             let node = self.nodes[self.favourite].clone();
@@ -520,10 +520,10 @@ fn take(
             let message = data["message"].as_str().unwrap_or("the watch failed");
             Err(Ended::Unavailable(message.to_owned()))
         }
-        // A later version's event is not a change.
+        // Ignore event types that a later version may add: they are not changes.
         Some(_) => Ok(()),
     };
-    // After `deliver`: an event that was not delivered is requested again.
+    // Advance the position only after `deliver`, so that an undelivered event is requested again.
     position.after = after.and_then(|after| after.parse().ok()).or(position.after);
     ended
 }

@@ -1,4 +1,5 @@
-//! The released paths of items that have moved (see docs/compatibility.md). This crate's own code does not use them.
+//! Re-exports that keep the released paths of moved items working (see docs/compatibility.md). This crate's own code
+//! does not use them.
 
 pub use crate::cli::{console, health, inspect};
 pub use crate::env::out;

@@ -39,7 +39,7 @@ const MAX_CONNECTIONS: usize = 1024;
 /// Maximum number of connections that have not completed the handshake. Beyond it the oldest is closed: real
 /// peers finish quickly, and silent connections must not lock them out.
 const MAX_STRANGERS: usize = 256;
-/// Bytes written at once.
+/// The number of bytes of replies that are collected for one write.
 const WRITE_BYTES: usize = 256 << 10;
 
 /// How long repeats of a refusal are left out of the log. A refused peer retries many times a second.
@@ -254,8 +254,8 @@ struct Session<S> {
     service: Arc<S>,
     from: NodeId,
     replies: mpsc::Sender<Answered>,
-    /// When the last Raft RPC was answered, or the handshake completed. These RPCs are sequential, so the
-    /// next one was sent after this time, however long it then waited unread.
+    /// A lower bound on when the next Raft RPC was sent: the time at which the previous one was answered, or the
+    /// handshake completed. These RPCs are sequential, so the bound holds however long the RPC waited unread.
     asked_after: clock::Instant,
     incoming: Option<Incoming>,
 }
@@ -433,8 +433,9 @@ impl<S: Service> Session<S> {
                     meta,
                     snapshot: SnapshotFile { path: path.clone() },
                 };
-                // openraft takes an installed snapshot as proof that the log up to it is on disk, and acknowledges one
-                // that it does not need at once. So the log is flushed before it sees the snapshot, and before the reply.
+                // openraft takes an installed snapshot as proof that the log up to it is on disk. It also acknowledges
+                // a snapshot immediately if it does not need it. So flush the log both before openraft sees the
+                // snapshot and before the reply.
                 let log = self.service.node().log();
                 let install = async {
                     log.flush().await.map_err(text)?;
@@ -443,7 +444,7 @@ impl<S: Service> Session<S> {
                     Ok(Reply::Snapshot(response))
                 };
                 let reply = install.await;
-                // Adopted snapshots have been renamed; one that was refused is left over.
+                // An installed snapshot has been renamed by now, so this removes only one that was refused.
                 let _ = fs::remove(&path);
                 reply
             }
@@ -501,8 +502,8 @@ mod tests {
         }
     }
 
-    /// Uses a runtime like the node's. A current-thread runtime runs tasks in FIFO order and would pass
-    /// anyway.
+    /// This needs a runtime like the node's. A current-thread runtime runs tasks in FIFO order, so there the test would
+    /// pass even if the writer did not yield to collect replies.
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn replies_to_a_group_of_commands_go_together() {
         let writing = tokio::spawn(async {

@@ -314,7 +314,8 @@ pub async fn restore(args: RestoreArgs) -> anyhow::Result<bool> {
         ))?;
         return Ok(true);
     }
-    // A newer backup may appear between two commands, and groups from different backups would lose moved keys.
+    // Each group is restored by a command of its own, so a sharded backup must be named. "The newest" may change
+    // between two commands, and groups from different backups would lose the keys that moved in between.
     let is_named = split(&args.from).1.is_some();
     let (source, shared_id) = source.group(args.group.as_deref()).await?;
     if shared_id.is_some() && !is_named {
@@ -414,7 +415,8 @@ impl Source {
         Ok((source, Some(format!("{}-{suffix}", backup.cluster))))
     }
 
-    /// Reads one group as the replacement of a lost one, with these slots or its own. Also returns the group's name.
+    /// Reads one group's state and prepares it to replace a lost group. The state holds `slots`, or by default the
+    /// slots that the group had in the backup. Also returns the group's name.
     async fn detached(
         &self,
         group: Option<&str>,

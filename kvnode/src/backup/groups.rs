@@ -1,10 +1,11 @@
 //! Backups of a sharded cluster.
 //!
-//! The backup's folder holds an ordinary backup for each group, named after the group. Its own manifest has format
-//! [`SHARDED_FORMAT`] and is written last. That is the first group's manifest, with the keys and bytes of all groups.
+//! The backup's folder holds an ordinary backup for each group, named after the group. The manifest of the whole backup
+//! has format [`SHARDED_FORMAT`] and is written last. It is a copy of the first group's manifest, with the key and byte
+//! counts summed over all groups.
 //!
-//! Nothing spans groups, so their states may be from slightly different moments. They must only agree on the slot table,
-//! so that each key is in exactly one of them. A group without slots is left out if it is down.
+//! No operation spans groups, so their states may be from slightly different moments. They only have to agree on the
+//! slot table, so that each key is in exactly one of them. A group without slots is left out if it is down.
 
 use std::time::Duration;
 
@@ -21,7 +22,8 @@ use crate::state::State;
 use crate::state::shard::Layout;
 use crate::state::slots::SlotSet;
 
-/// How long to retry for a moment when no handover is in progress, and the pause between attempts.
+/// How long to keep trying to catch all groups at a moment with no handover in progress, and the pause between
+/// attempts.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const PAUSE: Duration = Duration::from_millis(200);
 /// How long to wait for a group without slots before it is left out. It may be about to join or to elect a leader.

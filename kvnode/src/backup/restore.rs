@@ -68,7 +68,8 @@ pub async fn find(store: &Store, id: Option<&str>) -> anyhow::Result<Manifest> {
             damaged.len()
         );
     };
-    // Either a clock was wrong or the cluster was recreated under the same name. Only the operator can tell.
+    // If an earlier backup has a higher index, either a clock was wrong or the cluster was recreated under the same
+    // name. Only the operator can tell which backup is the newest.
     let of_cluster = backups.iter().filter(|backup| backup.cluster == last.cluster);
     if let Some(ahead) = of_cluster.rev().find(|backup| backup.index > last.index) {
         bail!(
@@ -217,7 +218,7 @@ pub fn make_directory(
     Ok(Restored { cluster, manifest })
 }
 
-/// The same for a cluster of any name.
+/// Writes the data directory, like [`make_directory`], but accepts any cluster name, including the backup's own.
 pub(super) fn write_directory(
     directory: &Path,
     id: NodeId,

@@ -98,7 +98,8 @@ fn check_credentials(builder: &AmazonS3Builder) -> Result<(), String> {
         let (set, unset) = (source.iter().find(is_set)?, source.iter().find(|v| !is_set(v))?);
         Some(format!("{} is set and {} is not: set both", set.1, unset.1))
     };
-    // With half of a key pair, the library does not try the other sources.
+    // Half of a key pair is an error even if another source is complete, because the library then tries no other
+    // source.
     if let Some(problem) = incomplete(SOURCES[0]) {
         return Err(problem);
     }
@@ -115,7 +116,7 @@ fn check_credentials(builder: &AmazonS3Builder) -> Result<(), String> {
 mod tests {
     use super::*;
 
-    /// Builds no client, so no request can be sent.
+    /// Checks the configuration that these variables give. It builds no client, so no request can be sent.
     fn configured(variables: &str) -> Result<(), String> {
         let options = StoreOptions {
             url: "s3://bucket".to_owned(),

@@ -55,7 +55,8 @@ pub fn read(directory: &Path) -> anyhow::Result<Salvaged> {
     data_dir::check_snapshot(directory, kept.purged, replica.meta.last_log_id)?;
     let committed = kept.committed.map_or(0, |id| id.index);
     let mut changes = Changes::new();
-    // If the log conflicts with the snapshot's last entry, its entries were never committed.
+    // If the log has a different entry at the snapshot's last index, skip the whole log: its entries from there on were
+    // never committed.
     let held = replica.meta.last_log_id;
     let differs =
         |entry: &Entry| held.is_some_and(|held| entry.log_id.index == held.index && entry.log_id != held);

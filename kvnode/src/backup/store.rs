@@ -247,7 +247,8 @@ impl Store {
                 Err(error) => return Err(error),
             }
         }
-        // The library does not list the temporary file of an interrupted local upload.
+        // Also list the local folder directly. The library hides the temporary file of an interrupted local upload, so
+        // that upload would be missed.
         let folders = self
             .folder
             .iter()

@@ -221,10 +221,11 @@ fn dated(listing: Listing, cluster: &str) -> Vec<Manifest> {
     own
 }
 
-/// Removes all but the newest `keep` backups of this cluster. Also removes unfinished uploads that are older
-/// than both the oldest kept backup and one day: they do not record their cluster, so they must be certain to
-/// be abandoned. Other clusters' backups are not touched. Anything that cannot be removed is left for the
-/// next call.
+/// Removes all but the newest `keep` backups of this cluster. Other clusters' backups are not touched. Anything that
+/// cannot be removed is left for the next call.
+///
+/// Also removes unfinished uploads, but only those that are more than a day old and older than every kept backup. An
+/// unfinished upload does not record its cluster, so it is removed only when it has certainly been abandoned.
 ///
 /// # Errors
 /// If the store fails.

@@ -26,7 +26,7 @@ use crate::secure::stream::Stream;
 
 /// How long a connection may take to open, its handshake included.
 const CONNECT: Duration = Duration::from_secs(5);
-/// The least time that a large request, such as a part of a snapshot, gets until its response begins.
+/// The minimum timeout for the response to a large request, such as the upload of one part of a snapshot.
 const UPLOAD: Duration = Duration::from_secs(120);
 
 /// Makes clients for `object_store`.

@@ -43,9 +43,9 @@ pub struct Amounts {
     pub rounds: usize,
     /// The number of keys on the restarted node.
     pub keys: usize,
-    /// Writes over `OVERWRITTEN` keys.
+    /// The number of writes for the disk figure, spread over `OVERWRITTEN` keys.
     pub overwrites: usize,
-    /// Idle connections.
+    /// The number of idle connections to open.
     pub idle: usize,
     /// The duration of the load.
     pub load: Duration,
@@ -228,7 +228,7 @@ async fn disk(overwrites: usize, folder: &Path) -> anyhow::Result<String> {
 
 async fn idle(connections: usize, folder: &Path) -> anyhow::Result<String> {
     let (_, most) = getrlimit(Resource::RLIMIT_NOFILE).context("cannot raise the open-file limit")?;
-    // Inherited by the nodes.
+    // The nodes inherit the raised limit.
     setrlimit(Resource::RLIMIT_NOFILE, most, most).context("cannot raise the open-file limit")?;
     let mut servers = Servers::kvnode(&folder.join("idle")).await?;
     let leader = servers.find_leader().await?;

@@ -1,4 +1,5 @@
-//! A minimal gRPC client. kvnode's Set and Get are encoded like etcd's Put and Range, so both are measured with this one.
+//! A minimal gRPC client. kvnode's Set and Get are encoded like etcd's Put and Range, so both are measured with this
+//! one.
 
 use std::io;
 

@@ -59,17 +59,17 @@ enum Measurement {
     Move,
 }
 
-/// A [`Plan`] with the settings that it has no fields for: everything that `kvnode bench` was asked to do.
+/// Everything that `kvnode bench` was asked to do: a [`Plan`], plus the settings that `Plan` has no fields for.
 #[derive(Debug, Clone)]
 pub struct Benchmark {
-    /// Its `figures` are not used.
+    /// The basic settings. `plan.figures` is ignored in favour of `measurements`.
     plan: Plan,
     measurements: Vec<Measurement>,
     /// Another kvnode program to compare the throughput with.
     baseline: Option<PathBuf>,
-    /// Turns for each row of a table.
+    /// The number of turns that are measured for each row of a table.
     repeat: usize,
-    /// Keys in a sharded cluster, and keys that move.
+    /// The number of keys to write in a sharded cluster, and also the number to move between groups.
     shard_keys: usize,
 }
 

@@ -52,7 +52,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Starts a cluster. It has a second group if that gets any slots.
+    /// Starts a cluster. Unless `second` is empty, it has a second group, which gets those slots.
     async fn start(folder: &Path, second: Range<Slot>) -> anyhow::Result<Cluster> {
         let groups = vec![Servers::kvnode(&folder.join("g1")).await?];
         let mut cluster = Cluster { groups, second };
@@ -377,10 +377,10 @@ pub(super) async fn moves(benchmark: &Benchmark, folder: &Path, emit: Tell<'_>) 
     let begun = clock::now();
     cluster.move_to_second(UPPER_HALF).await?;
     let took = begun.elapsed().as_secs_f64();
-    // The first group is still removing its copies.
+    // Keep the load running while the first group removes its copies of the moved keys.
     clock::sleep(Duration::from_secs(1)).await;
     let (probes, bystanders) = tokio::join!(probes.finish(), bystanders.finish());
-    // A group that is slow to respond has no count.
+    // Poll, because the listing has no key count for a group that is slow to respond.
     let table = cluster
         .table_once("counting the keys", |table| table["groups"][1]["keys"].is_u64())
         .await?;

@@ -109,7 +109,8 @@ async fn start(benchmark: &Benchmark, folder: &Path, emit: Tell<'_>) -> anyhow::
     Ok(stores)
 }
 
-/// The name and the last five cells of each row: each store's median turn, the errors of all its turns, and the ratios.
+/// Builds the table's rows, each as a name and its last five cells. Each store gets a row for its median turn, and
+/// another if any of its turns had errors. The ratios between stores follow.
 fn rows(samples: Vec<(&'static str, Vec<Sample>)>) -> Vec<(&'static str, String)> {
     let (mut rows, mut rates) = (Vec::new(), Vec::new());
     for (name, mut samples) in samples {

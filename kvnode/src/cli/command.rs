@@ -139,7 +139,7 @@ pub(super) fn one_line(error: &clap::Error) -> String {
         .take_while(|line| !line.starts_with("Usage:") && !line.starts_with("For more information"))
         .filter(|line| !line.is_empty());
     let line = lines.collect::<Vec<_>>().join("; ");
-    // A list that clap puts on lines of its own begins with a colon.
+    // clap introduces a multi-line list with a colon, so drop the separator that was inserted after it.
     line.trim_start_matches("error: ").replace(":; ", ": ")
 }
 

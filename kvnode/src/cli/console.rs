@@ -221,7 +221,7 @@ fn prompt(runtime: &Runtime, client: &mut Client, output: Output) -> anyhow::Res
                 let result = runtime.block_on(async {
                     tokio::select! {
                         result = execute_text(client, &line, output) => result,
-                        // Stops the command, such as a watch, and not the client.
+                        // Ctrl-C stops the running command, such as a watch, but not the client.
                         _ = tokio::signal::ctrl_c() => out::more("").map(|()| Some(false)),
                     }
                 });

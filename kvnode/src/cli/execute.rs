@@ -172,7 +172,7 @@ fn is_input(error: &anyhow::Error) -> bool {
 fn serve(runtime: Runtime, plan: NodePlan) -> ExitCode {
     let logs = tracing_subscriber::fmt()
         .with_env_filter(plan.log)
-        // These are reported with `eprintln!`, which would panic once standard error is closed.
+        // The subscriber would report its own errors with `eprintln!`, which panics once standard error is closed.
         .log_internal_errors(false)
         .with_writer(std::io::stderr);
     match plan.log_format {

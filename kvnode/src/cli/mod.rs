@@ -407,7 +407,7 @@ impl SecureArgs {
     }
 }
 
-/// Port 8000 if it is free, any other if not, and one more for peers.
+/// The HTTP and Raft ports for `--dev`. The HTTP port is 8000 if that is free; otherwise any free port is used.
 fn dev_ports() -> anyhow::Result<(u16, u16)> {
     use crate::env::net::free_port;
     let http = free_port(8000)

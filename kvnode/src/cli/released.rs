@@ -1,5 +1,5 @@
-//! The released types of the command line, for programs that embed `kvnode`. The program parses `command.rs`, which
-//! takes only the flags of `bench` from here.
+//! The released types of the command line, for programs that embed `kvnode`. The program itself parses its arguments
+//! with the types in `command.rs`, which take only the flags of `bench` from here.
 
 use std::path::PathBuf;
 

@@ -34,8 +34,8 @@ fn first_word(text: &str) -> (&str, &str) {
     (word, rest.trim_ascii_start())
 }
 
-/// If `text` starts with a quote: what lies between it and the first quote that ends the text or precedes a separator,
-/// and the text after that quote.
+/// Splits `text` into a leading quoted string, without its quotes, and the rest. The closing quote is the first one
+/// that ends the text or precedes a separator. Returns `None` if either quote is missing.
 fn quoted(text: &str, is_separator: impl Fn(char) -> bool) -> Option<(&str, &str)> {
     let text = text.strip_prefix('"')?;
     let mut splits = text

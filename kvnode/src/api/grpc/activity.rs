@@ -1,7 +1,7 @@
 //! Tracks the calls and unsent messages of one connection, so that an idle or slow client can be disconnected.
 //!
-//! The socket cannot show this as it does for HTTP/1: an HTTP/2 client can read everything that is sent, and still leave a
-//! response in the node's memory by not opening its flow-control window.
+//! The socket cannot show this as it does for HTTP/1: an HTTP/2 client can read everything that is sent, and still
+//! leave a response in the node's memory by not opening its flow-control window.
 
 use std::collections::BTreeSet;
 use std::pin::Pin;
@@ -69,7 +69,7 @@ pub(super) struct InProgress {
 }
 
 impl InProgress {
-    /// Begins a call. Unless it `keeps_alive`, the connection still counts as idle.
+    /// Begins a call. If `keeps_alive` is false, the call does not stop the connection from counting as idle.
     pub(super) fn new(activity: Arc<Activity>, keeps_alive: bool) -> InProgress {
         activity.inner.lock().calls += usize::from(keeps_alive);
         InProgress {

@@ -24,9 +24,10 @@ use crate::api::http::request::MAX_NUMBER;
 use crate::env::clock::{self, Instant};
 use crate::node::service::Service;
 
-/// A message is preceded by a flag for compression and its length.
+/// The length of a message's prefix: one byte for the compression flag, and four for the message's length.
 const PREFIX: usize = 5;
-/// Most fields in a request, counting each element of a list. Two bytes of an element decode to about a hundred.
+/// The maximum number of fields in a request, counting each element of a list. This limits memory: an element of two
+/// bytes takes about a hundred once it is decoded.
 const MAX_FIELDS: usize = 8192;
 
 /// A call whose request has arrived.
@@ -82,7 +83,7 @@ impl StreamDeadline {
         let Some((limit, deadline)) = self.0 else {
             return Ok(step.await);
         };
-        // A step that is always ready would never time out.
+        // Check the deadline first, because `until` never times out a step that is ready at once.
         if clock::now() < deadline
             && let Ok(result) = clock::until(deadline, step).await
         {
@@ -96,7 +97,8 @@ fn invalid(why: impl Display) -> Failure {
     Failure::bad_request(format!("the request is not a valid message: {why}"))
 }
 
-/// The message in a request's body, unless it must not be decoded. The decoder reports all other errors.
+/// Extracts the message from a request's body. Fails unless the body is exactly one uncompressed message with at most
+/// [`MAX_FIELDS`] fields. All other errors are left to the decoder.
 fn message_of(body: &[u8]) -> Result<&[u8], Failure> {
     match body.first() {
         None => return Err(Failure::bad_request("the request has no message")),
@@ -179,7 +181,8 @@ impl Answer {
     pub(super) fn stream<M: Message + 'static>(
         messages: impl Stream<Item = Result<M, Status>> + Send + 'static,
     ) -> Answer {
-        // In place of tonic's buffer of 8 KiB for every stream. Each message is sent as soon as it is encoded.
+        // tonic's default would allocate a buffer of 8 KiB for every stream. With these settings, each message is sent
+        // as soon as it is encoded.
         let encoder = ProstEncoder::new(BufferSettings::new(PREFIX, 0));
         let body = EncodeBody::new_server(encoder, messages.fuse(), None, Default::default(), None);
         Answer::new(Body::new(body), 0)

@@ -18,8 +18,9 @@ use crate::node::service::Service;
 
 /// Most calls at once on one connection; a client's library queues further ones.
 const MAX_STREAMS: u32 = 1024;
-/// Most calls that the client has cancelled before the node got to them. Beyond it the connection is closed, which limits
-/// the memory that a flood of them takes. While the node stalls, every call that times out is one.
+/// The maximum number of calls that the client has cancelled before the node accepted them. Beyond it the connection is
+/// closed, which limits the memory that a flood of such calls takes. The limit is high because, while the node stalls,
+/// every call that times out counts against it.
 const MAX_CANCELLED: usize = 4 * MAX_STREAMS as usize;
 /// Bytes of one stream that may wait for the client before the next message is produced.
 const SEND_BUFFER_BYTES: usize = 64 << 10;
@@ -45,7 +46,7 @@ pub(crate) async fn serve<S: Service>(
         .max_concurrent_streams(MAX_STREAMS)
         .max_pending_accept_reset_streams(MAX_CANCELLED)
         .max_send_buf_size(SEND_BUFFER_BYTES)
-        // Finds a client that has vanished while a silent stream is open.
+        // Keep-alive pings detect a client that has vanished while one of its streams is open but silent.
         .keep_alive_interval(config.idle)
         .keep_alive_timeout(config.patience)
         .serve_connection(TokioIo::new(stream), handler);

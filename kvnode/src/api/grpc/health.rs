@@ -63,7 +63,7 @@ pub(super) fn watch<S: Service>(call: &Call<'_, S>) -> Result<Answer, Failure> {
                     return None;
                 }
                 if let Err(failure) = deadline.run(clock::timeout(INTERVAL, work.ending())).await {
-                    // The response ends at the first error.
+                    // `Answer::stream` ends the response at the first error, so this stream need not end itself.
                     return Some((Err(super::status::of(failure, false)), (service, name, sent)));
                 }
             }

@@ -101,7 +101,8 @@ pub(super) async fn delete<S: Service>(call: &Call<'_, S>) -> Result<Answer, Fai
     }
 }
 
-/// A mismatch is a response, because the current value may be too long for the trailers of an error.
+/// Handles `Cas`. A mismatch is reported in a normal response rather than as an error, because the current value may be
+/// too long for an error's trailers.
 pub(super) async fn cas<S: Service>(call: &Call<'_, S>) -> Result<Answer, Failure> {
     let request: pb::CasRequest = call.request()?;
     let condition = request.condition.map(|condition| match condition {

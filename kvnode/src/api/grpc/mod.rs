@@ -1,5 +1,5 @@
-//! The gRPC API, `kvnode.v1.KV` in `proto/kvnode.proto`. It is another encoding of the HTTP API: each method has an HTTP
-//! route whose role, limits, errors and metrics it shares.
+//! The gRPC API, `kvnode.v1.KV` in `proto/kvnode.proto`. It is another encoding of the HTTP API: each method has an
+//! HTTP route whose role, limits, errors and metrics it shares.
 //!
 //! - `connection` serves HTTP/2, and closes connections that `activity` finds idle or slow;
 //! - `routes` admits a call and maps it to a handler in `kv`, `watch`, `health` or `reflection`;

@@ -13,7 +13,7 @@ use crate::api::http::body_limits::SHORT_BYTES;
 
 type Server = dyn Fn(Request<Incoming>) -> BoxFuture<Response<Body>, Infallible> + Send + Sync;
 
-/// Both versions. tonic's types for them cannot be named, so a closure holds them.
+/// The reflection servers for `v1` and `v1alpha`. tonic's types for them cannot be named, so a closure holds them.
 static SERVER: LazyLock<Box<Server>> = LazyLock::new(|| {
     let schema = || {
         Builder::configure()

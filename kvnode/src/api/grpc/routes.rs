@@ -39,7 +39,7 @@ enum Rpc {
     Unknown,
 }
 
-/// The method at a path, and the HTTP route whose role and metrics it has.
+/// The gRPC method at a path, and the HTTP route whose required role and metrics it shares.
 fn resolve(path: &str) -> (Rpc, &'static str) {
     match path {
         "/kvnode.v1.KV/Get" => (Rpc::Get, "/get"),
@@ -91,7 +91,8 @@ impl<S: Service> Router<S> {
     ) -> Response<Tracked> {
         let node = self.node();
         let (rpc, route) = resolve(request.uri().path());
-        // Tools leave their reflection stream open for as long as they run.
+        // A reflection call does not keep the connection alive, because tools leave that stream open for as long as
+        // they run.
         let mut call = InProgress::new(activity, rpc != Rpc::Reflection);
         if !is_grpc(request.method(), request.headers()) {
             return not_grpc().map(|body| Tracked { body, call });

@@ -1,9 +1,9 @@
 //! Errors as gRPC statuses.
 //!
-//! Client libraries make up statuses of their own: UNAVAILABLE or INTERNAL for a broken connection, DEADLINE_EXCEEDED for
-//! a timeout, RESOURCE_EXHAUSTED for a response that is too long. So a write that was not applied gets a code that only
-//! servers send, and a write whose outcome is unknown never does. It does not get UNAVAILABLE either, which many clients
-//! retry.
+//! Client libraries generate statuses of their own: UNAVAILABLE or INTERNAL for a broken connection, DEADLINE_EXCEEDED
+//! for a timeout, RESOURCE_EXHAUSTED for a response that is too long. Those codes cannot prove that a write was not
+//! applied. So a write that was not applied gets a code that only servers send. A write whose outcome is unknown never
+//! gets such a code, and never gets UNAVAILABLE, which many clients retry.
 
 use hyper::StatusCode;
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
@@ -12,7 +12,8 @@ use tonic::{Code, Status};
 
 use crate::api::http::reply::{Failure, Fate};
 
-/// Longest message, bytes. Escaping can triple it, and libraries accept only 8 KiB of trailers.
+/// The maximum length of a status message, in bytes. Escaping can triple it, and libraries accept only 8 KiB of
+/// trailers.
 const MAX_MESSAGE_BYTES: usize = 1 << 10;
 
 /// Converts an error to a status. The trailers carry the `error`, `outcome` and numeric fields of the HTTP

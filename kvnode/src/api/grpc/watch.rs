@@ -25,7 +25,7 @@ pub(super) async fn watch<S: Service>(call: &Call<'_, S>) -> Result<Answer, Fail
         .run(Watch::start(call.service.clone(), keys, after))
         .await??;
     let first = stream::iter([Ok(progress(watch.after()))]);
-    // The response ends at the first error.
+    // `Answer::stream` ends the response at the first error, so this stream need not end itself.
     let updates = stream::unfold(watch, move |mut watch| async move {
         let update = deadline.run(watch.next()).await;
         let responses = match update.and_then(|update| Ok(update?)) {

@@ -68,7 +68,7 @@ impl Intake {
         if *method != Method::POST || role::is_open(path) {
             return Ok(held);
         }
-        // Before the first read, which would send `100 Continue`.
+        // Check the declared length before the first read, because reading would send `100 Continue`.
         if body.size_hint().lower() > MAX_BODY_BYTES as u64 {
             return Err(too_large());
         }

@@ -157,7 +157,8 @@ pub async fn snapshot<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
         if clock::now() > deadline {
             return Err(failed(format!("no snapshot of index {wanted} within {LIMIT:?}")));
         }
-        // A snapshot already in progress may cover a lower index, and triggers are ignored while it runs.
+        // Trigger again: a snapshot that was already in progress may cover a lower index, and triggers are ignored
+        // while it runs.
         trigger().await?;
         clock::sleep(POLL).await;
     }

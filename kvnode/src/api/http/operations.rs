@@ -163,7 +163,7 @@ async fn get_through_log<S: Service>(
 ) -> Result<Read<Option<Versioned>>, Failure> {
     let command = Command::new(Operation::Get { key: key.clone() });
     let applied = route::write(service, command, deadline).await.map_err(|error| {
-        // A read entry changes nothing, whether or not it was committed.
+        // A read changes nothing even if its log entry was committed, so every failure counts as not applied.
         Failure {
             fate: Fate::NotApplied,
             ..Failure::from(error)
@@ -181,7 +181,7 @@ async fn get_through_log<S: Service>(
 }
 
 impl Scan {
-    /// Checks the limit.
+    /// Creates a scan. Fails unless `limit` is from 1 to [`MAX_SCAN`].
     pub(crate) fn new(prefix: String, after: Option<String>, limit: Option<u64>) -> Result<Scan, Failure> {
         match limit.unwrap_or(DEFAULT_SCAN) {
             limit @ 1..=MAX_SCAN => Ok(Scan {

@@ -77,8 +77,9 @@ pub fn admit(keyring: &Keyring, method: &Method, path: &str, headers: &HeaderMap
 
 /// Whether this is a browser's cross-site request. Other clients do not send the headers checked here.
 ///
-/// Over plain HTTP to another machine, browsers do not report which site embeds an image, so they may not
-/// write with GET there at all. Following a link to a node is allowed, as long as it only reads.
+/// When a page embeds an image from another machine over plain HTTP, the browser does not report which site the page is
+/// from. So a browser's GET that writes is always refused if `Sec-Fetch-Site` is missing. Following a link to a node is
+/// allowed, as long as it only reads.
 fn is_of_foreign_page(method: &Method, path: &str, headers: &HeaderMap) -> bool {
     let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
     let from = text(ORIGIN).map(|origin| origin.split_once("://").map_or(origin, |(_, host)| host));

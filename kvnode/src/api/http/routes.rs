@@ -101,7 +101,8 @@ async fn ready<S: Service>(ask: &Ask<'_, S>) -> Result<Reply, Failure> {
     Ok(json_reply(StatusCode::OK, &json!({ "ready": true })))
 }
 
-/// Checks readiness: a leader is known and confirmed, this node has applied every acknowledged write, and it is not fenced.
+/// Checks readiness: a leader is known and confirmed, this node has applied every acknowledged write, and it is not
+/// fenced.
 pub(crate) async fn readiness<S: Service>(service: &Arc<S>) -> Result<(), Failure> {
     let deadline = clock::now() + READY;
     let confirmed = service.barrier(deadline).await;

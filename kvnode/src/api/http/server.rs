@@ -184,7 +184,8 @@ impl Exchange {
             debug!(request_id = %tag, %method, path, status, ?took, "request completed");
         }
         if let Ok(mut tag) = HeaderValue::from_str(&tag) {
-            // It never repeats, so this keeps it out of HTTP/2's header table.
+            // A request id never repeats, so indexing it is useless. Marking it as sensitive keeps it out of HTTP/2's
+            // header table.
             tag.set_sensitive(true);
             response.insert(REQUEST_ID, tag);
         }

@@ -1,7 +1,7 @@
 //! `/watch`: changes as server-sent events, one event per log entry.
 //!
-//! An event's id is the log index, so a client resumes from it (`Last-Event-ID`, or `from=`) without gaps or duplicates.
-//! A watch that cannot continue ends with an event `gap` or `error`.
+//! An event's id is the log index, so a client resumes from it (`Last-Event-ID`, or `from=`) without gaps or
+//! duplicates. A watch that cannot continue ends with an event `gap` or `error`.
 
 use std::sync::Arc;
 
@@ -104,7 +104,8 @@ fn final_event(error: WatchError, after: u64) -> String {
         code, message, fate, ..
     } = error.into();
     let data = json!({ "error": code, "message": message, "outcome": fate });
-    // The space after `data:` is optional. Without it, the first release's client does not print this as a change.
+    // The optional space after `data:` is left out on purpose. With it, the first release's client would print this
+    // error as a change.
     format!("event: error\nid: {after}\ndata:{data}\n\n")
 }
 
