@@ -225,7 +225,7 @@ fn the_longest_legal_key_and_value_are_served_by_followers_too() {
     cluster.converged();
 }
 
-/// Without a quorum, every request still gets a response, and none claims an outcome that is unknown.
+/// Without a quorum, every request still gets a response, and no response claims to know an outcome that is unknown.
 #[test]
 fn every_request_is_answered_by_its_deadline() {
     let mut cluster = Cluster::started(3, &["--deadline-ms", "700"]);
@@ -237,7 +237,8 @@ fn every_request_is_answered_by_its_deadline() {
     let asked = now();
     let set = cluster.get(leader, "/set?key=k&value=lost");
     let result = (set.status, set.json()["outcome"].clone());
-    // Proposed before the leader noticed that it is alone, or refused after.
+    // The outcome is unknown if the leader proposed the write before noticing that it is alone. Otherwise the write is
+    // refused.
     assert!(
         result == (504, json!("unknown")) || result == (503, json!("not_applied")),
         "{result:?}"

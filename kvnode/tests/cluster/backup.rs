@@ -55,7 +55,7 @@ fn a_restored_cluster_has_everything_and_goes_on() {
     fill(&cluster, leader, 500, 50);
     let load = Load::on(&cluster.addresses());
     load.goes_on(50);
-    // Under load, from every node: a follower too has applied what was acknowledged.
+    // Back up from every node under load. Even a follower's backup must include every acknowledged write.
     for node in cluster.numbers() {
         let set = json!({ "key": "before", "value": format!("backup from n{node}") });
         done(&cluster, leader, "/set", set.to_string().as_bytes());
@@ -82,7 +82,8 @@ fn a_restored_cluster_has_everything_and_goes_on() {
         let answer = cluster.post_named(leader, "/append", "client:1", &last);
         (answer.status == 200).then(|| answer.json())
     });
-    // While keys have a TTL, the replicated clock advances every few seconds.
+    // Retry until the backup matches the state. While keys have a TTL, the replicated clock advances every few seconds,
+    // which changes the state's hash.
     let (quiet, state) = eventually("a backup of the state as it was before", || {
         let quiet = cluster.converged();
         let state = quiet["state_hash"].as_str().expect("a hash").to_owned();
@@ -119,7 +120,7 @@ fn a_restored_cluster_has_everything_and_goes_on() {
     let all = everything(&other, 2);
     assert_eq!(all, everything(&other, 1));
     other.kill_all();
-    // The snapshot with which it began.
+    // The first node still has the restored snapshot, with the backup's state.
     let data = other.data(1).display().to_string();
     let began = succeeded(&kvnode(&["inspect", &data], &[]));
     assert!(began.contains(&format!("state {state}")), "{began}");
@@ -266,7 +267,7 @@ fn where_the_newest_backup_is_not_certain_none_is_restored() {
 fn a_restore_touches_nothing_that_is_there() {
     let folder = tempfile::tempdir().unwrap();
     let (mut cluster, url, _, _) = one_backup(folder.path());
-    // A directory in use, the old cluster's name, and a node that is not a member.
+    // A restore refuses a directory in use, the old cluster's name, and a node that is not a member.
     let stderr = failed(&restore(&url, &cluster.data(1), cluster.spec(), &[], &[]), 254);
     assert!(stderr.contains("is not empty"), "{stderr}");
     let data = folder.path().join("new");
@@ -372,7 +373,7 @@ fn the_cluster_backs_itself_up() {
         .filter(|node| *node != first)
         .map(|node| metric(node, "backups_total"))
         .sum();
-    // A spurious election on a busy machine may have moved the task.
+    // Only the first leader takes backups, unless a busy machine has caused an election.
     assert!(others == 0 || cluster.status(first).unwrap()["term"].as_u64() > Some(1));
 
     let next = first % 3 + 1;

@@ -5,7 +5,7 @@ use crate::harness::Cluster;
 #[test]
 fn a_bootstrap_that_is_interrupted_is_taken_up_again() {
     let mut cluster = Cluster::planned(3, &[]);
-    // The lowest node cannot know yet that the others are in no cluster.
+    // Started alone, the lowest node must not bootstrap: it cannot know yet that the others are in no cluster.
     cluster.start(1);
     crate::harness::eventually("the first node answers", || cluster.status(1));
     assert_eq!(cluster.status(1).unwrap()["last"], 0);
@@ -79,7 +79,7 @@ fn nodes_that_are_to_join_make_no_cluster() {
         assert_eq!(status["last"], 0, "{status}");
         assert_eq!(cluster.get(node, "/ready").status, 503);
     }
-    // Without the flag the same directories make one.
+    // Without `--join`, the same directories form a cluster.
     cluster.kill_all();
     cluster.set_flags(Vec::new());
     cluster.start_all();

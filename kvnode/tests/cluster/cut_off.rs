@@ -9,7 +9,7 @@ use crate::features::watch;
 use crate::harness::{Cluster, TIMEOUT, eventually, now, read};
 use crate::partition::Links;
 
-/// Timings that a busy machine can keep, through the proxies too.
+/// Timeouts that are long enough for a busy machine, even with the proxies in between.
 const TIMINGS: &[&str] = &[
     "--heartbeat-ms",
     "200",
@@ -45,7 +45,7 @@ fn error_event(stream: impl BufRead) -> u64 {
     id.parse().expect("an index")
 }
 
-/// The follower keeps hearing from its leader, so only a quorum can tell it that it is cut off.
+/// The follower in the minority keeps hearing from its leader, so it notices the partition only by asking a quorum.
 #[test]
 fn watches_end_with_an_error_on_the_minority_side() {
     let (cluster, links) = Links::cluster(5, TIMINGS);

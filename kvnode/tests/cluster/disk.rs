@@ -47,7 +47,7 @@ fn a_full_disk_refuses_writes_serves_reads_and_recovers_by_itself() {
     for node in cluster.numbers() {
         write_until(&cluster, node, 200, &mut acknowledged);
     }
-    // A busy machine may change leaders; a full disk does not.
+    // A full disk must not change the leader. A busy machine may, so try three times and require one unchanged term.
     let mut stayed = 0;
     for _ in 0..3 {
         let leader = cluster.leader();
@@ -125,7 +125,7 @@ fn a_follower_with_a_full_disk_holds_nobody_up() {
     assert_eq!(cluster.converged()["keys"], 50);
 }
 
-/// Writes 1 MiB to each of these keys, again while the disk is full.
+/// Writes 1 MiB to each of these keys, retrying while the disk is full.
 fn write_all(cluster: &Cluster, keys: impl Iterator<Item = u64>) {
     let value = "v".repeat(1 << 20);
     for key in keys {

@@ -82,7 +82,7 @@ fn a_follower_far_behind_is_caught_up_by_a_snapshot() {
         cluster.status(away).unwrap()["snapshot"].as_u64() > Some(0),
         "it was given a snapshot"
     );
-    // And it starts again from it.
+    // The follower can also restart from the snapshot that it received.
     cluster.kill(away);
     cluster.start(away);
     cluster.converged();
@@ -188,7 +188,7 @@ fn a_damaged_directory_is_refused() {
         .remove(0);
     let mut bytes = kvnode::env::fs::read_if_there(&log).unwrap().unwrap();
     let middle = bytes.len() / 2;
-    // Damage more than a seal, whose loss is harmless.
+    // Damage more bytes than a seal has, because the loss of a seal alone is harmless.
     bytes[middle..middle + 40].iter_mut().for_each(|byte| *byte ^= 1);
     kvnode::env::fs::write_durably(&log, &bytes).unwrap();
     cluster.start(1);

@@ -38,7 +38,7 @@ fn a_repeated_request_is_executed_once_whoever_leads() {
             "{wrong}"
         );
     }
-    // Through snapshots, restarts of all, and another leader.
+    // The stored responses survive snapshots, a restart of all nodes and a leader change.
     for n in 0..60 {
         assert_eq!(cluster.get(1, &format!("/set?key=x{n}&value=1")).status, 200);
     }

@@ -1,7 +1,7 @@
 //! The bytes of peer protocol 6, of log records and of a snapshot, as the first release wrote them.
 //!
-//! `formats.txt` has one `NAME HEX` line for each value below. Never edit a line: a node that encodes a value differently
-//! cannot join a cluster of the release, or read its data.
+//! `formats.txt` has one `NAME HEX` line for each value below. Never edit a line: a node that encodes a value
+//! differently cannot join a cluster of the release, or read its data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;

@@ -472,7 +472,7 @@ async fn a_watch_resumes_and_ends_when_the_node_stops() {
     let mut resumed = channel.start("Watch", &request(Some(first.index))).await;
     assert_eq!(next_changes(&mut resumed).await, of_txn);
 
-    // More than the 16 MiB of changes that a node keeps.
+    // These writes overflow the 16 MiB of changes that a node keeps, so the first change is dropped.
     for _ in 0..17 {
         written(&channel, "Set", "b", &"v".repeat(1 << 20)).await;
     }
@@ -498,7 +498,7 @@ async fn a_watch_resumes_and_ends_when_the_node_stops() {
         }
     };
     assert_eq!(stopped.code(), Code::Unavailable);
-    // This blocks the client, which therefore never confirms the GOAWAY.
+    // This wait blocks the client's runtime, so the node must exit although the client never confirms the GOAWAY.
     assert_eq!(cluster.ended(1), 0);
     assert!(!cluster.stderr(1).contains("still in flight"));
 }
@@ -608,7 +608,8 @@ async fn slow_and_idle_clients_are_disconnected_but_a_quiet_watch_is_not() {
             PATIENT[1],
         ],
     );
-    // A little more than HTTP/2's initial window.
+    // The value is slightly larger than HTTP/2's initial window, so the node cannot finish sending it to a client that
+    // does not read.
     let body = json!({ "key": "long", "value": "v".repeat(66_000) }).to_string();
     assert_eq!(cluster.ask(1, "POST", "/set", body.as_bytes()).status, 200);
     let watching = Channel::open(cluster.http(1)).await;
@@ -668,7 +669,7 @@ async fn calls_that_time_out_during_a_stall_leave_the_connection_open() {
             Request::post("http://node/kvnode.v1.KV/Get").header("content-type", "application/grpc");
         let mut sender = channel.sender.clone().ready().await.unwrap();
         let (_response, mut body) = sender.send_request(request.body(()).unwrap(), false).unwrap();
-        // A call that has not been sent yet would be dropped instead of cancelled.
+        // Let the request be sent first. An unsent call would be dropped instead of cancelled.
         tokio::task::yield_now().await;
         body.send_reset(h2::Reason::CANCEL);
     }

@@ -39,9 +39,11 @@ fn a_restarted_follower_grants_no_vote_within_the_lease() {
     });
 }
 
-/// A follower promises its leader not to help elect another for a lease. A restart must not end that promise.
+/// A follower promises its leader not to help elect another for the length of a lease. A restart must not end that
+/// promise.
 ///
-/// The lease is long and the shortest election timeout short, so that followers that forget it elect a leader within it.
+/// The test uses a long lease and a short minimum election timeout, so that followers that forgot the promise would
+/// elect a leader within the lease.
 #[test]
 fn a_lease_read_is_not_stale_after_the_followers_restart() {
     let (mut cluster, links) = Links::cluster(
@@ -78,8 +80,9 @@ fn a_lease_read_is_not_stale_after_the_followers_restart() {
     );
 }
 
-/// A transfer's vote request is exempt from the lease. It has the term after that of the leader who authorised it, so by
-/// the time another leader holds a lease, that leader has this term or a later one.
+/// The vote request of a leadership transfer is exempt from the lease, but a delayed one must not override a later
+/// leader's lease. Its term is one above that of the leader that authorised it. Any later leader has at least that
+/// term, so its followers refuse the request.
 #[test]
 fn a_delayed_transfer_vote_does_not_override_the_next_leaders_lease() {
     let mut cluster = Cluster::planned(3, &["--election-min-ms", "10000", "--election-max-ms", "15000"]);
@@ -111,6 +114,7 @@ fn a_delayed_transfer_vote_does_not_override_the_next_leaders_lease() {
         }
         granted
     });
-    // Only the leader of term 9 can have authorised the last, and it serves no read afterwards.
+    // Only the request for term 10 is granted. The leader of term 9 must have authorised it, and serves no read after
+    // that.
     assert_eq!(granted, [false, false, true]);
 }

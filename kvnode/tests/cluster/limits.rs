@@ -181,7 +181,7 @@ fn ten_thousand_idle_connections_cost_little() {
     let idle: Vec<TcpStream> = (0..count)
         .map(|_| {
             let mut stream = connect(cluster.http(1)).unwrap();
-            // One that has been used holds buffers.
+            // Send one request on each connection, because only a used connection holds buffers.
             stream.write_all(request).unwrap();
             assert!(stream.read(&mut answer).unwrap() > 0);
             stream
@@ -260,7 +260,7 @@ fn all_bodies_together_are_bounded() {
             stream
         })
         .collect();
-    // Wait for all of them, since an earlier request could get one of them rejected.
+    // Wait until the node holds all eight bodies. Another request sent before then could get one of them rejected.
     eventually("all of it is held", || {
         let metrics = String::from_utf8(cluster.get(1, "/metrics").body).unwrap();
         let held = metrics

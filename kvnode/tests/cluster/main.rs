@@ -39,7 +39,7 @@ mod slow_follower;
 mod slow_store;
 mod terminal;
 
-// The released API was recorded with the default features.
+// This is skipped with planted bugs, because the released API was recorded with the default features.
 #[cfg(not(feature = "planted-bugs"))]
 #[rustfmt::skip]
 #[path = "../../../ci/released/api/kvnode.rs"]

@@ -140,7 +140,7 @@ fn a_replacement_is_taken_in_although_a_member_lags() {
     cluster.kill(replaced);
     cluster.wipe(replaced);
     removed(&cluster, asked, replaced);
-    // Move it to an address that only the new node knows, so that the leader cannot update it.
+    // Move the lagging member to an address that only the new node knows, so that the leader cannot update it.
     let known = cluster.move_raft(lags);
     cluster.start(lags);
     eventually("it answers", || cluster.status(lags));

@@ -35,7 +35,7 @@ fn restored(backup: &str) -> [Cluster; 2] {
     eventually("the second group learns where the first is", || {
         groups[1].try_get(1, "/cluster/shards")
     });
-    // Waits for a move that was in progress.
+    // `rebalance` waits for any move that was in progress at the time of the backup.
     admin(&groups[0], &["rebalance"]);
     groups
 }
@@ -68,7 +68,7 @@ fn a_backup_taken_during_a_rebalance_restores_every_key() {
         assert!(error.contains(expected), "{error}");
     }
 
-    // The old cluster still runs, at the addresses in the restored table.
+    // Restore while the old cluster is still running at the addresses that the restored table lists.
     let [first, second] = restored(&backup);
     assert_eq!(everything(&first, 1), before);
     assert_eq!(everything(&second, 1), before);

@@ -134,7 +134,7 @@ fn a_lost_group_is_restored_from_a_backup_while_the_other_serves() {
     let load = Recording::start(&[one.http(1), two.http(1), new.http(1)], &[LOW, HIGH]);
     load.serves(HIGH);
     let backup = back_up(&one, folder.path());
-    // Neither key of the load is in these slots.
+    // Move slots after the backup. They contain neither of the load's keys.
     must(&one, &["move", "0-99", "g2"]);
     must(&one, &["move", "900-1023", "g1"]);
     load.serves(HIGH);
@@ -240,7 +240,8 @@ fn blocked_move() -> [Cluster; 3] {
 #[test]
 fn frozen_slots_survive_the_loss_of_their_destination() {
     let [one, two, mut three] = blocked_move();
-    // No crash can be timed to fall just after this entry, so the test proposes it: variant 5, with the move's id.
+    // A crash cannot be timed to fall just after the freeze, so the test proposes the freeze itself. It is encoded as
+    // variant 5 of `Control`, followed by the move's id.
     let id = u8::try_from(shards(&one)["epoch"].as_u64().unwrap()).unwrap();
     propose_control(&two, &format!("shard1:{}", STANDARD_NO_PAD.encode([5, id])));
     let read = format!("/get?key={HIGH}&deadline_ms=300");
@@ -287,7 +288,8 @@ fn a_group_from_before_a_move_is_fenced() {
     assert_eq!(one.get(1, &format!("/get?key={HIGH}")).json()["error"], "fenced");
     ok(&one, &format!("/set?key={LOW}&value=v"));
 
-    // The operator accepts the loss. Another copy stays out of date, even when the slots are as they were.
+    // The operator accepts the loss and recovers from the old copy. The other old copy stays fenced, even after a
+    // rebalance.
     must(&one, &["recover-group", "g2", older.spec()]);
     ok(&older, &format!("/set?key={HIGH}&value=v"));
     must(&one, &["rebalance"]);

@@ -134,7 +134,7 @@ fn watch(node: SocketAddr, query: &str) -> impl Iterator<Item = (u64, String, Va
 
 #[test]
 fn a_cluster_is_split_under_load_and_keeps_everything() {
-    // Six nodes on a busy machine would lose their leaders all the time.
+    // Use long timeouts, or six nodes on a busy machine would lose their leaders all the time.
     let flags = [
         "--heartbeat-ms",
         "200",
@@ -351,7 +351,8 @@ fn mistakes_are_refused_before_the_cluster_is_sharded() {
     refused(&two, &["remove-group", "g1"], "cannot be removed");
 }
 
-/// A learner that has been replaced by a program which answers the handshake as the first release does.
+/// The old member is a learner whose process is replaced by a mock, which answers the handshake as the first release
+/// does.
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the tests are the outside world")]
 fn sharding_is_refused_while_a_member_is_too_old() {
@@ -513,9 +514,9 @@ fn a_move_into_a_full_group_says_why_it_waits() {
 fn a_watch_starts_from_a_fresh_scan_however_busy_another_group_has_been() {
     let (one, two) = two_groups();
     let large = json!({ "key": LOW, "value": "x".repeat(1_000_000) }).to_string();
-    // A prefix with a tag is read from the idle group alone.
+    // The first prefix has a whole tag, so only the idle group is scanned. The second prefix scans both groups.
     for (prefix, key) in [("%7Ba%7D", "{a}1"), ("%7Ba", "{a}2")] {
-        // More than the 16 MiB of changes that a node keeps.
+        // These writes overflow the 16 MiB of changes that the first group keeps.
         (0..18).for_each(|_| done(&one, 1, "/set", large.as_bytes()));
         let index = &ok(&two, &format!("/scan?prefix={prefix}"))["index"];
         done(
@@ -590,7 +591,8 @@ fn a_sharding_entry_that_does_not_decode_stops_the_node() {
     assert!(failed(&salvage, 255).contains("cannot decode"));
 }
 
-/// A version without sharding refuses that snapshot, but would apply the log's sharding entries as writes.
+/// The snapshot keeps out a new member that runs a version without sharding. Such a version refuses the snapshot, but
+/// would apply the log's sharding entries as writes.
 #[test]
 fn a_new_member_of_a_sharded_group_starts_from_a_snapshot() {
     let (mut one, two) = (Cluster::started(1, &[]), Cluster::started(1, &[]));

@@ -108,7 +108,7 @@ fn a_person_has_a_prompt_completion_and_history() {
     terminal.press("get k\r");
     terminal.shows("\na b\r\n");
     terminal.shows("kvnode> ");
-    // Two lines back is the append, which is done again.
+    // Go back two lines in the history, to the append, and run it again.
     terminal.press(&format!("{UP}{UP}"));
     terminal.shows("append k \"a b\"");
     terminal.press("\r");

@@ -97,7 +97,7 @@ fn with_hanging_follower(test: impl AsyncFnOnce(&mut Leader, &dyn Fn())) {
     });
 }
 
-/// openraft alone acknowledges the snapshot at once.
+/// Without the node's own flush, openraft would acknowledge the snapshot at once.
 pub(crate) fn a_snapshot_is_acknowledged_only_once_the_log_is_flushed() {
     with_hanging_follower(async |leader, resume| {
         let meta = SnapshotMeta {

@@ -115,13 +115,13 @@ struct Place {
 }
 
 impl Place {
-    /// For a node alone.
+    /// A place for a single-node cluster.
     fn free() -> Place {
         let [place] = Place::cluster();
         place
     }
 
-    /// For nodes `n1`, `n2` and so on of one cluster.
+    /// Places for the nodes `n1`, `n2` and so on of one cluster.
     fn cluster<const N: usize>() -> [Place; N] {
         let ports = [(); N].map(|()| [0; 2].map(|_| kvnode::env::net::free_port(0).expect("a free port")));
         let nodes = ports.iter().zip(1..);
@@ -145,7 +145,7 @@ impl Place {
         })
     }
 
-    /// Starts a node here whose disk fails so.
+    /// Starts a node here on a disk that fails with `failure`. `number` is the N in that failure's description.
     fn start(&self, failure: Failure, number: u64) -> Running {
         let own = std::env::current_exe().expect("this program");
         let name = failure.to_possible_value().expect("a name").get_name().to_owned();

@@ -18,7 +18,7 @@ struct State {
     to: SocketAddr,
     after: u64,
     cut: AtomicBool,
-    /// Whether it breaks by itself at all.
+    /// Whether the proxy cuts its connections on reaching the byte limit.
     breaks: AtomicBool,
     passed: AtomicU64,
     broke: AtomicBool,
@@ -55,7 +55,7 @@ impl Proxy {
         self.address
     }
 
-    /// Nothing passes from now on.
+    /// Cuts the proxy, so that no bytes pass until it is healed.
     pub(crate) fn cut(&self) {
         self.state.cut.store(true, Ordering::SeqCst);
     }
@@ -72,7 +72,7 @@ impl Proxy {
         self.state.cut.store(false, Ordering::SeqCst);
     }
 
-    /// Whether it broke by itself.
+    /// Whether the proxy has cut its connections on reaching the byte limit.
     pub(crate) fn broke(&self) -> bool {
         self.state.broke.load(Ordering::SeqCst)
     }

@@ -68,7 +68,7 @@ pub(crate) fn live(seed: u64, nodes: Nodes, bugs: &[&str]) -> SimulationResult {
         .min_message_latency(TICK)
         .max_message_latency(Duration::from_millis(4))
         .enable_random_order()
-        // Nodes listen for signals.
+        // The I/O driver is needed because nodes listen for signals.
         .enable_tokio_io();
     let mut sim = builder.build();
     let groups = nodes.chunks(GROUP_SIZE);
@@ -85,7 +85,7 @@ pub(crate) fn live(seed: u64, nodes: Nodes, bugs: &[&str]) -> SimulationResult {
         let joined = joined.clone();
         let (log, rng) = (log.clone(), ChaCha12Rng::seed_from_u64(seed * CLIENTS + client));
         sim.client(format!("c{client}"), async move {
-            // Until it has joined, the second group is a cluster of its own.
+            // Wait until the second group has joined. Before that it is a separate cluster, with keys of its own.
             if nodes == TWO_GROUPS {
                 while !joined.load(Ordering::Relaxed) {
                     clock::sleep(TICK).await;
@@ -295,7 +295,8 @@ async fn ask_on(client: u64, nodes: Nodes, mut rng: ChaCha12Rng, log: &Log) {
         note(log, event(EventKind::Invoke, asked.clone()));
         let name = format!("c{client}:{number}");
         let mut answer = clock::timeout(TIMEOUT, ask(node, f, &key, &name, request.clone())).await;
-        // As if the response were lost: the retry must find the first attempt, even in another group.
+        // Sometimes retry a successful write, as if its response had been lost. The retry must find the first attempt,
+        // even in another group.
         if f != "get" && matches!(answer, Ok(Ok((200, _)))) && rng.random_bool(0.1) {
             clock::sleep(Duration::from_millis(rng.random_range(0..500))).await;
             let again = clock::timeout(TIMEOUT, ask(node, f, &key, &name, request)).await;
