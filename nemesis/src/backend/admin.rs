@@ -147,10 +147,11 @@ pub struct AdminClient {
 
 /// Reads and changes the membership by other means than the HTTP [`Requests`].
 pub trait MemberRequests: Send + Sync {
-    /// Whether it can make this change. A replacement is never requested.
+    /// Whether this implementation can make `change`. A replacement is never requested as such: it is made as a removal
+    /// and an addition.
     fn knows(&self, change: MembershipChange) -> bool;
 
-    /// Asks the node `asked` for a change of the node `member`.
+    /// Sends the node `asked` a request to apply `change` to the node `member`.
     ///
     /// # Errors
     /// Why the request failed.
@@ -208,7 +209,7 @@ impl AdminClient {
         self
     }
 
-    /// Prefers `requests` for the membership requests that it knows.
+    /// Uses `requests` instead of HTTP for each membership request that it supports.
     #[must_use]
     pub fn with_member_requests(mut self, requests: Box<dyn MemberRequests>) -> AdminClient {
         self.member_requests = Some(requests);
@@ -432,8 +433,8 @@ impl MembersQuery {
     }
 }
 
-/// Whether `name`, as a system reports its leader, means this node: its name (`n1`), or its address alone, with a port
-/// (`10.0.0.1:2380`) or in a URL.
+/// Whether the leader `name` that a system reported refers to this node. It may be the node's name (`n1`), its bare
+/// address, its address with a port (`10.0.0.1:2380`), or a URL with that address.
 pub fn refers_to(name: &str, node: &NodeId, address: &str) -> bool {
     let host = name.split_once("://").map_or(name, |(_, rest)| rest);
     let host = host.split(['/', ':']).next().unwrap_or(host);

@@ -212,8 +212,8 @@ pub trait Backend: Send {
     /// What each node runs on now, such as a container's id, for clusters whose nodes can be removed or replaced from
     /// outside. A fault applies only to the instances that existed when it was applied.
     ///
-    /// A node is missing from the result only if its instance is certainly gone. This is the only method that may move
-    /// a node to a new instance, so that no other can hit one by accident. Called ten times a second.
+    /// A node is missing from the result only if its instance is certainly gone. Only this method may move a node to a
+    /// new instance, so that no other method acts on a replacement by accident. Called ten times a second.
     fn instances(&mut self) -> BTreeMap<NodeId, String> {
         BTreeMap::new()
     }

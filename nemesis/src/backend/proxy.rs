@@ -19,9 +19,11 @@ use crate::fault::ClientFault;
 
 /// The shortest time between two affected requests.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// A late request blocks its client until the timeout, so these are rarer.
+/// The shortest time between two late requests. It is longer than [`INTERVAL`], because a late request blocks its
+/// client until the timeout.
 const LATE_INTERVAL: Duration = Duration::from_millis(500);
-/// How long a node may work on a late request before it sees that the client has gone.
+/// How long the connection to the node stays open after a late request is delivered, so that the node can work on it
+/// before it sees that the client has gone.
 const LATE_GRACE: Duration = Duration::from_millis(200);
 /// How long a node may take to accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -147,7 +149,8 @@ impl Shared {
         });
     }
 
-    /// The fault for the bytes that are passing this way, if one is due, and how many requests were affected before.
+    /// If the active fault is due and applies to the direction `way`, counts one more affected request. Returns the
+    /// fault and the previous count.
     fn take_fault(&self, way: Way) -> Option<(ClientFault, u64)> {
         let mut active = self.fault.lock();
         let (fault, due) = active.as_mut().filter(|(_, due)| *due <= Instant::now())?;
@@ -199,7 +202,8 @@ impl Connection {
                 Some((ClientFault::LostReply, _)) => return self.close(),
                 Some((ClientFault::ConnectionReset, _)) => return self.reset(),
                 Some((ClientFault::HangUp, earlier)) => {
-                    // Without its last byte, a request has complete headers and most of its body.
+                    // Successive hang-ups forward all of the request, all but its last byte, or half of it. Without its
+                    // last byte, a request has complete headers and most of its body.
                     let length =
                         [bytes.len(), bytes.len() - 1, bytes.len(), bytes.len() / 2][earlier as usize % 4];
                     let _ = self.client.shutdown(Shutdown::Both);
@@ -304,7 +308,7 @@ mod tests {
 
     #[test]
     fn a_dead_node_refuses_connections_until_it_is_back() {
-        // An address of its own, so that no other test takes the port meanwhile.
+        // Use a loopback address that no other test uses, so that the port stays free while nothing listens on it.
         let address = TcpListener::bind("127.0.77.1:0").unwrap().local_addr().unwrap();
         let proxy = Proxy::start(address).unwrap();
         let await_port = |is_open: bool| {

@@ -30,7 +30,7 @@ pub(crate) struct Container {
     pub(crate) addresses: Vec<Ipv4Addr>,
     /// Whether it also has an IPv6 address.
     pub(crate) has_ipv6: bool,
-    /// Whether it uses the host's or another container's network, which its rules would then affect too.
+    /// Whether it uses the host's or another container's network. Our link rules would then affect that network too.
     pub(crate) shares_network: bool,
     /// The container-side numbers of its published TCP ports, sorted.
     pub(crate) ports: Vec<u16>,
@@ -163,12 +163,12 @@ fn classify(args: &[&str], message: String, is_up: impl FnOnce() -> bool) -> Doc
         "error during connect",
     ];
     let lowercase = message.to_lowercase();
-    // The rest of such a message is the address and the whole request.
+    // Keep only the matched phrase: the rest of such a message is the address and the whole request.
     if let Some(reason) = UNREACHABLE.into_iter().find(|reason| lowercase.contains(reason)) {
         let message = reason.to_owned();
         return DockerError::Unreachable { message };
     }
-    // Not just "no such": a socket, a host or a mounted file can be missing too.
+    // Matching "no such" alone would be too broad: a socket, a host or a mounted file can be missing too.
     if lowercase.contains("no such container") || lowercase.contains("no such object") {
         return DockerError::Gone(message);
     }
@@ -320,7 +320,7 @@ mod tests {
             DockerError::Gone(_) => "gone",
             _ => "failed",
         };
-        // These count as unreachable even if the engine is back by the second request.
+        // These messages mean "unreachable" even if the engine responds again when `is_up` checks it.
         for message in [
             "failed to connect to the docker API at unix:///run/docker.sock; check if the path is correct and if the \
              daemon is running: dial unix /run/docker.sock: connect: no such file or directory",

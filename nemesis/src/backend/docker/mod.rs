@@ -267,7 +267,8 @@ impl DockerBackend {
         }
     }
 
-    /// Gives each node whose container was removed the project's new container of its name, if there is one.
+    /// Moves each node whose container was removed to its replacement: the project's new container for the same node
+    /// name, if there is one.
     fn adopt_replacements(&mut self) -> Result<(), DockerError> {
         for container in engine::containers(&self.project)? {
             let node = node_of(&container)?;
@@ -393,9 +394,11 @@ impl DockerBackend {
     }
 }
 
-/// Runs `act` on the containers at their last known pids, and returns the pids for which it succeeded. If a
-/// container exited in the meantime, its namespace is gone and its next one has no rules. So after a failure,
-/// `ask` refreshes the pids and `act` is retried. One exit causes at most one retry.
+/// Runs `act` on the containers at their last known pids, and returns the pids for which it succeeded.
+///
+/// `act` fails if a container has exited in the meantime, because its namespace is gone, and a restarted container has
+/// a new namespace without our rules. So after a failure, `ask` refreshes the pids and `act` is retried. One exit
+/// causes at most one retry.
 ///
 /// # Errors
 /// The error of `ask`, or that of `act` if no pid has changed.
@@ -419,8 +422,8 @@ fn retry_while_moved<W, P: PartialEq, E>(
     }
 }
 
-/// Records a node's addresses. The engine gives the address of a stopped container to the next one that starts, and rules
-/// about the stopped node must not hit that one.
+/// Records a node's addresses, and removes them from every other node. The engine gives the address of a stopped
+/// container to the next one that starts, and rules for the stopped node must not affect that container.
 fn assign(known: &mut Addresses, node: &NodeId, addresses: &[Ipv4Addr]) {
     for of_node in known.values_mut() {
         of_node.retain(|address| !addresses.contains(address));
@@ -539,8 +542,8 @@ impl Backend for DockerBackend {
     }
 
     fn state(&mut self, node: &NodeId) -> Result<NodeState, BackendError> {
-        // Read the state of a known process from the host, without querying the engine. An exit must be
-        // confirmed by the engine, though, or it would not start the container again.
+        // Read the state of a known process from the host, without querying the engine. If the process has exited, ask
+        // the engine below: it would not start the container again until it has noticed the exit itself.
         if let Some(seen) = self.pid(node).and_then(seen_by_host) {
             // The first process may be a shell or an init that is stopped while the store still runs.
             return Ok(match seen {
@@ -710,7 +713,7 @@ mod tests {
         let mut world = two_containers();
         assert_eq!(laid(&mut world), Ok([Some(1), Some(2)]));
         assert_eq!(world.laid.get(), 1);
-        // It restarts, then restarts and exits again while its pid is being queried.
+        // The first container restarts. It then restarts once more and exits, each time just after its pid was queried.
         world.run[0] = Some(3);
         world.to_come = vec![None, Some(4)];
         assert_eq!(laid(&mut world), Ok([None, Some(2)]));

@@ -16,7 +16,7 @@ impl DockerBackend {
     /// Stops every process of a node's container.
     ///
     /// # Errors
-    /// If there are several and we may not signal them, or one does not stop.
+    /// If the container has several processes and we lack the privileges to signal them, or if a process does not stop.
     pub(super) fn stop_all(&mut self, node: &NodeId) -> Result<(), BackendError> {
         let what = format!("SIGSTOP to node {node}");
         let id = self.id(node)?;
@@ -60,7 +60,8 @@ impl DockerBackend {
     fn others(&self, node: &NodeId) -> Option<Vec<Member>> {
         let first = self.pid(node)?;
         let namespace = NamespaceId::of_process(first, "pid")?;
-        // With `pid: host` its namespace holds every process of this machine.
+        // With `pid: host` the container shares our pid namespace, which holds every process of this machine. So select
+        // processes by namespace only if the container has its own.
         let is_private = NamespaceId::of_process("self", "pid").is_some_and(|ours| ours != namespace);
         let mut all = with_descendants(|process| {
             let belongs = process.shown.as_raw() == first || is_private && process.is_in("pid", namespace);

@@ -52,7 +52,8 @@ impl Inspected {
         project: &str,
         users: impl FnOnce() -> Result<Vec<String>, DockerError>,
     ) -> Result<bool, DockerError> {
-        // The `device` option refers to a host directory, a disk or a network share.
+        // A volume with the `device` option is backed by a host directory, a disk or a network share, so its files may
+        // not be the project's.
         let has_device = self
             .options
             .as_ref()
@@ -63,7 +64,8 @@ impl Inspected {
         if let Some(owner) = self.labels.as_ref().and_then(|labels| labels.get(PROJECT)) {
             return Ok(owner == project);
         }
-        // An anonymous volume has no project's label, and `volumes_from` may have taken it from any container.
+        // An anonymous volume has no project label, and `volumes_from` may have taken it from any container. So it
+        // belongs to the project only if every container that mounts it does.
         let is_anonymous =
             self.name.len() == ANONYMOUS_NAME && self.name.chars().all(|c| c.is_ascii_hexdigit());
         Ok(is_anonymous && users()?.iter().all(|user| user == project))

@@ -29,10 +29,10 @@ use crate::fault::probe::LinkProbe;
 
 /// How long Kubernetes may take to bring a node back. The kubelet's longest back-off is five minutes.
 const RETURN_LIMIT: Duration = Duration::from_secs(360);
-/// After this long the user is told what is being waited for.
+/// How long to wait for a node to come back before printing the reason for the delay.
 const NOTICE: Duration = Duration::from_secs(8);
 
-/// Faults on existing pods. Clones share everything. A pod is not changed until a fault needs an agent in it.
+/// Injects faults into existing pods. Clones share all state. A pod is not changed until a fault needs an agent in it.
 #[derive(Clone, Debug)]
 pub struct Pods {
     ids: Vec<NodeId>,
@@ -47,9 +47,10 @@ pub struct Pods {
 pub struct PodState {
     /// The node, named after its first pod.
     pub node: NodeId,
-    /// A crash is reported until the node is started, even if the kubelet has restarted it.
+    /// The state of its process. A node that crashed stays dead here, even if the kubelet has restarted it, until
+    /// [`Backend::start`] is called or [`Backend::state`] has reported the crash.
     pub state: NodeState,
-    /// `None` while it has no pod.
+    /// The address of its pod; `None` while it has no pod.
     pub address: Option<Ipv4Addr>,
 }
 
@@ -170,7 +171,7 @@ impl Pods {
                 let node = shared.node(index);
                 match node.pod().zip(node.instance()) {
                     Some((pod, instance)) if followed.as_deref() != Some(instance) => {
-                        // The first instance may have run for months.
+                        // The first instance may have run for months, so copy only the end of its existing log.
                         let tail = if followed.is_none() {
                             "--tail=20"
                         } else {
@@ -282,7 +283,7 @@ impl Pods {
     fn release(&self, index: usize) -> io::Result<()> {
         self.shared.change(index, |node| node.paused = None);
         match self.shared.call::<()>(index, Role::Process, &Request::Release) {
-            // An agent's exit releases them too, and killing PID 1 kills the agent.
+            // The agent has exited, as it does when PID 1 is killed. Its exit releases the processes too.
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(()),
             released => released,
         }
@@ -292,7 +293,8 @@ impl Pods {
         self.shared.want(index, Role::Process);
         self.shared.require(index, Role::Network)?;
         self.stop(index, false)?;
-        // Held first: from the fatal stop on, the agent's death for any reason kills the store.
+        // Mark the node as held before the fatal stop. From that stop on, the store dies if the agent exits for any
+        // reason, and that must not count as a crash.
         self.shared
             .change(index, |node| (node.is_held, node.is_fenced) = (true, true));
         let doomed = self
@@ -307,7 +309,7 @@ impl Pods {
     }
 }
 
-/// Reads the logs of the containers whose exit needs one. Returns warnings.
+/// Classifies each unexplained exit by reading its container's log. Returns a warning for each that was not a crash.
 fn explain_exits(shared: &Shared) -> Vec<String> {
     let explain = |index: usize| {
         let exit = shared.nodes.lock()[index].unexplained.take()?;
@@ -317,7 +319,7 @@ fn explain_exits(shared: &Shared) -> Vec<String> {
     (0..shared.selection.pods.len()).filter_map(explain).collect()
 }
 
-/// Whether the pod's last network agent ended without removing its rules. The next one does that.
+/// Whether the pod's last network agent failed, and so may have left its rules behind. The next agent removes them.
 fn may_have_rules(pod: &Pod) -> bool {
     let prefix = containers::agent_prefix(Role::Network);
     let names = items(&pod.json["spec"]["ephemeralContainers"]).filter_map(|spec| spec["name"].as_str());
@@ -349,7 +351,7 @@ impl Backend for Pods {
                 "installing network rules in pod {node}"
             )))
         };
-        // All agents first, so that the links change at once.
+        // Start all agents before installing any rules, so that the links change at once.
         let started = everywhere(0..self.ids.len(), |index| {
             let is_needed = !links.is_good() || self.shared.is_wanted(index, Role::Network);
             is_needed
@@ -359,7 +361,7 @@ impl Backend for Pods {
         });
         *self.shared.links.lock() = links.clone();
         let installed = everywhere(0..self.ids.len(), |index| self.shared.install_rules(index));
-        // A pod whose agent never started has no rules to remove.
+        // When healing, ignore agents that failed to start: their pods have no rules to remove.
         self.ids
             .iter()
             .zip(started)
@@ -381,7 +383,8 @@ impl Backend for Pods {
         let index = self.index(node)?;
         let node = &mut self.shared.nodes.lock()[index];
         let state = node.state();
-        // A crash is reported at least once, however fast the kubelet was.
+        // Clear a crash only after `state` has captured it, so that it is reported at least once, however fast the
+        // kubelet restarted the container.
         if node.instance().is_some() {
             node.crash = None;
         }

@@ -27,7 +27,7 @@ impl OwnPod {
     /// Its working directory, which is writable.
     pub const FOLDER: &str = "/ordeal";
 
-    /// Describes a pod that is to run beside `store`, whose credentials for registries it uses.
+    /// Describes a pod that is to run beside the pod `store`, and that uses its image pull secrets.
     pub(super) fn new(kubectl: &Kubectl, image: &str, store: &Pod, command: &[&str]) -> OwnPod {
         let manifest = json!({
             "apiVersion": "v1",
@@ -179,7 +179,7 @@ pub(super) fn delete(kubectl: &Kubectl, pod: &Pod) -> Result<(), KubectlError> {
     deleted.map(drop)
 }
 
-/// The end of the log of the instance that had this exit, as far as it can be read.
+/// The last lines that the exited container instance logged, as far as they can be read.
 pub(super) fn log_of(kubectl: &Kubectl, pod: &Pod, exit: &Exit) -> String {
     let since = (exit.started_at.as_ref()).map(|time| format!("--since-time={time}"));
     let read = |instance| {
@@ -194,7 +194,8 @@ pub(super) fn log_of(kubectl: &Kubectl, pod: &Pod, exit: &Exit) -> String {
         args.extend(since.as_deref());
         kubectl.run_with(&args, &[], REQUEST).unwrap_or_default()
     };
-    // The kubelet may restart the container at any moment. In this order, one of the two is the right instance.
+    // The kubelet may restart the container at any moment, which turns the current log into the previous one. Reading
+    // the current log first ensures that one of the two reads gets the exited instance.
     let logs = ["--previous=false", "--previous=true"].map(read);
     String::from_utf8_lossy(&logs.join(&b'\n')).into_owned()
 }

@@ -34,7 +34,7 @@ pub(super) struct Shared {
     pub(super) selection: Selection,
     pub(super) nodes: Mutex<Vec<Node>>,
     pub(super) links: Mutex<LinkMatrix>,
-    /// By node and role.
+    /// The agents' slots, indexed by node and then by role.
     slots: Vec<[Slot; 2]>,
     pub(super) is_closed: AtomicBool,
 }
@@ -50,7 +50,7 @@ struct Slot {
 
 #[derive(Debug)]
 struct Agent {
-    /// See [`Shared::target`].
+    /// The id of the pod or container instance that the agent is tied to. See [`Shared::target`].
     target: String,
     stream: Stream,
     last_error: Arc<Mutex<String>>,
@@ -186,7 +186,7 @@ impl Shared {
         agent.rules = None;
         match agent.call::<()>(&Request::Rules(rules.clone())) {
             Ok(()) => agent.rules = Some(rules),
-            // Its pod is going away, and its rules with it.
+            // Ignore the error if the pod is going away, because its rules go with it.
             Err(_) if self.host(index, Role::Network, &agent.target).is_none() => {}
             Err(error) => return Err(error),
         }
@@ -203,7 +203,8 @@ impl Shared {
                 continue;
             }
             if self.is_attached(index, role) {
-                // The next call that changes the rules gets the error too, and reports it.
+                // An error here only delays the retry. The next call that changes the rules gets it
+                // too, and reports it.
                 if role == Role::Network && self.install_rules(index).is_err() {
                     not_before = Instant::now() + Duration::from_secs(1);
                 }
@@ -220,7 +221,8 @@ impl Shared {
             };
             match self.start_agent(index, role, &target) {
                 Ok(agent) => *slot.agent.lock() = agent,
-                // The API server reports the end of a container a moment later.
+                // The start may have failed because the target had just ended, which the API server reports a moment
+                // later. That is not a failure of the agent.
                 Err(_) if self.is_replaced_soon(index, role, &target) => {}
                 Err(error) => {
                     *slot.failure.lock() = Some(error.to_string());

@@ -11,14 +11,14 @@ use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
 
-/// The limit for one request. kubectl's own `--request-timeout` is retried during discovery, and disables the in-cluster
-/// configuration.
+/// The timeout for one request. We enforce it ourselves, because kubectl's `--request-timeout` disables the in-cluster
+/// configuration, and kubectl retries after that timeout during discovery.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A context and a namespace. Both are fixed here, so that `kubectl config use-context` cannot redirect a run.
 #[derive(Clone, Debug)]
 pub struct Kubectl {
-    /// `None` inside a pod, where kubectl uses the service account.
+    /// The kubeconfig context; `None` inside a pod, where kubectl uses the service account.
     context: Option<String>,
     namespace: String,
 }
@@ -53,7 +53,7 @@ pub enum KubectlError {
 }
 
 impl Kubectl {
-    /// Takes what is not given from the kubeconfig. Does not contact the cluster.
+    /// Selects a context and a namespace. Each defaults to the one in the kubeconfig. Does not contact the cluster.
     ///
     /// # Errors
     /// If kubectl is missing, or there is no such context.
@@ -68,7 +68,7 @@ impl Kubectl {
                     context: None,
                     namespace: namespace.to_owned(),
                 }),
-                // kubectl would try localhost:8080.
+                // Fail here, because without a context kubectl would try localhost:8080.
                 _ => Err(KubectlError::NoCluster("kubectl has no current context".into())),
             };
         };
@@ -174,7 +174,7 @@ impl Kubectl {
     /// # Errors
     /// If it fails or times out.
     pub fn create(&self, manifest: &Value) -> Result<Value, KubectlError> {
-        // The server validates it. kubectl would first download the whole OpenAPI schema.
+        // Leave validation to the server. To validate, kubectl would first download the whole OpenAPI schema.
         let args = ["create", "--validate=false", "--output=json", "--filename=-"];
         parse(
             "create",
@@ -186,7 +186,8 @@ impl Kubectl {
     /// `("create", "jobs.batch")` or `("create", "pods/exec")`.
     ///
     /// # Errors
-    /// [`KubectlError::Forbidden`] names every missing permission, and `rules`, the manifest that grants them.
+    /// [`KubectlError::Forbidden`] if a permission is missing. Its message lists all missing ones, and refers the user
+    /// to `rules`, the manifest that grants them.
     pub fn require(&self, permissions: &[(&str, &str)], rules: &str) -> Result<(), KubectlError> {
         let review = |(verb, resource): &(&str, &str)| {
             let (resource, subresource) = resource.split_once('/').unwrap_or((resource, ""));
@@ -294,7 +295,8 @@ fn execute(
         .stderr(Stdio::piped());
     let mut child = command.spawn().map_err(KubectlError::Missing)?;
     let (mut stdin, input) = (child.stdin.take().expect("piped"), input.to_vec());
-    // Not scoped: a credential plugin that kubectl started may hold the pipes after a timeout.
+    // These threads are not scoped, so that we can return after a timeout even if a credential plugin that kubectl
+    // started still holds the pipes open.
     std::thread::spawn(move || stdin.write_all(&input));
     let (stdout, stderr) = (
         child.stdout.take().expect("piped"),

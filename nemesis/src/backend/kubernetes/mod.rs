@@ -41,7 +41,7 @@ pub enum PodsError {
     /// A pod or a container does not start.
     #[error(transparent)]
     Stalled(#[from] Stall),
-    /// The flags or the pods do not allow it.
+    /// The flags are invalid, the pods are unsuitable, or the user did not confirm.
     #[error("{0}")]
     Unusable(String),
 }

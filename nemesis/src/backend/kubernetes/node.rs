@@ -9,9 +9,11 @@ use serde_json::Value;
 use super::pod::{Exit, Pod};
 use crate::fault::node::{EndStatus, NodeId, NodeState};
 
-/// Stores in Kubernetes often exit with code 1 until their peers' names resolve, and rely on being restarted.
+/// An exit with code 1 within this time of the container's start is not a crash. Stores in Kubernetes often exit that
+/// way until their peers' names resolve, and rely on being restarted.
 const STARTUP: Duration = Duration::from_secs(10);
-/// The exit code of a Go program that panics, and of one that is PID 1 and gets a SIGTERM which it does not handle.
+/// A Go program exits with this code when it panics, but also when it is PID 1 and gets a SIGTERM that it does not
+/// handle. Only its log tells the two apart.
 const GO_EXIT: i32 = 2;
 /// How the Go runtime starts a line when it reports a panic, a fatal error or a fatal signal.
 const GO_CRASHES: [&str; 3] = ["panic: ", "fatal error: ", "PC=0x"];
@@ -116,7 +118,7 @@ fn is_probed(pod: &Pod) -> bool {
     probes.iter().any(|probe| pod.spec().get(probe).is_some())
 }
 
-/// Why an exit that we did not cause may not be the store's fault either.
+/// The reason not to count an unrequested exit as a crash of the store, if there is one.
 fn excuse(pod: &Pod, exit: &Exit) -> Option<&'static str> {
     match (exit.reason.as_str(), exit.code) {
         _ if pod.is_terminating() => Some("its pod is being deleted"),
@@ -129,13 +131,15 @@ fn excuse(pod: &Pod, exit: &Exit) -> Option<&'static str> {
     }
 }
 
-/// Matches the nodes with `pods`, which are all that the selector matches now, by name. Returns warnings.
+/// Updates each node from its pod in `pods`, which holds every pod that the selector matches now, keyed by name.
+/// Returns warnings.
 pub(super) fn update(nodes: &mut [Node], pods: &BTreeMap<String, Arc<Value>>) -> Vec<String> {
     let mut warnings = Vec::new();
     for index in 0..nodes.len() {
         let latest = &nodes[index].latest;
         let view = |json: &Arc<Value>| Pod::new(json.clone(), latest.container());
-        // A StatefulSet keeps the name. Other controllers, such as a Deployment's, choose a new one.
+        // A StatefulSet gives a replacement pod the same name. Other controllers, such as a Deployment's, choose a new
+        // name, so their replacement is recognised by its controller.
         let controller = latest.controller().filter(|owner| owner["kind"] != "StatefulSet");
         let replaces = |pod: &Pod| {
             controller

@@ -21,7 +21,7 @@ const FLIGHTS: [Duration; 3] = [
     Duration::from_secs(1),
 ];
 
-/// One end of a link.
+/// One end of a link: the node's index and address.
 type End = (usize, Ipv4Addr);
 
 /// Probes the links between nodes that have an agent and are not fenced.
@@ -41,7 +41,8 @@ pub(super) fn probe(
     let mut probes = Vec::new();
     for flight in FLIGHTS {
         probes = attempt(shared, wanted, &ends, flight)?;
-        // Retry because probes may be late, but not if one crossed a cut link.
+        // Stop if every link behaves as wanted, or if a probe crossed a cut link. Otherwise retry, because probes may
+        // only have been late.
         if probes.iter().all(|it| it.as_wanted) || probes.iter().any(|it| it.wanted.cut && it.arrived > 0) {
             break;
         }

@@ -16,7 +16,7 @@ use crate::backend::Unsupported;
 use crate::fault::Ability;
 use crate::fault::node::NodeId;
 
-/// The manifest that grants [`Selection::require_permissions`].
+/// The manifest that grants the permissions that [`Selection::require_permissions`] checks.
 const RULES: &str = "workloads/deploy/kubernetes/rbac-pods.yaml";
 const HEADING: &str = "Kubernetes";
 
@@ -147,7 +147,8 @@ impl Selection {
         Ok(())
     }
 
-    /// Never guesses among several containers: killing a sidecar would test nothing.
+    /// The name of the store's container in `pod`. Never guesses among several, because killing a
+    /// sidecar would test nothing.
     fn container_of<'a>(&self, pod: &'a Pod) -> Result<&'a str, PodsError> {
         let all: Vec<&Value> = items(&pod.json["spec"]["containers"]).collect();
         let named = |name: &str| all.iter().copied().find(|container| container["name"] == name);
@@ -342,7 +343,7 @@ impl Selection {
         })
     }
 
-    /// Checks every permission that is needed, with or without `faults`.
+    /// Checks the permissions that a run needs. With `faults`, these include adding ephemeral containers.
     ///
     /// # Errors
     /// Names those that are missing.
@@ -355,7 +356,8 @@ impl Selection {
         Ok(self.kubectl.require(&needed, RULES)?)
     }
 
-    /// Asks on the terminal whether to inject faults, unless `--yes` was given. Print the selection first.
+    /// Asks on the terminal whether to inject faults, unless `--yes` was given. The caller should print
+    /// the selection first.
     ///
     /// # Errors
     /// If the answer is no, or there is no terminal.

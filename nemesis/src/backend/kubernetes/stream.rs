@@ -18,9 +18,9 @@ use serde::de::DeserializeOwned;
 use super::kubectl::Kubectl;
 
 const HEARTBEAT: Duration = Duration::from_secs(2);
-/// The longest silence that a container tolerates.
+/// How long a container waits for the next line before it treats its input as ended.
 const LEASE: Duration = Duration::from_secs(20);
-/// The longest silence before the first line arrives.
+/// Like [`LEASE`], for the first line.
 const FIRST_LEASE: Duration = Duration::from_secs(60);
 /// How long a container may take to exit after its input is closed.
 const CLOSING: Duration = Duration::from_secs(10);
@@ -106,7 +106,7 @@ impl Stream {
 
     /// Closes the container's input, and waits until it has exited and its standard error is read.
     pub fn close(&self) {
-        // A writer that is blocked holds the lock until kubectl is killed.
+        // Lock with a timeout, because a blocked writer holds the lock until kubectl is killed below.
         drop(self.input.try_lock_for(HEARTBEAT).map(|mut input| input.take()));
         let deadline = Instant::now() + CLOSING;
         while self.is_open() && Instant::now() < deadline {

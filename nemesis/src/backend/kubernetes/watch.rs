@@ -41,7 +41,8 @@ fn watch_once(
     is_over: impl Fn() -> bool,
     changed: &(impl Fn(&Matches) + Sync),
 ) -> Result<(), KubectlError> {
-    // The watch repeats this list, but would not report the pods that were deleted while it was not running.
+    // List the pods first. The watch reports the existing pods too, but not those that were deleted
+    // while it was not running.
     let list = kubectl.get(&["pods", selector])?;
     let mut pods: Matches = items(&list["items"])
         .map(|pod| (name(pod).to_owned(), Arc::new(pod.clone())))

@@ -16,7 +16,7 @@ use crate::fault::node::{NodeId, NodeState};
 use crate::fault::probe::{LinkProbe, Probe};
 use crate::fault::{Ability, ClockFault, Damage, DiskFault, FilePattern, LostFile, Trigger};
 
-/// How long a torn power failure waits for an fsync to interrupt.
+/// How long a torn power failure waits for the node to start an fsync that the failure can interrupt.
 const BUSY: Duration = Duration::from_millis(100);
 /// The probe message for a disk fault on a node that does not use its disk.
 const UNUSED: &str =
@@ -81,7 +81,7 @@ impl LabBackend {
     ) -> Result<Probe, BackendError> {
         let set_and_try = |disk: &Disk| match disk.set_faults(faults, holds_fsyncs) {
             Ok(Some(flipped)) => (true, flipped),
-            // A disk without faults may be empty.
+            // A fault has no effect on an empty disk, so report that. When healing, an empty disk is fine.
             Ok(None) if (holds_fsyncs || !faults.is_empty()) && disk.is_empty() => (false, UNUSED.to_owned()),
             Ok(None) => disk.trial(),
             Err(why) => (false, why),
@@ -168,7 +168,8 @@ impl Backend for LabBackend {
     fn power_off(&mut self, node: &NodeId, torn: bool) -> Result<Probe, BackendError> {
         let machine = self.lab.machine(node)?;
         let is_empty = |machine: &Machine| machine.with_disk(Disk::is_empty) == Some(true);
-        // A stateless node in front of a database has nothing to lose, and is meant not to.
+        // An empty disk usually means that the node is misconfigured. The exception is a stateless node in front of a
+        // database, which has no data by design.
         let has_data = |other: &NodeId| self.lab.machine(other).is_ok_and(|other| !is_empty(other));
         let is_stateless = !machine.names_its_data() && self.lab.nodes().iter().any(has_data);
         let unused = is_empty(machine) && !is_stateless;

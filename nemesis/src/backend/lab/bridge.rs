@@ -26,7 +26,7 @@ use crate::os::namespace::Namespace;
 /// The bridge, in the runner's namespace.
 const BRIDGE: &str = "star0";
 
-// linux/sockios.h
+// The request numbers are from linux/sockios.h.
 nix::ioctl_write_ptr_bad!(add_bridge_ioctl, 0x89a0, libc::ifreq);
 nix::ioctl_write_ptr_bad!(add_to_bridge_ioctl, 0x89a2, libc::ifreq);
 
@@ -99,7 +99,7 @@ fn veth(ours: &str, theirs: &str, namespace: &Namespace) -> Result<(), Errno> {
     send(line.as_raw_fd(), &message, MsgFlags::empty())?;
     let mut answer = [0u8; 1024];
     let length = recv(line.as_raw_fd(), &mut answer, MsgFlags::empty())?;
-    // A header of 16 bytes, then a negative error number, or zero.
+    // The response has a header of 16 bytes, followed by a negative error number, or zero on success.
     let code = answer[..length].get(16..20).ok_or(Errno::EBADMSG)?;
     match i32::from_ne_bytes(code.try_into().expect("four bytes")) {
         0 => Ok(()),

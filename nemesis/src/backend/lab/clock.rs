@@ -97,7 +97,7 @@ impl Clock {
         let mut state = self.state.lock();
         state.started = SystemTime::now();
         if let Some((ClockFault::Rate { rate }, _)) = state.fault {
-            // A new process begins at the right time and drifts from there.
+            // Reset the offset, because a new process begins at the correct time and drifts from there.
             write(&self.file, 0.0, rate)?;
         }
         Ok(())

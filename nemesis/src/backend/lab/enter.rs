@@ -102,7 +102,7 @@ pub fn enter() -> Result<LabHandle, EnterError> {
     };
     let mut cloned = clone(unprivileged);
     if !unprivileged && cloned == Err(Errno::EPERM) {
-        // Root in a container that filters these calls may still have user namespaces.
+        // Even root may be refused inside a container. Retry with a user namespace, which may still be allowed.
         unprivileged = true;
         cloned = clone(unprivileged);
     }

@@ -54,7 +54,7 @@ impl Forward {
 impl Drop for Forward {
     fn drop(&mut self) {
         self.stop.store(true, Ordering::Release);
-        // Wakes the accept below, which then fails.
+        // Shutting the listener down wakes the thread that is blocked in `accept`, whose call then fails.
         let fd = std::os::fd::AsRawFd::as_raw_fd(&self.listener);
         let _ = nix::sys::socket::shutdown(fd, nix::sys::socket::Shutdown::Both);
         if let Some(thread) = self.thread.take() {
@@ -77,7 +77,7 @@ fn accept(listener: &TcpListener, node: SocketAddr, stop: &AtomicBool) {
                 }
             }
             Err(_) if stop.load(Ordering::Acquire) => return,
-            // Out of descriptors, or a client gone before it was accepted.
+            // We ran out of descriptors, or a client disconnected before it was accepted. Keep listening.
             Err(error) => {
                 tracing::warn!(%error, "could not accept a forwarded connection");
                 std::thread::sleep(Duration::from_millis(10));

@@ -93,7 +93,8 @@ pub(crate) struct Machine {
     /// mistaken for a crash.
     asked: Mutex<bool>,
     disk: Mutex<Option<Disk>>,
-    /// With a disk, the node has its own spawner, whose processes the disk can intercept.
+    /// A node with a simulated disk has its own spawner thread. It carries the disk's system-call filter, which the
+    /// node's processes inherit.
     disk_spawner: Mutex<Option<Spawner>>,
     clock: Option<Clock>,
     /// The identity of the program's file at the first start.
@@ -228,7 +229,8 @@ impl Machine {
                 });
             }
         }
-        // A power failure must not take away what an installer wrote long before the test.
+        // Sync what these commands wrote. They stand for an installation long before the test, which a
+        // power failure must not undo.
         self.with_disk(Disk::sync_all);
         self.prepared.store(true, Ordering::Relaxed);
         Ok(())
@@ -380,7 +382,8 @@ impl Machine {
         let mut is_graceful = true;
         if let Some(pid) = leader {
             *self.asked.lock() = !has_ended(pid);
-            // Both fail only if the node has just exited.
+            // Also resume the node, so that a paused one can handle the signal. Both calls fail only if
+            // it has just exited.
             let _ = (killpg(pid, Signal::SIGTERM), self.tree.resume(pid.as_raw()));
             let is_gone = || Ok(killpg(pid, None) == Err(Errno::ESRCH) && !self.state()?.is_alive());
             is_graceful = self.until("the exit", is_gone).is_ok();

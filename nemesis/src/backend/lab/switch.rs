@@ -23,12 +23,13 @@ use crate::os::scheduling::be_punctual;
 
 /// The maximum number of packets read from one port before moving to the next.
 const BURST: usize = 64;
-/// How long the switch busy-polls for the next packet before it sleeps. Most packets are responses that
-/// follow quickly, and waking a sleeping core takes about as long again.
+/// How long the switch busy-polls for the next packet before it sleeps. Most packets are responses that follow quickly,
+/// and waking a sleeping core would roughly double their latency.
 const BUSY_POLL: Duration = Duration::from_micros(20);
 /// The longest queueing delay on a bandwidth-limited link before it drops packets.
 const QUEUE: Duration = Duration::from_millis(200);
-/// The delay on a link that reorders but has no delay of its own. netem needs the same.
+/// The delay given to a link that reorders but has no delay of its own, because only a delayed packet can be overtaken.
+/// netem needs such a delay too.
 const REORDER_DELAY: Delay = Delay {
     mean: Span(Duration::from_millis(1)),
     jitter: Span(Duration::ZERO),
@@ -338,7 +339,8 @@ fn draw(delay: &Delay, rng: &mut ChaCha8Rng) -> Duration {
             let (u, v): (f64, f64) = (1.0 - rng.random::<f64>(), rng.random());
             (-2.0 * u.ln()).sqrt() * (std::f64::consts::TAU * v).cos()
         }
-        // Shape 3, shifted to a mean of zero. The minimum is -0.5, and one sample in a thousand exceeds 8.5.
+        // A Pareto distribution of shape 3, shifted to a mean of zero. The minimum is -0.5, and one sample in a
+        // thousand exceeds 8.5.
         Distribution::Pareto => (1.0 - rng.random::<f64>()).powf(-1.0 / 3.0) - 1.5,
     };
     Duration::from_secs_f64((mean + jitter * deviation).max(0.0))

@@ -11,7 +11,7 @@ use rand::rngs::ChaCha8Rng;
 
 use crate::fault::{Damage, FilePattern};
 
-/// Why nothing was damaged.
+/// The message for a node that has no data to damage.
 pub(crate) const NOTHING: &str = "it has no data to damage";
 
 /// A file that could be damaged.
@@ -166,7 +166,7 @@ pub(crate) fn damage_folders(
     damage_among(damage, &files_below(folders)?, None, rng)
 }
 
-/// Those of the files below `folder` that match the pattern; all of them without one.
+/// Keeps the files whose path relative to `folder` matches the pattern `files`. Without a pattern, keeps all.
 pub(crate) fn select(mut found: Vec<DataFile>, folder: &Path, files: Option<&FilePattern>) -> Vec<DataFile> {
     found.retain(|file| {
         let relative = file.path.strip_prefix(folder).unwrap_or(&file.path);
@@ -175,7 +175,7 @@ pub(crate) fn select(mut found: Vec<DataFile>, folder: &Path, files: Option<&Fil
     found
 }
 
-/// Why nothing was damaged.
+/// The message that explains why nothing was damaged. It names the pattern, if there is one.
 pub(crate) fn nothing(files: Option<&FilePattern>) -> String {
     files.map_or(NOTHING.to_owned(), |files| {
         format!("no file with data in its data directory matches {files}")
@@ -258,7 +258,7 @@ mod tests {
             .iter()
             .map(|byte| (byte ^ 7).count_ones())
             .sum::<u32>();
-        // Two flips of one bit would undo each other: not with this seed.
+        // Two flips of the same bit would cancel out, but that does not happen with this seed.
         assert_eq!((contents(&folder).len(), ones), (150, 3), "{description}");
     }
 

@@ -29,8 +29,8 @@ const TIMEOUT: Duration = Duration::from_millis(200);
 /// How long to wait for a packet to cross a cut link when there are no switch counters. The kernel delivers
 /// within the send call or never, so by then the packet would be in our socket.
 const SILENCE: Duration = Duration::from_millis(30);
-/// How long probes should occupy a bandwidth-limited link to measure its rate, in seconds. Its queue holds
-/// more than that.
+/// How long probes should occupy a bandwidth-limited link to measure its rate, in seconds. The link's queue holds more
+/// than that, so the probes do not overflow it.
 const SQUEEZE: f64 = 0.08;
 /// The largest probe size in bytes. It must fit into one Ethernet frame.
 const LARGEST: usize = 1400;
@@ -64,7 +64,8 @@ struct LinkTrial {
     /// The number of duplicates. `overtaken` counts the packets that arrived out of order.
     twice: u64,
     overtaken: u64,
-    /// The switch's counters before the probe, if there is a switch.
+    /// The link's drop count in the switch before the probe, or 0 without a switch. `marked_before` has its counts of
+    /// duplicated and reordered packets.
     stopped_before: u64,
     marked_before: [u64; 2],
     /// When to send the next packet, or to stop waiting for the last one.
@@ -328,8 +329,8 @@ fn marked(count: &Count) -> [u64; 2] {
     [&count.duplicated, &count.overtook].map(|count| count.load(Ordering::Acquire))
 }
 
-/// False if an event of this probability affected none of the `sent` packets, and the chance of that is less
-/// than one in a million.
+/// Whether it is plausible that a fault of this probability affected `happened` of the `sent` packets. It is
+/// implausible only if none was affected and the chance of that is less than one in a million.
 pub(crate) fn is_shown(probability: Probability, sent: u32, happened: u64) -> bool {
     happened > 0 || (1.0 - probability.get()).powi(i32::try_from(sent).unwrap_or(i32::MAX)) > 1e-6
 }
@@ -349,7 +350,8 @@ pub(crate) fn behaves(
     stopped: Option<u64>,
 ) -> bool {
     if wanted.cut {
-        // If there is no drop count yet, the backend checks its own counters afterwards.
+        // A drop count of zero means that the cut dropped nothing, which fails. A missing count passes, because the
+        // backend then checks its own counters afterwards.
         return arrived == 0 && stopped != Some(0);
     }
     if wanted.is_good() {
@@ -357,7 +359,7 @@ pub(crate) fn behaves(
     }
     let lost_share = 1.0 - (1.0 - wanted.loss.get()) * (1.0 - wanted.corrupt.get());
     let late_enough = match (wanted.delay, mean) {
-        // Reordered packets skip the delay, so only the others show it.
+        // Check the mean delay only on a link without reordering, because reordered packets skip the delay.
         (Some(delay), Some(mean)) if wanted.reorder.get() == 0.0 => {
             mean >= delay.mean.0.saturating_sub(delay.jitter.0) * 9 / 10
         }

@@ -63,7 +63,7 @@ impl SshCommand {
 /// real connection then reports the error.
 fn configuration(options: &[String], host: &str) -> String {
     let mut ssh = Command::new("ssh");
-    // In batch mode Debian's ssh shows a keep-alive interval that the user did not set.
+    // Turn batch mode off, because in that mode Debian's ssh shows a keep-alive interval that the user did not set.
     ssh.args(["-G", "-T", "-o", "BatchMode=no"]).args(options);
     let output = ssh.args(["--", host]).stdin(Stdio::null()).output();
     output.map_or_else(

@@ -88,7 +88,7 @@ pub struct SshBackend {
 struct Mark {
     /// The boot id, which changes on every boot.
     boot: String,
-    /// The numbers of our iptables lines and of our qdiscs.
+    /// How many iptables lines and how many qdiscs of ours the machine has.
     ours: String,
 }
 
@@ -543,7 +543,7 @@ fn judge(
     passed: Option<u64>,
 ) -> LinkProbe {
     let sent = pings.sent;
-    // If the receiver has no chain, all links are good, and ping's replies are the evidence.
+    // `passed` is unknown if the receiver has no chain. All links are then good, so count ping's replies instead.
     let came = passed.map_or(pings.answered, |passed| u32::try_from(passed).unwrap_or(u32::MAX));
     let arrived = if link.cut {
         // Any sent packet that was not counted as dropped is assumed to have arrived.

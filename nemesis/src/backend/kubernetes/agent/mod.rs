@@ -46,7 +46,7 @@ impl Agent {
             (Request::Dropped, Some(_)) => return Ok(json!(network::dropped()?)),
             (Request::Stop { instance, fatal }, None) => {
                 let tracer = self.tracer.take().unwrap_or_else(|| Tracer::start(instance));
-                // After an error it is dropped, so that nothing stays half stopped.
+                // On an error the tracer is dropped, which releases its processes, so that none stays half stopped.
                 tracer.stop_all(fatal)?;
                 self.tracer = Some(tracer);
             }

@@ -20,7 +20,7 @@ const HANDOVER: Duration = Duration::from_secs(10);
 
 pub(super) struct Network {
     socket: UdpSocket,
-    /// Whether the fence may exist.
+    /// Whether the fence (the chains [`FENCE`] and [`OUTBOUND_FENCE`]) may be installed.
     fenced: bool,
 }
 
@@ -79,7 +79,7 @@ impl Network {
     pub(super) fn send(&self, round: u32, targets: &[(Ipv4Addr, u32)]) {
         for &(address, count) in targets {
             for _ in 0..count {
-                // A probe that cannot be sent does not arrive, which is a result.
+                // Ignore errors: a probe that cannot be sent simply counts as one that did not arrive.
                 let _ = self.socket.send_to(&round.to_be_bytes(), (address, PROBE_PORT));
             }
         }
@@ -104,8 +104,9 @@ pub(super) fn dropped() -> io::Result<BTreeMap<Ipv4Addr, u64>> {
 
 /// The input of `iptables-restore` that installs or removes the fence. `saved` is the output of `iptables-save`.
 ///
-/// The pod refuses connections as it would without its store, and makes none. The kubelet's health checks come from the
-/// machine or the gateway, and pass: if they failed, it would kill the store at a moment that we do not know.
+/// A fenced pod refuses connections as if its store were down, and cannot open any. The kubelet's health checks, which
+/// come from the pod's machine or from the gateway, still pass. If they failed, the kubelet would kill the store at a
+/// moment that we do not know.
 fn fence_text(rules: &Rules, gateway: Option<Ipv4Addr>, saved: &str) -> String {
     let kubelet: Vec<Ipv4Addr> = rules.host.into_iter().chain(gateway).collect();
     let mut lines = vec![
@@ -143,10 +144,10 @@ fn inbound_rules(rules: &Rules, kubelet: &[Ipv4Addr]) -> Vec<String> {
 fn outbound_rules(kubelet: &[Ipv4Addr]) -> Vec<String> {
     let mut chain = vec![
         "-o lo -j RETURN".to_owned(),
-        // The other ends learn that their connections are refused or closed.
+        // Let RST and FIN out, so that the other ends learn that their connections are refused or closed.
         "-p tcp -m tcp --tcp-flags RST RST -j RETURN".to_owned(),
         "-p tcp -m tcp --tcp-flags FIN FIN -j RETURN".to_owned(),
-        // Many stores exit if their peers' names do not resolve, and each exit delays the next restart.
+        // Let DNS out. Many stores exit if their peers' names do not resolve, and each exit delays the next restart.
         "-p udp -m udp --dport 53 -j RETURN".to_owned(),
     ];
     let responses = |address| format!("-d {address}/32 -p tcp -m tcp ! --syn -j RETURN");

@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A thread that traces processes. Dropping this ends the thread, which releases them.
 pub(super) struct Tracer {
-    /// Whether to make the stop fatal.
+    /// Each message asks the thread to stop all processes. `true` makes the stop fatal: they die when released.
     requests: Sender<bool>,
     results: Receiver<io::Result<()>>,
     thread: JoinHandle<Traced>,
@@ -33,7 +33,8 @@ struct Traced {
 }
 
 impl Tracer {
-    /// A tracer of the processes whose cgroup is that of this container. So it never touches a sidecar or itself.
+    /// Starts a tracer for the processes in the cgroup of the container `instance`. Selecting by cgroup ensures that it
+    /// never touches a sidecar or the agent itself.
     pub(super) fn start(instance: String) -> Tracer {
         Tracer::of(move || {
             let cgroup =
@@ -82,7 +83,8 @@ impl Tracer {
 }
 
 impl Traced {
-    /// One pass over all threads. True if all had stopped before it, so that none can have started another.
+    /// Makes one pass over all threads, and interrupts each new one. Returns true if all had already stopped before
+    /// this pass, because only then can none of them have started another thread.
     fn stop(&mut self, processes: &[i32], fatal: bool) -> io::Result<bool> {
         let (mut found, mut stopped) = (false, true);
         for &process in processes {
@@ -99,7 +101,8 @@ impl Traced {
                 {
                     self.doomed.insert(process);
                 }
-                // A thread in an uninterruptible call stops before it returns from it.
+                // A thread in an uninterruptible call (`D`) counts as stopped, because it stops before
+                // that call returns.
                 stopped &= matches!(state(thread), None | Some('t' | 'D'));
             }
             stopped &= !fatal || threads.is_empty() || self.doomed.contains(&process);

@@ -24,7 +24,7 @@ use super::{Shared, State};
 use crate::disk::{Call, Change, Entry, Image, Inode, Kind, Node, PAGE, Pages, ROOT, SyncScope};
 use crate::fault::link::Probability;
 
-/// Creating a file whose name starts with this creates a file without a name.
+/// A file that is created with this name prefix gets no directory entry. This emulates `O_TMPFILE`.
 pub(super) const UNNAMED: &str = ".ordeal-tmpfile-";
 const NEVER_CACHED: Duration = Duration::ZERO;
 /// The reported disk size in pages: 64 GiB.
@@ -81,7 +81,8 @@ impl State {
             crtime: time,
             kind: file_type(&node.kind),
             perm: node.attributes.mode,
-            // The kernel does not know that such a file is temporary, and would refuse to name it without a link.
+            // Report one link for an unnamed file. The kernel does not know that it is an `O_TMPFILE` file, and would
+            // refuse to give it a name if its link count were zero.
             nlink: node.links + u32::from(self.unnamed.contains(&inode)),
             uid: node.attributes.uid,
             gid: node.attributes.gid,
@@ -327,10 +328,10 @@ impl State {
     }
 }
 
-/// Syncs a file, or without one the whole disk. Other calls proceed while a slow fsync waits, and it does not cover
-/// their writes.
+/// Syncs `file`, or the whole disk if it is `None`. Other calls proceed while a slow fsync waits, and the fsync does
+/// not cover their writes.
 ///
-/// A slow disk delays it by at most `longest`, and only until the fault ends or the node is killed or paused.
+/// A slow disk delays the sync by at most `longest`, and only until the fault ends or the node is killed or paused.
 pub(super) fn sync(
     shared: &Shared,
     file: Option<(Inode, SyncScope)>,
@@ -355,7 +356,7 @@ pub(super) fn sync(
         (Ok(()), Some((inode, scope))) => state.perform(Call::Sync { inode, began, scope }),
         (Ok(()), None) => state.perform(Call::SyncAll),
         (Err(_), Some((inode, _))) if !state.off => state.perform(Call::FailedSync { inode }),
-        // Keep the pages dirty: in a torn power failure, some of them may still survive.
+        // After a power cut, keep the pages dirty: in a torn power failure, some of them may still survive.
         (Err(_), _) => {}
     }
     synced
@@ -394,7 +395,8 @@ impl Fs {
         }
         let shared = Arc::clone(&self.0);
         let serve = move || empty(gate::pass(&shared, call, paths, || perform(&shared)), reply);
-        // A call must not fail for a lack of threads, so the job is handed over only to a thread that runs.
+        // The call must not fail just because no thread can be spawned. So the job goes through a channel: if the
+        // thread did not start, `send` returns the job and it runs here.
         let (jobs, job) = std::sync::mpsc::channel::<Box<dyn FnOnce() + Send>>();
         let waiter = std::thread::Builder::new().name("lab-disk-call".into());
         drop(waiter.spawn(move || job.into_iter().for_each(|serve| serve())));
@@ -658,7 +660,8 @@ impl Filesystem for Fs {
         _out_size: u32,
         reply: ReplyIoctl,
     ) {
-        // One that takes no data is a query, such as whether the file is a terminal.
+        // Report only an ioctl with input as unmodelled. One without input is a query, such as whether
+        // the file is a terminal.
         if !input.is_empty() {
             self.0
                 .state

@@ -34,7 +34,7 @@ pub(crate) enum Interrupt {
     Complete,
 }
 
-/// The reasons for calls to wait.
+/// The state that decides whether a call must wait: the hold on fsyncs, and the traps.
 #[derive(Debug, Default)]
 pub(super) struct Gate {
     pub(super) holds_fsyncs: bool,
@@ -153,7 +153,7 @@ pub(super) fn pass(
     wait(shared, &mut state, false)
 }
 
-/// Waits while a call is caught and, if it `can_be_held`, while fsyncs are held.
+/// Waits while a trap has caught a call. With `can_be_held`, also waits while fsyncs are held.
 fn wait(shared: &Shared, state: &mut MutexGuard<'_, State>, can_be_held: bool) -> Result<(), Errno> {
     let mut has_waited = false;
     loop {

@@ -32,12 +32,12 @@ pub(crate) use gate::Interrupt;
 
 /// The number of threads per disk: enough that a slow fsync does not block other calls.
 const THREADS: usize = 4;
-/// How long a busy disk waits for writes to accumulate if fewer than [`ENOUGH`] bytes arrive. A log that is
+/// The longest that [`Disk::be_busy`] waits for [`ENOUGH`] bytes to be written. They may never arrive: a log that is
 /// waiting for an fsync buffers its writes in memory, where the disk cannot see them.
 const GATHERING: Duration = Duration::from_millis(50);
-/// Enough bytes for a torn write: of sixteen sectors, it is rare that all or none survive.
+/// Enough bytes for a torn write. With sixteen sectors, it is rare that all or none of them survive.
 const ENOUGH: u64 = 16 * 512;
-/// The maximum number of fsyncs that a busy disk holds while waiting for writes that can tear.
+/// The maximum number of fsyncs that [`Disk::be_busy`] holds in turn while it waits for writes that can tear.
 const GATHERINGS: usize = 6;
 /// How often the disk looks for changes that the kernel would have written back.
 const WRITE_BACK_EVERY: Duration = Duration::from_millis(100);
@@ -61,7 +61,7 @@ struct Faults {
 #[derive(Debug)]
 struct State {
     model: Model,
-    /// The calls so far, if they are recorded, and the limit on their bytes.
+    /// If calls are recorded: the trace so far, and the rules and the byte limit with which to start a new one.
     trace: Option<(Trace, Rules, u64)>,
     /// When the disk next looks for changes to write back.
     next_write_back: Instant,
@@ -92,7 +92,7 @@ struct State {
 }
 
 impl State {
-    /// Applies a call, after what the kernel would have written back before it.
+    /// Applies a call. Any journal commit or write-back that the kernel would have made by now is applied first.
     fn perform(&mut self, call: Call) {
         let now = Instant::now();
         if now >= self.next_write_back {
@@ -242,7 +242,8 @@ impl Disk {
         self.shared.state.lock().model.live().is_empty()
     }
 
-    /// A function that makes the disk see all calls of the processes that the calling thread starts afterwards.
+    /// Returns a function that installs the system-call filter on the thread that runs it. The disk then also sees the
+    /// calls that FUSE does not deliver, for every process that this thread starts afterwards.
     pub(crate) fn interceptor(&self) -> impl FnOnce() + Send + use<> {
         let interceptor = self.session.as_ref().map(|session| syscalls::Interceptor {
             shared: Arc::clone(&self.shared),
@@ -276,7 +277,8 @@ impl Disk {
         self.shared.changed.notify_all();
     }
 
-    /// Ends the waiting of held and caught calls while a signal is delivered; `None` lets calls wait again.
+    /// While `interrupt` is set, held and caught calls stop waiting, so that a signal can reach the node. `None` lets
+    /// calls wait again.
     pub(crate) fn interrupt(&self, interrupt: Option<Interrupt>) {
         self.shared.state.lock().gate.interrupt = interrupt;
         self.shared.changed.notify_all();
@@ -294,7 +296,7 @@ impl Disk {
     pub(crate) fn be_busy(&self, at_most: Duration) {
         let mut state = self.shared.state.lock();
         for gathered in 0..GATHERINGS {
-            // The gate blocks every fsync before it reaches this queue.
+            // A closed gate blocks every fsync before it gets here, so there is none to wait for.
             if state.gate.is_closed() {
                 return;
             }
@@ -388,7 +390,7 @@ impl Disk {
     fn drop_cached(&self, changed: &[(Inode, u64)]) {
         let Some(session) = &self.session else { return };
         for (inode, _) in changed {
-            // It may not have the file cached at all.
+            // Ignore errors: the kernel may not have the file cached at all.
             let _ = session.notifier().inval_inode(INodeNo(*inode), 0, 0);
         }
     }
@@ -429,7 +431,7 @@ impl Disk {
             1
         };
         let mut slowest = Duration::ZERO;
-        // One slow fsync shows the delay.
+        // Only the first attempt is delayed, because one slow fsync is enough to show the fault.
         let delay = |attempt| {
             if attempt == 0 {
                 LONGEST_PROBE

@@ -86,7 +86,8 @@ fn install_filter() -> io::Result<OwnedFd> {
         );
         Errno::result(listener).map(|listener| OwnedFd::from_raw_fd(listener as i32))
     };
-    // Since Linux 5.19 a signal need not interrupt a call that is being served.
+    // With this flag (since Linux 5.19), only a fatal signal interrupts a call that is being served. Older kernels
+    // refuse it, so fall back to no flags.
     Ok(install(libc::SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV).or_else(|_| install(0))?)
 }
 
@@ -142,7 +143,7 @@ impl Interceptor {
         }
     }
 
-    /// The result of a call; `None` leaves it to the kernel.
+    /// Handles an intercepted call and returns its result; `None` lets the kernel perform it.
     fn perform(&self, listener: &OwnedFd, request: &libc::seccomp_notif) -> Option<Result<i64, Errno>> {
         let process = PathBuf::from(format!("/proc/{}", request.pid));
         let [first, second, ..] = request.data.args;
@@ -153,7 +154,7 @@ impl Interceptor {
                 Some(Ok(0))
             }
             libc::SYS_syncfs => {
-                // If the file cannot be identified, syncing too much is the safe error.
+                // If the file cannot be identified, sync anyway: syncing too much is safer than too little.
                 let file = fs::read_link(process.join(format!("fd/{}", first as i32)));
                 file.map_or(true, |file| file.starts_with(&self.path))
                     .then(|| self.sync_all().map(|()| 0))
@@ -231,8 +232,9 @@ impl Interceptor {
     }
 }
 
-/// The file and its pages at `address`, if this line of `/proc/PID/maps` is a shared, writable map below `disk` that holds
-/// all `length` bytes. The kernel then turns the `msync` into exactly one `fsync` request.
+/// Finds the inode and the pages that an `msync` of `length` bytes at `address` covers. `None` unless `line`, from
+/// `/proc/PID/maps`, is a shared, writable map of a file below `disk` that contains the whole range. For such a range,
+/// the kernel turns the `msync` into exactly one `fsync` request.
 fn mapped_pages(line: &str, address: u64, length: u64, disk: &Path) -> Option<(Inode, std::ops::Range<u64>)> {
     let [range, "rw-s", offset, _, inode, path] = line.splitn(6, ' ').collect::<Vec<_>>()[..] else {
         return None;

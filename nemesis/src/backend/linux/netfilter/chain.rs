@@ -49,7 +49,8 @@ pub(crate) fn restore_text(
             (true, _) => " -j DROP".to_owned(),
             (false, Probability::NEVER) if counting == Counting::Stopped => continue,
             (false, Probability::NEVER) => String::new(),
-            // The statistic match compares with less-than, so it cannot match every packet.
+            // Use a plain DROP for 100% loss: the statistic match compares with less-than, so it cannot
+            // match every packet.
             (false, Probability::ALWAYS) => " -j DROP".to_owned(),
             (false, loss) => {
                 format!(
@@ -65,7 +66,8 @@ pub(crate) fn restore_text(
         }
     }
     if let Some(port) = entrance.filter(|_| !empty) {
-        // Match the source port too, for the responses when we run on one of the nodes.
+        // Exempt the source port too. If we run on one of the nodes, the responses to our connections
+        // come from that port.
         for end in ["sport", "dport"] {
             let spared = format!("-A {CHAIN} -p tcp -m tcp --{end} {port} -j RETURN\n");
             text.insert_str(begun, &spared);

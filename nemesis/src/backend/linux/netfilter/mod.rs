@@ -140,7 +140,8 @@ impl Means {
     }
 }
 
-/// Whether this kernel can duplicate packets on one link of a node while another link of it is bad in a different way.
+/// Checks that this kernel can duplicate packets on one link of a node while another link of that node
+/// is degraded differently.
 pub(crate) fn can_mix_duplication() -> Result<(), Unsupported> {
     in_spare_network(|| try_mixed_duplication(&Here))
 }

@@ -58,7 +58,8 @@ pub(super) fn sample(ability: Ability) -> Link {
     }
 }
 
-/// Whether tc takes these links side by side, on the loopback device of a spare network.
+/// Checks that tc accepts both links on one device. It uses the loopback device, so `shell` must run in
+/// a spare network namespace.
 pub(super) fn try_on_loopback(shell: &impl Shell, links: [Link; 2]) -> std::io::Result<()> {
     let addresses = [1, 2].map(|host| Ipv4Addr::new(127, 0, 0, host));
     let sent: Vec<(Ipv4Addr, Link)> = addresses.into_iter().zip(links).collect();
@@ -101,7 +102,8 @@ fn batch(device: &str, sent: &[(Ipv4Addr, Link)]) -> String {
 }
 
 /// Groups equal links, so that they share one netem: some kernels, such as 6.12.50, refuse a duplicating netem beside
-/// any other on a device (`check_netem_in_tree` in `sch_netem.c`). A narrow link keeps its bandwidth to itself.
+/// any other on a device (`check_netem_in_tree` in `sch_netem.c`). Links with a bandwidth limit are never grouped,
+/// because they would then share that bandwidth.
 fn classes(sent: &[(Ipv4Addr, Link)]) -> Vec<(Link, Vec<Ipv4Addr>)> {
     let mut classes: Vec<(Link, Vec<Ipv4Addr>)> = Vec::new();
     for (address, link) in sent {
@@ -171,7 +173,7 @@ pub(super) fn lay(shell: &impl Shell, sent: &[(Ipv4Addr, Link)]) -> std::io::Res
         .collect();
     let before = match shell.run(&["tc", "qdisc", "show"], None) {
         Ok(shown) => roots(&shown),
-        // Without tc our qdisc cannot exist, and none is needed.
+        // Without tc our qdisc cannot exist, so there is nothing to remove, and no link needs a new one.
         Err(error) if bad.is_empty() && is_missing(&error) => return Ok(()),
         Err(error) => return Err(error),
     };
