@@ -14,7 +14,8 @@ pub(crate) enum Call {
         entry: Option<Entry>,
     },
     Change(Change),
-    /// `is_mapped` says that the kernel wrote back a memory map, which the process had changed at an unknown time.
+    /// A write to a file. With `is_mapped` it is the kernel's write-back of a memory map, which the process had changed
+    /// at an unknown earlier time.
     Write {
         inode: Inode,
         offset: u64,

@@ -152,7 +152,7 @@ fn write(path: &Path, node: &Node) -> io::Result<()> {
             file.set_len(pages.length())?;
         }
     }
-    // Only root can give a file away, and only its nodes can have done so.
+    // Ignore errors. Only root can change a file's owner, but the owner can differ only if the node ran as root too.
     let _ = std::os::unix::fs::lchown(path, Some(node.attributes.uid), Some(node.attributes.gid));
     for (name, value) in &node.attributes.extended {
         let (path, name) = (

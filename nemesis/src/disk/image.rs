@@ -92,7 +92,8 @@ pub(crate) enum Change {
         entry: Entry,
         inode: Inode,
     },
-    /// `other` is the inode that `to` had named. With `is_exchange` it moves to `from`.
+    /// Moves `inode` from `from` to `to`. `other` is the inode that `to` named before, which moves to
+    /// `from` if `is_exchange`.
     Rename {
         from: Entry,
         to: Entry,
@@ -290,7 +291,8 @@ impl Image {
         }
     }
 
-    /// Removes what the root does not reach, and a directory's second name, as a file system's recovery does.
+    /// Removes the inodes that cannot be reached from the root, and any second name of a directory, as
+    /// a file system's recovery does.
     pub(super) fn prune(&mut self) {
         let reached: Vec<(PathBuf, Inode)> = self
             .walk()

@@ -9,7 +9,8 @@ use super::model::Model;
 use crate::fault::{Loss, LostFile};
 
 impl Model {
-    /// The files in which `left` differs from what was visible, by path.
+    /// The files that a power failure changed, sorted by path. `left` is the image that the failure left, and is
+    /// compared with the image that was visible before.
     pub(crate) fn losses(&self, left: &Image, now: Instant) -> Vec<LostFile> {
         let (before, after) = (self.named_files(&self.live), self.named_files(left));
         let paths_after: BTreeMap<Inode, &PathBuf> =
@@ -51,7 +52,8 @@ impl Model {
         files
     }
 
-    /// Counts what `left` lacks, in words. With `torn`, also counts the unsynced sectors that it has.
+    /// Describes how many directory entries, files and pages are lost in the image `left`. With `torn`, also reports
+    /// how many unsynced sectors survived.
     pub(crate) fn describe_loss(&self, left: &Image, torn: bool) -> String {
         let names = self
             .live

@@ -17,7 +17,9 @@ const COMMIT_AFTER: Duration = Duration::from_secs(5);
 const WRITE_BACK_AFTER: Duration = Duration::from_secs(30);
 const ALL_PAGES: Range<u64> = 0..u64::MAX;
 
-/// A disk. `durable` with the whole journal and every dirty page equals `live`, unless a sync has failed.
+/// The state of a disk. `live` is what a process sees, and `durable` is what survives any power failure.
+///
+/// Applying the whole journal and every dirty page to `durable` gives `live`, unless a sync has failed.
 #[derive(Clone, Debug)]
 pub(crate) struct Model {
     pub(super) rules: Rules,
@@ -39,18 +41,18 @@ pub(super) struct Pending {
     pub(super) call: usize,
     pub(super) at: Instant,
     pub(super) change: Change,
-    /// Under the POSIX rules, a change can be synced while earlier ones are not.
+    /// Whether a sync has made this change durable although earlier ones are not. Only the POSIX rules allow that.
     pub(super) is_synced: bool,
 }
 
-/// What has happened to an inode. Numbers are those of calls.
+/// What has happened to an inode.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Status {
-    /// Its last journaled change.
+    /// The number of the call that made its last journaled change.
     changed: usize,
-    /// Its last journaled change of contents.
+    /// The number of the call that last resized it or punched a hole in it.
     reshaped: usize,
-    /// Its last write.
+    /// The number of the call that last wrote to it.
     written: usize,
     pub(super) dirty: BTreeMap<u64, DirtyPage>,
     /// When it became dirty.
@@ -69,7 +71,7 @@ pub(super) struct DirtyPage {
     /// The first and the last call that wrote it.
     pub(super) first: usize,
     pub(super) last: usize,
-    /// The file's length then, up to the end of this page.
+    /// The file's length after the last of those calls, capped at the end of this page.
     pub(super) end: u64,
     /// Whether it only replaces durable bytes, and so needs nothing from the journal.
     pub(super) is_overwrite: bool,
@@ -162,7 +164,7 @@ impl Model {
         }
     }
 
-    /// The calls that the kernel would have made by itself until `now`.
+    /// The journal commit and the write-backs that the kernel would have performed by itself by `now`.
     pub(crate) fn due(&self, now: Instant) -> Vec<Call> {
         let is_older = |at: Instant, age| now.saturating_duration_since(at) >= age;
         let commit = self
@@ -270,12 +272,13 @@ impl Model {
             Rules::Journaled => self.commit(needed),
             Rules::Posix => self.commit_only(inode),
         }
-        // Space is allocated when the data is written out, which is after everything that preceded the sync.
+        // The kernel allocates space when it writes the data out, which is after every call that preceded the sync. So
+        // a page that needs space commits the journal at least up to `began`.
         self.write_out(inode, pages, began, began);
     }
 
-    /// Makes durable those of `pages` that were dirty after call `began`. If one of them needs the journal, commits that
-    /// at least up to call `allocated`.
+    /// Makes durable each page in `pages` that was already dirty when call `began` ended. Under the journaled rules, if
+    /// one of them is not a plain overwrite, also commits the journal at least up to call `allocated`.
     fn write_out(&mut self, inode: Inode, pages: Range<u64>, began: usize, allocated: usize) {
         let dirty = &mut self.status(inode).dirty;
         let written: Vec<(u64, DirtyPage)> = dirty.extract_if(pages, |_, page| page.first <= began).collect();
@@ -314,7 +317,8 @@ impl Model {
         }
     }
 
-    /// Makes only a file's own changes durable, or a directory's entries.
+    /// Syncs an inode under the POSIX rules: makes its own changes durable and, for a directory, the changes to its
+    /// entries. The rest of the journal stays pending.
     fn commit_only(&mut self, inode: Inode) {
         let durable = &mut self.durable;
         self.journal.retain_mut(|pending| {

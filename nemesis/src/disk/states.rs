@@ -7,7 +7,8 @@ use super::Rules;
 use super::image::{Image, Inode};
 use super::model::{DirtyPage, Model};
 
-/// One way in which a state lacks what was written. A state has at most one for the journal and one for each file.
+/// One loss that distinguishes a crash state from the state in which everything persisted. A crash state has at most
+/// one deviation for the journal and one for each file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub enum Deviation {
@@ -26,7 +27,7 @@ pub enum Deviation {
         /// The file.
         inode: u64,
     },
-    /// Only the first of a file's dirty pages survive.
+    /// A file loses its dirty pages from `page` on. The earlier ones survive.
     Tail {
         /// The file.
         inode: u64,
@@ -37,7 +38,7 @@ pub enum Deviation {
     Page {
         /// The file.
         inode: u64,
-        /// That page.
+        /// The number of the page that keeps its old contents.
         page: u64,
     },
 }
@@ -66,7 +67,8 @@ impl Deviation {
 }
 
 impl Model {
-    /// The deviations for the journal and for each dirty file. The first of each list loses the most.
+    /// The possible deviations: one list for the journal and one for each dirty file. The first
+    /// deviation in each list loses the most.
     pub(crate) fn choices(&self) -> Vec<Vec<Deviation>> {
         let calls = || {
             self.journal
@@ -102,7 +104,8 @@ impl Model {
             .collect()
     }
 
-    /// The dirty pages that make a difference, of a file that some state can name.
+    /// The dirty pages of a file, except those that were overwritten with the same bytes. Empty if no crash state can
+    /// give the file a name.
     pub(super) fn changed_pages(&self, inode: Inode) -> Vec<(u64, DirtyPage)> {
         let (Some(status), Ok(live), Ok(durable)) = (
             self.files.get(&inode),
@@ -127,7 +130,8 @@ impl Model {
         self.choices().iter().map(|choices| choices[0]).collect()
     }
 
-    /// The same state, with a deviation for each file that loses data because it needs a lost change of the journal.
+    /// Returns `state` with its implied losses spelled out: a file whose data depends on a lost journal change gets a
+    /// deviation of its own.
     pub(crate) fn explicit(&self, state: &[Deviation]) -> Vec<Deviation> {
         let mut explicit = state.to_vec();
         let is_lost = |call| state.iter().any(|deviation| deviation.loses_change(call));

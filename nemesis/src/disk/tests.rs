@@ -1,4 +1,5 @@
-//! Small stories, and every state that each can leave. `ci/disk-model` compares the model with real file systems.
+//! Tests short scripts of calls against every state that each can leave. `ci/disk-model` compares the
+//! model with real file systems.
 
 use std::collections::BTreeSet;
 use std::path::Path;

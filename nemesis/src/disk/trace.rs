@@ -121,7 +121,8 @@ impl Trace {
     }
 }
 
-/// FUSE sends the first page of a write separately if the write covers only the end of that page, and it is not cached.
+/// Whether `call` and `next` look like two parts of one write. FUSE sends the first page of a write separately if that
+/// page is not cached and the write covers only its end.
 fn is_split(call: &Call, next: &Call) -> bool {
     let (
         Call::Write {
@@ -257,7 +258,7 @@ impl Paths {
     }
 }
 
-/// A disk after the first calls of a [`Trace`]. Clones share their data.
+/// The state of a disk after a prefix of a [`Trace`]'s calls. Clones share their data.
 #[derive(Clone, Debug)]
 pub struct Replay<'a> {
     trace: &'a Trace,
@@ -272,13 +273,14 @@ impl Replay<'_> {
         }
     }
 
-    /// The deviations for the journal and for each dirty file. A state takes at most one from each list. The first of
-    /// each list loses the most.
+    /// The possible deviations: one list for the journal and one for each dirty file. A state takes at most one from
+    /// each list. The first deviation in each list loses the most.
     pub fn choices(&self) -> Vec<Vec<Deviation>> {
         self.model.choices()
     }
 
-    /// The same state, with a deviation for each file that loses data because it needs a lost change of the journal.
+    /// Returns `state` with its implied losses spelled out: a file whose data depends on a lost journal change gets a
+    /// deviation of its own.
     pub fn explicit(&self, state: &[Deviation]) -> Vec<Deviation> {
         self.model.explicit(state)
     }
