@@ -232,7 +232,8 @@ fn killed_at_any_moment(cluster: &Cluster, folder: &Path) {
     let site = serde_json::json!({"project": {"project": cluster.project, "described": null}});
     let order = serde_json::json!({"site": site, "journal": journal});
     let mut struck = 0;
-    // The delay grows on a machine that is slow to inject the first fault.
+    // The longest delay before the kill. It grows whenever a kill finds no active fault, as on a machine that is slow
+    // to inject the first one.
     let mut latest = Duration::from_millis(500);
     for round in 0..rounds {
         let mut watchdog = Command::new(env!("CARGO_BIN_EXE_nemesis"))

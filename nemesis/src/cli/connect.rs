@@ -105,7 +105,8 @@ impl Connection {
     }
 
     fn of_site(site: &Site) -> anyhow::Result<Connection> {
-        // Reaching machines takes as long as the user's ssh timeouts allow; the warden exits when they expire.
+        // Only Docker gets a limit. Connecting to machines takes as long as the user's ssh timeouts allow, and the
+        // warden exits by itself when they expire.
         let limit = matches!(site, Site::Project { .. }).then_some(TIMEOUT);
         Connection::of_warden(&warden_folder(site), site, limit)
     }
@@ -191,7 +192,8 @@ pub(super) fn warden(site: &str) -> anyhow::Result<bool> {
         serde_json::from_str(site).map_err(|error| bad(format!("invalid cluster description: {error}")))?;
     let folder = warden_folder(&site);
     let journal = folder.join(JOURNAL_NAME);
-    // Random choices depend on the journal's fault IDs, so `--dry-run` shows what the next fault will do.
+    // The seed is fixed, so random choices depend only on the journal's fault IDs. That lets `--dry-run` show what the
+    // next fault will do.
     let nemesis = site.open(&journal, 0).map_err(bad)?;
     let watchdog = Watchdog::start(&site, &journal).context("starting the watchdog")?;
     serve(nemesis, &folder)?;
@@ -204,7 +206,7 @@ fn serve(nemesis: Nemesis, folder: &Path) -> anyhow::Result<bool> {
     let nemesis = Arc::new(Mutex::new(nemesis));
     let ticker = Ticker::start(Arc::clone(&nemesis))?;
     let server = Server::start(folder, Arc::clone(&nemesis))?;
-    // Faults end with their containers, so this also ends the warden of a cluster that was taken down.
+    // A fault ends when its containers are removed, so the warden also exits after its cluster is taken down.
     let mut needed = Instant::now();
     while needed.elapsed() < IDLE {
         std::thread::sleep(Duration::from_millis(200));

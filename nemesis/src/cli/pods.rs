@@ -33,7 +33,7 @@ pub(super) struct PodSite {
 impl PodSite {
     /// The pods that the command line names, if any. Before a fault, the user sees them and must agree.
     pub(super) fn of(args: &Args, injects: bool) -> anyhow::Result<Option<PodSite>> {
-        // As in `workloads run`.
+        // Accept `--cluster kubernetes` together with `--selector`, as `workloads run` does.
         let names_kubernetes = args.cluster.as_deref() == Some(Path::new("kubernetes"));
         if !args.pods.select_pods().map_err(bad)? {
             return Ok(None);
@@ -46,7 +46,8 @@ impl PodSite {
 
     fn find(flags: &PodFlags, injects: bool) -> Result<PodSite, PodsError> {
         let folder = folder(flags)?;
-        // A heal must reach its warden even while no pod matches.
+        // If a warden runs and nothing is injected, skip listing the pods: a heal must reach the warden
+        // even while no pod matches.
         let has_warden = Client::connect(&folder).is_ok();
         if has_warden && !injects {
             let (flags, nodes) = (flags.clone(), Vec::new());
@@ -81,7 +82,7 @@ impl PodSite {
         let pods = Pods::watch(selection);
         let mut nemesis = Nemesis::new(Box::new(pods.clone()), &self.folder.join(JOURNAL_NAME), 0)?;
         std::fs::write(self.folder.join(FLAGS), serde_json::to_vec(&self.flags)?)?;
-        // The journal's faults ended with the warden that injected them.
+        // Discard the faults in the journal: the agents undid them when the warden that injected them exited.
         nemesis.abandon()?;
         nemesis.define_action(DELETE_POD, move |node| pods.delete(node));
         Ok(nemesis)
@@ -98,7 +99,8 @@ impl std::fmt::Display for PodSite {
     }
 }
 
-/// Contexts of different kubeconfigs often share a name, so the file is part of the folder's name.
+/// The folder of the warden for these pods. Its name is a hash that includes `KUBECONFIG`, because contexts of
+/// different kubeconfigs often share a name.
 fn folder(flags: &PodFlags) -> Result<PathBuf, PodsError> {
     let kubectl = Kubectl::new(flags.context.as_deref(), flags.namespace.as_deref())?;
     let mut hasher = DefaultHasher::new();
@@ -106,7 +108,8 @@ fn folder(flags: &PodFlags) -> Result<PathBuf, PodsError> {
     Ok(state_folder().join(format!("pods-{:016x}", hasher.finish())))
 }
 
-/// A running warden keeps its flags, so it must not inject a fault that the user confirmed for another container.
+/// Checks that the running warden was started with the same container and image. It keeps its own flags, so otherwise
+/// it would inject a fault that the user confirmed for another container.
 fn require_same_flags(flags: &PodFlags, folder: &Path) -> Result<(), PodsError> {
     let text = std::fs::read(folder.join(FLAGS)).unwrap_or_default();
     let message = "an earlier command holds these pods with another --container or --image; use the same, or run \

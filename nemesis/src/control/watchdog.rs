@@ -98,7 +98,7 @@ fn heal(order: &Order) -> bool {
         SiteError::is_passing,
         |nemesis| match nemesis.heal() {
             Ok(_) => Ok(()),
-            // Nothing is left to heal.
+            // Ignore the error if the cluster is gone, because nothing is left to heal.
             Err(_) if order.site.is_gone().unwrap_or(false) => Ok(()),
             Err(error) => Err(error.into()),
         },

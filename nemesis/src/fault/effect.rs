@@ -166,7 +166,8 @@ impl Effect {
             | FaultKind::Upgrade { target }
             | FaultKind::Downgrade { target }
             | FaultKind::Wipe { target } => processes(target, ProcessChange::Kill, rng)?,
-            // The second target is known only after the leader is dead.
+            // Only the leader is resolved here. The second target, the candidate, is known only after
+            // the leader is dead.
             FaultKind::KillElection => processes(&Target::Leader, ProcessChange::Kill, rng)?,
             FaultKind::Pause { target } => processes(target, ProcessChange::Pause, rng)?,
             FaultKind::CrashLoop { target, up, down } => {

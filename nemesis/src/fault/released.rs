@@ -212,7 +212,8 @@ convert! {
     Membership { target, change },
 }
 
-/// The trigger is packed unchecked, so that an invalid one is still reported by [`Trigger::check`].
+/// Encodes `spec` as a target. The trigger is not validated here, so that [`Trigger::check`] can still
+/// report an invalid one.
 fn pack(spec: &FaultSpec) -> Target {
     let parts = (spec.trigger.clone().map(Fields::from), &spec.kind);
     let json = serde_json::to_string(&parts).expect("plain data");
@@ -350,8 +351,8 @@ impl Fault {
         spec.trigger.is_none() && spec.targets_others()
     }
 
-    /// The plain fault that its trigger led to in a recorded run. None if it has no trigger that fired, or if it
-    /// [targets the other nodes](Fault::targets_others).
+    /// The fault that was injected when the trigger fired in a recorded run, without the trigger. `None` if no trigger
+    /// fired, or if the fault [targets the other nodes](Fault::targets_others).
     pub fn untriggered(&self) -> Option<Fault> {
         let (trigger, fault) = self.trigger()?;
         let node = trigger.outcome?.node?;

@@ -106,7 +106,7 @@ impl fmt::Display for FaultSpec {
     }
 }
 
-// Derived code cannot both flatten `kind` and refuse unknown fields.
+// Implemented manually, because derived code cannot both flatten `kind` and refuse unknown fields.
 impl<'de> Deserialize<'de> for FaultSpec {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let mut json = serde_json::Value::deserialize(deserializer)?;

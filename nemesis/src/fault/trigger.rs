@@ -44,7 +44,8 @@ pub enum Event {
     },
 }
 
-/// Where a disk call stops until the fault is injected. On either side, the call has not returned to the node.
+/// Whether a trapped disk call waits for the fault before or after the disk performs it. In both cases the call has not
+/// returned to the node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]

@@ -52,7 +52,7 @@ impl Nemesis {
         }
     }
 
-    /// Activates a new fault of the clients of `nodes`, and waits until it has affected a request.
+    /// Passes a new client fault to the proxies, and waits until it has affected a request to one of `nodes`.
     pub(super) fn await_affected_request(&self, nodes: &[NodeId]) -> Probe {
         let counts = || {
             nodes

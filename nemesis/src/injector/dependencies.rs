@@ -12,15 +12,16 @@ use crate::fault::FaultKind;
 use crate::fault::effect::Effect;
 use crate::fault::node::NodeId;
 
-/// A node that exits again within this time has probably found its dependency still starting.
+/// If a node exits for lack of a dependency and exits again within this time, the second exit is excused too: the
+/// dependency was probably still starting.
 const RESTART_WINDOW: Duration = Duration::from_secs(5);
-/// The time from such an exit to the next start.
+/// The delay before restarting a node that exited for lack of a dependency.
 const RESTART_DELAY: Duration = Duration::from_millis(300);
 
 #[derive(Default)]
 pub(super) struct Dependencies {
     all: BTreeSet<NodeId>,
-    /// Those that are not members of the cluster.
+    /// The dependencies that are not members of the cluster.
     outside: BTreeSet<NodeId>,
     /// When a fault of a dependency last ended.
     returned: Option<Instant>,
@@ -29,7 +30,8 @@ pub(super) struct Dependencies {
 }
 
 impl Dependencies {
-    /// Whether `node` is faulted only by name, and may exit at any time.
+    /// Whether `node` is a dependency outside the cluster. Only faults that name it reach it, and it
+    /// may exit at any time.
     pub(super) fn is_outside(&self, node: &NodeId) -> bool {
         self.outside.contains(node)
     }
@@ -46,7 +48,8 @@ impl Dependencies {
         }
     }
 
-    /// An operator's action can crash a node by itself, so an earlier outage no longer excuses an exit.
+    /// Records an operator's action. An action can crash a node by itself, so an earlier outage of a dependency no
+    /// longer excuses an exit.
     pub(super) fn note_action(&mut self) {
         self.returned = None;
     }
@@ -59,8 +62,8 @@ impl Dependencies {
 }
 
 impl Nemesis {
-    /// Declares that other nodes depend on `node`. Unless it `is_member` of the cluster, only faults that name it
-    /// reach it, and its own exit is not a crash.
+    /// Declares that other nodes depend on `node`. If `is_member` is false, the node is outside the cluster: only
+    /// faults that name it reach it, and its own exit is not a crash.
     pub fn add_dependency(&mut self, node: &NodeId, is_member: bool) {
         self.dependencies.all.insert(node.clone());
         if !is_member {
@@ -86,7 +89,7 @@ impl Nemesis {
         }
     }
 
-    /// Whether `node` is a service outside the cluster that has exited by itself, as a migration does.
+    /// Whether `node` is a service outside the cluster that has exited by itself, such as a one-off migration job.
     pub(super) fn has_finished(&mut self, node: &NodeId) -> bool {
         self.dependencies.is_outside(node)
             && !self.held.contains_key(node)

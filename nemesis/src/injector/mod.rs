@@ -115,7 +115,7 @@ pub struct Nemesis {
     /// When each node's disk fault ended. An entry is removed once the node has survived for [`LAST_WORDS`], or was
     /// restarted.
     repaired_disks: BTreeMap<NodeId, Instant>,
-    /// Nodes whose last failing disk held their fsyncs.
+    /// Nodes whose most recent disk fault held their fsyncs. Only faults that may make a node exit count.
     stalled: BTreeSet<NodeId>,
     /// Nodes whose files were permanently damaged.
     damaged: BTreeSet<NodeId>,
@@ -148,7 +148,7 @@ impl DiskState {
     fn add(&mut self, kind: &FaultKind) {
         match kind {
             FaultKind::HoldFsync { .. } => self.holds_fsyncs = true,
-            // Bits are flipped once, and change no state.
+            // A bit flip happens once and is momentary, so it is not part of the desired state.
             FaultKind::Disk { disk, .. } if !kind.is_momentary() => self.faults.push(*disk),
             _ => {}
         }
@@ -167,8 +167,8 @@ struct Active {
     instances: Instances,
     /// Whether its undo has begun but not succeeded. It is no longer part of the desired state.
     withdrawn: bool,
-    /// When it became active; `None` during injection. A cycle starts only after verification, or a slow machine
-    /// could miss the first on phase.
+    /// When it became active; `None` during injection. The on/off cycle of a flap or a crash loop starts only after
+    /// verification, because a slow machine could otherwise miss the first on phase.
     since: Option<Instant>,
     until: Option<Instant>,
     /// Restarts still to come, soonest first.
@@ -268,12 +268,13 @@ impl Nemesis {
 
     /// Takes over a fault of an earlier nemesis, so that it can be undone. Its expiry time is kept.
     fn adopt(&mut self, Begun { entry, mut instances }: Begun) {
-        // Older journals name no instances.
+        // Older journals record no instances, so assume the current ones.
         if instances.is_empty() {
             instances = self.backend.instances();
         }
         for node in entry.effect.processes.keys() {
-            // A restart that was cut short left its node dead.
+            // A restart requires no state, but an interrupted one may have left its node dead. So treat
+            // the node as killed.
             let state = entry.effect.wants(node, Duration::ZERO).unwrap_or(KILLED);
             // A kill takes precedence over a pause.
             if self.held.get(node).is_none_or(|held| held.is_alive()) {
@@ -460,7 +461,8 @@ impl Nemesis {
         self.effect_for(&self.narrow(fault)?)
     }
 
-    /// Checks that `fault` is supported, and names its nodes if only some of the cluster's qualify.
+    /// Checks that `fault` is supported. For kinds that only some nodes qualify for (upgrades, downgrades and client
+    /// faults), also resolves the target among those nodes.
     fn narrow(&self, fault: &FaultSpec) -> Result<FaultKind, NemesisError> {
         let ability = fault.kind.needs();
         self.supports(fault)
@@ -744,7 +746,7 @@ impl Nemesis {
         let released = self.release(std::slice::from_ref(node), |_| true)?;
         let mut seen = Vec::new();
         let state = self.backend.state(node)?;
-        // Unless it is held down, it may have crashed since the last check.
+        // The node may have crashed since the last check, unless the nemesis is keeping it dead.
         if self.held.get(node).is_none_or(|held| held.is_alive()) {
             self.notice_death(node, state);
         }
@@ -884,7 +886,7 @@ impl Nemesis {
         // this reapplies all of them.
         let mut seen = self.enforce()?;
         seen.extend(self.change_members_back(&effect)?);
-        // A node that was started to rejoin may have to be dead under another fault.
+        // Enforce again: a node that was started so that it could rejoin may have to be dead under another fault.
         if !effect.members.is_empty() {
             seen.extend(self.enforce()?);
         }
@@ -1056,7 +1058,7 @@ impl Nemesis {
                     NodeState::Paused => self.backend.resume(node)?,
                     // A process started since the pause may be running while the rest of the node is still stopped.
                     NodeState::Running if was_paused => self.backend.resume(node)?,
-                    // A removed node would only exit again.
+                    // Do not start a node that was removed from the cluster: it would only exit again.
                     NodeState::Dead { .. } if self.is_removed(node) => return Ok(None),
                     NodeState::Dead { .. } => {
                         // It was only paused, so its exit is unexpected.
@@ -1076,7 +1078,7 @@ impl Nemesis {
         let held = self.held.insert(node.clone(), want);
         let is = self.backend.state(node)?;
         if held.is_none() {
-            // Report a crash just before this fault. Later it would look like a kill.
+            // If the node crashed just before this fault, report that now. Later it would look like our kill.
             self.notice_death(node, is);
         }
         match (want, is) {
@@ -1302,7 +1304,8 @@ impl Nemesis {
     /// enforcement restarts that node.
     fn notice_crashes(&mut self) {
         for node in self.backend.nodes().to_vec() {
-            // A replaced node may exit when a lagging member still takes it for its removed predecessor.
+            // Ignore a node that is being replaced. It may exit when a lagging member still takes it
+            // for its removed predecessor.
             if self.is_outside(&node) {
                 continue;
             }
@@ -1316,8 +1319,8 @@ impl Nemesis {
                 Ok(NodeState::Running) => {
                     self.crashed.remove(&node);
                     self.ended.remove(&node);
-                    // It was started again, so a later exit is a crash. A paused node stays held: it may only
-                    // seem to run.
+                    // If a killed node runs again and no fault applies to it, stop holding it, so that a later exit
+                    // counts as a crash. A paused node stays held, because it may only seem to run.
                     let was_dead = self.held.get(&node).is_some_and(|state| !state.is_alive());
                     if was_dead && self.desired_state(&node).is_none() {
                         self.held.remove(&node);
@@ -1387,8 +1390,8 @@ impl Nemesis {
         }
     }
 
-    /// The fault that allows a node to exit, if any, and whether it is certainly the cause. Damaged files are not:
-    /// they may be read at any time, or never.
+    /// The fault that allows a node to exit, if any, and whether it is certainly the cause. Damaged files are never a
+    /// certain cause, because the node may read them at any time, or never.
     fn reason_to_end(&self, node: &NodeId, status: Option<EndStatus>) -> Option<(&'static str, bool)> {
         // A panic, an abort or a fatal signal is not a deliberate exit. Some exit codes are ambiguous: a Go panic, for
         // example, exits with 2.
@@ -1456,7 +1459,7 @@ impl Nemesis {
     /// instances that exist now.
     ///
     /// # Errors
-    /// If the journal cannot be written. The faults are off the new instances even then.
+    /// If the journal cannot be written. Even then, the faults do not apply to the new instances.
     fn notice_removals(&mut self) -> Result<Instances, NemesisError> {
         let current = self.backend.instances();
         let mut changed: Vec<FaultId> = Vec::new();
@@ -1472,7 +1475,8 @@ impl Nemesis {
                 }
                 active.release(node);
             }
-            // It ends as any other fault does, because the remaining containers may still have its rules.
+            // Let the fault expire now, so that it is undone as usual: the remaining containers may
+            // still have its rules.
             if active.instances.is_empty() || active.is_spent() {
                 active.withdrawn = true;
                 active.until = Some(Instant::now());

@@ -72,7 +72,7 @@ impl Nemesis {
 
     /// Stops a node gracefully, and selects the version with which it starts again.
     pub(super) fn stop_node(&mut self, fault: &FaultKind, node: &NodeId) -> Result<Probe, NemesisError> {
-        // Held first, so that it is started again even if a later step fails.
+        // Mark the node as killed first, so that it is started again even if a later step fails.
         self.held.insert(node.clone(), KILLED);
         let version = self.next_version(fault, node);
         let mut seen = self.backend.terminate(node, version)?;

@@ -10,8 +10,8 @@ use std::process::Command;
 /// # Errors
 /// If the executable's path cannot be determined.
 pub fn this_program() -> io::Result<Command> {
-    // This link refers to the running image, whatever its path holds now. In the forked child it refers to
-    // the same image.
+    // This link refers to the running executable, even if another file is now at its path. The forked child, which
+    // resolves the link, still runs the same executable.
     let mut command = Command::new("/proc/self/exe");
     command.arg0(std::env::current_exe()?);
     Ok(command)

@@ -103,8 +103,8 @@ fn write(mut to: impl Write, message: &str) -> io::Result<()> {
     to.flush()
 }
 
-/// Disables further output after a failed write. Reports the error unless it is a broken pipe, for example if
-/// the disk is full.
+/// Disables further output after a failed write. A broken pipe is silent; any other error, such as a
+/// full disk, is reported.
 fn handle_write_result(outcome: io::Result<()>, gone: &AtomicBool) {
     let Err(error) = outcome else { return };
     if !gone.swap(true, Ordering::Relaxed) && error.kind() != io::ErrorKind::BrokenPipe {

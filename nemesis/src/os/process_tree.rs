@@ -35,7 +35,8 @@ pub struct ProcessTree {
 impl Default for ProcessTree {
     fn default() -> ProcessTree {
         ProcessTree {
-            // Unique among the labs that share a `/proc`, and never the value that means "unlimited".
+            // A random mark is unique among the labs that share a `/proc`. The shift keeps it from being the value that
+            // means "unlimited".
             mark: RandomState::new().hash_one(()) >> 2,
             network: None,
         }
@@ -51,11 +52,13 @@ impl ProcessTree {
         }
     }
 
-    /// Makes the command start the leader of this tree, in a process group of its own.
+    /// Sets up `command` so that its process becomes the leader of this tree: it gets the mark, and a
+    /// process group of its own.
     pub fn prepare(&self, command: &mut Command) {
         let mark = self.mark;
         let set_mark = move || {
-            // Under a lower hard limit there is no mark, and the other two rules remain.
+            // This fails if the hard limit is below the mark. Processes are then found only by
+            // namespace and by descent.
             let _ = getrlimit(Resource::RLIMIT_LOCKS)
                 .and_then(|(_, hard)| setrlimit(Resource::RLIMIT_LOCKS, mark, hard));
             Ok(())
@@ -177,7 +180,7 @@ impl NamespaceId {
 pub(crate) struct Process {
     pub(crate) shown: Pid,
     parent: Pid,
-    /// How many pid namespaces lie between that of `/proc` and ours.
+    /// How many levels our pid namespace lies below the one that `/proc` shows; 0 if they are the same.
     depth: usize,
 }
 
@@ -186,7 +189,8 @@ impl Process {
         NamespaceId::of_process(self.shown, kind) == Some(namespace)
     }
 
-    /// False if it may run in a sibling of our pid namespace, where its id would name another process of ours.
+    /// Whether we can safely signal it by pid. False if it may run in a sibling of our pid namespace, because its pid
+    /// there would refer to a different process in ours.
     pub(crate) fn is_addressable(&self) -> bool {
         self.depth == 0 || NamespaceId::of_process("self", "pid").is_some_and(|ours| self.is_in("pid", ours))
     }

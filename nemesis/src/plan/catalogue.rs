@@ -385,7 +385,7 @@ pub fn specs_named(name: &str) -> Option<Vec<FaultSpec>> {
         "lost-reply" => clients(ClientFault::LostReply),
         "hang-up" => clients(ClientFault::HangUp),
         "connection-reset" => clients(ClientFault::ConnectionReset),
-        // Longer than the clients' default timeout.
+        // The delay is longer than the clients' default timeout.
         "late-request" => clients(ClientFault::LateRequest {
             delay: Span::from_secs(3),
         }),
@@ -394,7 +394,7 @@ pub fn specs_named(name: &str) -> Option<Vec<FaultSpec>> {
             .into(),
         "upgrade" => vec![FaultKind::Upgrade { target: Target::One }],
         "downgrade" => vec![FaultKind::Downgrade { target: Target::One }],
-        // Always the same node: wiping one after another could destroy every copy.
+        // Always wipe the same node: wiping one node after another could destroy every copy of the data.
         "wipe" => vec![FaultKind::Wipe {
             target: Target::Named(vec![NodeId::numbered(1)]),
         }],

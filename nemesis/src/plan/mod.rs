@@ -350,8 +350,9 @@ impl FaultPlanOptions {
     }
 }
 
-/// The first round of families, reversed for popping: one of each kind, then the rest. A run may name many families
-/// of one kind and end before all are used. Skipping one of several kills is better than having no pause at all.
+/// The order of the families in the first round, reversed for popping: one family of each kind, then the rest. A run
+/// may name many families of one kind and end before all are used. With this order it skips one of several kills, for
+/// example, rather than its only pause.
 fn first_turns(families: &[Vec<FaultSpec>], rng: &mut ChaCha8Rng) -> Vec<usize> {
     let mut turns: Vec<usize> = (0..families.len()).collect();
     turns.shuffle(rng);

@@ -178,7 +178,7 @@ fn faults_by_hand() {
     playground.says(&["status"], "3 nodes");
     kill(Pid::from_raw(playground.lab.id() as i32), Signal::SIGKILL).expect("our child");
     playground.lab.wait().expect("our child");
-    // The runner inside dies a moment later.
+    // Poll, because the lab's runner dies a moment after the outer process.
     let deadline = Instant::now() + TIMEOUT;
     while playground.run(&["status"]).status.code() != Some(254) {
         assert!(Instant::now() < deadline, "it still answers");

@@ -324,7 +324,7 @@ fn killed_at_any_moment(scene: &Scene) {
         let victim = pids.get(rng.random_range(0..3.min(pids.len().max(1)))).copied();
         let victim = victim.unwrap_or(Pid::from_raw(child.id() as i32));
         let _ = kill(victim, Signal::SIGKILL);
-        // The victim may have been a node, whose death does not end the lab.
+        // Also kill the outer process, because the victim may have been a node, whose death does not end the lab.
         let _ = kill(Pid::from_raw(child.id() as i32), Signal::SIGKILL);
         wait(&mut child);
         scene.wait_until_gone();

@@ -13,7 +13,7 @@ use nemesis::{Nemesis, NodeId, NodeState};
 use crate::node::ask;
 
 const PORT: u16 = 7000;
-/// Where the other process listens.
+/// The port of the node's second process.
 const SECOND: u16 = 7001;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -27,7 +27,8 @@ pub(crate) fn play(lab: &Lab, folder: &Path) {
     }
 }
 
-/// `start` makes the node start its second process, which calls itself `name`.
+/// Pauses and kills a node that has two processes. `start` is the request that makes the node start the second one,
+/// whose name is `name`.
 fn pause_and_kill(lab: &Lab, folder: &Path, start: &str, name: &str) {
     let n1 = NodeId::numbered(1);
     let mut nemesis = Nemesis::new(Box::new(lab.backend()), &folder.join("journal"), 1).expect("a nemesis");

@@ -57,8 +57,8 @@ impl Scene {
         let backend = Paper::over(&self.nodes, &self.sheet);
         let mut nemesis = Nemesis::new(Box::new(backend), &self.journal(), 1).expect("a nemesis");
         nemesis.set_asker(self.store.admin_client(&self.nodes, requests));
-        // Tests with a rejected member wait this long. It must still suffice for an accepted one on a busy
-        // machine.
+        // Keep this timeout short, because tests with a rejected member wait for all of it. It must still suffice for
+        // an accepted member on a busy machine.
         nemesis.set_member_patience(Duration::from_secs(2));
         let records = Arc::clone(&self.records);
         nemesis.observe(move |record| records.lock().push(record.clone()));
@@ -157,7 +157,7 @@ fn who_was_taken_in_late_keeps_his_data() {
     for json in [REPLACE, REMOVE] {
         nemesis.apply(&fault(json)).expect("it is out, at least");
     }
-    // The unacknowledged requests take effect after all.
+    // Simulate that the failed requests to add the nodes back took effect after all.
     for node in ["n2", "n3"] {
         scene.store.members.lock().insert(node.to_owned());
     }
@@ -246,7 +246,7 @@ fn who_is_paused_and_seems_to_run_is_resumed() {
             .expect("pauses");
         assert!(paused.bit, "{paused:?}");
         scene.sheet.lock().visited.insert(n(2));
-        // In the first round, the resume fails at first.
+        // In the first round only, the first two attempts to resume the node fail.
         let resumed = scene.sheet.lock().count("resume n2");
         let fails = 2 * u32::from(resumed == 0);
         scene.sheet.lock().failing.insert("resume n2".to_owned(), fails);
