@@ -172,8 +172,8 @@ impl Cut {
 struct Span<'c> {
     cut: &'c Cut,
     times: &'c FxHashMap<u64, Nanos>,
-    /// The time of the last event in the index range. An invocation may precede a completion with the same
-    /// timestamp, so events with equal times are never separated.
+    /// The time of the last event in the index range. Later events with the same time are kept too, because an
+    /// invocation among them may be ordered before a completion that is in the range.
     last_instant: Option<Nanos>,
 }
 

@@ -5,8 +5,11 @@ use rustc_hash::FxHashMap;
 use crate::history::{Event, EventKind, Header, Process, Value, by_name};
 use crate::verdict::{AnomalyKind, ConsistencyModel};
 
-/// Turns numeric account names, which JSON stores as strings, into numbers. Gives a missing account the header's
-/// `untouched-balance`, unless a transfer involving it completed before the read began: that nil is a violation, and stays.
+/// Turns numeric account names, which JSON stores as strings, into numbers, and replaces nil balances with the
+/// header's `untouched-balance`.
+///
+/// A nil is kept if a transfer involving the account completed before the read began, and the header's consistency
+/// model does not allow stale reads. Such a nil is a violation, which the conversion must preserve.
 pub(super) fn as_in_jepsen(header: &Header, events: &mut [Event]) {
     let untouched = header
         .other
@@ -60,7 +63,7 @@ fn numeric(account: &Value) -> Value {
         .as_str()
         .and_then(|name| name.parse().ok())
         .map(Value::Int);
-    // "07" is another account than 7.
+    // Convert only if the number prints as the same name: "07" and 7 are different accounts.
     number
         .filter(|number| by_name(number.clone()) == *account)
         .unwrap_or_else(|| account.clone())

@@ -1,8 +1,9 @@
 //! Rewrites a history of registers as one register that Knossos's `cas-register` model checks correctly.
 //!
-//! Knossos knows one register, three functions, and takes a read of nil as no observation. So the keys follow each
-//! other, each starting with a write of its initial value, and every value becomes `[key value]`. No value is nil then,
-//! and an indeterminate write that takes effect during a later key's turn explains none of that key's reads.
+//! That model has one register and three functions, and treats a read of nil as having observed nothing. So the keys'
+//! histories are concatenated, each starting with a write of its initial value, and every value becomes
+//! `[key value]`. As a result no value is nil, and an indeterminate write that takes effect during a later key's part
+//! cannot explain any of that key's reads.
 
 mod appends;
 
@@ -149,7 +150,8 @@ fn calls<'a>(events: &'a [Event], weakened: &mut usize) -> Result<Vec<Call<'a>>,
     Ok(calls)
 }
 
-/// The values of one key that an operation depends on. Reports each to `appends`.
+/// The values of one key that some operation depends on. Also passes each to `appends`, which records how it was
+/// built.
 fn needed_values(calls: &[Call<'_>], appends: &mut Appends) -> Result<FxHashSet<Value>, ConvertError> {
     // Each value to explain, and whether the register certainly held it. The certain ones are taken first.
     let mut pending: VecDeque<(Value, bool)> = VecDeque::new();
@@ -217,7 +219,7 @@ impl Register {
                 Action::Cas(expected, new) => ("cas", cas(expected, new), needed.contains(new)),
                 Action::Append(suffix) => match appends.step(suffix) {
                     Some((before, after)) => ("cas", cas(before, after), true),
-                    // Its result was never observed, so any value that no read returns can stand for it.
+                    // No operation observed the result of this append, so write a placeholder that no read returns.
                     None => {
                         let unread = [key.cloned().unwrap_or_default(), "unread".into(), suffix.clone()];
                         ("write", Value::List(unread.into()), false)
@@ -227,7 +229,7 @@ impl Register {
             let process = match (call.completion, call.invocation.process) {
                 (Some(_), Process::Client(process)) => process,
                 _ if is_needed => self.fresh_process(),
-                // It can explain nothing, and each indeterminate operation doubles Knossos's search.
+                // Omit an indeterminate operation that nothing depends on, because each one doubles Knossos's search.
                 _ => continue,
             };
             let input = if f == "read" { Value::Nil } else { value.clone() };

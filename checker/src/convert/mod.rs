@@ -173,8 +173,8 @@ fn settled_init(history: &History, options: &CheckOptions, model: ModelName) -> 
     check(history, &options).map_or(init.value, |analysis| analysis.init)
 }
 
-/// Sets the completion value of every write of nil to nil. Some EDN logs give the written value only in the
-/// completion, so any other response would be mistaken for it.
+/// Clears the response to every write of nil. Some EDN logs give the written value only in the completion, so a
+/// reader would mistake any other response for the written value.
 pub(crate) fn hush(events: &mut [Event]) {
     let mut of_nil: FxHashSet<Process> = FxHashSet::default();
     for event in events {

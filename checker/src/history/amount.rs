@@ -45,7 +45,7 @@ impl Amount {
         Some(Amount::from(whole.parse::<i64>().ok()?) + Amount(sign * ((tenths + 5) / 10)))
     }
 
-    /// By how much two amounts of a bank's history may differ and count as equal.
+    /// The amount by which two amounts in a bank's history may differ and still count as equal.
     ///
     /// It is zero unless some balance or transfer shows a rounding error, as 0.30000000000000004 does. The store then
     /// adds in floating point, and its sums drift in proportion to its largest amount.
@@ -81,7 +81,8 @@ impl Amount {
         if !rounded {
             return Amount::ZERO;
         }
-        // Errors of half a unit in the last place add up like a random walk; this is several times their usual sum.
+        // Each addition errs by up to half a unit in the last place, and the errors add up like a random walk. The
+        // tolerance is several times their typical sum.
         let epsilon = if single { f32::EPSILON.into() } else { f64::EPSILON };
         let drift = 4.0 * epsilon * largest * (history.len() as f64).sqrt();
         Amount((drift.max(1e-6) * ONE as f64) as i128)
@@ -102,7 +103,7 @@ fn float(value: &Value) -> Option<f64> {
     number.is_finite().then_some(number)
 }
 
-/// Whether a number has more digits than a typed amount.
+/// Whether a number has more digits than a real amount would have, which indicates a floating-point rounding error.
 fn is_rounded(number: f64) -> bool {
     let text = number.abs().to_string();
     let parts = text.split_once('.');

@@ -43,9 +43,9 @@ pub(crate) struct Builder {
     /// The approximate number of bytes in use that [`Builder::bytes`] does not count.
     pub(crate) unpooled: usize,
     open: OpenOperations,
-    /// Per function: for writes, the mismatch between invocation and `ok` that the header's model forbids.
+    /// For each function: what its `ok` must not report under the header's model, if the function is a write.
     forbidden: Vec<Option<Forbidden>>,
-    /// Per function: whether the written value may appear only in the completion.
+    /// For each function: the part of its request that may appear only in the completion.
     late_inputs: Vec<Late>,
     /// The last operation that each process completed among the first `indexed` events of the current instant (the
     /// events that share the latest timestamp). It is filled lazily, because most instants have one event.
@@ -62,7 +62,8 @@ pub(crate) struct Builder {
     next_place: u32,
     /// The operation that was invoked or completed last.
     last: Option<OpId>,
-    /// If enabled, the events of ended instants in their final order, as (operation, is completion).
+    /// The events of ended instants in their final order, as (operation, is completion). `None` unless
+    /// [`Builder::note_order`] was called.
     passed: Option<Vec<(OpId, bool)>>,
     /// The approximate size of error strings and unrecognized fields, in bytes.
     pub(super) words: usize,

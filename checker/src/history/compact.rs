@@ -132,7 +132,8 @@ impl Builder {
         for at in 0..ties.len() {
             let before = ties[at].1;
             let margin = &margins[before.0 as usize];
-            // If an operation has a nonzero duration, its predecessor belongs to an earlier instant.
+            // Bridge over a dropped operation only if it has zero duration. Otherwise its own predecessor belongs to
+            // an earlier instant.
             if ids[before.0 as usize] == NEVER
                 && margin.invoked_at == margin.completed_at
                 && let Ok(earlier) = ties[..at].binary_search_by_key(&before, |&(later, _)| later)

@@ -41,7 +41,7 @@ pub struct Header {
 }
 
 impl Header {
-    /// Whether the operations are a user's own, so that a reader must not guess what their values mean.
+    /// Whether the model is a user's own program. A reader must then not guess what the values mean.
     pub(crate) fn names_program(&self) -> bool {
         self.model.as_deref() == Some("program")
     }

@@ -6,7 +6,8 @@ use std::sync::OnceLock;
 
 use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit};
 
-/// The default memory limit in bytes. A check must end as unknown before it is killed or starves other processes.
+/// The default memory limit in bytes. It makes a check end as unknown before the check is killed or starves other
+/// processes.
 ///
 /// It is three quarters of what is free in the system and the container, and at most half of what `ulimit -v` and
 /// `ulimit -d` leave, because a table that grows reserves twice its size.

@@ -85,7 +85,8 @@ pub struct History {
     pub(crate) functions: Vec<Name>,
     pub(crate) nodes: Vec<String>,
     pub(crate) errors: Vec<String>,
-    /// Pairs (operation, operation of the same process that completed before it in the same instant).
+    /// Ties, as pairs (later, earlier): one process completed the earlier operation and invoked the later one at the
+    /// same time.
     pub(crate) same_instant: Vec<(OpId, OpId)>,
     pub(crate) nemesis: Vec<Event>,
     /// Unknown fields of invocations and completions, by the index of their event.

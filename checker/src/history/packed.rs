@@ -26,7 +26,7 @@ const STR: u8 = 0xf0;
 const BIG: u8 = 0xf2;
 const LIST: u8 = 0xf4;
 const MAP: u8 = 0xf6;
-/// Added to the last four tags where the size does not fit one byte.
+/// Added to the tags `STR`, `BIG`, `LIST` and `MAP` if the size does not fit in one byte.
 const LONG: u8 = 1;
 /// The size in bytes of a tag with its count and size fields.
 const SHORT_HEAD: usize = 3;

@@ -13,8 +13,8 @@ impl History {
             })
     }
 
-    /// Whether the values are pairs, and some operation makes no sense otherwise: a read invoked with `[key nil]`, or a
-    /// cas with `[key [expected new]]`.
+    /// Whether the values are `[key value]` pairs. Some operation must make sense only that way: a read invoked with
+    /// `[key nil]`, or a cas with `[key [expected new]]`.
     pub(crate) fn is_independent(&self) -> bool {
         let shows_key = |operation: Operation<'_>| {
             let Some((key, value)) = self.pool.pair(operation.record().input) else {

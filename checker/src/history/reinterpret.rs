@@ -71,8 +71,9 @@ impl History {
         self
     }
 
-    /// A register write for which [`History::with_completed_writes`] matters: its completion has a value that was
-    /// observed afterwards, that no invocation writes, and that is none of the possible `initial` values.
+    /// Finds a register write for which [`History::with_completed_writes`] matters. The value in its completion was
+    /// observed afterwards, although no invocation writes that value and it is not one of the possible `initial`
+    /// values.
     pub fn ambiguous_write(&self, initial: &[Value]) -> Option<Operation<'_>> {
         let mut completed: FxHashMap<(Word, Value), Operation<'_>> = FxHashMap::default();
         for op in self.operations() {
@@ -81,7 +82,7 @@ impl History {
                 completed.entry((op.key_word(), op.output())).or_insert(op);
             }
         }
-        // Appends build values that no invocation names.
+        // Give up if there are appends, because they produce values that appear in no invocation.
         if completed.is_empty() || self.knows("append") {
             return None;
         }

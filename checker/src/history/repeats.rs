@@ -10,9 +10,10 @@ use super::{Flaw, Form, History, HistoryError, OpId, Outcome, Value};
 /// What the `ok` of a write must not do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Forbidden {
-    /// Supply a value that the invocation left nil. A model that uses the invocation would treat the write as nil.
+    /// It must not supply a value where the invocation had nil, because a model that uses the invocation would treat
+    /// the write as a write of nil.
     Filling,
-    /// Supply such a value, or report a different cas pair than the invocation.
+    /// As for `Filling`, and it must not report a different cas pair than the invocation either.
     Exchanging,
 }
 
@@ -40,8 +41,9 @@ pub(super) enum Late {
     Steps,
 }
 
-/// Some logs record the written value only in the completion. In Ordeal's format the invocation of a register write
-/// always has the value, so null there means a write of null.
+/// The part of a request for `f` that this format may record only in the completion. Some imported logs do that with
+/// the written value. In Ordeal's format the invocation of a register write always has the value, so null there means
+/// a write of null.
 pub(super) fn late_input(form: Form, f: &str) -> Late {
     match f {
         "txn" => Late::Steps,
@@ -58,7 +60,8 @@ pub(super) fn recover_request(pool: &mut Pool, asked: Word, output: Word) -> Opt
     let open = match pool.parts(asked) {
         Parts::Shared(Value::Nil) => true,
         Parts::Shared(steps) => steps.as_list()?.is_empty() || steps.as_list()?.iter().any(is_open),
-        // A two-step transaction. Each write step is a list of three, so it is interned.
+        // A transaction of two steps is stored as a pair. A write step is a list of three, so it is an interned
+        // value, not another pair.
         Parts::Pair(one, two) => [one, two]
             .into_iter()
             .any(|step| matches!(pool.parts(step), Parts::Shared(step) if is_open(step))),

@@ -15,7 +15,7 @@ pub(crate) struct Subhistories {
 }
 
 impl Subhistories {
-    /// Splits a history by key, unless operations touch several keys at once.
+    /// Splits a history by key, unless `whole` is set because operations touch several keys at once.
     pub(crate) fn of(history: &History, whole: bool) -> Subhistories {
         match whole {
             true => Subhistories::whole(history),
@@ -260,9 +260,9 @@ impl<'a> Moments<'a> {
         !self.history.same_instant.is_empty()
     }
 
-    /// Follows the ties of `op` backwards, and returns the first result of `call` that is not `None`. This finds
-    /// the latest relevant operation that the same process completed in the instant in which it invoked `op`, if
-    /// the event order does not already express that.
+    /// Walks backwards through the operations that the process of `op` completed at the very time at which it invoked
+    /// `op`, and returns the first result of `call` that is not `None`. It follows only the recorded ties, which are
+    /// the cases in which the event order does not express process order.
     #[inline]
     pub(crate) fn after<T>(&self, op: OpId, call: impl Fn(OpId) -> Option<T>) -> Option<T> {
         let ties = &self.history.same_instant;
@@ -272,7 +272,7 @@ impl<'a> Moments<'a> {
             if let Some(call) = call(op) {
                 return Some(call);
             }
-            // If an operation has a nonzero duration, its predecessor belongs to an earlier instant.
+            // Stop at an operation with a nonzero duration: its predecessor belongs to an earlier instant.
             let margin = self.operation(op).margin();
             if margin.invoked_at < margin.completed_at {
                 break;

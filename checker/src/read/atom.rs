@@ -2,8 +2,8 @@
 
 use crate::history::{Real, Value};
 
-/// Parses a word as a literal or number; `None` for a symbol. Unless `keeps_floats`, `5.0` and `5.00M` are `5`,
-/// because a database driver may return either for the integer that was written.
+/// Parses a word as a literal or number; `None` for a symbol. Unless `keeps_floats` is set, `5.0` and `5.00M` are
+/// read as `5`, because a database driver may return either for the integer that was written.
 pub(super) fn atom(word: &str, keeps_floats: bool) -> Option<Value> {
     match word {
         "nil" => return Some(Value::Nil),

@@ -15,7 +15,7 @@ const EXPORT: &str = "export it as CSV or JSON";
 const RECODE: &str = "save it as UTF-8";
 const USE_EDN: &str = "use the run's history.edn";
 
-/// The offset and the bytes that identify a format, its name, and what to do.
+/// Formats that cannot be read, as (offset of the magic bytes, magic bytes, name, advice for the user).
 const UNSUPPORTED: [(usize, &[u8], &str, &str); 21] = [
     (0, b"\xff\xfe\0\0", "UTF-32 text", RECODE),
     (0, b"\0\0\xfe\xff", "UTF-32 text", RECODE),
@@ -66,7 +66,8 @@ impl Encoding {
         let has =
             |offset: usize, magic: &[u8]| first.get(offset..).is_some_and(|rest| rest.starts_with(magic));
         let mut formats = UNSUPPORTED.into_iter();
-        // A tar archive begins with a file name, which may be one letter and three zeros.
+        // Search from the end of the table, so that tar is tried before UTF-32. A tar archive begins with a file
+        // name, and one letter followed by three zeros looks like UTF-32.
         if let Some((_, _, name, advice)) = formats.rfind(|&(offset, magic, ..)| has(offset, magic)) {
             let problem = format!("{name} is not supported; {advice}");
             return Err(io::Error::new(io::ErrorKind::InvalidData, problem));

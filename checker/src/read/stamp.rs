@@ -8,7 +8,7 @@ use std::time::UNIX_EPOCH;
 use super::atom::atom;
 use crate::history::{Nanos, Real, Value};
 
-/// A time in billionths of the file's unit. A date counts nanoseconds since 1970.
+/// A time in billionths of the file's unit. For a date, that unit is the nanosecond, counted from 1970.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Stamp(i128);
 
@@ -22,7 +22,8 @@ impl Unit {
     /// The unit of integer times.
     pub(super) const NANOSECONDS: Unit = Unit(BILLION);
 
-    /// The unit for fractional times of about this size: the longest for which their nanoseconds fit in 64 bits.
+    /// Guesses the unit of fractional times of about this size: the longest of seconds, milliseconds, microseconds
+    /// and nanoseconds for which the time, converted to nanoseconds, fits in 64 bits.
     pub(super) fn of_fractional(stamp: Stamp) -> Unit {
         let fits = |unit: &i128| stamp.0.abs() / unit < 10 * BILLION * BILLION;
         Unit([1, 1_000, 1_000_000].into_iter().find(fits).unwrap_or(BILLION))
@@ -105,7 +106,8 @@ pub(super) fn displayed(value: &Value) -> Option<Nanos> {
         return u64::try_from(*number).ok().map(Nanos);
     }
     let stamp = Stamp::of(value)?;
-    // A small float that happens to be whole counts seconds like its neighbours; a large one counts nanoseconds.
+    // A small float such as 3.0 is taken as seconds, like the fractional times around it. Any other whole number is
+    // taken as nanoseconds.
     let is_small = matches!(value, Value::Float(Real(number)) if *number < 1e5);
     stamp.nanos(match stamp.is_whole() && !is_small {
         true => Unit::NANOSECONDS,

@@ -14,7 +14,7 @@ use crate::model::appended;
 /// The appends to one key.
 pub(super) struct Appends {
     init: Value,
-    /// The initial and the written values, by the text that an append continues.
+    /// The values that appends may start from (the initial value and the written ones), keyed by their text.
     bases: FxHashMap<String, FxHashSet<Value>>,
     /// The values before and after the append of each suffix, once they are known.
     steps: FxHashMap<String, Option<(Value, Value)>>,
@@ -73,8 +73,11 @@ impl Appends {
         self.steps.get(&text(suffix))?.as_ref()
     }
 
-    /// Records the appends that built `observed`, and returns the value that they started from. An append keeps the first
-    /// place that was found for it: a second one is a violation, and stays one because no cas produces that value.
+    /// Records the appends that built `observed`, and returns the value that they started from.
+    ///
+    /// Each append keeps the first before and after values that were found for it. If `observed` shows the same
+    /// append at another position, the history is invalid. The converted history is then invalid too, because no cas
+    /// produces `observed`.
     pub(super) fn explain(&mut self, observed: &Value, certain: bool) -> Result<Option<Value>, ConvertError> {
         let Some(whole) = observed.as_str().filter(|_| !self.steps.is_empty()) else {
             return Ok(None);

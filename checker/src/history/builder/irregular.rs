@@ -27,12 +27,12 @@ pub(crate) struct Irregular {
     pub(super) backwards: Option<u64>,
 }
 
-/// What orders events whose times are not in the order of the file.
+/// How to order the events of a file in which time goes backwards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OrderBy {
-    /// Their indexes, as in Jepsen.
+    /// By index, as in Jepsen.
     Index,
-    /// Their times, as in the concatenated logs of several clients.
+    /// By time, as for the concatenated logs of several clients.
     Time,
 }
 
@@ -80,7 +80,7 @@ fn is_client_function(f: &str) -> bool {
     reads(f) || writes(f) || OTHERS.contains(&f)
 }
 
-/// The value of the invocation that a completion implies.
+/// Derives the argument of a missing invocation from the value in its completion.
 pub(crate) fn request_of(pool: &mut Pool, f: &str, result: Word) -> Word {
     let has_steps = || {
         let value = pool.value(result);
@@ -99,7 +99,7 @@ fn is_uninvoked(operation: Operation<'_>) -> bool {
 }
 
 impl Builder {
-    /// The process that a name stands for. A name of digits is that number.
+    /// The process id for a name. A name that is a plain number stands for that id; other names get provisional ids.
     pub(crate) fn process_named(&mut self, name: &str) -> ProcessId {
         if let Some(id) = name
             .parse()
@@ -247,7 +247,8 @@ impl Irregular {
         history.nemesis.extend(events);
     }
 
-    /// Makes times and order agree.
+    /// Repairs a history in which time goes backwards on `line`: either raises the times to follow the indexes, or
+    /// sorts the entries by time.
     fn order_times(
         &self,
         history: &mut History,

@@ -431,7 +431,8 @@ fn event<R: Read>(
     let (mut process, mut process_name) = (Process::Client(ProcessId(0)), None);
     let (mut kind, mut f, mut index, mut has_value) = (None, Value::Nil, None, false);
     let mut event = Event::new(0, Nanos(0), ProcessId(0), EventKind::Info, "", Value::Nil);
-    // The first inexact form in a field that affects the verdict. It is an error unless this is a nemesis event.
+    // The first form in a verdict-relevant field that could be read only approximately. It is an error unless this is
+    // a nemesis event.
     let mut defect = None;
     parser.skip();
     while !parser.closes('}', opened, 0)? {

@@ -444,7 +444,8 @@ impl<R: Read> Parser<R> {
                         return Ok(Value::from(&*String::from_utf8_lossy(&text)));
                     }
                 }
-                // Without its end, the form must not swallow the events that follow.
+                // `:process` means that the next event has begun and the form was never closed. Stop, so that it does
+                // not swallow the events that follow.
                 b's' if text.ends_with(b":process") => break,
                 _ => {}
             }
@@ -544,7 +545,7 @@ impl<R: Read> Parser<R> {
             match self.char()? {
                 None => return Ok(()),
                 Some(next) if next.is_ascii() && ends_word(next as u8) => return Ok(()),
-                // The buffer was refilled.
+                // The scan stopped only because the buffer ended. It has been refilled, so continue.
                 Some(next) if next.is_ascii() => {}
                 Some(next) if next.is_whitespace() => return Ok(()),
                 Some(next) => {
@@ -586,7 +587,7 @@ impl<R: Read> Parser<R> {
                     let escaped = self.escape()?;
                     text.extend_from_slice(escaped.encode_utf8(&mut [0; 4]).as_bytes());
                 }
-                // The buffer was refilled.
+                // The scan stopped only because the buffer ended. It has been refilled, so continue.
                 Some(_) => {}
             }
         }
@@ -668,7 +669,7 @@ const EMPTY_KEYWORD: &str = "a keyword without a name";
 /// `#:sql{:state 1}` is `{:sql/state 1}`.
 fn in_namespace(namespace: &str, map: Value) -> Value {
     let Value::Map(entries) = map else { return map };
-    // Each key gets a copy, so a long namespace would multiply the size of the text.
+    // Truncate the namespace: each key gets a copy, so a long one would multiply the memory used.
     let namespace: String = namespace.chars().take(128).collect();
     Value::map(entries.into_iter().map(|(key, value)| match key.as_str() {
         Some(name) if !name.contains('/') => (Value::from(format!("{namespace}/{name}")), value),

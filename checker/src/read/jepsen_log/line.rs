@@ -56,7 +56,7 @@ impl Line<'_> {
             };
         }
         match columns(line) {
-            // A line of a map that the analysis prints.
+            // Not an operation, but a line of a map that Jepsen's analysis printed.
             Ok(Some(Columns { process, .. })) if process.ends_with(":type") => Line::Other,
             Ok(Some(columns)) => Line::Bare(columns),
             Ok(None) => of_other_logger(line).map_or(Line::Other, Line::Logged),
@@ -78,7 +78,7 @@ fn message(line: &str) -> Option<&str> {
             .starts_with([':', ' ', '\t', ']', ',', ';'])
             .then_some((at, after))
     })?;
-    // The error of an operation in `history.txt` may mention the logger.
+    // If a whole operation precedes the logger's name, this is a `history.txt` line whose error mentions the logger.
     if TYPE.find(&prefix[..at]).is_some() && matches!(columns(&line[..at]), Ok(Some(_))) {
         return None;
     }

@@ -125,7 +125,8 @@ struct Log<'a> {
     builder: Builder,
     tuples: Tuples,
     layout: Option<Layout>,
-    /// The first line and the count of operations without a logger name in a log. An analysis may quote these.
+    /// Operations that lack a logger name although the earlier ones had it, as (line of the first, count). They may
+    /// be quotations in the analysis that ends a log.
     quoted: Option<(u64, u64)>,
     /// Whether the last operation has an error, whose text may take more lines.
     in_error: bool,
@@ -266,7 +267,8 @@ impl Log<'_> {
         Ok(self.builder.history.pool.add(value))
     }
 
-    /// A last line without a newline may be truncated. Rejects it if it reads a prefix of a known value.
+    /// Checks a last line that has no newline and so may be truncated. Rejects it if it is a read whose result is a
+    /// proper prefix of a value in the history.
     fn allow_missing_newline(&mut self, columns: Columns<'_>, line: u64) -> Result<(), Flaw> {
         let Columns { kind, f, rest, .. } = columns;
         let is_extension = |value: &Value| {

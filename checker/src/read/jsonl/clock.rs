@@ -12,13 +12,13 @@ pub(crate) enum Clock {
     NotSeen,
     /// Whole nanoseconds.
     Given,
-    /// Some times have a fraction, so all of them count a longer unit.
+    /// Some times have a fraction, so all times are taken to be in this unit, such as seconds.
     Fractional(Unit),
     /// There are no times, so each event gets its line number as a distinct time.
     Missing,
 }
 
-/// Longer lines are not parsed twice to find the unit.
+/// Lines of this many bytes or more are skipped when inferring the unit, to avoid parsing them twice.
 const LONGEST_SAMPLE: usize = 1 << 20;
 
 impl Clock {

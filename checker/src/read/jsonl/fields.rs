@@ -84,7 +84,7 @@ impl Fields {
         Ok(())
     }
 
-    /// Makes `5.0` the same value as `5`, as most languages have it.
+    /// Converts whole floats to integers, so that `5.0` equals `5`, as it does in most languages.
     pub(super) fn equate_whole_numbers(&mut self) {
         fn equate(value: &mut Value) {
             match value {
@@ -151,7 +151,8 @@ impl Fields {
     }
 }
 
-/// Whether an event must have a value. If a write's invocation had none, the response could be mistaken for it.
+/// Whether an event must have a value. A write's invocation must, because otherwise the response could be mistaken
+/// for the written value.
 pub(super) fn must_say_value(kind: EventKind, f: &str) -> bool {
     kind == EventKind::Invoke && writes(f)
 }

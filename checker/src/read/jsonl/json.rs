@@ -24,7 +24,7 @@ impl Value {
     }
 }
 
-/// Parses all of `bytes` with the seed that `seed` builds around a reader of values.
+/// Parses all of `bytes`. For each pass, `seed` builds the serde seed from that pass's [`ValueReader`].
 pub(super) fn parse<'de, S: DeserializeSeed<'de>>(
     bytes: &'de [u8],
     seed: impl Fn(ValueReader) -> S,
@@ -35,7 +35,8 @@ pub(super) fn parse<'de, S: DeserializeSeed<'de>>(
         json.end().map(|()| parsed)
     };
     pass(false).or_else(|first| match pass(true) {
-        // The second pass skips to the end of a value before it looks at its depth.
+        // The second pass skips to the end of a value before it checks the depth, so it may fail at the end of the
+        // input instead. Report the excessive nesting that the first pass found.
         Err(second) if second.is_eof() && first.to_string().starts_with("recursion") => Err(too_deep()),
         second => second,
     })

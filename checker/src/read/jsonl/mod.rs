@@ -207,7 +207,7 @@ impl<'a> JsonLines<'a> {
         Ok(None)
     }
 
-    /// What orders the events if their times do not: the index, if the first event has one.
+    /// How to order the events if time goes backwards: by index if the first event has one, or else by time.
     fn order(&self) -> OrderBy {
         let lines = self.first.as_ref().map(|(block, from)| &block.bytes[*from..]);
         let first = lines.and_then(|lines| lines.split(|&byte| byte == b'\n').next());

@@ -35,7 +35,8 @@ impl Table {
                 };
                 let roles: Vec<Role> = names.iter().filter_map(|name| Role::of(name)).collect();
                 let has = |role| roles.contains(&role);
-                // Spaces also separate the words of a title or of a log's message.
+                // A title or a log message also has words separated by spaces. So accept a space as the separator
+                // only if every word names a column.
                 (separator != b' ' || roles.len() == names.len())
                     && (has(Role::Call) && (has(Role::Return) || has(Role::Reply) || has(Role::Function))
                         || has(Role::Type) && has(Role::Function) && has(Role::Process))
@@ -109,7 +110,8 @@ impl<R: BufRead> Rows<R> {
         Err(Stop::Flaw(Flaw::TooMuch(TOO_MANY_SKIPPED)))
     }
 
-    /// A cell that begins with a quote may take several lines. One that begins with a bracket ends with its match.
+    /// Splits the current row into cells. A cell that begins with a quote may span several lines. One that begins
+    /// with a bracket extends to the matching bracket.
     fn cells(&mut self) -> Result<Vec<String>, Stop> {
         let syntax = |problem: &str| Stop::Flaw(Flaw::Syntax(problem.to_owned()));
         let (mut cells, mut cell) = (Vec::new(), Vec::new());

@@ -8,7 +8,7 @@ pub(super) struct Marks {
     comma: Usage,
 }
 
-/// How one mark was used.
+/// How one mark, the point or the comma, was used.
 #[derive(Debug, Default)]
 struct Usage {
     /// The first number that has it where a thousands separator would be, such as 1,250.
@@ -48,7 +48,8 @@ impl Marks {
         }
     }
 
-    /// A number such as 1.250 that may mean 1250. Spreadsheets that write it so separate cells by semicolons or tabs.
+    /// A number such as 1.250 that may mean 1250. Spreadsheets that group thousands with a point separate their cells
+    /// by semicolons or tabs.
     pub(super) fn ambiguous_point(&self, separator: u8) -> Option<&str> {
         let may_group = self.has_integer && matches!(separator, b';' | b'\t');
         self.point.ambiguous(&self.comma, may_group)

@@ -95,7 +95,7 @@ pub(super) fn read_csv(
         return Err(super::malformed(name.as_deref(), header, Flaw::Field(problem)));
     }
     let mut history = timeline.with_text_appends().finish()?;
-    // An ignored column might be the one that says which operations failed.
+    // Without a status column, one of the ignored columns might say which operations failed, so tell the user.
     if !columns.has(Role::Status) && !columns.ignored().is_empty() {
         history.notes.push(format!(
             "these columns are ignored: {}",

@@ -9,7 +9,7 @@ use crate::read::Renames;
 pub(super) struct Meaning {
     pub(super) f: String,
     pub(super) kind: EventKind,
-    /// `None` if the result implies it.
+    /// The argument, or `None` if it can be derived from the result.
     pub(super) input: Option<Value>,
     pub(super) output: Value,
     pub(super) error: Option<String>,
@@ -19,11 +19,12 @@ pub(super) struct Meaning {
 /// An assumption about an ambiguous response, which the recorder may have meant differently.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Assumption {
-    /// A read's error says that the key does not exist, so it returned nil.
+    /// A read's error says that the key does not exist. It counts as a read of nil.
     MissingKey,
-    /// A read did not succeed, which may also mean that the key does not exist.
+    /// A read did not succeed. It is not checked, although the recorder may have meant that the key does not exist.
     FailedRead,
-    /// Another operation did not succeed, which may also mean that it certainly had no effect.
+    /// An operation other than a read did not succeed. It counts as indeterminate, although the recorder may have
+    /// meant that it certainly had no effect.
     FailedWrite,
 }
 
@@ -101,7 +102,8 @@ fn found_no_key(row: &Row, f: &str, pool: &Pool) -> bool {
         && (says_so(Role::Error) || says_so(Role::Status) || says_so(Role::Output) && !was_written())
 }
 
-/// The outcome that a word stands for. An error or a timeout may have come after the effect.
+/// The outcome that a word stands for. An error or a timeout is indeterminate, because the operation may have taken
+/// effect first.
 pub(super) fn outcome(value: &Value) -> Option<EventKind> {
     let word = value.as_str().filter(|word| word.len() < 16)?;
     match word.trim_start_matches(':').to_ascii_lowercase().as_str() {
@@ -244,7 +246,7 @@ impl Meaning {
     }
 }
 
-/// The outcome in a `type` column beside the function, unless there is a status.
+/// Takes the outcome from the `type` column, if that column holds one and the record has no status.
 fn status_in_type(row: &mut Row) -> Option<EventKind> {
     let kind = outcome(row.get(Role::Type)?).filter(|_| row.get(Role::Status).is_none())?;
     row.take(Role::Type);
@@ -265,8 +267,9 @@ fn status(row: &mut Row) -> Result<Option<EventKind>, String> {
     }
 }
 
-/// The outcome in a `result` column. For a read the word is a value instead if it was written, or if it means success
-/// and there is no other column for the value.
+/// Takes the outcome from the `result` column, if that column holds a word for one. For a read, the word counts as
+/// the value read instead in two cases: an earlier record has it as a value, or it means success and no other column
+/// holds the value.
 fn status_in_output(row: &mut Row, f: &str, pool: &Pool) -> Option<EventKind> {
     let word = row.get(Role::Output)?;
     let kind = outcome(word)?;

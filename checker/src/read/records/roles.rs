@@ -195,7 +195,7 @@ impl Row {
             };
             self.0[role as usize].get_or_insert(value);
         }
-        // Go leaves out a field that has its zero value.
+        // Go omits a field that has its zero value, so an output structure without a value stands for nil.
         if outer == Role::Output && !self.has(outer) && all_known {
             self.set(outer, Value::Nil);
         }
@@ -219,7 +219,8 @@ impl Row {
         self.0[role as usize].take()
     }
 
-    /// The first of these fields that is not nil, else nil if any of them is there.
+    /// Takes the first of these fields that is not nil. Returns nil if those present are all nil, and `None` if none
+    /// is present.
     pub(super) fn take_first(&mut self, roles: &[Role]) -> Option<Value> {
         let filled = roles.iter().find(|&&role| self.get(role).is_some());
         let role = filled.or_else(|| roles.iter().find(|&&role| self.has(role)))?;

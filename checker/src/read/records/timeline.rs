@@ -87,7 +87,8 @@ impl Timeline {
         self.has_return |= returned.is_some();
         let mut completion = self.entry(&mut row, line, meaning.kind, &meaning.f, meaning.output);
         completion.error = meaning.error.map(|error| self.text(&error));
-        // The return time of an indeterminate operation is irrelevant, and its client may have moved on earlier.
+        // An indeterminate operation's completion is placed at its call time. Its return time is irrelevant, and its
+        // client may have begun the next operation before then.
         completion.time = returned
             .filter(|_| meaning.kind != EventKind::Info)
             .unwrap_or(call);
@@ -332,7 +333,8 @@ fn interval(row: &Row) -> Result<(Stamp, Option<Stamp>), String> {
     }
 }
 
-/// The origin and the unit of times. If they are negative or count from 1970, the origin is the first event.
+/// The origin and the unit of times. The origin is 0, unless times are negative or count from 1970; then it is the
+/// earliest time.
 fn scale(entries: &[Entry]) -> (Stamp, Unit) {
     let times = || entries.iter().map(|entry| entry.time);
     let (first, last) = (
@@ -347,7 +349,8 @@ fn scale(entries: &[Entry]) -> (Stamp, Unit) {
     (if is_relative { Stamp::default() } else { first }, unit)
 }
 
-/// Porcupine's registers begin with Go's zero value. That is assumed where reads return it and none returns nil.
+/// Assumes an initial value of `""` or 0 if some read returns it and no read returns nil, because Porcupine's
+/// registers start with Go's zero value.
 fn assume_zero_value(history: &mut History) {
     let is_of_register = |f: &str| writes(f) || matches!(f, "read" | "get" | "cas" | "compare-and-set");
     if !history.functions.iter().all(|f| is_of_register(f)) {
