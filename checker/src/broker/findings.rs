@@ -53,7 +53,7 @@ pub(super) struct Described {
 pub(super) struct Findings<'h> {
     history: &'h History,
     found: BTreeMap<BrokerAnomaly, (Finding, Described)>,
-    /// The first reason why the history cannot be called valid.
+    /// The first recorded reason why the history is inconclusive.
     doubt: Option<String>,
 }
 
@@ -116,12 +116,13 @@ impl<'h> Findings<'h> {
         self.found.insert(anomaly, (finding, describe(first)));
     }
 
-    /// Makes the verdict unknown, unless it is invalid.
+    /// Records a reason why the history is inconclusive. The verdict is then unknown, unless a forbidden anomaly
+    /// makes it invalid.
     pub(super) fn doubt(&mut self, why: Option<String>) {
         self.doubt = self.doubt.take().or(why);
     }
 
-    /// `messages` has the numbers attempted, confirmed, delivered and recovered.
+    /// Builds the result. `messages` has the numbers of messages attempted, confirmed, delivered and recovered.
     pub(super) fn finish(self, model: ModelName, keys: usize, messages: [usize; 4]) -> BrokerAnalysis {
         let worst = self.found.values().find(|(finding, _)| finding.forbidden);
         let verdict = match (worst, self.doubt) {

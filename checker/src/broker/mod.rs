@@ -1,7 +1,8 @@
 //! Checkers for message brokers: a queue with acknowledgements, and a Kafka-style log. See `docs/queues.md`.
 //!
-//! Neither searches. Messages are unique for each key, so each anomaly is found in near-linear time. A finding is
-//! proved by the history; what an indeterminate operation or a missing drain could explain makes the verdict unknown.
+//! Neither needs a search: messages are unique for each key, so each anomaly is found in near-linear time. An anomaly
+//! is reported only if the history proves it. If an indeterminate operation or a missing drain could explain it, the
+//! verdict is unknown instead.
 
 mod findings;
 mod log;

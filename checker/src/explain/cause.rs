@@ -13,32 +13,33 @@ use crate::history::{NEVER, Value};
 
 /// What happened to a value that an observation should have seen.
 pub(super) enum Fate<'f, 'a> {
-    /// The value was present: this later observation saw it.
+    /// The value was not lost: this later observation saw it.
     Shown(&'f Fact<'a>),
-    /// This later observation saw a value written after the old one.
+    /// This later observation saw a different value, which was written after the stale one.
     Outrun(&'f Fact<'a>),
-    /// The value was lost: `looked` other observations lack it too, and `last` is the last of them.
+    /// The value was lost: `looked` is the number of other observations that lack it too, and `last` is the last of
+    /// them.
     Gone { looked: usize, last: &'f Fact<'a> },
     /// Two nodes return different values after all writes have stopped.
     Apart(&'f Fact<'a>, &'f Fact<'a>),
-    /// No later observation settles it.
+    /// The later observations do not show what happened to the value.
     Unsettled,
 }
 
-/// What an observation shows about a value.
+/// What an observation shows about the value that was missed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Sight {
-    /// It shows the value.
+    /// It shows that value.
     There,
-    /// It shows a value written after the old one.
+    /// It shows a different value, which was written after the stale one.
     Replaced,
     /// It shows the state from before the value was written.
     Missing,
 }
 
 impl<'a> Facts<'a> {
-    /// What happened to the value that `blocker` established and `victim` missed. `sight` classifies each
-    /// observation after the blocker. Operations invoked after `until` are ignored.
+    /// Determines what happened to a value that `blocker` wrote or saw, and that the later observation `victim`
+    /// missed. `sight` classifies each observation after the blocker. Operations invoked after `until` are ignored.
     pub(super) fn fate(
         &self,
         blocker: &Fact<'_>,
@@ -64,13 +65,13 @@ impl<'a> Facts<'a> {
         }
         let replaced = after(Sight::Replaced).next();
         let elsewhere = |fact: &Fact<'a>| fact.operation.node() != victim.operation.node();
-        // Other nodes return the old value too, or no other node was read.
+        // The value counts as lost only if another node misses it too, or no other node was read.
         let shared = find(Sight::Missing).any(|(fact, _)| elsewhere(fact))
             || !looked.iter().any(|(fact, _)| elsewhere(fact));
         // If the old value reappears after a newer one was seen, the reads were stale and nothing was lost.
         let outlived =
             replaced.is_some_and(|(replaced, _)| find(Sight::Missing).any(|(fact, _)| replaced.before(fact)));
-        // A miss before the violation counts only if it comes after every observation that saw the value.
+        // Prefer a miss after the victim. Any other miss counts only if it follows every observation of the value.
         let gone = |fact: &Fact<'a>| find(Sight::There).all(|(there, _)| there.before(fact));
         let missed = after(Sight::Missing)
             .next_back()
@@ -107,7 +108,7 @@ impl<'a> Facts<'a> {
         for (fact, sight) in &answers {
             last.insert(fact.operation.node(), (*fact, *sight));
         }
-        // An indeterminate write may still take effect and explain the difference.
+        // The nodes have not diverged if an indeterminate write, taking effect late, could explain the difference.
         let may_explain = |one: &Value, other: &Value| {
             changes()
                 .filter(|fact| fact.operation.record().completed == NEVER)

@@ -275,7 +275,8 @@ impl<'h, D: Domain> Explainer<'_, 'h, D> {
         explanation(sentence, Anomaly::Divergence, Vec::new())
     }
 
-    /// A read has an element, and lacks one that had been added before the add of the first began.
+    /// A read has some element but lacks another, whose add had completed before the add of the returned element
+    /// began.
     fn skipped(&self, add: Operation<'_>, read: Operation<'_>) -> Option<Explanation> {
         let (missed, seen) = (add.input(), returned(read));
         if role(add) != Role::Insert || role(read) != Role::Query || seen.contains(&missed) {

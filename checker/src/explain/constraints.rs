@@ -19,25 +19,26 @@ use crate::verdict::CycleEdge;
 /// The maximum number of operations in the graph. A larger cycle would be unreadable.
 const MOST: usize = 48;
 
-/// Why one operation must come before another.
+/// Why one operation ("the first") must come before another ("the second").
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Why {
-    /// Process order.
+    /// One process ran both, in this order.
     Process,
-    /// It completed before the other was invoked.
+    /// The first completed before the second was invoked.
     Time,
-    /// It is the only writer of the value that the other saw.
+    /// The first is the only writer of this value, which the second saw.
     Source(Value),
-    /// It belongs to this value's block, and the other replaced the value or saw a different one. The path shows
-    /// that some member of the block precedes the other.
+    /// The first belongs to this value's block, and the second replaced the value or saw a different one. The path
+    /// shows that some member of the block precedes the second.
     Over(Value, Vec<usize>),
-    /// It precedes an operation that saw the other's value, as the path shows, and so it precedes the write.
+    /// The second is the only writer of this value. The path shows that the first precedes some member of the value's
+    /// block, so it precedes the write too.
     Under(Value, Vec<usize>),
-    /// It saw the value that the other's cas replaced.
+    /// The first saw this value, which the second replaced with a cas.
     Taken(Value),
-    /// It did not see the element that the other added.
+    /// The first did not see this element, which the second added.
     Lacks(Value),
-    /// It saw a value that cannot have grown from the one that the other saw.
+    /// The first saw a value that cannot have grown from the one that the second saw.
     Less,
 }
 
@@ -86,7 +87,7 @@ impl<'a> Constraints<'a> {
         moments: &Moments<'_>,
         core: &[OpId],
     ) -> Option<Constraints<'a>> {
-        // The operations of queues and counters order each other only by time.
+        // Skip queues and counters, whose operations would have only real-time edges.
         if core.len() > MOST || domain.collection().is_some_and(|kind| kind != Collection::Set) {
             return None;
         }

@@ -145,7 +145,8 @@ fn at_once<D: Compile>(
     let witness = precheck::find(&problem)?;
     let witness: Vec<OpId> = witness.into_iter().map(|call| problem.call(call).op).collect();
     let core = reduced(history, domain, moments, &witness, budget)?;
-    // Not minimal means that the search disagreed or ran out of budget. Fall back to the full search then.
+    // If the core is not minimal, the search did not confirm the contradiction or ran out of budget. Return `None`
+    // then, so that the caller falls back to the full search.
     core.minimal.then_some(core)
 }
 
@@ -178,7 +179,7 @@ fn candidates<D: Domain>(history: &History, domain: &D, prefix: &[u32]) -> Vec<O
         .collect()
 }
 
-/// Whether an operation must have taken effect if its completion counts.
+/// Whether an operation has a known result, so that it must take effect unless it is treated as indeterminate.
 fn counts<D: Domain>(domain: &D, operation: Operation<'_>) -> bool {
     let call = domain.call(operation, true).ok().flatten();
     call.is_some_and(|call| call.result != Observed::Unknown)
@@ -288,7 +289,7 @@ fn first_illegal<D: Compile>(
         .filter(|(_, (_, completes))| *completes)
         .map(|(at, _)| at)
         .collect();
-    // It is almost always the first, and a short window proves it.
+    // It is almost always the first of these completions, so first try to prove that cheaply with a short window.
     let so_far = Moments::all(history, &moments.packed()[..=completions[0]]);
     let complete: FxHashSet<OpId> = so_far.completed().collect();
     let so_far = Moments::some(history, so_far.packed(), &complete);
@@ -338,7 +339,8 @@ const NEARBY: u64 = 1 << 16;
 pub(crate) struct Story<'a> {
     /// The whole subhistory.
     pub(crate) moments: &'a Moments<'a>,
-    /// The prefix up to the counterexample's last completion, with only the counterexample's completions.
+    /// The prefix up to the counterexample's last completion. Operations outside the counterexample are indeterminate
+    /// in it.
     pub(crate) known: &'a Moments<'a>,
     pub(crate) core: &'a [OpId],
     pub(crate) cycle: &'a [CycleEdge],

@@ -14,7 +14,7 @@ const STEPS: u64 = 20_000;
 const OPERATIONS_SHOWN: usize = 6;
 const REASONS_SHOWN: usize = 3;
 
-/// Names the operation that the model rejects, the model's reasons, and the operations that it follows from.
+/// Names the operation that the model rejects, the model's reasons, and the counterexample's other operations.
 pub(super) fn tell<D: Domain>(history: &History, domain: &D, story: &Story<'_>) -> Explanation {
     let words = Words::of(history);
     let name = |op: OpId| {
@@ -54,7 +54,8 @@ pub(super) fn tell<D: Domain>(history: &History, domain: &D, story: &Story<'_>) 
     }
 }
 
-/// The operation at which every order ends, and why the model rejects it in the states that are possible there.
+/// The first operation that no linearization can get past, and why the model rejects it in each state that is
+/// possible at that point.
 fn rejection<D: Domain>(history: &History, domain: &D, story: &Story<'_>) -> Option<(OpId, Vec<String>)> {
     let Ruling::Illegal(standstill) = reference_search(domain, story.known, STEPS) else {
         return None;

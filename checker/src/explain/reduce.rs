@@ -45,7 +45,7 @@ pub(crate) fn reduce<D: Compile>(
     reducer.by_halves(order, candidates)
 }
 
-/// Reduces what the decision procedure of a collection found, which is usually minimal already.
+/// Reduces a violation that the decision procedure for a set, queue or counter found. It is usually minimal already.
 ///
 /// # Panics
 /// If the operations are linearizable, which means that the procedure has a bug.
@@ -98,7 +98,7 @@ fn latest_first(history: &History, operations: &[OpId]) -> Vec<OpId> {
 /// With fewer candidates than this, reduction uses the whole prefix instead of a window.
 const WORTH_A_WINDOW: usize = 64;
 
-/// A larger core is not minimized. Such cores involve a value that was written very often.
+/// A core with more operations than this is not minimized. Such cores involve a value that was written very often.
 const MOST_SHOWN: usize = 64;
 
 struct Reducer<'a, D> {
@@ -106,7 +106,8 @@ struct Reducer<'a, D> {
     domain: &'a D,
     prefix: &'a [u32],
     budget: &'a Budget,
-    /// A subset of the prefix that is almost always enough to find a linearization, if there is one.
+    /// A subset of the prefix's events that is checked first. If the prefix has a linearization, this subset almost
+    /// always has one too.
     nearby: Option<Vec<u32>>,
     gave_up: bool,
 }
@@ -123,7 +124,7 @@ impl<'a, D: Compile> Reducer<'a, D> {
         }
     }
 
-    /// QuickXplain on the candidates, preferring those early in the order.
+    /// Reduces `order` by QuickXplain, preferring to keep the operations that come early in it.
     fn by_halves(&mut self, order: Vec<OpId>, candidates: &[OpId]) -> Core {
         if !self.illegal(&order) {
             // Happens only if the budget ran out, because the search already found this prefix invalid.
@@ -147,9 +148,10 @@ impl<'a, D: Compile> Reducer<'a, D> {
         }
     }
 
-    /// Whether the prefix is invalid with only these completions known.
+    /// Whether the prefix is invalid when every operation outside `known` is indeterminate.
     fn illegal(&mut self, known: &[OpId]) -> bool {
-        // The operations that `nearby` omits are indeterminate, so if it is valid, the whole prefix is too.
+        // The operations that `nearby` omits are indeterminate and need not take effect. So if `nearby` is valid, the
+        // whole prefix is too.
         let nearby = self.nearby.as_ref().map(|nearby| self.ask(nearby, known));
         if nearby == Some(Some(false)) {
             return false;
@@ -159,7 +161,8 @@ impl<'a, D: Compile> Reducer<'a, D> {
         illegal.unwrap_or(false)
     }
 
-    /// Whether `moments` is invalid with only these completions known. `None` if the budget runs out.
+    /// Whether `moments` is invalid when every operation outside `known` is indeterminate. `None` if the budget runs
+    /// out.
     fn ask(&self, moments: &[u32], known: &[OpId]) -> Option<bool> {
         let complete: FxHashSet<OpId> = known.iter().copied().collect();
         let moments = Moments::some(self.history, moments, &complete);

@@ -66,8 +66,9 @@ fn list(operations: impl Iterator<Item = String>, count: usize) -> Explanation {
 }
 
 impl<'a> Explainer<'a> {
-    /// The impossible observation: the first in the counterexample that saw a value which another of its writes had
-    /// replaced, or else its last observation to complete.
+    /// The observation that the explanation calls impossible. It is the counterexample's first read of a value that
+    /// one of the counterexample's writes had already replaced. If there is none, it is the last observation to
+    /// complete.
     fn victim(&self) -> Option<&Fact<'a>> {
         let observers = || {
             self.core
@@ -190,8 +191,8 @@ impl<'a> Explainer<'a> {
         })
     }
 
-    /// A cas and a write must each precede the other: the value that the cas compared had already been replaced
-    /// when it wrote.
+    /// A cycle of a cas and another write: the write replaced the expected value after the cas had compared, but
+    /// before the cas wrote.
     fn torn_cas(&self) -> Option<Explanation> {
         let [one, two] = self.cycle[..] else { return None };
         let fact = |op: OpId| {
@@ -280,8 +281,9 @@ impl<'a> Explainer<'a> {
     /// A value was observed even though its write was reported as failed.
     fn wrote_although_refused(&self, what: &str, value: &Value, refused: &Refusal<'a>) -> Explanation {
         let (who, when) = (refused.operation.process(), self.when(refused.operation));
-        // A cas that reports its own new value ran twice and returned the second result. One that reports another
-        // value failed on a node with that value, and succeeded on a node with the expected one.
+        // If a failed cas reported its own new value as the current one, it ran twice and returned the second result.
+        // If it reported another value, the nodes diverged: it failed on a node that held that value, and succeeded
+        // on a node that held the expected one.
         let (sentence, anomaly) = match &refused.found {
             Some(found) if found != value => (
                 format!(
@@ -425,7 +427,8 @@ impl<'a> Explainer<'a> {
         })
     }
 
-    /// Classifies and explains what happened to the value of `blocker`, given that `victim` still saw `old`.
+    /// Classifies and explains what happened to the value that `blocker` wrote or saw, given that `victim` later
+    /// still saw `old`.
     fn became(
         &self,
         victim: &Fact<'a>,
@@ -452,7 +455,8 @@ impl<'a> Explainer<'a> {
         let again = self.facts.makers(old).chain(self.facts.makers(new));
         let again = again.map(|maker| maker.operation.record().invoked);
         let until = again.filter(|&invoked| invoked > end).min().unwrap_or(NEVER);
-        // If the victim is a cas, the value that it wrote derives from the old one.
+        // If the victim is a cas, the value that it wrote derives from the old one, so a read of it counts as a miss
+        // too.
         let ours = victim.made.as_ref();
         let fate = self.facts.fate(blocker, victim, until, |value| {
             if value == new {

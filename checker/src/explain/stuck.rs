@@ -46,7 +46,7 @@ fn reason<D: Domain>(
 ) -> Option<String> {
     let call = domain.call(history.operation(op), true).ok().flatten()?;
     if domain.collection().is_some() && Role::named(&call.f) == Role::Drain {
-        // A drain is not a single atomic step.
+        // Skip a drain: it is not one atomic step, so no single state rules it out.
         return None;
     }
     let name = words.name(domain, history.operation(op));

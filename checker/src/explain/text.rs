@@ -14,8 +14,8 @@ struct Pieces<'f, 'a> {
     longest: usize,
     /// The key's initial string.
     start: &'f str,
-    /// The longest string that was read, without `start`, and its pieces. Almost every other read is a prefix of
-    /// it and need not be split again.
+    /// The spine: the longest string that was read, without `start`. `spine_pieces` has its pieces. Almost every
+    /// other read is a prefix of it and need not be split again.
     spine: &'f str,
     spine_pieces: Vec<&'f str>,
     /// The end offset of each piece of the spine.
@@ -119,7 +119,8 @@ impl<'f, 'a> Pieces<'f, 'a> {
         ways[text.len()]
     }
 
-    /// Whether the split in `seen` is the only one into known pieces, or no such split exists.
+    /// Whether the split in `seen` is unambiguous: either it is the only way to split the string into appended
+    /// pieces, or there is no such way.
     fn is_certain(&self, seen: &Seen<'_>) -> bool {
         match self.ways(&seen.list.concat()) {
             0 => true,
@@ -179,7 +180,8 @@ impl<'f, 'a> Pieces<'f, 'a> {
         there || parts.rest.contains(&piece)
     }
 
-    /// Whether a piece in `seen` comes after `piece` in a string. `behind` is the first such index in the spine.
+    /// Whether the string `parts` has `piece` followed later by some piece of `seen`. `behind` is the result of
+    /// [`Self::behind`] for the same `piece` and `seen`.
     fn follows(&self, parts: &Parts<'_>, piece: &str, behind: Option<usize>, seen: &Seen<'_>) -> bool {
         if self.places.get(piece).is_some_and(|&at| at < parts.shared) {
             return behind.is_some_and(|at| at < parts.shared)
@@ -189,7 +191,7 @@ impl<'f, 'a> Pieces<'f, 'a> {
         rest.any(|piece| seen.all.contains(piece))
     }
 
-    /// The first index in the spine, from `piece` on, of a piece that is in `seen`.
+    /// The index of the first piece of the spine that is in `seen`, searching from the position of `piece`.
     fn behind(&self, piece: &str, seen: &Seen<'_>) -> Option<usize> {
         let from = *self.places.get(piece)?;
         let behind = self.spine_pieces[from..].iter();
@@ -314,7 +316,8 @@ impl<'a> Explainer<'a> {
             let there = pieces.hold(&pieces.split(text)?, missing);
             Some(if there { Sight::There } else { Sight::Missing })
         });
-        // If another read has the missing piece before one that this read has, this read is not merely stale.
+        // Look for a read in which the missing piece precedes a piece that the victim saw. If there is one, the
+        // victim has a gap and is not merely stale.
         let behind = pieces.behind(missing, seen);
         let gap = self.facts.iter().find(|other| {
             let parts = other.saw.as_ref().and_then(|text| pieces.split(text));
@@ -370,7 +373,7 @@ impl<'a> Explainer<'a> {
             Some((fact, pieces.hold(&parts, &here), here, there))
         })?;
         let (anomaly, meaning) = match (seen.all.contains(&*there), has_ours) {
-            // Each has what the other lacks, or both have both, in another order.
+            // Each read has a piece that the other lacks, or both have the two pieces in different orders.
             (false, false) | (true, true) => (Anomaly::Divergence, String::new()),
             // Only one read lacks a piece. Later observations show whether that piece was lost.
             (has_theirs, _) => {

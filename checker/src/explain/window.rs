@@ -68,9 +68,10 @@ impl Window {
 
     /// The part of `moments` that the window's proof depends on.
     ///
-    /// Operations before the window matter only through the possible states, the open operations, and the number
-    /// of indeterminate operations in each class. Beyond the number that can be open at once or that the search
-    /// counts, more operations of a class make no difference, so a few events can represent them all.
+    /// Operations before the window affect the proof only through the possible states, the open operations, and the
+    /// number of indeterminate operations in each class (same function, argument and result). That number matters
+    /// only up to a cap: as many as can be open at once, or as many as the search counts, whichever is larger. So a
+    /// few operations of each class can represent them all.
     pub(crate) fn ground<D: Compile>(self, history: &History, domain: &D, moments: &Moments<'_>) -> Ground {
         let problem = domain.compile(history, moments);
         let most = problem.slots().1.max(PLENTY as usize);
@@ -96,7 +97,8 @@ impl Window {
             }
         }
         for group in &mut before {
-            // Keep the earliest, which can explain the most other operations.
+            // Keep the earliest operations of each class (the list is latest first), because they can explain the
+            // most other operations.
             let surplus = group.all.len().saturating_sub(most);
             group.some = group.all[surplus..].to_vec();
         }
@@ -134,7 +136,8 @@ pub(crate) struct Ground {
 #[derive(Default)]
 pub(crate) struct Group {
     pub(crate) all: Vec<OpId>,
-    /// A subset large enough that the others make no difference.
+    /// The operations that represent `all` during reduction. There are enough of them that the others make no
+    /// difference.
     pub(crate) some: Vec<OpId>,
 }
 

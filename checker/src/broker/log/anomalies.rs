@@ -12,12 +12,13 @@ pub(super) struct Sighting {
     pub(super) op: OpId,
 }
 
-/// Two successive messages of one key that are not neighbours in its version order.
+/// Two messages of one key that were sent or polled one after the other, although the second does not directly follow
+/// the first in the key's version order.
 #[derive(Clone, Copy)]
 pub(super) struct Jump {
     pub(super) from: Sighting,
     pub(super) to: Sighting,
-    /// The later index minus the earlier one.
+    /// The index of `to` in the version order, minus that of `from`.
     pub(super) delta: i64,
 }
 
@@ -25,14 +26,14 @@ pub(super) struct Jump {
 pub(super) enum Case {
     /// Two placements that share their offset or their message.
     Conflict(Placement, Placement),
-    /// A poll that must not have returned this message.
+    /// A message, and a poll that should not have returned it.
     Polled(Sighting),
     /// A message that was not polled, and the poll of a later one.
     Passed(MessageId, Sighting),
     /// A message that was not polled, and the final poll that found the end of its key.
     Unseen(MessageId, OpId),
     Jump(Jump),
-    /// Operations of which each precedes the next, and the last the first.
+    /// A cycle of operations: each precedes the next, and the last precedes the first.
     Cycle(Vec<OpId>),
 }
 
@@ -68,7 +69,7 @@ pub(super) fn duplicate(log: &Log<'_>) -> Vec<Case> {
         .collect()
 }
 
-/// The first successful poll of each message that is `wrong`.
+/// For each message that satisfies `wrong`, the first successful poll that returned it.
 fn polled(log: &Log<'_>, wrong: impl Fn(&Message<'_>) -> bool) -> Vec<Case> {
     let messages = (0..).zip(&log.messages).filter(|(_, message)| wrong(message));
     let sightings = messages.filter_map(|(id, message)| {
@@ -105,8 +106,8 @@ pub(super) fn precommitted_read(log: &Log<'_>) -> Vec<Case> {
         .collect()
 }
 
-/// Sorts the committed values that no successful poll returned into `lost-write`, `unseen`, and those that a
-/// consumer might still get or may have got. `swept` is [`Jumps::swept`].
+/// Classifies the committed values that no successful poll returned. Returns the `lost-write` cases, the `unseen`
+/// cases, and the undecided messages, which a consumer might still get or may have got. `swept` is [`Jumps::swept`].
 pub(super) fn unpolled(log: &Log<'_>, swept: &[Option<u32>]) -> (Vec<Case>, Vec<Case>, Vec<MessageId>) {
     let mut highest: Vec<Option<(u32, Sighting)>> = vec![None; log.keys.len()];
     for (id, message) in (0..).zip(&log.messages) {
@@ -152,12 +153,12 @@ pub(super) struct Jumps {
     pub(super) within: Vec<Jump>,
     /// Those from one operation of a process to its next.
     pub(super) between: Vec<Jump>,
-    /// For each key, the highest index that a process polled after it went to the beginning, with no poll in between
-    /// whose result is unknown.
+    /// For each key, the highest index that a consumer reached by polling from the key's beginning, without an
+    /// indeterminate poll on the way. That consumer should have returned every message up to this index.
     pub(super) swept: Vec<Option<u32>>,
 }
 
-/// Jumps over a part of the log.
+/// The jumps that skip forward over a part of the log.
 pub(super) fn skips(jumps: &[Jump]) -> Vec<Case> {
     jumps
         .iter()
@@ -167,7 +168,7 @@ pub(super) fn skips(jumps: &[Jump]) -> Vec<Case> {
         .collect()
 }
 
-/// Jumps back, or to the same place.
+/// The jumps that go backwards or stay at the same index.
 pub(super) fn backwards(jumps: &[Jump]) -> Vec<Case> {
     jumps
         .iter()
@@ -198,7 +199,7 @@ fn jumps_within<'a>(log: &'a Log<'_>, run: &'a [(KeyId, Sighting)]) -> impl Iter
     run.windows(2).filter_map(|pair| jump(log, pair[0].1, pair[1].1))
 }
 
-/// A field of an operation's invocation or completion.
+/// The values of the extra field `name` in an operation's invocation and completion.
 fn marks<'a>(operation: Operation<'a>, name: &'a str) -> impl Iterator<Item = &'a serde_json::Value> {
     let events = [operation.invoked_index()]
         .into_iter()
@@ -260,7 +261,7 @@ pub(super) fn poll_jumps(log: &Log<'_>) -> Jumps {
         let consumer = consumers.entry(operation.process()).or_default();
         match (operation.f(), operation.outcome()) {
             ("debug-topic-partitions", _) => {}
-            // The consumer was replaced, or may have moved.
+            // The consumer was replaced or may have moved, so forget its position.
             ("crash", _) | (_, Outcome::Info) => *consumer = Consumer::default(),
             ("assign" | "subscribe", Outcome::Ok) => consumer.assign(log, operation),
             _ => {}
@@ -306,7 +307,8 @@ pub(super) fn send_jumps(log: &Log<'_>) -> Jumps {
         for run in sightings.chunk_by(|one, other| one.0 == other.0) {
             jumps.within.extend(jumps_within(log, run));
             let ((key, first), (_, last)) = (run[0], run[run.len() - 1]);
-            // An indeterminate send may take effect after the process's later ones.
+            // An indeterminate send may take effect after the process's later ones, so it is not recorded as the
+            // latest send.
             let before = match operation.outcome() {
                 Outcome::Ok => latest.insert((operation.process(), key), last),
                 Outcome::Info => latest.get(&(operation.process(), key)).copied(),

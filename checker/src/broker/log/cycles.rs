@@ -9,10 +9,11 @@ use super::read::Log;
 use crate::history::{OpId, Operation, Outcome};
 use crate::transactions::ranks;
 
-/// An edge between two vertices. The first vertices are the operations.
+/// An edge between two vertices. Vertices are numbered with the operations first, then any helper vertices.
 type Edge = (u32, u32);
 
-/// Cycles in which each transaction sent a value just before one of the next.
+/// Cycles in which each transaction sent a value that directly precedes, in the log, a value that the next
+/// transaction sent.
 pub(super) fn g0(log: &Log<'_>) -> Vec<Case> {
     let sends = |op: Operation<'_>| log.entries(op.id()).iter().filter(|entry| entry.is_send).count();
     if log.history.operations().all(|op| sends(op) < 2) {
@@ -40,15 +41,17 @@ pub(super) fn g1c(log: &Log<'_>) -> Vec<Case> {
     cycles(log, log.history.len(), reads(log).collect())
 }
 
-/// Cycles in which an operation may also follow the previous one in real time.
+/// Like [`g1c`], but an edge may also mean that one operation completed before the next was invoked.
 pub(super) fn g1c_realtime(log: &Log<'_>) -> Vec<Case> {
     let record = |op: u32| log.history.operation(OpId(op)).record();
-    // Unless a transaction both polls and sends, every cycle has a value that was polled before it was sent.
+    // Unless some transaction both polls and sends, a cycle needs a value that was polled before it was sent. If the
+    // history has neither, skip building the graph.
     let is_early = |(writer, reader): Edge| record(reader).completed < record(writer).invoked;
     if !has_mixed_transaction(log) && !reads(log).any(is_early) {
         return Vec::new();
     }
-    // Real time is a chain of further vertices, one for each event.
+    // Represent real time by a chain of helper vertices, one for each event. An operation has an edge from its
+    // invocation's vertex and, if it succeeded, an edge to its completion's vertex.
     let count = log.history.len() as u32;
     let mut edges: Vec<Edge> = (count + 1..3 * count).map(|event| (event - 1, event)).collect();
     for op in 0..count {

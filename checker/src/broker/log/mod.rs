@@ -16,7 +16,8 @@ pub(super) fn check(history: &History) -> Result<BrokerAnalysis, HistoryError> {
     let log = Log::read(history, &unpacked)?;
     let names = Names::of(history);
     let mut findings = Findings::new(history);
-    // A consumer group may move a key to another consumer between two polls.
+    // A consumer group may move a key to another consumer between two polls. So if consumers subscribe, jumps between
+    // their polls are allowed.
     let subscribes = history.knows("subscribe");
     let mut add = |anomaly, cases: &[Case]| {
         let is_allowed = match anomaly {

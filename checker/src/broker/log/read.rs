@@ -26,9 +26,10 @@ pub(super) struct Message<'h> {
     pub(super) outcome: Option<Outcome>,
     /// The first successful operation that polled it.
     pub(super) reader: Option<OpId>,
-    /// The first and the last of its positions in the key's offsets, with their gaps closed.
+    /// Its first and last index in the key's version order. Indexes number the key's known offsets consecutively,
+    /// without gaps.
     pub(super) indexes: Option<(u32, u32)>,
-    /// The offset at which it was placed last, which spares most repeated placements.
+    /// The offset of its most recent [`Placement`]. This avoids recording most duplicate placements.
     placed_at: Option<i64>,
 }
 
@@ -54,7 +55,7 @@ pub(super) struct Key<'h> {
     numbers: FxHashMap<Packed<'h>, MessageId>,
     /// The version order, sorted by offset. Each pair of an offset and a message occurs once.
     pub(super) order: Vec<Placement>,
-    /// The last final poll that found the key's end.
+    /// The last of the final polls that reached the end of this key's log.
     pub(super) end: Option<OpId>,
 }
 
@@ -63,7 +64,7 @@ pub(super) struct Log<'h> {
     pub(super) keys: Vec<Key<'h>>,
     pub(super) messages: Vec<Message<'h>>,
     entries: Vec<Entry>,
-    /// Where each operation's entries begin, and where the last one's end.
+    /// The index in `entries` at which each operation's entries begin, followed by the end of the last operation's.
     starts: Vec<usize>,
     /// For each operation, whether it succeeded or a successful poll returned one of its sends.
     pub(super) is_committed: Vec<bool>,
@@ -73,7 +74,7 @@ pub(super) struct Log<'h> {
     by_name: FxHashMap<Value, KeyId>,
 }
 
-/// The steps that the history's reader did not pack, packed.
+/// Packed copies of the steps that the history's reader left unpacked, so that all steps can be read the same way.
 pub(super) struct Unpacked {
     packer: Packer,
     offsets: FxHashMap<Word, usize>,
@@ -252,7 +253,7 @@ impl<'h> Log<'h> {
         Some(())
     }
 
-    /// Records the operation whose entries were just added as their writer or reader.
+    /// Records `operation`, whose entries were just added, as the writer or reader of their messages.
     fn link(&mut self, operation: Operation<'h>) -> Result<(), HistoryError> {
         for entry in &self.entries[self.starts[operation.id().0 as usize]..] {
             let message = &mut self.messages[entry.message as usize];

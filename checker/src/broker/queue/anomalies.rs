@@ -50,8 +50,8 @@ fn is_drain(operation: Operation<'_>) -> bool {
     operation.f() == "drain"
 }
 
-/// Messages that the broker had, that no client may have consumed, and that a later complete drain did not find.
-/// Also returns the unconsumed messages for which the history cannot show that.
+/// The lost messages: the broker had them, no client can have consumed them, and a later complete drain did not find
+/// them. Also returns the undecided messages, which were not consumed but which the history does not prove lost.
 pub(super) fn lost<'a>(queues: &'a Queues<'a>) -> (Vec<Case<'a>>, Vec<&'a Message<'a>>) {
     let (mut cases, mut undecided) = (Vec::new(), Vec::new());
     for queue in &queues.all {
@@ -79,7 +79,7 @@ pub(super) fn lost<'a>(queues: &'a Queues<'a>) -> (Vec<Case<'a>>, Vec<&'a Messag
                 None => undecided.push(message),
             }
         }
-        // Without acknowledgements, each indeterminate receive may have consumed one of them.
+        // Without acknowledgements, each indeterminate receive may have consumed one of the missing messages.
         let excused = if queues.has_acks {
             0
         } else {
@@ -153,8 +153,8 @@ pub(super) fn redelivered<'a>(queues: &'a Queues<'a>) -> Vec<Case<'a>> {
     })
 }
 
-/// Messages whose first delivery came after that of a message that was published after them. An indeterminate
-/// receive may have been the true first delivery, so each excuses one such message.
+/// Messages that were overtaken: a message published after them was delivered before them. An indeterminate receive
+/// may have been a message's true first delivery, so each such receive excuses one overtaken message.
 pub(super) fn out_of_order<'a>(queues: &'a Queues<'a>) -> Vec<Case<'a>> {
     let mut cases = Vec::new();
     for queue in &queues.all {
@@ -164,7 +164,8 @@ pub(super) fn out_of_order<'a>(queues: &'a Queues<'a>) -> Vec<Case<'a>> {
         let mut overtaken: Vec<_> = overtaken
             .filter_map(|(message, by)| Some((message, by?)))
             .collect();
-        // Spending the excuses on the earliest deadlines first excuses as many as possible.
+        // A receive excuses a message only if it was invoked before the overtaking delivery completed. Taking the
+        // messages in order of that deadline excuses as many as possible.
         overtaken.sort_by_key(|&(_, (_, delivery))| end(delivery));
         let mut excuses = queue.blind_receives.iter().peekable();
         for (message, (by, delivery)) in overtaken {
@@ -184,10 +185,11 @@ pub(super) fn out_of_order<'a>(queues: &'a Queues<'a>) -> Vec<Case<'a>> {
     cases
 }
 
-/// A message that was published later and delivered earlier, with that delivery.
+/// The message that overtook another one (it was published later and delivered earlier), with its delivery.
 type Overtaker<'a> = Option<(&'a Message<'a>, Operation<'a>)>;
 
-/// For each message, the earliest delivery of a later message that completed before its own first delivery began.
+/// For each message, the message that overtook it, if any: the first to be delivered among those published later,
+/// provided that this delivery completed before the message's own first delivery began.
 fn overtaken_between_operations<'a>(queue: &'a Queue<'a>) -> Vec<Overtaker<'a>> {
     let delivered = queue.messages.iter().filter_map(|message| {
         Some((
@@ -198,7 +200,7 @@ fn overtaken_between_operations<'a>(queue: &'a Queue<'a>) -> Vec<Overtaker<'a>> 
     });
     let mut earliest: Vec<_> = delivered.collect();
     earliest.sort_by_key(|&(published, ..)| published);
-    // Each entry becomes the earliest delivery among the messages published from its time on.
+    // Suffix minimum: each entry gets the earliest delivery among its own message and all those published later.
     for at in (1..earliest.len()).rev() {
         let (_, message, delivery) = earliest[at];
         if end(delivery) < end(earliest[at - 1].2) {
@@ -214,7 +216,8 @@ fn overtaken_between_operations<'a>(queue: &'a Queue<'a>) -> Vec<Overtaker<'a>> 
     queue.messages.iter().map(overtaker).collect()
 }
 
-/// Adds the messages that a drain lists after a later one, if no other delivery of them can have come first.
+/// Adds to `overtaken` each message that a drain lists after one that was published later, unless another delivery of
+/// the message may have come first.
 fn overtake_within_drains<'a>(queue: &'a Queue<'a>, overtaken: &mut [Overtaker<'a>]) {
     let mut is_listed = vec![false; queue.messages.len()];
     for &(drain, ref numbers) in &queue.drains {

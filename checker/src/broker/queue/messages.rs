@@ -22,16 +22,17 @@ pub(super) struct Queue<'h> {
     pub(super) drains: Vec<(Operation<'h>, Vec<usize>)>,
     /// The complete drain that was invoked last.
     pub(super) last_drain: Option<Operation<'h>>,
-    /// The invocation positions of the indeterminate receives, each of which may have taken one message, ascending.
+    /// The invocation positions of the indeterminate receives, in ascending order. Each may have taken one message.
     pub(super) blind_receives: Vec<u32>,
-    /// The first invocation position of an indeterminate drain without a list, which may have taken any number.
+    /// The invocation position of the first indeterminate drain that lists no messages. It may have taken any number
+    /// of them.
     pub(super) blind_drain: Option<u32>,
 }
 
 pub(super) struct Message<'h> {
     pub(super) value: Value,
     pub(super) publish: Option<Operation<'h>>,
-    /// The receives and drains that returned it, in invocation order, once for each time.
+    /// The receives and drains that returned it, in invocation order. One that returned it twice is listed twice.
     pub(super) deliveries: Vec<Operation<'h>>,
     /// The acknowledgements that did not fail.
     pub(super) acks: Vec<Operation<'h>>,
@@ -42,7 +43,7 @@ pub(super) fn start(operation: Operation<'_>) -> u32 {
     operation.record().invoked
 }
 
-/// The position of an operation's completion. That of an indeterminate one is after all others.
+/// The position of an operation's completion among all events. For an indeterminate operation it is after them all.
 pub(super) fn end(operation: Operation<'_>) -> u32 {
     operation.record().completed
 }
