@@ -1,8 +1,8 @@
-//! How long transactions take to judge, from a thousand to a million: `cargo bench -p checker --bench transactions`.
+//! Times the check of a thousand to a million transactions: `cargo bench -p checker --bench transactions`.
 //!
-//! Each size is judged once or, while that is short, several times, and the fastest counts; the last columns show
-//! whether cost grows with the length. No sampling harness: a run of a million takes seconds, and what matters is
-//! its order of magnitude. Numbers behind the command choose other sizes.
+//! Each size is checked once, or several times if that is quick, and the fastest run is reported. The time per
+//! transaction shows whether the cost grows faster than the length. There is no sampling harness, because a run of a
+//! million takes seconds and only its order of magnitude matters. To choose other sizes, pass them as arguments.
 
 use std::hint::black_box;
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use checker::transactions::{
     Store, TransactionAnalysis, TransactionOptions, TransactionSimulation, Workload, list_append, rw_register,
 };
 
-/// Repetitions end when a size has taken this long.
+/// A size is checked repeatedly until its runs add up to this long.
 const ENOUGH: Duration = Duration::from_millis(500);
 
 fn check_workload(history: &History, workload: Workload) -> TransactionAnalysis {
@@ -42,7 +42,7 @@ fn fastest(history: &History, workload: Workload) -> (Duration, TransactionAnaly
 }
 
 fn main() {
-    // Cargo hands on `--bench`.
+    // Ignore arguments that are not numbers, such as the `--bench` that Cargo passes.
     let requested: Vec<u64> = std::env::args()
         .filter_map(|argument| argument.parse().ok())
         .collect();

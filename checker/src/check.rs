@@ -338,7 +338,8 @@ pub(crate) fn completed(history: &History) -> usize {
     records.filter(|record| record.completed != NEVER).count()
 }
 
-/// The limit (time or memory) to report for a key that could not be tracked within its memory allowance.
+/// The limit to report when the online checker cannot track a key within its memory allowance: the time limit if that
+/// has expired, or else the memory limit.
 pub(crate) fn search_limit(options: &CheckOptions, budget: &Budget, held: u64, stand: Stand) -> Limit {
     match options.time_limit {
         Some(allowed) if budget.elapsed() > allowed => Limit::Time { allowed, stand },

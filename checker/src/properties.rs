@@ -422,7 +422,7 @@ fn monitors_accuse_nobody_innocent_and_miss_nobody() {
                 break;
             }
         }
-        // The monitor waits for more events with the last timestamp until a later event arrives.
+        // The monitor holds back the events of the last instant until a later event arrives, so send one.
         let mut later = events[last].clone();
         (later.index, later.time) = (last as u64 + 1, Nanos(later.time.0 + 1));
         later.process = crate::history::Process::Client(ProcessId(1_000_000));

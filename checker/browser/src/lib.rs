@@ -283,14 +283,14 @@ impl Browser {
     /// # Panics
     /// When it cannot be printed or written.
     pub fn print(&self, to: &Path) -> usize {
-        // Centimetres.
+        // The size of A4, in centimetres.
         let response = self.tell("print", &json!({ "page": { "width": 21.0, "height": 29.7 } }));
         let bytes = STANDARD
             .decode(response.as_str().expect("a file"))
             .expect("base64");
         assert!(bytes.starts_with(b"%PDF"), "no PDF");
         fs::write(to, &bytes).unwrap_or_else(|error| panic!("{}: {error}", to.display()));
-        // Each page is an object of this type; their parent is one of type /Pages.
+        // A PDF has one object of type /Page per page. The newline excludes their parent, whose type is /Pages.
         let text = String::from_utf8_lossy(&bytes);
         text.matches("/Type /Page\n").count()
     }

@@ -132,7 +132,7 @@ fn step(operation: Operation<'_>, value: &Value) -> Option<Value> {
 fn explained(history: &History) -> bool {
     let counts = |operation: &Operation<'_>| match operation.outcome() {
         Outcome::Ok => true,
-        // A failed cas observes; other failures did nothing.
+        // A failed cas observed another value, so it must be ordered too. Other failed operations had no effect.
         Outcome::Fail => operation.f() == "cas",
         Outcome::Info => operation.f() != "get",
     };

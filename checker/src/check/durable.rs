@@ -85,8 +85,9 @@ pub fn durable(history: &History, options: &CheckOptions) -> Result<Analysis, Ch
     })
 }
 
-/// The history as if every read but one had failed. Operations keep their numbers, so a counterexample of it is also
-/// one of the history, and cannot rest on a read that was merely stale.
+/// A copy of the history in which every read except `read` has failed. A counterexample of the copy therefore cannot
+/// depend on another read that was merely stale. Operations keep their ids, so it is also a counterexample of the
+/// original history.
 fn only_read(history: &History, read: Operation<'_>) -> Result<History, HistoryError> {
     let mut events = history.events();
     for event in &mut events {

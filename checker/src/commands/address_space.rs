@@ -11,11 +11,13 @@ use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit};
 
 /// Each thread of the pool needs this much of a limited address space, for its stack, buffers and allocations.
 const PER_THREAD: u64 = 128 << 20;
-/// glibc reserves 64 MiB for each arena, and by default makes one for each thread.
+/// The address space to allow per malloc arena, in bytes. By default glibc creates an arena for each thread, and
+/// reserves 64 MiB for each.
 #[cfg(target_env = "gnu")]
 const PER_ARENA: u64 = 1 << 30;
 
-/// Uses no more threads and malloc arenas than the address space has room for. To be called before any thread starts.
+/// Limits the numbers of threads and malloc arenas to what fits in the address space. Call it before any thread
+/// starts.
 pub(crate) fn fit() {
     let Ok((limit, _)) = getrlimit(Resource::RLIMIT_AS) else {
         return;
@@ -33,7 +35,8 @@ pub(crate) fn fit() {
     }
     let threads = (limit / PER_THREAD).max(1);
     let cores = thread::available_parallelism().map_or(1, usize::from);
-    // Not by building the pool: `follow` must block SIGINT before the first thread starts.
+    // Set the thread count through the environment. Building the pool here would start threads, and `follow` must
+    // block SIGINT before the first one starts.
     if threads < cores as u64 && env::var_os("RAYON_NUM_THREADS").is_none() {
         // SAFETY: no other thread exists that could read the environment.
         unsafe { env::set_var("RAYON_NUM_THREADS", threads.to_string()) };

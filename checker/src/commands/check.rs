@@ -141,7 +141,8 @@ impl Check {
                 Err("this --model selects a checker itself; remove --checker".to_owned())
             }
             (Some(question), _) | (None, Some(Choice::Checker(question))) => self.fit_question(question),
-            // The operations may imply set-full, so --no-stale is checked for each file.
+            // A history's operations may imply set-full, so whether --no-stale applies is decided later, for each
+            // file.
             (None, None) if self.bounds.no_stale && !self.stream => Ok(()),
             (None, _) => self.fit_question(Question::Linearizable),
         }
@@ -166,7 +167,8 @@ impl Check {
                 "the options for transactions do not apply to --checker {name}"
             ));
         }
-        // Limits are accepted with an implied checker, so that one command line works for every workload.
+        // Reject limits only if --checker was given. An implied checker accepts them, so that one command line works
+        // for every workload.
         if self.limits.are_given() && self.checker.is_some() {
             return Err(format!(
                 "--time-limit, --memory-limit and --threads do not apply to --checker {name}, which makes \
@@ -199,7 +201,8 @@ impl Check {
         };
         if let Some(analysis) = self.program.check(&history, options)? {
             let mut report = Report::of(CheckResult::Operations(analysis));
-            // The other warnings guess what a function means.
+            // Drop `NeverRead`: it guesses from a function's name whether it reads, and a program defines its own
+            // functions.
             let warnings = warnings(&history)
                 .into_iter()
                 .filter(|&warning| warning != Warning::NeverRead);
@@ -241,7 +244,8 @@ impl Check {
         Ok(report)
     }
 
-    /// Maelstrom's checker for a counter with final reads, unless an option asks for something else.
+    /// Chooses Maelstrom's pn-counter checker if the history is of a counter with final reads, unless an option asks
+    /// for another check.
     fn eventual_counter(&self, history: &History) -> Option<Question> {
         let rules = &self.assumptions.rules;
         if rules.model.is_some()
@@ -340,7 +344,8 @@ impl Check {
         model: ModelName,
         options: &CheckOptions,
     ) -> Result<CheckResult, String> {
-        // --checker linearizable overrides the recorded model too.
+        // An explicit --checker linearizable also overrides the consistency model recorded in the header, so pass an
+        // empty header then.
         let overridden = Header::default();
         let header = if self.checker.is_some() {
             &overridden
@@ -515,7 +520,7 @@ impl<T> Explained<T> {
 }
 
 impl CheckResult {
-    /// The explanation of a single-pass checker. The other results have their own.
+    /// The explanation, if the result is that of a single-pass checker. The other results contain their own.
     fn sentence(&self) -> Option<&str> {
         match self {
             CheckResult::Operations(_) | CheckResult::Transactions(_) | CheckResult::Broker(_) => None,

@@ -108,7 +108,7 @@ impl Follow {
         if let Some(noticed) = monitor.noticed() {
             return explained(monitor, noticed, &interrupt);
         }
-        // From here on one Ctrl-C ends the command.
+        // Act as if Ctrl-C had been pressed once already, so that the next press exits immediately.
         interrupt.came.store(true, Ordering::Relaxed);
         let analysis = match end {
             End::Over => monitor.finish(),
@@ -166,7 +166,7 @@ impl Follow {
             if ended {
                 // Skip a truncated last line, such as a killed run leaves.
                 let whole = serde_json::from_slice::<serde::de::IgnoredAny>(&line).is_ok();
-                // A first line is taken in any case, so that a file of another format is refused as such.
+                // If it is the first line, parse it anyway, so that a file in another format is rejected.
                 if whole || line_checker.monitor.is_none() {
                     line_checker.take(&line)?;
                 }

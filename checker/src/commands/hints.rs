@@ -43,7 +43,7 @@ pub(crate) fn if_invalid(history: &History, options: &CheckOptions, analysis: &A
     {
         hints.push("valid with --independent, which reads each value as a [key value] pair".to_owned());
     }
-    // A history that names its model was written for this checker.
+    // A history that names its model was written for this checker, so the remaining hints do not apply.
     if history.header().model.is_some() {
         return hints;
     }
@@ -105,7 +105,8 @@ fn first_observed(history: &History, found: &Counterexample) -> Option<Value> {
     found.operations.iter().any(|op| op.id == first).then_some(value)
 }
 
-/// A warning if a valid log has a failed cas that cannot have been a mismatch. Porcupine reads such logs that way.
+/// A warning if a valid Jepsen log becomes invalid when each failed cas counts as a mismatch, which is how Porcupine
+/// reads such logs.
 pub(crate) fn if_valid(
     history: &History,
     options: &CheckOptions,
@@ -126,7 +127,8 @@ pub(crate) fn if_valid(
     )
 }
 
-/// A hint for a streamed check, which does not split pairs.
+/// A hint if the counterexample of a streamed check seems to have `[key value]` pairs, which streaming does not
+/// split.
 pub(crate) fn if_streamed(analysis: &Analysis) -> Option<String> {
     let Verdict::Illegal(found) = &analysis.verdict else {
         return None;

@@ -228,7 +228,8 @@ impl CheckedInput {
             return Ok(analysis);
         }
         match self.question(history, CheckOptions::default())? {
-            // A lost write violates linearizability too, and an excerpt has no final reads.
+            // An excerpt has no final reads, which the durability check needs. Check linearizability instead, which a
+            // lost write violates too.
             (options, Asked::Durable) => check(history, &options).map_err(|error| error.to_string()),
             _ => self.ask(history, CheckOptions::default()),
         }
@@ -258,7 +259,7 @@ impl CheckedInput {
         analysis.map_err(|error| error.to_string())
     }
 
-    /// The consistency model to check, and the options with what it requires of transactions.
+    /// The property to check, and `options` with the limits and the transaction settings filled in.
     fn question(&self, history: &History, options: CheckOptions) -> Result<(CheckOptions, Asked), String> {
         let mut options = self.limits.of(options);
         let model = model_of(history, &options).map_err(|error| error.to_string())?;

@@ -121,7 +121,7 @@ fn refuse(problem: impl std::fmt::Display) -> u8 {
 }
 
 fn completion(shell: clap_complete::Shell) -> u8 {
-    // Into memory first: the generator panics if its output is closed.
+    // Generate the script in memory first, because `clap_complete` panics if its output is closed.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut crate::Arguments::command(), "checker", &mut script);
     printed(std::io::stdout().write_all(&script), 0)

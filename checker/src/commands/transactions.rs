@@ -66,7 +66,8 @@ impl Forbidden {
         self.anomalies.concat()
     }
 
-    /// [`Flags::asked_or_recorded`], but with the weakest default model if anomalies are named.
+    /// Like [`Flags::asked_or_recorded`], but if `--anomalies` is given, the consistency model defaults to
+    /// read-uncommitted.
     pub(crate) fn asked(&self, flags: &Flags, model: ModelName, header: &Header) -> Result<Asked, String> {
         if self.anomalies.is_empty() {
             return flags.asked_or_recorded(model, header);
@@ -137,7 +138,7 @@ pub(crate) enum Asked {
 }
 
 impl Asked {
-    /// Completes the options of a check that runs while the history is read.
+    /// Fills in `options` for an online check. Fails if the property needs the complete history.
     pub(crate) fn online(self, options: &mut CheckOptions) -> Result<(), String> {
         let name = match self {
             Asked::Linearizable => return Ok(()),
@@ -167,7 +168,7 @@ impl Flags {
         !self.consistency_models.is_empty()
     }
 
-    /// [`Flags::asked`], with the consistency model that the run recorded unless one is named.
+    /// Like [`Flags::asked`], but the consistency model defaults to the one recorded in the header.
     pub(crate) fn asked_or_recorded(&self, model: ModelName, header: &Header) -> Result<Asked, String> {
         let default = self.asked(model)?;
         let Some(name) = self.recorded(header) else {

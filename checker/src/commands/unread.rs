@@ -26,7 +26,8 @@ impl Unread {
         }
     }
 
-    /// The verdict unknown if reading reached the memory limit; otherwise the message of a refusal.
+    /// Turns a read that reached the memory limit into an unknown verdict. Any other failure becomes an error
+    /// message.
     pub(crate) fn into_unknown(self) -> Result<Analysis, String> {
         let Unread::Failed(HistoryError::Malformed {
             place,

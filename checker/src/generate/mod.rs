@@ -139,7 +139,8 @@ pub struct Events {
     random: ChaCha8Rng,
     agenda: BinaryHeap<Reverse<(u64, u64, Due)>>,
     processes: Vec<Running>,
-    /// Pending effects that are detached from their operation's completion.
+    /// Effects that are scheduled independently of their operation's completion: those of indeterminate operations,
+    /// and the write of a non-atomic cas.
     late: FxHashMap<u64, Asked>,
     next_late: u64,
     keys: FxHashMap<u64, Register>,

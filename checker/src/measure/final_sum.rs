@@ -6,9 +6,9 @@ use super::audit::{Audit, audit_some};
 use crate::history::{Flaw, History, HistoryError, OpId, Operation, Outcome, ProcessId, Value, Word};
 use crate::verdict::Validity;
 
-/// The most ranges that are visited to list the sums of one counter's indeterminate adds.
+/// The work limit for listing the possible sums of one counter's indeterminate adds, in ranges visited.
 const EFFORT: usize = 1 << 26;
-/// The most ranges that are held: 32 MB.
+/// The maximum number of ranges held at once, which take 32 MB.
 const MOST_RANGES: usize = 1 << 20;
 
 /// Checks that each final `read` returns the sum of all acknowledged `add`s and of any of the indeterminate ones.
@@ -116,7 +116,7 @@ impl Sums {
             ranges: vec![(acknowledged, acknowledged)],
             is_complete: true,
         };
-        // Small amounts first: they merge the ranges.
+        // Take small amounts first: the sums that they produce merge into ranges, which keeps the list short.
         amounts.sort_unstable_by_key(|amount| amount.abs());
         let mut effort = 0;
         for amount in amounts {
@@ -130,7 +130,7 @@ impl Sums {
         sums
     }
 
-    /// Adds the values that follow if one more add took effect.
+    /// Extends the possible values by an indeterminate add of `amount`, which may or may not have taken effect.
     fn allow(&mut self, amount: i128) {
         for at in 0..self.ranges.len() {
             let (from, to) = self.ranges[at];
@@ -146,7 +146,7 @@ impl Sums {
         });
     }
 
-    /// `None` if the value may be among those that were not listed.
+    /// Whether the counter may end at `count`. `None` if the list of ranges is incomplete and does not decide it.
     fn contains(&self, count: i128) -> Option<bool> {
         let next = self
             .ranges

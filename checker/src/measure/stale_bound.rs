@@ -246,7 +246,8 @@ impl Key {
                 tally.impossible.push(*op);
                 continue;
             }
-            // The writer that was replaced last, or never, makes the read least stale.
+            // Among the possible writers, use the one that was replaced last, or never, because it makes the read
+            // least stale.
             let after = |writer: Option<usize>| match writer {
                 // The initial value precedes every write.
                 None => Some(0),

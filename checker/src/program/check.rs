@@ -78,7 +78,7 @@ impl Program {
         let allowed = options.memory_limit.or_else(available).unwrap_or(u64::MAX);
         let cache = Mutex::new(Cache::new(self, allowed)?);
         let search = |explain, time_limit| {
-            // One process responds to every step, so further threads would only wait for it.
+            // A single process of the program answers every step, so more threads would only wait for it.
             let options = CheckOptions {
                 explain,
                 time_limit,
@@ -98,7 +98,8 @@ impl Program {
         };
         let is_invalid = |analysis: &Analysis| matches!(analysis.verdict, Verdict::Illegal(_));
         if is_invalid(&analysis) {
-            // Minimizing treats completed operations as indeterminate, so the model must handle those first.
+            // Minimizing treats completed operations as indeterminate, so first verify that the model handles
+            // indeterminate operations.
             require_sound(&cache)?;
             let left = options
                 .time_limit
@@ -114,8 +115,8 @@ impl Program {
     }
 }
 
-/// Requires that the model handles indeterminate operations. A model that is not deterministic may seem not to, so
-/// that cause is reported first.
+/// Requires that the model handles indeterminate operations. A nondeterministic model can fail this test by chance,
+/// so on failure, nondeterminism is checked and reported first.
 fn require_sound(cache: &Mutex<Cache<'_>>) -> Result<(), ProgramError> {
     let mut cache = locked(cache);
     let handled = cache.require_indeterminate_steps();
@@ -125,8 +126,8 @@ fn require_sound(cache: &Mutex<Cache<'_>>) -> Result<(), ProgramError> {
     handled
 }
 
-/// Runs `work` with the model, from the start again if the model turns out to branch. Returns `None` if the cache
-/// exceeds its memory limit.
+/// Runs `work` with the model, and restarts it if a step turns out to have several next states. Returns `None` if the
+/// cache exceeds its memory limit.
 fn uninterrupted<T>(
     cache: &Mutex<Cache<'_>>,
     work: impl Fn(&ProgramDomain<'_, '_>) -> T,

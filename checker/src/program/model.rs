@@ -24,11 +24,12 @@ pub(super) enum Interruption {
     Failed(ProgramError),
     /// The cache exceeded the memory limit.
     Full,
-    /// A step had several next states, so reads can no longer count as leaving the set of states unchanged.
+    /// For the first time, a step had several next states. A read can then narrow down the set of possible states, so
+    /// the search must restart without treating reads as read-only.
     Branched,
 }
 
-/// Numbers JSON texts.
+/// Interns JSON texts, giving each distinct text a number.
 #[derive(Default)]
 struct Texts {
     numbers: FxHashMap<String, u32>,
@@ -193,7 +194,8 @@ impl<'p> Cache<'p> {
         steps
     }
 
-    /// Has the second process repeat every step. The order differs, which exposes state kept between requests.
+    /// Sends every cached step to the second process and requires the same responses. The steps are sent in a
+    /// different order, which exposes any state that the program keeps between requests.
     pub(super) fn require_determinism(&mut self) -> Result<(), ProgramError> {
         let init = initial_state(&self.program.repeat(&[init_request()])?[0])?;
         if init != self.init {
@@ -271,10 +273,11 @@ impl<'p> Cache<'p> {
     }
 }
 
-/// The model behind a cache.
+/// The program's model, queried through the cache.
 pub(super) struct Remote<'c, 'p> {
     cache: &'c Mutex<Cache<'p>>,
-    /// The functions that never change a state, or `None` if they may change a set of states.
+    /// The functions that the search may treat as read-only. `None` once a step has had several next states; see
+    /// [`Interruption::Branched`].
     reads: Option<Vec<String>>,
     checks_mismatches: bool,
 }
@@ -284,7 +287,7 @@ pub(super) fn locked<'c, 'p>(cache: &'c Mutex<Cache<'p>>) -> MutexGuard<'c, Cach
 }
 
 impl<'p> Remote<'_, 'p> {
-    /// Uses the cache. After an interruption, which it records there, it unwinds out of the search.
+    /// Runs `work` on the cache. If it is interrupted, records the reason in the cache and unwinds out of the search.
     fn with<T>(&self, work: impl FnOnce(&mut Cache<'p>) -> Result<T, Interruption>) -> T {
         let mut cache = locked(self.cache);
         if cache.interruption.is_none() {

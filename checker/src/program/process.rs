@@ -18,7 +18,7 @@ use crate::history::Value;
 
 /// The longest response, in bytes.
 const LONGEST: usize = 64 << 20;
-/// How long a process that closed its output has to exit.
+/// How long to wait for a process to exit after it has closed its output.
 const EXITING: Duration = Duration::from_secs(1);
 
 /// A request without its id: the other fields of a JSON object, as text.
@@ -82,7 +82,8 @@ impl Process {
             command: name.clone(),
             problem,
         };
-        // Python has imported the helper by the time it greets.
+        // The helper's folder is deleted when this function returns. That is safe, because a Python program has
+        // imported the helper by the time it sends its greeting.
         let _helper = PythonHelper::offer_to(&mut command);
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().map_err(unstarted)?;

@@ -293,7 +293,8 @@ fn agrees<D: Compile>(domain: &D, history: &History, may_be_undecided: bool) -> 
 fn compare(kind: CollectionKind, repeating: f64) {
     let (count, mut verdicts) = (cases() / 2, [0; 2]);
     for (seed, nth) in seeds(first_seed() ^ 0xc011, count).zip(0..) {
-        // One in eight is longer, and is mostly compared with the general search.
+        // One history in eight is longer. Most of those are too long for brute force, and are compared with the
+        // general search instead.
         let (history, init, repeats) = simulated(
             kind,
             seed,
@@ -346,7 +347,7 @@ fn bags_agree_with_brute_force() {
     compare(CollectionKind::Bag, 0.25);
 }
 
-/// Far beyond the general search, which would reach the memory limit.
+/// These histories are far too long for the general search, which would reach the memory limit.
 #[test]
 fn long_histories_get_verdicts_that_verify() {
     use CollectionKind::{Bag, Counter, Queue, Set};

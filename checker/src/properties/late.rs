@@ -17,7 +17,8 @@ const APART: u64 = 1000;
 /// valid, because intervals only widen and no indeterminate operation becomes required.
 pub(crate) fn late(events: &[Event], seed: u64) -> Vec<Event> {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
-    // A process cannot invoke while it waits, so its later operations move to a new process.
+    // A process cannot invoke an operation while its completion is delayed, so its later operations move to a new
+    // process.
     let mut others: FxHashMap<ProcessId, ProcessId> = FxHashMap::default();
     let mut waiting: Vec<(usize, Event)> = Vec::new();
     let mut all: Vec<Event> = Vec::with_capacity(events.len());

@@ -199,7 +199,8 @@ const HELP: &str = "<dialog id=\"help\"><h2>Keyboard and mouse</h2><table><tbody
     <tr><td><kbd>t</kbd></td><td>light or dark</td></tr>\
     <tr><td><kbd>Esc</kbd></td><td>clear the selection, then the key filter</td></tr></tbody></table></dialog>\n";
 
-/// Writes the counterexample as a table. It is readable without the script, and links to the bars with it.
+/// Writes the counterexample as a table. The table is readable without JavaScript; with it, the rows link to their
+/// bars.
 fn core_table(page: &mut String, history: &History, found: &Found) {
     if found.core.is_empty() && found.stuck.is_empty() {
         return;

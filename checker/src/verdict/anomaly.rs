@@ -116,7 +116,7 @@ impl Shape {
         }
     }
 
-    /// Whether a model that forbids `other` forbids this.
+    /// Whether every model that forbids `other` also forbids `self`.
     fn implies(self, other: Shape) -> bool {
         match (self, other) {
             (Shape::G0 | Shape::G1c, Shape::G0 | Shape::G1c) => self <= other,
@@ -221,7 +221,7 @@ impl AnomalyKind {
         }
     }
 
-    /// Whether a model that forbids `other` forbids this.
+    /// Whether every model that forbids `other` also forbids `self`.
     pub fn implies(self, other: AnomalyKind) -> bool {
         if self == other {
             return true;

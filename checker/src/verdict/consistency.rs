@@ -115,8 +115,9 @@ impl ConsistencyModel {
             || rules.implies.iter().any(|weaker| weaker.forbids(found))
     }
 
-    /// The model that a history satisfies if some order explains every read and respects `respects`. The order is
-    /// of whole transactions or, if `snapshots` is set, of their snapshots and commits.
+    /// The model that a history satisfies if some order explains every read and respects the constraints that
+    /// `respects` names. That order is of whole transactions or, if `snapshots` is set, of their snapshots and
+    /// commits.
     pub(crate) fn of_order(respects: Evidence, snapshots: bool) -> ConsistencyModel {
         match (respects, snapshots) {
             (Data, false) => M::Serializable,
@@ -134,8 +135,8 @@ impl ConsistencyModel {
                 "read-uncommitted",
                 &["PL-1"],
                 &[],
-                // The last three are not histories in Adya's sense, where versions are written once and are
-                // ordered.
+                // Even the weakest model forbids the last three. A history that has one of them is not a history in
+                // Adya's sense, where versions are written once and are ordered.
                 &[
                     Kind::Cycle(Shape::G0, Data),
                     Kind::DuplicateElements,
@@ -183,7 +184,8 @@ impl ConsistencyModel {
                 "parallel-snapshot-isolation",
                 &["PSI"],
                 &[M::Causal, M::UpdateAtomic],
-                // Transfers are atomically visible and never lost, so the total stays constant.
+                // Under this model transfers are atomically visible and never lost, so the total stays constant and
+                // the bank anomalies are forbidden.
                 &[
                     Kind::WrongTotal,
                     Kind::NegativeValue,

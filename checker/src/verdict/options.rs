@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 use super::transaction_options::TransactionOptions;
 use crate::history::{History, Value};
 
-/// How to check. The default takes everything from the history and has no limits.
+/// Options of a check. By default everything is taken from the history, there is no time limit, and the memory limit
+/// depends on the available memory.
 #[derive(Clone, Debug, Default)]
 pub struct CheckOptions {
     /// The model. Default: the one named in the header, else one inferred from the functions.
@@ -165,7 +166,7 @@ impl ModelName {
         matches!(self, ModelName::BrokerQueue | ModelName::KafkaLog)
     }
 
-    /// Whether a verdict needs the complete history, so that a part of it shows nothing.
+    /// Whether the model can be checked only on the complete history, not on a part of it.
     pub(crate) fn needs_whole_history(self) -> bool {
         self.is_broker() || matches!(self, ModelName::Program | ModelName::UniqueIds)
     }

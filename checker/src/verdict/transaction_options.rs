@@ -76,8 +76,9 @@ impl<'a> Criteria<'a> {
         }
     }
 
-    /// Whether process order or real time orders the versions of a register: `Some(true)` if that is assumed, and
-    /// `Some(false)` if any other order would be a forbidden cycle.
+    /// Whether the versions of a register must follow `evidence` (process order or real time). `Some(true)` if the
+    /// options assume so, `Some(false)` if any other order would create a forbidden cycle, and `None` if they need
+    /// not.
     pub(crate) fn orders_versions(self, evidence: Evidence) -> Option<bool> {
         let given = match evidence {
             Evidence::Data => return None,

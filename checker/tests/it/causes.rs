@@ -162,7 +162,7 @@ fn nodes_that_still_disagree_when_nobody_writes_have_diverged() {
         get(8, 9, "n2", json!(4)),
     ];
     is(&apart, "divergence", "the nodes hold different values");
-    // The same with a write in progress, so n2 may only be lagging.
+    // The same reads, but writes have not stopped yet, so n2 may only be lagging.
     let late = [
         set(0, 1, 4),
         set(2, 3, 5),

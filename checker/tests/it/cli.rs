@@ -481,7 +481,8 @@ fn a_minimized_history_is_illegal_by_itself() {
     );
 }
 
-/// A correct read stays correct: its possible writers are kept, even if the violation does not need them.
+/// Minimizing must not make a correct read look wrong. So the writes that it may have read are kept, even if the
+/// violation does not need them.
 #[test]
 fn a_minimized_history_accuses_the_same_operation() {
     let folder = tempfile::tempdir().expect("a folder for a history");

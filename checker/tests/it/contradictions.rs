@@ -8,7 +8,8 @@ use checker::{CheckOptions, Proof, Verdict, check, check_model, verify};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
-/// The same models as a user would define them, so that the contradiction rules do not apply.
+/// The built-in models, redefined as a user would define them. The checker's contradiction rules do not apply to
+/// custom models, so these are decided by search.
 struct Queue;
 struct Set;
 struct Counter;
@@ -302,7 +303,7 @@ fn sentences_name_the_operations_and_the_element() {
     );
 }
 
-/// A search would try every subset of what is open.
+/// These violations are found by rule, because a search would try every subset of the open operations.
 #[test]
 fn violations_of_order_name_their_elements() {
     let one_by_one = |model, operations: &[(&'static str, Value)]| {

@@ -86,7 +86,8 @@ fn assert_proven(history: &str, flags: &str, code: i32) {
     assert_eq!(converted.0, code, "{}\n{history}", converted.1);
 }
 
-/// Needs the initial value 0, but only a search shows it: the one write of 0 cannot explain both reads.
+/// A history that is valid only with the initial value 0. It takes a search to see that: there is a write of 0, but
+/// it cannot explain both reads.
 const NEEDS_ZERO: &str = "9 info write 0; 0 do read nil -> 0; 0 do write 1; 0 do read nil -> 0";
 
 #[test]

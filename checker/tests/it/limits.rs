@@ -52,8 +52,8 @@ fn number(number: u64) -> Value {
     Value::Int(number as i64)
 }
 
-/// The last of the open enqueues are dequeued first, concurrently. Then values that were enqueued twice come out in
-/// the wrong order, which a search finds only after trying every subset of those dequeues.
+/// While very many enqueues are open, the values of the last 20 are dequeued concurrently. Then values that were
+/// enqueued twice come out in the wrong order, which a search finds only after trying every subset of those dequeues.
 fn queue() -> History {
     let dequeue = |value| together(OPEN, "dequeue", vec![number(value)]);
     let enqueue =
@@ -77,7 +77,8 @@ fn set() -> History {
     history(Header::for_model("set"), among_open(OPEN, "add", number, reads))
 }
 
-/// A sum of the form 4 n + 2 from very many multiples of 4 and a single 1.
+/// A read of an impossible sum: it has the form 4n + 2, but one open add is of 1 and all the many others are of
+/// multiples of 4.
 fn counter() -> History {
     let sum = together(OPEN, "read", vec![Value::Int(123_456_790)]);
     let amount = |at| {
@@ -241,7 +242,7 @@ fn following_ends_in_time() {
             .stderr(Stdio::piped())
             .spawn()
             .expect("the command runs");
-        // Held open until the command has ended.
+        // Keep standard input open until the command has exited, so that the history never ends.
         let mut input = follow.stdin.take().expect("piped");
         if comes {
             input.write_all(&lines).expect("a few lines fit");
@@ -273,8 +274,8 @@ fn a_stream_ends_in_time() {
     );
 }
 
-/// A search keeps every state, and each of these is one element longer than the last. States that share nothing would
-/// take gigabytes.
+/// A search keeps every state, and here each state is one element longer than the last. Unless the states share
+/// memory, they take gigabytes.
 #[test]
 fn long_sets_queues_and_registers_take_little_memory() {
     const COUNT: u64 = 20_000;

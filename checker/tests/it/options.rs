@@ -168,7 +168,7 @@ fn a_violation_is_explained_as_much_as_is_asked_for() {
         (nothing.key, nothing.operations),
         (Some(Value::from("a")), Vec::new())
     );
-    // Only the whole key is reported as invalid, although its first completions are valid.
+    // `Explain::Nothing` does not look for the shortest invalid prefix, so the prefix ends at the key's last event.
     assert_eq!(nothing.prefix.last_index, 5);
     assert!(!nothing.minimal && nothing.cycle.is_empty() && nothing.stuck.is_empty());
     // A contradiction that needs no search is also explained without one.

@@ -276,7 +276,7 @@ fn sequential_consistency_verdicts_are_proven() {
 #[test]
 fn an_order_that_breaks_only_time_proves_only_what_needs_no_clock() {
     let options = CheckOptions::default();
-    // Any order of the reads explains their results, but two of them belong to one process.
+    // Any order of the reads explains their results, but the last two belong to one process and must stay in order.
     let history = one_by_one(&[
         (0, "set", "x", json!(1)),
         (1, "get", "x", json!(1)),

@@ -79,7 +79,7 @@ pub(super) fn here(file: &Path, time: Duration, memory: u64) -> io::Result<()> {
     };
     let (verdict, mut wall, mut used) = timed_check(Explain::Nothing)?;
     let peak = peak_memory();
-    // The CPU clock is too coarse for short runs.
+    // The CPU clock is too coarse for a short run, so repeat it and take the mean.
     let mut times = 1.0;
     while wall < ENOUGH {
         let (_, more_wall, more) = timed_check(Explain::Nothing)?;

@@ -123,7 +123,8 @@ impl Bench {
         if registers.iter().any(|name| self.wants(name)) {
             self.register_table(&folder)?;
         }
-        // Porcupine's driver knows only registers.
+        // Porcupine's driver supports only registers, so `--porcupine` skips the other models unless `--only` is
+        // given.
         if self.corpus.is_empty() && (self.porcupine.is_none() || !self.only.is_empty()) {
             models::table(self, &folder)?;
         }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::measure::{self, Measured};
 use super::{Bench, Folder, fastest, megabytes, millis, ratio};
 
-/// A kind of history, at two lengths.
+/// A benchmark case: a kind of history, which is measured at two lengths.
 pub(super) struct Case {
     pub(super) name: &'static str,
     /// Arguments for `checker generate`.

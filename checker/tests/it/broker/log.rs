@@ -1,4 +1,5 @@
-//! The log: what the oracle does not cover, which is final polls, marks, formats and malformed input.
+//! Tests of the log checker that the comparison with brute force does not cover: final polls, extra event fields,
+//! formats and malformed input.
 
 use serde_json::{Value as Json, json};
 

@@ -76,7 +76,7 @@ fn each_promise_forbids_its_own_anomalies() {
         ),
         ("publish 1; receive 1; ack? 1; drain []", ["valid"; 3]),
         ("publish 1; publish? 2; publish? 3; drain [1, 3]", ["valid"; 3]),
-        // Without a complete drain, or with operations that may have taken a message.
+        // The verdict is unknown without a complete drain, or if an indeterminate operation may have taken a message.
         ("publish 1; receive 1; ack 1", ["unknown"; 3]),
         ("publish 1; publish 2; drain? [1]", ["unknown"; 3]),
         ("publish 1; drain [1]; publish 2", ["unknown"; 3]),

@@ -239,7 +239,7 @@ fn whole_numbers_keep_all_their_digits() {
     }
 }
 
-/// This happens with a coarse clock.
+/// With a coarse clock, one process can complete and invoke several operations at the same timestamp.
 #[test]
 fn a_process_may_go_on_more_than_once_within_an_instant() {
     let mut lines = "{\"ordeal\":1,\"model\":\"register\"}\n".to_owned();
@@ -284,7 +284,8 @@ fn a_key_value_log_is_what_porcupine_reads() {
     assert_eq!(word(&read(&out), &options(None)), "legal");
 }
 
-/// In that format, every value is a string and every key starts as the empty string.
+/// In a key-value log, every value is a string and every key starts as the empty string. A history whose meaning
+/// would change as a result is rejected.
 #[test]
 fn a_key_value_log_refuses_what_it_would_say_otherwise() {
     let convert = |init: &str, values: &[&str]| {

@@ -40,7 +40,7 @@ fn formats() -> Vec<String> {
         });
         both.collect()
     };
-    // The latest first: only the times give the order.
+    // The records are written latest first, so that only their times give the order.
     let records = |template: &str| -> String {
         let all = operations.iter().enumerate().rev();
         all.map(|(at, (f, value))| fill(template, at, 2 * at, "ok", f, value))

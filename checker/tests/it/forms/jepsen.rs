@@ -102,7 +102,7 @@ fn registers_with_keys_begin_as_they_show() {
     };
     let read = |key, output| ("read", key, "nil", output);
     let write = ("write", ":x", "5", "5");
-    // Another key was never written.
+    // Key :y was never written, so it reads as nil.
     assert_eq!(one_by_one(&[write, read(":x", "5"), read(":y", "nil")]), "legal");
     assert_eq!(
         one_by_one(&[read(":y", "nil"), write, read(":x", "nil")]),

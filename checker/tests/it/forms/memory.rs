@@ -85,7 +85,7 @@ fn a_bomb_is_refused() {
     assert_ends(&capped(2048, &["check"], &wide), 254, "8 million values");
 }
 
-/// A bit for each open operation at each step would be 200 MB.
+/// Storing one bit for each open operation at each step would take 200 MB, far above the limit given here.
 #[test]
 fn memory_is_not_quadratic_in_the_number_of_open_operations() {
     let mut history = String::new();

@@ -137,7 +137,7 @@ fn an_output_that_leads_nowhere_is_bad_input() {
     }
 }
 
-/// A recorded history cannot be reproduced.
+/// A recorded history cannot be reproduced, so overwriting it would lose it for good.
 #[test]
 fn no_command_writes_over_the_history_that_it_reads() {
     let folder = tempfile::tempdir().expect("a folder");

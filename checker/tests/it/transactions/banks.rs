@@ -232,7 +232,7 @@ fn verdicts(lines: &[Line]) -> [Validity; 2] {
     })
 }
 
-/// The first balance read is also checked: before its transfers, an account cannot have been negative.
+/// The initial balances are checked too: a read must not imply that an account was negative before its transfers.
 #[test]
 fn no_account_begins_with_less_than_nothing() {
     let paid = (

@@ -12,7 +12,7 @@ pub(crate) struct Txn {
     pub(crate) begin: u64,
     /// `None` if it may take effect at any time from its beginning on, or never.
     pub(crate) end: Option<u64>,
-    /// The function, the key, the value.
+    /// Its steps, as (function, key, value).
     pub(crate) steps: Vec<(String, Value, Value)>,
 }
 

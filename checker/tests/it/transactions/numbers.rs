@@ -10,7 +10,8 @@ use serde_json::json;
 use super::{proof, setting, streams};
 
 const KEYS: usize = 3;
-/// Shows that revisions are store-wide, and makes every history conclusive.
+/// Operations that begin every history. They show that revisions are store-wide, and provide enough evidence for a
+/// verdict.
 const PRELUDE: &str =
     "0..1 inc p null -> ok 1 rev 1\n2..3 inc p null -> ok 2 rev 5\n4..5 read p null -> ok 2\n";
 
@@ -72,7 +73,8 @@ fn simulate(seed: u64) -> Vec<Op> {
         }
     };
     let mut ops: Vec<Op> = (0..count).map(turn).collect();
-    // Most processes that got a response are reused.
+    // Move most operations onto a process that has already finished an earlier operation, so that process order
+    // matters.
     ops.sort_by_key(|op| op.begin);
     let mut free: Vec<(usize, i64)> = Vec::new();
     for op in ops

@@ -48,7 +48,7 @@ fn a_prefilled_value_is_checked_like_the_initial_one() {
                 proof::proven(&history, "rw-register", &options, &analysis, false);
             }
             let expected = rw_register(&original, &options).unwrap();
-            // The original may itself read a value that was never written.
+            // Skip the case if the original history itself reads a value that was never written.
             if !expected.notes.is_empty() {
                 continue;
             }

@@ -204,7 +204,8 @@ fn an_order_that_explains_nothing_is_found_out() {
     }
 }
 
-/// A claim that is verified exactly is true or false of a history, whichever history it came from.
+/// Results are verified on their content alone. So those of one history may hold for another, but only if their claim
+/// is true of that history too.
 #[test]
 fn results_of_another_history_hold_only_if_they_are_true_of_it() {
     let mut alike = 0;

@@ -157,13 +157,13 @@ fn no_praise_of_an_illegal_history_holds() {
 
 /// Pairs of a reported anomaly and another one that is also true of the same operations.
 const ALSO: [(&str, &str); 5] = [
-    // A change reported before it was written had its revision before the write began.
+    // A watch reported the change before its write was invoked, so its revision also predates the write.
     ("garbage-read", "revision-order"),
-    // The number was produced a second time, after it had been observed.
+    // The number was produced a second time after it had been observed, so that increment also read a stale value.
     ("lost-update", "stale-read"),
     // A read that goes backwards within one process also goes backwards in real time.
     ("non-monotonic", "stale-read"),
-    // A value read before it was requested was written after it had been observed.
+    // A value was read before its write was invoked, so the write's revision also contradicts real time.
     ("stale-read", "revision-order"),
     // A cas that follows a value other than the expected one has read a stale value.
     ("watch-disagreement", "stale-read"),

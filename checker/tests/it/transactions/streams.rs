@@ -75,7 +75,7 @@ pub(crate) const LEGAL_WATCHES: &[&str] = &[
     // A watch from the beginning, and one that resumes from a later revision.
     r#"60..70 watch - {"from":0} -> ok [[5,"a",1],[7,"b",1]]
            80..90 watch - {"from":7} -> ok [[8,"a",2]]"#,
-    // A set of a list is not a cas.
+    // A `set` whose value is a list of two must not be mistaken for a cas.
     r#"51..52 set c 3 -> ok 3 rev 9
            53..54 set c [1,2] -> ok [1,2] rev 10
            60..70 watch - {"from":0} -> ok [[5,"a",1],[7,"b",1],[8,"a",2],[9,"c",3],[10,"c",[1,2]]]"#,
@@ -89,7 +89,7 @@ pub(crate) const LEGAL_WATCHES: &[&str] = &[
     r#"41..45 watch - {"from":5} -> ok [[7,"b",1],[8,"a",2]]
            46..47 get a null -> ok 2
            46..47 get b null -> ok 1"#,
-    // The write's revision is not reported, and no watch covers the only one that it can have.
+    // The write's revision is not reported. It can only be 9, which neither watch covers.
     r#"51..52 set b 2 -> info 2
            53..54 get b null -> ok 2
            55..56 set a 3 -> ok 3 rev 10
@@ -200,7 +200,8 @@ pub(crate) const ILLEGAL_WATCHES: &[(&str, &str)] = &[
         r#"60..70 watch - {"from":0} -> ok [[5,"a",1],[7,"b",1],[8,"a",2]]
                80..81 get b null -> ok 4"#,
     ),
-    // The revision of the value read is not reported, but it precedes all others.
+    // The read returns 4, whose revision is not reported. But its cas expected no value, so it came before the write
+    // of 5.
     (
         "stale-read",
         r#"11..12 cas d [null,4] -> info [null,4]
@@ -290,7 +291,7 @@ fn a_history_in_which_nobody_watched_is_no_evidence() {
     assert_eq!(verdict("watch", silent), "no write reported its revision");
 }
 
-/// The read saw the retry.
+/// A write fails and is then retried successfully. A read of its value saw the retry, not the failed attempt.
 #[test]
 fn a_write_that_failed_and_was_done_when_it_was_tried_again_is_no_aborted_read() {
     let write = |outcome| format!(r#"write - [["w",1,1]] -> {outcome} [["w",1,1]]"#);
@@ -452,7 +453,8 @@ pub(crate) const ILLEGAL_NUMBERS: &[(&str, &str)] = &[
                               52..61 inc a null -> ok 3 rev 10
                               53..70 read - null -> ok {"a":3,"b":1}"#,
     ),
-    // The read follows the invocation of the increment that it shows, and so everything completed before that.
+    // A read that shows an increment comes after that increment's invocation, so it must also show everything that
+    // had completed by then.
     (
         "stale-read",
         r#"41..49 read - null -> ok {"a":2,"b":1}

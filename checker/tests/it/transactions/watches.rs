@@ -293,7 +293,8 @@ fn a_write_without_a_revision_needs_one_place_for_all_keys() {
     }
 }
 
-/// A gap, which these models allow, does not hide the violation.
+/// Key c is not linearizable. The second watch also has a gap, which these models allow; it must not hide the
+/// violation.
 #[test]
 fn a_key_that_is_no_register_is_illegal_wherever_time_counts() {
     for reported in [r#"[[7,"b",1],[8,"a",2]]"#, r#"[[8,"a",2]]"#] {

@@ -56,7 +56,8 @@ fn small_histories_of_any_store() {
     assert!(mixed >= cases / 10, "only {mixed} histories tell models apart");
 }
 
-/// These histories are too long for the search over version orders, which has more to do under a weaker model.
+/// A weaker model leaves more version orders to search, and these histories are too long for that search. They must
+/// still be found valid under the weaker model.
 #[test]
 fn long_register_histories() {
     use ConsistencyModel::{Serializable, SnapshotIsolation, StrictSerializable, StrongSnapshotIsolation};
@@ -126,7 +127,7 @@ fn proven_under(history: &History, model: ConsistencyModel) -> TransactionAnalys
     analysis
 }
 
-/// No stronger model holds, and transactions do not complete in the order of their commits.
+/// The history satisfies no stronger model than these, and its transactions do not complete in commit order.
 #[test]
 fn long_register_histories_with_stale_reads() {
     let history = registers(Store::StaleReads(6), 20_000);
