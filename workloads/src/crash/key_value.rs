@@ -29,7 +29,11 @@ pub(super) struct KeyValue {
 
 impl KeyValue {
     pub(super) fn new(system: &System, seed: u64) -> Self {
-        let has_strings = system.values.encode == Encoding::String;
+        let steps = system.operation.get("get").into_iter().flat_map(|get| &get.steps);
+        let mut values = steps
+            .flat_map(|step| &step.rules)
+            .filter_map(|rule| rule.value.as_ref());
+        let has_strings = system.values.encode == Encoding::String && !values.any(|value| value.is_integer());
         Self {
             seed,
             has_strings,

@@ -58,8 +58,14 @@ pub(super) fn record(
     store.runtime.block_on(store.cluster.run_after_start(within))?;
     let opened = store.set_up(within).and_then(|()| store.open(within));
     let empty = opened.map_err(|Unusable { why, .. }| {
+        let is_alone = store.cluster.members.len() == 1 && system.is_clustered();
+        let advice = if is_alone {
+            "\nIt has one node; if it needs a cluster, add --nodes 3"
+        } else {
+            ""
+        };
         anyhow!(
-            "the store does not start: {why}\n{}",
+            "the store does not start: {why}{advice}\n{}",
             store.cluster.logs(10).trim_end()
         )
     })?;
@@ -105,6 +111,9 @@ impl Load {
         system: &SystemSpec,
         workload: &dyn Workload,
     ) -> Result<bool> {
+        if matches!(step, Step::Reopen | Step::Kill) && workload.own_reads().is_none() {
+            self.require_readable(store, system, workload)?;
+        }
         match step {
             Step::Write(write) => self.write(write, store),
             Step::Maintain => {
@@ -130,6 +139,26 @@ impl Load {
             }
         }
         Ok(self.failure.is_none())
+    }
+
+    /// Reads the running store. If it fails before any crash, every later failure would be blamed on the wrong cause.
+    fn require_readable(
+        &self,
+        store: &mut Store<'_>,
+        system: &SystemSpec,
+        workload: &dyn Workload,
+    ) -> Result<()> {
+        let problem = match store.open(system.ready_within()) {
+            Ok(state) => (workload.check(self.past(), &state, Durability::Acknowledged))
+                .map(|violation| violation.text),
+            Err(Unusable { why, .. }) => Some(why),
+        };
+        problem.map_or(Ok(()), |problem| {
+            Err(anyhow!(
+                "the running store does not return what was written, without any fault: {problem}\nIf it cannot hold \
+                 strings of 9 KB, set `encode = \"int\"` in [values]. Otherwise check it with `workloads run --nemesis none`"
+            ))
+        })
     }
 
     fn write(&mut self, write: Invocation, store: &mut Store<'_>) {

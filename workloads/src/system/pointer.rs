@@ -121,6 +121,11 @@ impl TryFrom<String> for Pointer {
 }
 
 impl Pointer {
+    /// Whether it finds only whole numbers.
+    pub(crate) fn is_integer(&self) -> bool {
+        self.filters.contains(&Filter::Int)
+    }
+
     /// The filtered value that it points to in `answer`, if there is one.
     pub(super) fn find(&self, answer: &Json) -> Option<Json> {
         self.filtered(answer.pointer(&self.path)?.clone())
