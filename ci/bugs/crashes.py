@@ -18,6 +18,9 @@ from .score import Score, table
 
 Json = dict[str, Any]
 
+# `crash` starts one node by default, and a JetStream cluster needs more.
+NEWEST_FLAGS = {"nats": ("--nodes", "3")}
+
 
 @dataclass(frozen=True)
 class Subject:
@@ -26,6 +29,7 @@ class Subject:
     build: Build | None
     system: str
     jars: tuple[str, ...] = ()
+    flags: tuple[str, ...] = ()
 
     @staticmethod
     def parse(fields: Json) -> "Subject":
@@ -42,7 +46,7 @@ class Subject:
             shutil.rmtree(folder, ignore_errors=True)
             env = install(self.build, settings.cache).environment(self.jars) if self.build else dict(os.environ)
             flags = ["--system", self.system, "--seed", str(seed), "--budget", f"{settings.budget_s}s"]
-            command: list[str | Path] = [settings.workloads, "crash", *flags, "--store", folder]
+            command: list[str | Path] = [settings.workloads, "crash", *flags, *self.flags, "--store", folder]
             done = subprocess.run(command, cwd=ROOT, env=env, stdin=subprocess.DEVNULL, capture_output=True, text=True)
             print(f"{self}: exit code {done.returncode}\n{done.stderr}".strip(), file=sys.stderr, flush=True)
         return json.loads(file.read_text()) if file.exists() else {"verdict": "error", "findings": []}
@@ -59,7 +63,8 @@ def matches(signature: Json, finding: Json) -> bool:
 def read_rows(newest: bool) -> tuple[dict[str, Json], dict[str, Subject]]:
     """The rows with a bug, and the subjects that should be valid, by name."""
     if newest:
-        return {}, {name: Subject(store.build, store.system, store.jars) for name, store in read_table()[1].items()}
+        stores = read_table()[1].items()
+        return {}, {name: Subject(it.build, it.system, it.jars, NEWEST_FLAGS.get(name, ())) for name, it in stores}
     rows = tomllib.loads((Path(__file__).parent / "crash/rows.toml").read_text())
     return rows["row"], {name: Subject.parse(fields) for name, fields in rows["valid"].items()}
 

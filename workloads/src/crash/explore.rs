@@ -306,6 +306,17 @@ impl<'a> Explorer<'a> {
         let timeline = self.plan.timeline;
         let state = self.minimise(store, disks, state)?;
         let trigger = self.trigger(store, disks, &state)?;
+        // If losing a call is harmful as soon as it is made, the store was already broken just before it.
+        let is_early = |point| timeline.past(point).acknowledged == 0;
+        if let Some(Trigger::Call(call)) = trigger
+            && is_early(call - 1) == is_early(disks.point)
+        {
+            let is_older = |loss: &Loss| timeline.first_lost_call(disks, *loss) < call;
+            let older: Vec<Loss> = state.iter().copied().filter(is_older).collect();
+            if older.len() < state.len() && self.reduces_to(store, &timeline.at(call - 1), &older)? {
+                return self.diagnose(store, &timeline.at(call - 1), &older, symptom);
+            }
+        }
         let violation = self.check(store, disks, &state, disks.point)?;
         let cause = if self.may_reduce() {
             Cause::new(timeline, disks, state, trigger)

@@ -157,7 +157,8 @@ impl Results {
         format!(
             "Checked {} states ({} distinct) at {} of {} crash points in {:.1} s; {left}.",
             count(self.states_checked),
-            count(self.images_opened as u64),
+            // Reductions open further images.
+            count(self.states_checked.min(self.images_opened as u64)),
             count(self.points_checked as u64),
             count(self.points as u64),
             self.seconds
@@ -205,7 +206,7 @@ impl FindingResult {
                 .map(|path| format!("`{path}` is never synced.")),
         );
         if self.kill_is_enough {
-            facts.push("A kill is enough: nothing that was written is lost.".to_owned());
+            facts.push("A kill is enough; no power failure is needed.".to_owned());
         }
         if self.before_first_acknowledgement {
             facts.push(

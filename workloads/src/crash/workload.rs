@@ -59,7 +59,7 @@ pub(super) struct Violation {
     pub(super) symptom: Symptom,
     /// What the store did, as a clause.
     pub(super) text: String,
-    /// Whether it showed only after the further writes.
+    /// Whether it showed only after the writes that follow the recovery.
     pub(super) is_delayed: bool,
 }
 

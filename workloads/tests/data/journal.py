@@ -3,7 +3,6 @@
 import ctypes
 import json
 import os
-import signal
 import sys
 
 from ordeal_client import Client, serve
@@ -19,8 +18,6 @@ text = os.read(log, 1 << 24)
 whole = text[: text.rfind(b"\n") + 1]
 for line in whole.splitlines():
     state.update(json.loads(line))
-if whole != text and bug == "hangs":
-    signal.pause()
 if whole != text and bug != "torn-tail":
     os.ftruncate(log, len(whole))
 
@@ -30,7 +27,8 @@ class Journal(Client):
         return True
 
     def get(self, key):
-        return state.get(key)
+        value = state.get(key)
+        return value[:100] if bug == "truncates" and isinstance(value, str) else value
 
     def set(self, key, value):
         state[key] = value
@@ -47,6 +45,8 @@ class Journal(Client):
             new.flush()
             if bug != "unsynced-snapshot":
                 os.fsync(new.fileno())
+        if bug == "two-renames" and os.path.exists("snapshot"):
+            os.rename("snapshot", "snapshot.old")
         os.rename("snapshot.tmp", "snapshot")
         os.ftruncate(log, 0)
 

@@ -108,6 +108,29 @@ fn a_write_that_stays_in_memory_needs_only_a_kill() {
 
 #[test]
 #[ignore = "needs /dev/fuse"]
+fn a_gap_between_two_renames_is_blamed_on_the_first() {
+    let finding = finding(folder().path(), "two-renames");
+    let cause = cause(&finding);
+    assert!(
+        cause.starts_with("recovery must cope with a crash") && cause.contains("rename `snapshot.old`"),
+        "{cause}"
+    );
+}
+
+#[test]
+#[ignore = "needs /dev/fuse"]
+fn a_store_that_is_wrong_before_any_crash_gets_no_finding() {
+    let dir = folder();
+    let words = format!("crash --system {}", journal(dir.path(), "truncates", ""));
+    let out = expect(dir.path(), &words, 255);
+    assert!(
+        out.contains("does not return what was written, without any fault"),
+        "{out}"
+    );
+}
+
+#[test]
+#[ignore = "needs /dev/fuse"]
 fn a_run_asks_an_embedded_store_for_maintenance_and_its_faults_strike_the_program() {
     let dir = folder();
     let flags = "--workload register --nemesis power-failure --recovery 200ms..2s --time-limit 4s --rate 300 --seed 1";
