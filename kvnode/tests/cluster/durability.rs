@@ -103,9 +103,11 @@ fn a_damaged_snapshot_is_not_handed_on() {
     let others: Vec<_> = cluster.numbers().filter(|node| *node != away).collect();
     for node in others {
         let snapshots = kvnode::raft::snapshot::SnapshotDir::look(&cluster.data(node).join("snapshots"));
-        let snapshot = crate::harness::eventually("a snapshot of nearly all", || {
+        // A later snapshot would replace the damaged one.
+        let snapshot = crate::harness::eventually("a snapshot after which no other is due", || {
+            let last = cluster.status(leader)?["last"].as_u64()?;
             let newest = snapshots.newest().ok()??;
-            (newest.0.last_log_id?.index > 150).then_some(newest.1.path)
+            (newest.0.last_log_id?.index + 50 > last).then_some(newest.1.path)
         });
         let mut bytes = kvnode::env::fs::read_if_there(&snapshot).unwrap().unwrap();
         let middle = bytes.len() / 2;
