@@ -237,7 +237,7 @@ fn a_read_shows_that_a_write_of_unknown_outcome_took_effect() {
     }
 }
 
-/// A direct implementation of the definition, which compares every pair.
+/// By how many versions `read` is stale, computed by comparing every write with every read.
 fn plain_versions(history: &History, read: OpId) -> u64 {
     let read = history.operation(read);
     let value = read.output();

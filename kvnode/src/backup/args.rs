@@ -238,7 +238,7 @@ pub async fn backup(args: BackupArgs) -> anyhow::Result<bool> {
 
 /// Backs up the data directory of a stopped node.
 async fn salvage(directory: PathBuf, store: Store) -> anyhow::Result<bool> {
-    // Runs off the worker thread, which the upload needs.
+    // This blocks, so it gets a thread of its own. The upload runs on the worker thread meanwhile.
     let made = aside(move || {
         let found = salvage::read(&directory)?;
         let held = &found.replica;

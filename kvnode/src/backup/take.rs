@@ -221,8 +221,8 @@ fn dated(listing: Listing, cluster: &str) -> Vec<Manifest> {
     own
 }
 
-/// Removes all but the newest `keep` backups of this cluster. Other clusters' backups are not touched. Anything that
-/// cannot be removed is left for the next call.
+/// Removes all but the newest `keep` backups of this cluster. Other clusters' backups are not touched. It stops at
+/// the first backup that cannot be removed, and the next call tries again.
 ///
 /// Also removes unfinished uploads, but only those that are more than a day old and older than every kept backup. An
 /// unfinished upload does not record its cluster, so it is removed only when it has certainly been abandoned.

@@ -28,8 +28,7 @@ use crate::rpc::request_id;
 const ANSWER: Duration = Duration::from_secs(1);
 /// How long a transfer of leadership may take.
 const TRANSFER: Duration = Duration::from_secs(3);
-/// How long to wait for a new node to catch up. It keeps copying after that, and the request's own timeout is
-/// shorter.
+/// How long to wait for a new node to catch up. Replication to it continues after this timeout.
 const CATCH_UP: Duration = Duration::from_secs(600);
 /// The polling interval while waiting for a transfer or a catch-up.
 const POLL: Duration = Duration::from_millis(10);

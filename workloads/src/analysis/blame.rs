@@ -100,7 +100,7 @@ pub(super) fn lost_writes(history: &History, timeline: &Timeline<'_>, loss: Disa
         timeline.is_majority(nodes.len()) || faults.iter().any(leader_is_back)
     };
 
-    // A damaged file can cause a loss at any later time, whenever the system next relies on its node.
+    // Damage after the first write can explain a loss that shows much later, when the system next relies on that node.
     let mut damages = timeline.faults.iter().filter(|fault| fault.harm == Harm::Damage);
     if let Some(damage) = damages.rfind(|fault| fault.overlaps(loss.first_write.invoked_at(), to)) {
         return Blame::on(CauseKind::DamagedFile, damage);

@@ -165,7 +165,7 @@ impl Grpc {
     /// passed before, or if it needs reflection from a node that is not up yet.
     ///
     /// # Errors
-    /// The first mistake, with its table.
+    /// If the system file disagrees with the schema. The message names the section of the first mistake.
     pub(super) async fn check(
         &self,
         system: &System,

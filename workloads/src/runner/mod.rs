@@ -735,8 +735,8 @@ impl Run<'_> {
             Clients::All | Clients::First => 1,
         };
         let after = load.final_reads(0).first().map(|read| match read.f {
-            // Require only one successful watch. A node may legitimately have compacted its changes, and the keys are
-            // read as well.
+            // Require only one successful watch, because a node may legitimately have compacted its changes. Ordinary
+            // final reads still check the keys.
             "watch" => (FINAL, read.f, 1),
             f => (FINAL, f, asked),
         });

@@ -52,7 +52,7 @@ pub(super) enum Scenario {
     Network,
     /// Slow, full and failing disks.
     Disks,
-    /// One node is away for a long time under the highest write rate: systems that keep long logs.
+    /// One node is away for a long time under the highest write rate, to outlast even a long log.
     Absence,
     /// Faults at the moment of an election, a rejoin, a snapshot or a disk call.
     Triggered,

@@ -137,7 +137,7 @@ pub(super) struct Pacing<'a> {
     delayed_until: Duration,
     pub(super) recovery: Recovery,
     search: LeaderSearch,
-    /// Faults that were held to the limit without a failover, and are not held again.
+    /// Faults that stayed active for the longest failover time without causing one. They are not prolonged again.
     futile: Vec<FaultSpec>,
     /// How many writes were acknowledged when each fault started.
     progress: Vec<u64>,

@@ -29,7 +29,7 @@ pub(crate) struct SystemSpec {
     pub(crate) defaults: RunDefaults,
     /// The `[external]` table.
     pub(crate) external: ExternalFaults,
-    /// The file's `driver`. [`System::driver`] is HTTP for those that [`DriverKind`] lacks.
+    /// The driver that the file names. [`System::driver`] cannot represent every driver, and is HTTP for the others.
     pub(crate) protocol: Driver,
     /// The `[client]` table.
     pub(crate) client: Option<ClientProgram>,
