@@ -407,7 +407,8 @@ impl<'a> Driver<'a> {
             () = interruption => None,
         };
         self.pacing.recovery.is_owed = is_ready.is_none() && !self.pacing.is_straggling(healed, self.now());
-        if is_ready.is_some() {
+        if let Some(is_ready) = is_ready {
+            self.pacing.recovery.has_timed_out = !is_ready;
             self.resume_countdowns();
         }
         if is_ready == Some(true) {

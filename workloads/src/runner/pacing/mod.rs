@@ -38,7 +38,7 @@ const OVERHEAD: Duration = Duration::from_secs(1);
 const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
 /// A system also gets at least this multiple of its slowest start, failover or recovery.
 const RECOVERY_FACTOR: u32 = 5;
-/// How long a given plan waits for a node that is not ready while the others serve, as a multiple of the startup time.
+/// How long the faults wait for a node that is not ready while the others serve, as a multiple of the startup time.
 const STRAGGLER_FACTOR: u32 = 3;
 /// How long nodes are without power after a write was acknowledged while their fsyncs were held.
 const OUTAGE: Duration = Duration::from_millis(200);
@@ -120,6 +120,8 @@ pub(super) struct Recovery {
     pub(super) since: Option<Duration>,
     /// Whether a trigger interrupted the wait for recovery.
     pub(super) is_owed: bool,
+    /// Whether the last complete wait for the nodes ended with one of them not ready.
+    pub(super) has_timed_out: bool,
     pub(super) slowest: Option<Duration>,
     pub(super) slowest_failover: Option<Duration>,
 }
@@ -575,11 +577,11 @@ impl<'a> Pacing<'a> {
         self.next_start = self.next_start.max(now + rest);
     }
 
-    /// Whether a given plan should continue without the nodes that are not ready. Further faults can expose data loss
-    /// while a node lags, so the plan must not spend its time waiting.
+    /// Whether the faults should continue without the nodes that are not ready. Further faults can expose data loss
+    /// while a node lags, so a given plan must not spend its time waiting. Paced faults wait in full only once.
     pub(super) fn is_straggling(&self, healed: Duration, now: Duration) -> bool {
         // This does not apply to the user's own cluster, whose startup time the run has not measured.
-        !self.is_paced()
+        (!self.is_paced() || self.recovery.has_timed_out)
             && !self.config.placement.is_own()
             && now > healed + self.cluster.startup * STRAGGLER_FACTOR + QUICK
             && self.is_serving(now)

@@ -106,6 +106,17 @@ fn a_fault_starts_only_when_it_is_due_and_the_system_serves() {
 }
 
 #[test]
+fn paced_faults_wait_in_full_only_once_for_a_node_that_does_not_return() {
+    let config = settings("--nemesis kill-one");
+    let mut run = Simulation::new(&config);
+    run.after(ms(30_000));
+    run.write(0);
+    assert!(!run.pacing.is_straggling(ms(0), run.now));
+    run.pacing.recovery.has_timed_out = true;
+    assert!(run.pacing.is_straggling(ms(0), run.now));
+}
+
+#[test]
 fn the_leader_stays_isolated_until_the_others_have_served_and_then_returns_early_once() {
     let config = settings("--nemesis partition-leader");
     let mut run = Simulation::new(&config);
