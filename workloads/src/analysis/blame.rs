@@ -228,7 +228,16 @@ pub(super) fn failure(
             LossKind::FailedSync => CauseKind::IgnoredDiskError,
             LossKind::Rename | LossKind::Name | LossKind::Deletion => CauseKind::UnsyncedName,
         };
+        // A correct system loses the writes that were about to be synced too, so they are no evidence.
+        let was_in_flight = |decisive: &DecisiveFile| {
+            let is_recent = decisive.file.from_ns + IN_FLIGHT_NS as i64 >= since.0 as i64;
+            decisive.file.lost == LossKind::Writes && is_recent && !decisive.is_named
+        };
         let blame = match files.first().map(cause_of) {
+            Some(_) if files.iter().all(was_in_flight) => Blame::on(CauseKind::CannotTell, fault).because(
+                "the power failure took only the latest writes. Either the system relied on them, or its recovery \
+                 is wrong: try kills alone",
+            ),
             Some(cause) if files.iter().all(|other| cause_of(other) == cause) => Blame::on(cause, fault),
             Some(_) => Blame::on(CauseKind::CannotTell, fault)
                 .because("the power failure took both unsynced data and unsynced names, and no error names one of the files"),

@@ -40,6 +40,9 @@ pub(crate) struct DecisiveFile {
     /// The loss on the first of the nodes.
     #[serde(flatten)]
     pub(crate) file: FileLoss,
+    /// Whether an error message names it.
+    #[serde(skip)]
+    pub(super) is_named: bool,
 }
 
 impl DecisiveFile {
@@ -90,7 +93,15 @@ pub(crate) fn decisive_files(history: &History, at: Nanos, clues: Clues<'_>) -> 
             let Some(rank) = rank else { continue };
             let (best, group) = groups.entry((&file.path, file.lost)).or_insert_with(|| {
                 let (nodes, file) = (Vec::new(), file.clone());
-                (rank, DecisiveFile { nodes, file })
+                let is_named = is_named(&file, &errors);
+                (
+                    rank,
+                    DecisiveFile {
+                        nodes,
+                        file,
+                        is_named,
+                    },
+                )
             });
             *best = rank.min(*best);
             group.nodes.push(node.to_owned());
@@ -128,12 +139,8 @@ fn rank_by_writes(file: &FileLoss, (first_acknowledged, last_invoked): (Nanos, N
 
 /// How well a loss explains that a node crashed or does not serve; 0 is best.
 fn rank_by_errors(file: &FileLoss, errors: &[String]) -> Option<u8> {
-    let name = words(file_name(&file.path));
-    // A short or common word, such as `db` or `log`, occurs in errors by chance.
-    let is_distinctive = name.trim().len() > 4;
-    let is_named = is_distinctive && errors.iter().any(|error| error.contains(&name));
     match file.lost {
-        _ if is_named => Some(0),
+        _ if is_named(file, errors) => Some(0),
         _ if is_scratch(&file.path) => None,
         LossKind::FailedSync | LossKind::Rename | LossKind::Name => Some(1),
         LossKind::File if file.bytes > 0 && file.to_ns - file.from_ns < WRITTEN_ONCE_NS => Some(1),
@@ -141,6 +148,12 @@ fn rank_by_errors(file: &FileLoss, errors: &[String]) -> Option<u8> {
         LossKind::File | LossKind::Writes if file.bytes > 0 => Some(3),
         LossKind::File | LossKind::Writes | LossKind::Deletion => None,
     }
+}
+
+fn is_named(file: &FileLoss, errors: &[String]) -> bool {
+    let name = words(file_name(&file.path));
+    // A short or common word, such as `db` or `log`, occurs in errors by chance.
+    name.trim().len() > 4 && errors.iter().any(|error| error.contains(&name))
 }
 
 fn file_name(path: &str) -> &str {

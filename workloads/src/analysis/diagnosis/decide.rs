@@ -92,6 +92,17 @@ impl<'a> Evidence<'a> {
             (Some(Symptom::Suggests(CauseKind::BrokenLease)), _) => self
                 .erasure(self.proof_span())
                 .unwrap_or_else(|| Blame::of(CauseKind::BrokenLease)),
+            // Racing writes to one copy of a key would still get a revision each.
+            (Some(Symptom::Suggests(CauseKind::NonAtomicCas)), _)
+                if self
+                    .findings
+                    .iter()
+                    .any(|finding| finding.kind == "revision-reused") =>
+            {
+                Blame::cannot_tell(
+                    "a revision was returned twice too, so either writes race, or two copies of the key accept them",
+                )
+            }
             (Some(Symptom::Suggests(cause)), _) => Blame::of(cause),
             // A deposed leader that keeps serving after a failover also makes replicas diverge. The failover is the
             // cause then, so this arm comes before the one for divergence.

@@ -393,6 +393,19 @@ fn a_revision_that_is_returned_twice_across_a_failover_shows_a_loss() {
 }
 
 #[test]
+fn two_winners_of_a_cas_prove_no_race_if_a_revision_was_reused() {
+    let mut run = Run::new("kv", 2);
+    run.set(10, "n1", "k", 1);
+    run.write(20, "n1", "cas", "k", json!([1, 2]))
+        .write(20, "n2", "cas", "k", json!([1, 3]));
+    run.expect(CauseKind::NonAtomicCas);
+    let diagnosis = run
+        .diagnose_with(Some("revision-reused"))
+        .expect("an invalid run");
+    assert_eq!(diagnosis.cause, CauseKind::CannotTell);
+}
+
+#[test]
 fn a_bank_is_diagnosed_in_transfers() {
     let bank = |outcome: &str, then: [i64; 3], last: [i64; 3]| {
         let mut run = Run::new("bank", 1);
@@ -513,6 +526,11 @@ fn a_crash_or_an_outage_after_a_power_failure_names_the_file() {
     outage(&[("log", "torn", 990, 999)])
         .crash(2100, "n1")
         .expect(CauseKind::TornWrite);
+    for (since, cause) in [(990, CauseKind::CannotTell), (300, CauseKind::UnsyncedData)] {
+        outage(&[("log", "writes", since, 999)])
+            .crash(2100, "n1")
+            .expect(cause);
+    }
     outage(&[]).crash(2100, "n1").expect(CauseKind::BadRecovery);
     Run::new("kv", 1).crash(5, "n1").expect(CauseKind::CannotTell);
 }
