@@ -20,6 +20,8 @@ Json = dict[str, Any]
 
 # `crash` starts one node by default, and a JetStream cluster needs more.
 NEWEST_FLAGS = {"nats": ("--nodes", "3")}
+# `crash` needs `get` and `set`. The files that hunts use for these stores have only transactions.
+NEWEST_SYSTEMS = {"postgres": "postgres", "mariadb": None, "galera": None}
 
 
 @dataclass(frozen=True)
@@ -63,8 +65,11 @@ def matches(signature: Json, finding: Json) -> bool:
 def read_rows(newest: bool) -> tuple[dict[str, Json], dict[str, Subject]]:
     """The rows with a bug, and the subjects that should be valid, by name."""
     if newest:
-        stores = read_table()[1].items()
-        return {}, {name: Subject(it.build, it.system, it.jars, NEWEST_FLAGS.get(name, ())) for name, it in stores}
+        return {}, {
+            name: Subject(store.build, system, store.jars, NEWEST_FLAGS.get(name, ()))
+            for name, store in read_table()[1].items()
+            if (system := NEWEST_SYSTEMS.get(name, store.system))
+        }
     rows = tomllib.loads((Path(__file__).parent / "crash/rows.toml").read_text())
     return rows["row"], {name: Subject.parse(fields) for name, fields in rows["valid"].items()}
 

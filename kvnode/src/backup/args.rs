@@ -225,7 +225,7 @@ pub async fn backup(args: BackupArgs) -> anyhow::Result<bool> {
             let mut client = args.nodes.client()?;
             let (mut fetched, mut stored) = (Progress::new("downloaded"), Progress::new("uploaded"));
             let (fetching, storing) = (&mut |bytes| fetched.report(bytes), &mut |bytes| {
-                stored.report(bytes)
+                stored.report(bytes);
             });
             let made = take::from_node(&mut client, store.clone(), fetching, storing).await;
             drop((fetched, stored));

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::workload::{Past, Step, Symptom, Violation, Workload};
 use crate::generator::Invocation;
-use crate::system::{Durability, Encoding, System};
+use crate::system::{Durability, Encoding, Pointer, System};
 
 /// The keys. Replays of stored findings read these, so they must not change.
 const KEYS: [&str; 8] = ["k0", "k1", "k2", "k3", "k4", "k5", "list", "later"];
@@ -33,7 +33,7 @@ impl KeyValue {
         let mut values = steps
             .flat_map(|step| &step.rules)
             .filter_map(|rule| rule.value.as_ref());
-        let has_strings = system.values.encode == Encoding::String && !values.any(|value| value.is_integer());
+        let has_strings = system.values.encode == Encoding::String && !values.any(Pointer::is_integer);
         Self {
             seed,
             has_strings,
