@@ -271,9 +271,22 @@ impl<'a> Evidence<'a> {
             .filter(|fault| fault.record.from_ns <= until);
         match earlier.rfind(|fault| fault.harm == Harm::Damage) {
             Some(damage) => Blame::on(CauseKind::DamagedFile, damage),
-            None => self
-                .erasure(first)
-                .unwrap_or_else(|| Blame::of(CauseKind::ReplicaDivergence)),
+            None => self.erasure(first).unwrap_or_else(|| self.conflicting_states()),
+        }
+    }
+
+    /// Reads saw states that do not follow from each other. A single node has no replica to differ from, only its own
+    /// state before a restart.
+    fn conflicting_states(&self) -> Blame {
+        if self.timeline.size != 1 {
+            return Blame::of(CauseKind::ReplicaDivergence);
+        }
+        let starts = || self.proof.iter().map(|operation| operation.invoked_at());
+        let span = starts().min().zip(starts().max());
+        let mut stops = self.timeline.faults.iter().filter(|fault| fault.stops_nodes());
+        match stops.find(|fault| span.is_some_and(|(from, to)| fault.overlaps(from, to))) {
+            Some(stop) => Blame::on(CauseKind::BadRecovery, stop),
+            None => Blame::cannot_tell("one node returned conflicting states, with no restart between them"),
         }
     }
 

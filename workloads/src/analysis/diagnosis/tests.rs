@@ -406,6 +406,21 @@ fn two_winners_of_a_cas_prove_no_race_if_a_revision_was_reused() {
 }
 
 #[test]
+fn a_single_node_has_no_replica_that_diverges() {
+    let mut run = Run::new("list-append", 1);
+    for element in [1, 2] {
+        run.write(10 * element, "n1", "txn", "", json!([["append", 0, element]]));
+    }
+    for (at, list) in [(50, [1, 2]), (300, [2, 1])] {
+        let read = ("ok", json!([["r", 0, list]]));
+        run.operation(at, "n1", ("txn", ""), json!([["r", 0, null]]), read);
+    }
+    run.expect(CauseKind::CannotTell);
+    run.stop("kill", &["n1"], (100, 200))
+        .expect(CauseKind::BadRecovery);
+}
+
+#[test]
 fn a_bank_is_diagnosed_in_transfers() {
     let bank = |outcome: &str, then: [i64; 3], last: [i64; 3]| {
         let mut run = Run::new("bank", 1);
