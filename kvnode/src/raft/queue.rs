@@ -221,7 +221,7 @@ mod tests {
         let (waiter, reply) = std::sync::mpsc::channel::<()>();
         sender.send(waiter, Haste::Presses).unwrap();
         drop(receiver);
-        assert!(reply.recv().is_err(), "whoever waits is told");
+        assert!(reply.recv().is_err(), "the waiter is notified");
         assert_eq!(
             sender.send(std::sync::mpsc::channel().0, Haste::Presses),
             Err(Ended)

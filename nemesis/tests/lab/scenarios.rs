@@ -486,14 +486,14 @@ fn disk(lab: &Lab, folder: &Path) {
     let broken = nemesis.apply(&broken).expect("breaks it");
     assert!(broken.bit, "{broken:?}");
     assert!(ask1("append gone").contains("os error 5"));
-    assert!(nemesis.heal().expect("mends it").healed);
+    assert!(nemesis.heal().expect("it heals").healed);
 
     for (call, tried) in [("write", "append gone"), ("read", "read")] {
         let broken = format!(r#"{{"fault":"disk","target":"n1","disk":{{"kind":"errors","{call}":1.0}}}}"#);
         let broken = nemesis.apply(&parse_fault(&broken)).expect("breaks it");
         assert!(broken.bit, "{broken:?}");
         assert!(ask1(tried).contains("os error 5"), "{call}");
-        let undone = nemesis.undo(broken.id).expect("mends it");
+        let undone = nemesis.undo(broken.id).expect("it heals");
         assert!(undone.healed && !undone.seen.is_empty(), "{undone:?}");
         assert!(!ask1(tried).contains("error"), "{call}");
     }
@@ -528,7 +528,7 @@ fn disk(lab: &Lab, folder: &Path) {
         answer.as_ref().map_or(true, |answer| answer != "ok"),
         "{answer:?}"
     );
-    assert!(nemesis.heal().expect("mends it").healed);
+    assert!(nemesis.heal().expect("it heals").healed);
     lab.wait_until(&n1, || ask_at(lab, &n1, "id").is_ok(), TIMEOUT)
         .expect("is back");
     let kept = ask1("read");

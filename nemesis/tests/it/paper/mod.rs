@@ -321,13 +321,13 @@ fn who_ends_for_a_bad_disk_has_not_crashed_and_starts_on_a_good_one() {
     let broken = nemesis.apply(&errors).expect("breaks it");
     scene.sheet.lock().crash(&n(2));
     nemesis.tick();
-    assert!(nemesis.undo(broken.id).expect("mends it").healed);
+    assert!(nemesis.undo(broken.id).expect("it heals").healed);
     assert_eq!(scene.sheet.lock().done, ["break n2", "mend n2", "start n2"]);
 
     // A node may exit from a disk error just after the fault has ended. It is restarted although nothing is
     // left to undo.
     let broken = nemesis.apply(&errors).expect("breaks it");
-    assert!(nemesis.undo(broken.id).expect("mends it").healed);
+    assert!(nemesis.undo(broken.id).expect("it heals").healed);
     scene.sheet.lock().crash(&n(2));
     nemesis.tick();
     assert!(scene.sheet.lock().is_alive(&n(2)));
