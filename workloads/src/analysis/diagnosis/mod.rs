@@ -325,7 +325,7 @@ impl<'a> Evidence<'a> {
         let (earlier, latest) = near.split_at(near.len().saturating_sub(MOST_LISTED));
         let mut lines: Vec<String> = latest.iter().map(|write| describe(*write)).collect();
         if !earlier.is_empty() {
-            lines.push(format!("{} earlier ones", count(earlier.len() as u64)));
+            lines.push(format!("and {} earlier", count(earlier.len() as u64)));
         }
         Some(WrongRead {
             index: read.invoked_index(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use nemesis::fault::link::Probability;
 use nemesis::fault::{DiskFault, MembershipChange};
-use nemesis::{Ability, FaultKind, FaultSpec, Span, Target};
+use nemesis::{Ability, FaultKind, FaultSpec, NodeId, Span, Target};
 use rand::seq::SliceRandom;
 
 use super::experiment::{Faults, Random, Scenario};
@@ -55,7 +55,7 @@ pub(super) fn draw(
             (Failover::After(_), Some(of_leader)) if faults.nodes > 1 => isolations(plan, &of_leader, round),
             _ => return failover(faults, pace, length, round),
         },
-        Scenario::Stragglers => stragglers(plan),
+        Scenario::Stragglers => stragglers(plan, round),
         Scenario::Interruptions => triggered::interruptions(plan),
         Scenario::Upgrade => return upgrade(faults, pace, length),
         Scenario::Clients => clients(plan),
@@ -224,42 +224,91 @@ fn lagging(plan: &mut Timeline<'_>) -> Option<()> {
     Some(())
 }
 
-fn stragglers(plan: &mut Timeline<'_>) -> Option<()> {
-    let nodes = usize::from(plan.faults.nodes);
+fn stragglers(plan: &mut Timeline<'_>, round: usize) -> Option<()> {
+    let nodes = plan.faults.nodes;
     // The absent nodes may add up to a majority, so this scenario requires that `kill-majority` is allowed.
     plan.named(&["kill-majority"]).filter(|_| nodes >= 3)?;
     let away = plan.named(&["kill-one", "kill-one", "partition-one"])?;
-    let of_leader = plan.named(&OF_THE_LEADER);
-    let (takeover, restart) = (plan.pace.takeover(), plan.pace.restart);
     while plan.has_time() {
         let mut order = plan.faults.names.clone();
         order.shuffle(plan.random);
-        let mut absent = Vec::new();
-        for node in &order[..((nodes - 1) / 2).max(2)] {
-            absent.push((plan.now, at_node(&plan.pick(&away), node)));
-            plan.wait(300..2000);
+        let is_first = round == 0 && plan.count() == 0;
+        if nodes % 2 == 1 && (is_first || plan.chance(0.5)) {
+            succession(plan, &away, &order)?;
+        } else {
+            staggered_returns(plan, &away, &order);
         }
-        absent.shuffle(plan.random);
-        let mut end = plan.now;
-        while let Some((since, fault)) = absent.pop() {
-            let back = std::mem::replace(&mut plan.now, since);
-            plan.start(fault, back - since);
-            plan.now = back + restart;
-            plan.wait(300..1500);
-            // Remove the leader, so that the node that has just caught up may be elected. It must then repair the next
-            // node that returns.
-            if let Some(of_leader) = of_leader
-                .as_ref()
-                .filter(|_| !absent.is_empty() && plan.chance(0.7))
-            {
-                let fault = plan.pick(of_leader);
-                end = plan.now + plan.start(fault, takeover * 2 + restart);
-                plan.now += takeover;
-            }
-        }
-        plan.now = plan.now.max(end + restart) + plan.pace.least_rest;
     }
     Some(())
+}
+
+/// Makes the first of an odd number of nodes fall behind and catch up, and then leaves it as the only running node with
+/// every write. However a system elects, that node must lead, and repair the others from a log that was itself repaired.
+fn succession(plan: &mut Timeline<'_>, away: &[FaultSpec], order: &[NodeId]) -> Option<()> {
+    let (takeover, restart) = (plan.pace.takeover(), plan.pace.restart);
+    let (successor, others) = order.split_first()?;
+    let (behind, current) = others.split_at(others.len() / 2);
+    let remove = |plan: &mut Timeline<'_>, node: &NodeId, lasting: Duration| {
+        let fault = at_node(&plan.pick(away), node);
+        plan.start(fault, lasting)
+    };
+    // As many nodes as the quorum allows leave before the successor, so that they later need what it missed.
+    let (last, early) = behind.split_last()?;
+    let mut departures = Vec::new();
+    for node in early {
+        departures.push((plan.now, node));
+        plan.wait(300..1000);
+    }
+    let lasting = takeover + plan.millis(300..1000);
+    let lasting = remove(plan, successor, lasting);
+    plan.now += lasting + restart;
+    plan.wait(300..1000);
+    departures.push((plan.now, last));
+    plan.now += takeover;
+    plan.wait(300..1000);
+    // The current nodes leave just before the others return, so that they cannot repair them.
+    let (switch, overlap) = (plan.now, plan.millis(100..200));
+    for (since, node) in departures {
+        plan.now = since;
+        remove(plan, node, switch + overlap - since);
+    }
+    plan.now = switch;
+    let mut lasting = restart + takeover + plan.millis(500..1500);
+    for node in current {
+        lasting = remove(plan, node, lasting);
+    }
+    plan.now += lasting + restart + plan.pace.least_rest;
+    Some(())
+}
+
+/// Takes several nodes away one after another, and returns them in a random order.
+fn staggered_returns(plan: &mut Timeline<'_>, away: &[FaultSpec], order: &[NodeId]) {
+    let of_leader = plan.named(&OF_THE_LEADER);
+    let (takeover, restart) = (plan.pace.takeover(), plan.pace.restart);
+    let mut absent = Vec::new();
+    for node in &order[..((order.len() - 1) / 2).max(2)] {
+        absent.push((plan.now, at_node(&plan.pick(away), node)));
+        plan.wait(300..2000);
+    }
+    absent.shuffle(plan.random);
+    let mut end = plan.now;
+    while let Some((since, fault)) = absent.pop() {
+        let back = std::mem::replace(&mut plan.now, since);
+        plan.start(fault, back - since);
+        plan.now = back + restart;
+        plan.wait(300..1500);
+        // Remove the leader, so that the node that has just caught up may be elected. It must then repair the next
+        // node that returns.
+        if let Some(of_leader) = of_leader
+            .as_ref()
+            .filter(|_| !absent.is_empty() && plan.chance(0.7))
+        {
+            let fault = plan.pick(of_leader);
+            end = plan.now + plan.start(fault, takeover * 2 + restart);
+            plan.now += takeover;
+        }
+    }
+    plan.now = plan.now.max(end + restart) + plan.pace.least_rest;
 }
 
 fn relay(plan: &mut Timeline<'_>) -> Option<()> {

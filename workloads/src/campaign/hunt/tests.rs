@@ -559,6 +559,27 @@ fn sizes_rates_and_kinds_of_fault_vary() {
 }
 
 #[test]
+fn a_node_that_has_caught_up_is_left_as_the_only_one_with_every_write() {
+    for nodes in [3, 5] {
+        let past = runs(&format!("--system zookeeper --nodes {nodes}"), 12);
+        let steps = turns(&past, Scenario::Stragglers).remove(0);
+        let steps = &steps[..nodes];
+        let absent = BTreeSet::from_iter(steps.iter().map(|step| step.fault.to_string()));
+        assert_eq!(absent.len(), nodes, "{steps:?}");
+        let end = |step: &FaultStep| step.at.0 + step.lasting.0;
+        let successor = steps.iter().min_by_key(|step| end(step)).expect("steps");
+        let (behind, current): (Vec<_>, Vec<_>) = (steps.iter())
+            .filter(|step| *step != successor)
+            .partition(|step| step.at < steps[nodes - 1].at);
+        assert_eq!((behind.len(), current.len()), (nodes / 2, nodes / 2), "{steps:?}");
+        let outlasts = |step: &&FaultStep| behind.iter().all(|it| step.at.0 < end(it) && end(it) < end(step));
+        assert!(current.iter().all(outlasts), "{steps:?}");
+        let early = behind.iter().filter(|step| step.at.0 < end(successor));
+        assert_eq!(early.count(), nodes / 2 - 1, "{steps:?}");
+    }
+}
+
+#[test]
 fn an_fsync_fails_alone_and_then_the_power() {
     let past = runs("--system valkey --nodes 1 --nemesis disk-error,power-failure", 12);
     let steps = turns(&past, Scenario::Disks).remove(0);
