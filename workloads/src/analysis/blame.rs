@@ -228,10 +228,11 @@ pub(super) fn failure(
             LossKind::FailedSync => CauseKind::IgnoredDiskError,
             LossKind::Rename | LossKind::Name | LossKind::Deletion => CauseKind::UnsyncedName,
         };
-        // A correct system loses the writes that were about to be synced too, so they are no evidence.
+        // A correct system loses the writes that were about to be synced too, so they are no evidence. That holds
+        // even if an error names their file: a bad recovery would fail on the same file.
         let was_in_flight = |decisive: &DecisiveFile| {
             let is_recent = decisive.file.from_ns + IN_FLIGHT_NS as i64 >= since.0 as i64;
-            decisive.file.lost == LossKind::Writes && is_recent && !decisive.is_named
+            decisive.file.lost == LossKind::Writes && is_recent
         };
         let blame = match files.first().map(cause_of) {
             Some(_) if files.iter().all(was_in_flight) => Blame::on(CauseKind::CannotTell, fault).because(

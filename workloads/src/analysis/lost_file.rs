@@ -40,9 +40,6 @@ pub(crate) struct DecisiveFile {
     /// The loss on the first of the nodes.
     #[serde(flatten)]
     pub(crate) file: FileLoss,
-    /// Whether an error message names it.
-    #[serde(skip)]
-    pub(super) is_named: bool,
 }
 
 impl DecisiveFile {
@@ -93,15 +90,7 @@ pub(crate) fn decisive_files(history: &History, at: Nanos, clues: Clues<'_>) -> 
             let Some(rank) = rank else { continue };
             let (best, group) = groups.entry((&file.path, file.lost)).or_insert_with(|| {
                 let (nodes, file) = (Vec::new(), file.clone());
-                let is_named = is_named(&file, &errors);
-                (
-                    rank,
-                    DecisiveFile {
-                        nodes,
-                        file,
-                        is_named,
-                    },
-                )
+                (rank, DecisiveFile { nodes, file })
             });
             *best = rank.min(*best);
             group.nodes.push(node.to_owned());

@@ -93,12 +93,7 @@ impl<'a> Evidence<'a> {
                 .erasure(self.proof_span())
                 .unwrap_or_else(|| Blame::of(CauseKind::BrokenLease)),
             // Racing writes to one copy of a key would still get a revision each.
-            (Some(Symptom::Suggests(CauseKind::NonAtomicCas)), _)
-                if self
-                    .findings
-                    .iter()
-                    .any(|finding| finding.kind == "revision-reused") =>
-            {
+            (Some(Symptom::Suggests(CauseKind::NonAtomicCas)), _) if self.reuses_revisions() => {
                 Blame::cannot_tell(
                     "a revision was returned twice too, so either writes race, or two copies of the key accept them",
                 )
@@ -112,11 +107,23 @@ impl<'a> Evidence<'a> {
             {
                 self.divergence()
             }
+            // A write that got a revision of its own was applied somewhere.
+            (_, Some(loss)) if loss.cause == CauseKind::DroppedWrite && self.reuses_revisions() => {
+                Blame::cannot_tell(
+                    "a revision was returned twice too, so either writes are dropped, or they go to a copy of the key that is then discarded",
+                )
+            }
             (_, Some(loss)) => loss,
             (Some(Symptom::OldState), None) => self.old_state(),
             (None, None) if !self.missed.is_empty() => self.old_state(),
             (None, None) => self.node_failure(),
         }
+    }
+
+    fn reuses_revisions(&self) -> bool {
+        self.findings
+            .iter()
+            .any(|finding| finding.kind == "revision-reused")
     }
 
     /// Whether a node acknowledged writes while it was cut off, and they were lost.
@@ -422,13 +429,25 @@ impl<'a> Evidence<'a> {
             errors: &errors,
             ..Clues::default()
         };
-        blame::failure(self.history, &self.timeline, from, at, clues)
+        let blame = blame::failure(self.history, &self.timeline, from, at, clues);
+        // A restarted node also depends on the others to bring it up to date.
+        let is_left_behind = self.first_failed_node().is_none() && node.is_some();
+        if blame.cause == CauseKind::BadRecovery && is_left_behind {
+            let undecided = Blame {
+                cause: CauseKind::CannotTell,
+                ..blame
+            };
+            return undecided.because(
+                "the node did not crash after its restart, so either its recovery is wrong, or the others do not bring \
+                 it up to date. Start with its log around the last rejoin",
+            );
+        }
+        blame
     }
 
-    /// The first node that failed and the interval before its failure, or else the time since the last acknowledged write.
-    pub(super) fn failure(&self) -> (Option<String>, (Nanos, Nanos)) {
-        let failed = self
-            .history
+    /// The first node that crashed or failed an assertion, and when.
+    fn first_failed_node(&self) -> Option<(Nanos, String)> {
+        self.history
             .nemesis_events()
             .iter()
             .find_map(|event| match Entry::of(event) {
@@ -442,8 +461,12 @@ impl<'a> Evidence<'a> {
                     Some((event.time, assertion.node))
                 }
                 _ => None,
-            });
-        if let Some((at, node)) = failed {
+            })
+    }
+
+    /// The first node that failed and the interval before its failure, or else the time since the last acknowledged write.
+    pub(super) fn failure(&self) -> (Option<String>, (Nanos, Nanos)) {
+        if let Some((at, node)) = self.first_failed_node() {
             return (Some(node), (Nanos(at.0.saturating_sub(AFTERMATH_NS)), at));
         }
         if let Some(silent) = self.silent_node() {

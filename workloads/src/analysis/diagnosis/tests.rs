@@ -546,6 +546,9 @@ fn a_crash_or_an_outage_after_a_power_failure_names_the_file() {
             .crash(2100, "n1")
             .expect(cause);
     }
+    let mut run = outage(&[("log", "writes", 990, 999)]);
+    run.errors.push("FATAL log is damaged".to_owned());
+    assert_eq!(run.crash(2100, "n1").expect(CauseKind::CannotTell).files.len(), 1);
     outage(&[]).crash(2100, "n1").expect(CauseKind::BadRecovery);
     Run::new("kv", 1).crash(5, "n1").expect(CauseKind::CannotTell);
 }
@@ -568,6 +571,30 @@ fn a_node_that_never_serves_again_is_blamed_on_the_fault_that_hit_it() {
         (diagnosis.cause, &*diagnosis.files[0].file.path),
         (CauseKind::UnsyncedData, "identity")
     );
+}
+
+#[test]
+fn a_restarted_node_that_runs_but_never_serves_may_have_been_left_behind() {
+    let mut run = Run::new("kv", 3);
+    run.set(10, "n1", "k", 1).stop("kill", &["n1"], (1000, 2000));
+    run.set(3000, "n2", "k", 2)
+        .load_over(9000)
+        .get(9100, "n2", "k", 2);
+    run.note(9500, json!({"event": "over", "unread": 1, "replicas": []}));
+    let diagnosis = run.diagnose_with(Some("no-recovery")).expect("an invalid run");
+    assert_eq!(diagnosis.cause, CauseKind::CannotTell);
+    assert!(diagnosis.fault.is_some());
+    run.crash(2100, "n1").expect(CauseKind::BadRecovery);
+}
+
+#[test]
+fn a_lost_write_was_not_simply_dropped_if_a_revision_was_reused() {
+    let mut run = three_lost(3);
+    run.expect(CauseKind::DroppedWrite);
+    let diagnosis = run
+        .diagnose_with(Some("revision-reused"))
+        .expect("an invalid run");
+    assert_eq!(diagnosis.cause, CauseKind::CannotTell);
 }
 
 #[test]
