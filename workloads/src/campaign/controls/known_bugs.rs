@@ -13,7 +13,7 @@ pub(super) struct KnownBug {
     rows: &'static [&'static str],
     /// The affected versions. Each range ends at the first fixed version.
     affected: &'static [Range<Version>],
-    /// The checker's names for the anomalies that it causes.
+    /// The names of the anomalies that it causes.
     anomalies: &'static [&'static str],
     /// Whether the rows trigger it in every run.
     is_reliable: bool,
@@ -64,6 +64,14 @@ const KNOWN_BUGS: &[KnownBug] = &[
         anomalies: &["watch-gap"],
         is_reliable: true,
         report: "https://github.com/etcd-io/etcd/issues/18089",
+    },
+    // By default NATS syncs every two minutes. An early power failure thus takes the whole stream, and no read is wrong.
+    KnownBug {
+        rows: &["nats streams, lazy sync"],
+        affected: &[[0, 0, 0]..[u32::MAX, 0, 0]],
+        anomalies: &["no-recovery"],
+        is_reliable: true,
+        report: "https://github.com/nats-io/nats-server/issues/7564",
     },
     // A deposed leader with no uncommitted entries answers queries without contacting a majority. No fix is known.
     KnownBug {
@@ -127,6 +135,15 @@ impl std::fmt::Display for Expected {
     }
 }
 
+/// Whether a run that is invalid without a violation in its history, such as after a crash, is an invalid result of this
+/// row. It is if the row must be valid. A row that must be invalid passes only by the failure that it looks for.
+pub(super) fn counts_as_invalid(row: &Row, anomaly: Option<&str>) -> bool {
+    let explains = |bug: &KnownBug| {
+        bug.rows.contains(&row.name) && anomaly.is_some_and(|name| bug.anomalies.contains(&name))
+    };
+    row.expected == Verdict::Legal || KNOWN_BUGS.iter().any(explains)
+}
+
 /// The version to record for a row. The package version is preferred: it is more precise, and some programs (`java`) do
 /// not report the system's version. But the program on `PATH` may not come from the package, so the version that it
 /// reports wins if the two differ and the verdict depends on it.
@@ -183,6 +200,15 @@ mod tests {
             assert_eq!(outcomes, accepted, "{name}, {version}");
             assert!(!expected.accepts(&Outcome::Unknown(String::new()), None));
         }
+    }
+
+    #[test]
+    fn an_outage_passes_only_the_row_that_looks_for_it_and_fails_a_valid_one() {
+        let counts = |name, anomaly| counts_as_invalid(row(name), Some(anomaly));
+        assert!(counts("nats streams, lazy sync", "no-recovery"));
+        assert!(!counts("nats streams, lazy sync", "crash"));
+        assert!(!counts("etcd, serializable reads", "no-recovery"));
+        assert!(counts("postgres, one node", "no-recovery"));
     }
 
     #[test]

@@ -22,7 +22,7 @@ use crate::campaign;
 use crate::cluster::binary::{Binary, installed_package, sha256};
 use crate::record::folder::write_whole;
 use crate::system::{SystemSpec, nearest};
-use known_bugs::{Expected, version_of};
+use known_bugs::{Expected, counts_as_invalid, version_of};
 
 /// Flags of `controls`.
 #[derive(Debug, Clone, Args)]
@@ -324,14 +324,14 @@ impl Strategy for Remaining<'_> {
         let mut anomaly = None;
         if found.verdict == Outcome::Illegal {
             let results = Results::read(&found.folder)?;
+            anomaly = (results.analysis.anomaly().map(str::to_owned)).or_else(|| results.anomaly());
             match results.violation {
                 Some(violation) => {
-                    anomaly = results.analysis.anomaly().map(str::to_owned);
                     found.violation_s = Some(violation.at_s);
                     found.since_fault_s = violation.since_fault_s;
                     found.fault = violation.fault;
                 }
-                // Invalid for another reason, such as a crashed node, which is not what a control looks for.
+                None if counts_as_invalid(row, anomaly.as_deref()) => {}
                 None => found.verdict = Outcome::Broken(results.sentence),
             }
         }
