@@ -8,6 +8,7 @@
 mod analyze;
 mod assertions;
 mod attempts;
+mod backoff;
 pub mod bench;
 mod checks;
 mod driver;
@@ -444,6 +445,7 @@ impl Run<'_> {
             concurrency: self.config.concurrency,
             threads: client_threads(None),
             follows_leader: self.config.system.sends_on(),
+            backoff: Arc::default(),
             first_process: 0,
             signals: signals.clone(),
         }
@@ -584,13 +586,13 @@ impl Run<'_> {
         // The final reads have their own deadline, and need no stop signal.
         let (_running, never) = watch::channel(false);
         recorder.start_final_phase();
-        if *self.config.workload == BROKER && !hopeless {
+        let drain = async |workers: &mut Workers| {
             // A broker keeps a message from other consumers for as long as the one that received it is connected.
             workers.client.restart_workers();
-            workers
-                .work(Drain::new(last(0), recorder.now()), never.clone())
-                .await?;
-        }
+            let drain = Drain::new(last(0), recorder.now());
+            anyhow::Ok(workers.work(drain, never.clone()).await?.is_complete())
+        };
+        let is_drained = *self.config.workload == BROKER && !hopeless && drain(workers).await?;
         let reading = |patience: Duration| {
             let now = recorder.now();
             let in_all = patience.max(self.config.time_limit).max(load_lasted);
@@ -611,6 +613,11 @@ impl Run<'_> {
             reads = reads.awaiting_nodes_until(Nanos(deadline.as_nanos() as u64));
         }
         let mut reads = workers.work(reads, never.clone()).await?;
+        // A message can appear in a drained queue, when the broker takes it back late from a dead consumer. The final
+        // reads only count messages, so drain again.
+        if is_drained && reads.unread() > 0 && drain(workers).await? {
+            reads = workers.work(reading(FINAL_READS), never.clone()).await?;
+        }
         if violated {
             // A deposed leader may not have stepped down yet. Read again after it has, to distinguish a stale read from
             // a lost write.
@@ -621,7 +628,7 @@ impl Run<'_> {
             } else {
                 FINAL_READS
             };
-            reads = workers.work(reading(patience), never).await?;
+            reads = workers.work(reading(patience), never.clone()).await?;
         }
         let patience = if hopeless { LEVEL_AGAIN } else { LEVEL };
         let replicas = self

@@ -9,13 +9,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use checker::history::ProcessId;
+use checker::history::{Nanos, ProcessId};
 use nemesis::punctual::be_punctual;
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 
 use super::attempts;
+use super::backoff::Backoff;
 use super::observer::Observer;
 use super::progress::Tally;
 use super::scheduling;
@@ -30,7 +31,7 @@ use crate::workload::{Say, Workload};
 /// How long a worker pauses after a failed operation.
 const REFUSED_PAUSE: Duration = Duration::from_millis(20);
 
-/// How long a worker that stays at a follower waits after a redirect.
+/// The least time that a worker that stays at a follower waits after a redirect.
 const REDIRECTED_PAUSE: Duration = Duration::from_millis(250);
 
 /// What all workers of a run share.
@@ -57,6 +58,8 @@ pub(super) struct Workers {
     /// Whether only the leader serves, so that workers follow it. One worker stays at each node, to catch stale reads
     /// there.
     pub(super) follows_leader: bool,
+    /// Paces the search for the leader.
+    pub(super) backoff: Arc<Backoff>,
     /// The first process id that no worker used yet, for the next phase.
     pub(super) first_process: u64,
     /// Reports termination signals.
@@ -84,6 +87,7 @@ impl Workers {
         stop: watch::Receiver<bool>,
     ) -> Result<G> {
         let generator = Arc::new(Mutex::new(generator));
+        self.backoff = Arc::default();
         let mut threads = Vec::new();
         for first in 0..self.threads.min(self.concurrency) {
             let (this, generator, stop) = (self.clone(), generator.clone(), stop.clone());
@@ -189,7 +193,10 @@ impl Workers {
                     }
                     continue;
                 }
-                Next::Done => break,
+                Next::Done => {
+                    self.backoff.end();
+                    break;
+                }
             };
             if at > context.now && !self.sleep_until(clock, at, &mut stop).await {
                 break;
@@ -231,6 +238,9 @@ impl Workers {
             };
             generator.lock().update(context, &invocation, &outcome);
             let (Outcome::Fail { error } | Outcome::Info { error }) = &outcome else {
+                if self.follows_leader {
+                    self.backoff.succeeded(completed);
+                }
                 continue;
             };
             let is_redirected = self.follows_leader && is_elsewhere(error);
@@ -244,11 +254,15 @@ impl Workers {
             }
             if matches!(outcome, Outcome::Fail { .. }) {
                 let pause = if is_redirected && stays {
-                    REDIRECTED_PAUSE
+                    REDIRECTED_PAUSE.max(self.backoff.gap(completed))
                 } else {
                     REFUSED_PAUSE
                 };
-                let until = checker::history::Nanos(completed.0 + pause.as_nanos() as u64);
+                let until = Nanos(completed.0 + pause.as_nanos() as u64);
+                self.sleep_until(clock, until, &mut stop).await;
+            }
+            while moves && !*stop.borrow() && !self.backoff.admits(completed, self.recorder.now()) {
+                let until = Nanos(self.recorder.now().0 + REFUSED_PAUSE.as_nanos() as u64);
                 self.sleep_until(clock, until, &mut stop).await;
             }
         }
@@ -279,12 +293,7 @@ impl Workers {
     }
 
     /// Sleeps until `at`. Returns false if the run was stopped meanwhile.
-    async fn sleep_until(
-        &self,
-        clock: &AlarmClock,
-        at: checker::history::Nanos,
-        stop: &mut watch::Receiver<bool>,
-    ) -> bool {
+    async fn sleep_until(&self, clock: &AlarmClock, at: Nanos, stop: &mut watch::Receiver<bool>) -> bool {
         scheduling::waits();
         tokio::select! {
             () = clock.until(self.recorder.instant(at)) => true,

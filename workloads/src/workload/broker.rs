@@ -32,7 +32,7 @@ const PUBLISHES: f64 = 0.55;
 /// back the messages of a closed connection.
 const QUIET_NS: u64 = 3_000_000_000;
 /// How long the drain goes on without receiving a message, in nanoseconds.
-const PATIENCE_NS: u64 = 60_000_000_000;
+const GIVE_UP_NS: u64 = 60_000_000_000;
 /// The pause after a queue returned nothing, in nanoseconds.
 const PAUSE_NS: u64 = 100_000_000;
 
@@ -150,8 +150,13 @@ impl Drain {
                 .map(|drain| (drain.key, Queue::default()))
                 .collect(),
             owed: BTreeMap::new(),
-            deadline: Nanos(now.0 + PATIENCE_NS),
+            deadline: Nanos(now.0 + GIVE_UP_NS),
         }
+    }
+
+    /// Whether every queue was found empty.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.queues.is_empty()
     }
 }
 
@@ -192,7 +197,7 @@ impl Generator for Drain {
         queue.is_busy = false;
         match (invocation.f, outcome) {
             ("drain", Outcome::Ok { .. }) => drop(self.queues.remove(&invocation.key)),
-            ("ack", Outcome::Ok { .. }) => self.deadline = Nanos(now.0 + PATIENCE_NS),
+            ("ack", Outcome::Ok { .. }) => self.deadline = Nanos(now.0 + GIVE_UP_NS),
             ("receive", Outcome::Ok { .. }) => {
                 queue.quiet_since.get_or_insert(now);
                 queue.not_before = Nanos(now.0 + PAUSE_NS);

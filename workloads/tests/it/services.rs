@@ -154,6 +154,14 @@ fn a_queue_is_delivered_at_least_once_whatever_happens_to_its_connections() {
     assert!(results(dir.path())["coverage"]["indeterminate"].as_u64() > Some(0));
 }
 
+#[test]
+fn a_message_that_appears_in_a_drained_queue_is_not_lost() {
+    let dir = folder();
+    let flags = format!("{LIGHT} --workload broker --nemesis none --time-limit 2s");
+    expect(dir.path(), &format!("run --system {SERVICES}:late {flags}"), 0);
+    assert!(read(dir.path(), "history.jsonl").contains("the queue still holds messages"));
+}
+
 /// Writes kvnode's system file as `edit` changes it, and returns the flags of a small run on it.
 fn on_kvnode(dir: &Path, edit: impl Fn(&str) -> String) -> String {
     let file = dir.join("edited.toml");

@@ -1,6 +1,7 @@
 """One node with a set, a counter, a queue, a lock, ids, a broker, a log and accounts: server.py FLAW.
 
 POST /OPERATION/KEY with a JSON body. FLAW is "none", or the operation that goes wrong on every seventh call.
+With "late", a queue hides its first message until it has once been reported as empty.
 """
 
 import json
@@ -12,11 +13,17 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 lock, calls = threading.Lock(), Counter()
 lists, numbers, owners, held, paid = defaultdict(list), Counter(), {}, defaultdict(dict), set()
+hidden = {}
 
 
 def perform(f, key, value, wrong):
     items = lists[key]
-    if f in ("set-add", "enqueue", "publish"):
+    if f == "publish" and sys.argv[1] == "late" and key not in hidden:
+        hidden[key] = [value]
+    elif f == "depth" and hidden.get(key) and not items and not held[key]:
+        items.append(hidden[key].pop())
+        return 0
+    elif f in ("set-add", "enqueue", "publish"):
         items.extend([] if wrong else [value])
     elif f == "set-read":
         return [str(item) for item in items]
