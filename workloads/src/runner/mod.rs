@@ -613,8 +613,8 @@ impl Run<'_> {
             reads = reads.awaiting_nodes_until(Nanos(deadline.as_nanos() as u64));
         }
         let mut reads = workers.work(reads, never.clone()).await?;
-        // A message can appear in a drained queue, when the broker takes it back late from a dead consumer. The final
-        // reads only count messages, so drain again.
+        // A message can appear in a drained queue, as when an indeterminate publish takes effect late. The final reads
+        // only count messages, so drain again.
         if is_drained && reads.unread() > 0 && drain(workers).await? {
             reads = workers.work(reading(FINAL_READS), never.clone()).await?;
         }
