@@ -344,7 +344,11 @@ impl<'a> Search<'a> {
             _ => (short, 1.0),
         };
         let length = self.space.length().unwrap_or(whole_millis(length));
-        let round = self.past.iter().filter(|entry| entry.reached(scenario)).count();
+        let round = match scenario {
+            // The sweep runs the actions with several workloads. Each needs them without other faults first.
+            Scenario::Actions if !varied => 0,
+            _ => self.past.iter().filter(|entry| entry.reached(scenario)).count(),
+        };
         scenarios::draw(scenario, faults, pace, (length, stretch), round, random)
     }
 

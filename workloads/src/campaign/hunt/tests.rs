@@ -580,6 +580,19 @@ fn a_node_that_has_caught_up_is_left_as_the_only_one_with_every_write() {
 }
 
 #[test]
+fn each_workload_of_the_sweep_meets_the_actions_without_other_faults() {
+    for seed in 1..=5 {
+        let hunt = hunt(&format!("--system etcd --seed {seed}")).expect("valid");
+        let first = spend(&hunt, 2).remove(0);
+        let (sweep, _) = Search::new(&hunt.space, &hunt.args, &[first], Duration::MAX).forecast();
+        let turns = turns(&Vec::from_iter(sweep.into_iter().map(passed)), Scenario::Actions);
+        assert!(turns.len() >= 3, "seed {seed}");
+        let is_action = |step: &FaultStep| step.fault.kind.action().is_some();
+        assert!(turns.iter().flatten().all(is_action), "seed {seed}: {turns:?}");
+    }
+}
+
+#[test]
 fn an_fsync_fails_alone_and_then_the_power() {
     let past = runs("--system valkey --nodes 1 --nemesis disk-error,power-failure", 12);
     let steps = turns(&past, Scenario::Disks).remove(0);
