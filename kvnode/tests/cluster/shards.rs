@@ -289,11 +289,15 @@ fn groups_change_their_members_and_addresses_and_leave() {
     let (one, mut two) = two_groups();
     ok(&one, &format!("/set?key={HIGH}&value=v"));
     two.kill_all();
-    let down = one.get(1, &format!("/set?key={HIGH}&value=w")).json();
-    assert_eq!(
-        (&down["error"], &down["outcome"]),
-        (&json!("no_leader"), &json!("not_applied"))
-    );
+    // Read first: until g1 notices that its connection is closed, it may send a write on it, whose outcome is unknown.
+    for target in [format!("/get?key={HIGH}"), format!("/set?key={HIGH}&value=w")] {
+        let down = one.get(1, &target).json();
+        assert_eq!(
+            (&down["error"], &down["outcome"]),
+            (&json!("no_leader"), &json!("not_applied")),
+            "{target}"
+        );
+    }
     ok(&one, &format!("/set?key={LOW}&value=v"));
     // A move to a group that is down can be taken back.
     must(&one, &["move", "0-511", "g2", "--no-wait"]);
