@@ -32,6 +32,8 @@ pub(super) enum Scenario {
     Tears,
     /// Some nodes crash, briefly and often: recovery code.
     Crashes,
+    /// Nodes stall or are cut off too briefly for a failover: messages that are late or lost under a stable leader.
+    Jitter,
     /// A node falls behind and returns: catching up, and snapshots.
     Lagging,
     /// Several nodes fall behind, and return in another order while leaders change: repairs between unequal logs.

@@ -62,6 +62,7 @@ pub(super) fn draw(
         Scenario::Outage => outage(plan),
         Scenario::Tears => tears(plan),
         Scenario::Crashes => crashes(plan),
+        Scenario::Jitter => jitter(plan),
         Scenario::Lagging => lagging(plan),
         Scenario::Relay => relay(plan),
         Scenario::Elections => elections(plan),
@@ -191,6 +192,25 @@ fn crashes(plan: &mut Timeline<'_>) -> Option<()> {
             plan.now += lasting + plan.pace.restart / 3 + plan.pace.least_rest;
             plan.wait(50..300);
         }
+    }
+    Some(())
+}
+
+fn jitter(plan: &mut Timeline<'_>) -> Option<()> {
+    let faults = plan.named(&["pause-one", "partition-one"]);
+    let mut deck = plan.deck(faults.filter(|_| plan.faults.nodes > 1)?);
+    let start = plan.now;
+    while plan.has_time() {
+        let lasting = plan.millis(30..120);
+        let lasting = plan.start(deck.next()?, lasting);
+        plan.now += lasting + plan.pace.least_rest;
+        plan.wait(50..200);
+    }
+    // Slow links keep messages in flight at each interruption. While they last, the run also does not wait for the nodes
+    // to be ready after each one.
+    if let Some(delays) = plan.named(&["delay"]) {
+        let (delay, end) = (plan.pick(&delays), std::mem::replace(&mut plan.now, start));
+        plan.inject_for(delay, end - start);
     }
     Some(())
 }

@@ -25,7 +25,7 @@ use super::{avoid, load, scenarios};
 use crate::campaign::Verdict;
 
 /// The scenarios in the order of the sweep, each with its share of the time after it.
-const SCENARIOS: [(Scenario, f64); 21] = [
+const SCENARIOS: [(Scenario, f64); 22] = [
     (Scenario::Quiet, 2.0),
     (Scenario::Failover, 2.0),
     (Scenario::Outage, 3.0),
@@ -43,6 +43,7 @@ const SCENARIOS: [(Scenario, f64); 21] = [
     (Scenario::Interruptions, 1.0),
     (Scenario::Upgrade, 1.0),
     (Scenario::Clients, 1.0),
+    (Scenario::Jitter, 1.0),
     (Scenario::Network, 1.0),
     (Scenario::Mixed, 1.0),
     (Scenario::Absence, 1.0),
@@ -341,6 +342,8 @@ impl<'a> Search<'a> {
             ),
             // An action is over in an instant, so the scenario needs time for many before one races with an operation.
             Scenario::Actions => (short.max(LONG * 2 / 3), 1.0),
+            // These faults need no recovery, so they are the cheapest use of a cluster that was slow to start.
+            Scenario::Jitter => (short.max((pace.overhead * WORTHWHILE / 2).min(AGED)), 1.0),
             _ => (short, 1.0),
         };
         let length = self.space.length().unwrap_or(whole_millis(length));

@@ -544,6 +544,8 @@ fn sizes_rates_and_kinds_of_fault_vary() {
     );
     assert!(turns(&past, Scenario::Crashes)[0].len() >= 24);
     let kinds = |steps: &Vec<FaultStep>| BTreeSet::from_iter(steps.iter().map(|step| step.fault.label()));
+    // Only about one outage in twelve lacks all three kinds of power failure, so this needs a larger sample.
+    let past = runs("--system zookeeper", 200);
     let outages: Vec<_> = turns(&past, Scenario::Outage).iter().map(kinds).collect();
     assert!(
         outages
@@ -556,6 +558,27 @@ fn sizes_rates_and_kinds_of_fault_vary() {
         |steps: &Vec<FaultStep>| steps[0].at.0 + steps[0].lasting.0 < steps[1].at.0 + steps[1].lasting.0;
     let orders: BTreeSet<bool> = turns(&past, Scenario::Stragglers).iter().map(in_order).collect();
     assert_eq!(orders.len(), 2);
+}
+
+#[test]
+fn a_slow_store_meets_dozens_of_brief_faults_early() {
+    let past = spend(&hunt("--system zookeeper").expect("valid"), 10);
+    let steps = turns(&past[..2], Scenario::Jitter).remove(0);
+    let (delays, brief): (Vec<_>, Vec<_>) = steps.iter().partition(|step| step.fault.label() == "delay");
+    let end = |step: &FaultStep| step.at.0 + step.lasting.0;
+    let is_covered = |step: &&FaultStep| delays[0].at <= step.at && end(step) < end(delays[0]);
+    assert!(brief.len() >= 48 && brief.iter().all(is_covered), "{steps:?}");
+    // They do not overlap, so the cluster keeps its quorum.
+    assert!(
+        brief.windows(2).all(|pair| end(pair[0]) < pair[1].at.0),
+        "{steps:?}"
+    );
+    assert!(
+        brief
+            .iter()
+            .all(|step| step.lasting.0 < Duration::from_millis(500)),
+        "{steps:?}"
+    );
 }
 
 #[test]
