@@ -19,6 +19,7 @@ mod pods;
 mod scenarios;
 mod search;
 mod space;
+mod storm;
 mod summary;
 #[cfg(test)]
 mod tests;

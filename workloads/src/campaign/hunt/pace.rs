@@ -83,6 +83,11 @@ impl Pace {
         time.map_or(Duration::ZERO, |time| time.min(most))
     }
 
+    /// Whether the system has served operations, but never even half of this rate.
+    pub(super) fn is_saturated_by(&self, rate: f64) -> bool {
+        self.throughput > 0.0 && self.throughput < rate / 2.0
+    }
+
     /// How long a node must be away for the others to take over and serve without it.
     pub(super) fn takeover(&self) -> Duration {
         match self.failover {

@@ -12,7 +12,7 @@ use super::experiment::{Faults, Random, Scenario};
 use super::faults::{FaultSet, aimed, at_node, is_damage, killed, named};
 use super::pace::{Failover, Pace};
 use super::timeline::{Timeline, log_uniform, whole_millis};
-use super::triggered;
+use super::{storm, triggered};
 use crate::config::schedule::changes_version;
 use crate::config::triggers::holds_fsyncs;
 
@@ -30,8 +30,6 @@ const TEARS: Duration = Duration::from_secs(14);
 const ELECTIONS: Duration = Duration::from_secs(9);
 /// The time that a run needs in addition to one fault of the maximum duration.
 const AROUND_A_FAULT: Duration = Duration::from_secs(5);
-/// The number of crashes that [`Scenario::Crashes`] aims at, and the time after which it settles for fewer.
-const STORM: (usize, Duration) = (24, Duration::from_secs(20));
 
 /// Faults for a load of about `length`, and the exact length. `round` counts the earlier runs of this scenario, and
 /// `stretch` scales its times.
@@ -61,8 +59,8 @@ pub(super) fn draw(
         Scenario::Clients => clients(plan),
         Scenario::Outage => outage(plan),
         Scenario::Tears => tears(plan),
-        Scenario::Crashes => crashes(plan),
-        Scenario::Jitter => jitter(plan),
+        Scenario::Crashes => storm::crashes(plan),
+        Scenario::Jitter => storm::jitter(plan),
         Scenario::Lagging => lagging(plan),
         Scenario::Relay => relay(plan),
         Scenario::Elections => elections(plan),
@@ -168,49 +166,6 @@ fn tears(plan: &mut Timeline<'_>) -> Option<()> {
     // Inject many torn writes: few fall inside a transaction, and the damage may show only after the next restart.
     while plan.has_time() || plan.now < TEARS {
         plan.inject(torn[0].clone());
-    }
-    Some(())
-}
-
-fn crashes(plan: &mut Timeline<'_>) -> Option<()> {
-    let alone = plan.faults.nodes == 1;
-    let faults = plan.matching(|fault| match killed(fault) {
-        Some(target) => alone || target != Target::All,
-        None => alone && matches!(fault.kind, FaultKind::Pause { .. }),
-    })?;
-    let mut deck = plan.deck(faults);
-    while plan.has_time() || plan.count() < STORM.0 && plan.now < STORM.1 {
-        let fault = deck.next()?;
-        if alone || killed(&fault) != Some(Target::One) {
-            plan.inject(fault);
-            continue;
-        }
-        // The other nodes keep serving, so several single-node crashes can follow each other without a full recovery.
-        for _ in 0..4 {
-            let lasting = plan.millis(30..150);
-            let lasting = plan.start(fault.clone(), lasting);
-            plan.now += lasting + plan.pace.restart / 3 + plan.pace.least_rest;
-            plan.wait(50..300);
-        }
-    }
-    Some(())
-}
-
-fn jitter(plan: &mut Timeline<'_>) -> Option<()> {
-    let faults = plan.named(&["pause-one", "partition-one"]);
-    let mut deck = plan.deck(faults.filter(|_| plan.faults.nodes > 1)?);
-    let start = plan.now;
-    while plan.has_time() {
-        let lasting = plan.millis(30..120);
-        let lasting = plan.start(deck.next()?, lasting);
-        plan.now += lasting + plan.pace.least_rest;
-        plan.wait(50..200);
-    }
-    // Slow links keep messages in flight at each interruption. While they last, the run also does not wait for the nodes
-    // to be ready after each one.
-    if let Some(delays) = plan.named(&["delay"]) {
-        let (delay, end) = (plan.pick(&delays), std::mem::replace(&mut plan.now, start));
-        plan.inject_for(delay, end - start);
     }
     Some(())
 }
@@ -339,7 +294,11 @@ fn relay(plan: &mut Timeline<'_>) -> Option<()> {
     let minority = (nodes - 1) / 2;
     let mut order = plan.faults.names.clone();
     order.shuffle(plan.random);
-    while plan.has_time() {
+    // One minority must follow another, however long a failover takes.
+    for turn in 0.. {
+        if turn >= 2 && !plan.has_time() {
+            break;
+        }
         let lasting = plan.pace.takeover() + plan.millis(100..400);
         if let Some(of_leader) = of_leader.as_ref().filter(|_| minority == 1) {
             let fault = plan.pick(of_leader);

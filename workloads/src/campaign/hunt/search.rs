@@ -73,6 +73,9 @@ const LONGEST: Duration = Duration::from_secs(120);
 const FEWEST_OPERATIONS: f64 = 500.0;
 /// The rest between two faults lasts long enough for this many operations, however low the rate.
 const BETWEEN_FAULTS: f64 = 8.0;
+/// The share of its throughput that a cluster gets in a run built around [`Scenario::Crashes`], if the usual rate would
+/// saturate it. Busy nodes take the processors from one that restarts, which would crash again before its recovery began.
+const LOAD_DURING_CRASHES: f64 = 0.25;
 
 /// A scenario, with the workload and the cluster size to run it on.
 type Choice<'a> = (Scenario, &'a Supported, &'a FaultSet);
@@ -359,10 +362,12 @@ impl<'a> Search<'a> {
     fn run(&self, choice: Choice<'a>, varied: bool, random: &mut Random) -> Option<Experiment> {
         let (scenario, workload, set) = choice;
         let (style, mut rate) = load::choose(workload, scenario, varied, random);
+        let (faults, mut pace) = (self.faults_for(choice, varied, random), self.pace(set.nodes));
         if self.space.pins.contains_key("rate") {
             rate = self.space.config.rate;
+        } else if scenario == Scenario::Crashes && set.nodes > 1 && pace.is_saturated_by(rate) {
+            rate = pace.throughput * LOAD_DURING_CRASHES;
         }
-        let (faults, mut pace) = (self.faults_for(choice, varied, random), self.pace(set.nodes));
         pace.least_rest = pace.least_rest.max(whole_millis(Duration::from_secs_f64(
             BETWEEN_FAULTS / rate.max(1.0),
         )));

@@ -61,6 +61,32 @@ pub(super) struct Finding {
     pub(super) reduced: Option<Reduced>,
 }
 
+/// The number of scenarios that were begun, by the result of their run.
+#[derive(Debug, Default, Serialize)]
+struct ScenarioTally {
+    /// The run was valid or invalid.
+    conclusive: usize,
+    /// The run was unknown only because some of its faults did not take effect.
+    valid_in_part: usize,
+    /// The run was unknown for another reason, or had no verdict.
+    inconclusive: usize,
+}
+
+impl ScenarioTally {
+    fn of(past: &[Entry]) -> Self {
+        let mut tally = Self::default();
+        for entry in past {
+            let count = match entry.trial.verdict {
+                Verdict::Valid | Verdict::Illegal => &mut tally.conclusive,
+                Verdict::Unknown(_) if entry.has_passed() => &mut tally.valid_in_part,
+                Verdict::Unknown(_) | Verdict::Broken(_) => &mut tally.inconclusive,
+            };
+            *count += entry.scenarios().count();
+        }
+        tally
+    }
+}
+
 /// The contents of `hunt.json`; `docs/reference/hunt.md` describes the fields.
 #[derive(Debug, Serialize)]
 pub(super) struct Summary<'a> {
@@ -78,6 +104,7 @@ pub(super) struct Summary<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     crash: Option<CrashStage>,
     tally: Tally,
+    scenario_tally: ScenarioTally,
     operations: u64,
     workloads: BTreeMap<String, usize>,
     scenarios: BTreeMap<String, usize>,
@@ -144,6 +171,7 @@ impl<'a> Summary<'a> {
             finding: findings.first().cloned(),
             findings,
             tally: Tally::of(past.iter().map(|entry| &entry.trial)),
+            scenario_tally: ScenarioTally::of(past),
             operations: past.iter().map(|entry| entry.trial.operations).sum(),
             workloads: runs_by(&|it| it.workload.clone()),
             scenarios,

@@ -581,6 +581,71 @@ fn a_slow_store_meets_dozens_of_brief_faults_early() {
     );
 }
 
+/// The first runs of a hunt on five nodes that take seconds to restart and to fail over, and serve 400 operations a second.
+fn slow_runs(flags: &str) -> Vec<Entry> {
+    let hunt = hunt(&format!("--system zookeeper --nodes 5 {flags}")).expect(flags);
+    simulate(&hunt, 16, |entry| {
+        entry.observation.restart_ms = Some(4000);
+        entry.observation.failover_ms = Some(4000);
+        entry.observation.succeeded = 400 * entry.load().as_secs();
+    })
+}
+
+#[test]
+fn a_minority_crashes_again_while_it_recovers_unless_crash_loops_are_excluded() {
+    let end = |step: &FaultStep| step.at.0 + step.lasting.0;
+    let is_delay = |step: &&FaultStep| step.fault.label() == "delay";
+    let past = slow_runs("");
+    let steps = turns(&past, Scenario::Crashes).remove(0);
+    let mut crashes = 0;
+    for delay in steps.iter().filter(is_delay) {
+        let burst =
+            Vec::from_iter((steps.iter()).filter(|step| delay.at < step.at && end(step) < end(delay)));
+        let nodes = burst.iter().flat_map(|step| match killed(&step.fault) {
+            Some(Target::Named(nodes)) => nodes,
+            _ => panic!("{step:?}"),
+        });
+        assert_eq!(BTreeSet::from_iter(nodes).len(), 2, "{steps:?}");
+        crashes += burst.len();
+    }
+    assert!(crashes >= 24, "{steps:?}");
+    let run = past
+        .iter()
+        .find(|entry| entry.experiment.scenario == Scenario::Crashes);
+    assert_eq!(run.expect("it leads a run").experiment.load["rate"], "100");
+
+    let steps = turns(&slow_runs("--except crash-loop"), Scenario::Crashes).remove(0);
+    assert!(
+        steps.windows(2).all(|pair| end(&pair[0]) < pair[1].at.0),
+        "{steps:?}"
+    );
+}
+
+#[test]
+fn a_relay_reaches_a_second_minority_however_slow_the_failover() {
+    let steps = turns(&slow_runs(""), Scenario::Relay).remove(0);
+    let absences = steps.iter().filter(|step| step.lasting.0.as_secs() >= 4);
+    let absences = BTreeSet::from_iter(absences.map(|step| step.fault.to_string()));
+    assert_eq!(absences.len(), 4, "{steps:?}");
+}
+
+#[test]
+fn scenarios_are_counted_by_the_result_of_their_run() {
+    let hunt = hunt("").expect("the default");
+    let mut past = simulate(&hunt, 5, |_| {});
+    past[1].trial.verdict = Verdict::Illegal;
+    past[2].trial.verdict = Verdict::Unknown(vec!["never fired".to_owned()]);
+    past[2].observation.missing_faults = vec!["never fired".to_owned()];
+    past[3].trial.verdict = Verdict::Unknown(vec!["too few".to_owned()]);
+    (past[4].trial.verdict, past[4].executed) = (Verdict::Broken("not ready".to_owned()), None);
+    let count = |run: usize| stages(&past[run]).len();
+    assert!(count(3) > 1);
+    assert_eq!(
+        serde_json::to_value(summary(&hunt, &past)).expect("plain data")["scenario_tally"],
+        serde_json::json!({"conclusive": 1 + count(1), "valid_in_part": count(2), "inconclusive": count(3) + 1})
+    );
+}
+
 #[test]
 fn a_node_that_has_caught_up_is_left_as_the_only_one_with_every_write() {
     for nodes in [3, 5] {
