@@ -7,7 +7,7 @@ import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Literal
 
@@ -26,6 +26,8 @@ class Settings:
     cache: Path
     out: Path
     budget_s: int
+    # Another build of `workloads`, which hunts in the controls for comparison.
+    baseline: Path | None = None
 
     @property
     def checker(self) -> Path:
@@ -42,6 +44,10 @@ class Result:
     runs: int = 0
     findings: tuple[Finding, ...] = ()
     budget_s: int = 0
+    # The faults that took effect, by family.
+    faults: dict[str, int] = field(default_factory=dict)
+    # The scenarios by the result of their run; empty for a build that does not count them.
+    scenarios: dict[str, int] = field(default_factory=dict)
 
     def first_of(self, row: Row) -> Finding | None:
         """The last run may outlast the budget. What it finds then does not count."""
@@ -53,7 +59,7 @@ class Result:
 class Hunt:
     subject: Subject
     seed: int
-    side: Literal["affected", "control", "newest"]
+    side: Literal["affected", "control", "baseline", "newest"]
     # The hunt ends early when all of these are found.
     rows: tuple[Row, ...] = ()
 
@@ -62,7 +68,8 @@ class Hunt:
 
     def command(self, settings: Settings) -> list[str | Path]:
         flags = ["--seed", str(self.seed), "--budget", f"{settings.budget_s}s", "--no-reduce", "--keep-going"]
-        return [settings.workloads, "hunt", *self.subject.flags(), *flags, "--out", self.folder(settings) / "hunt"]
+        program = settings.baseline if settings.baseline and self.side == "baseline" else settings.workloads
+        return [program, "hunt", *self.subject.flags(), *flags, "--out", self.folder(settings) / "hunt"]
 
     def result(self, settings: Settings) -> Result:
         folder = self.folder(settings)
@@ -78,7 +85,8 @@ class Hunt:
         )
         is_finished = summary["finished"] and summary["budget_s"] >= settings.budget_s
         version = (folder / "version.txt").read_text()
-        return Result(summary["verdict"], is_finished, version, summary["runs"], findings, settings.budget_s)
+        counts = summary["faults"], summary.get("scenario_tally", {})
+        return Result(summary["verdict"], is_finished, version, summary["runs"], findings, settings.budget_s, *counts)
 
     def has_found_all(self, settings: Settings) -> bool:
         result = self.result(settings)

@@ -1,7 +1,7 @@
 """Turns the results of hunts into Markdown tables and an exit code."""
 
 from collections import Counter
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from statistics import median
 
@@ -12,6 +12,8 @@ from .rows import Finding, Row, Subject, read_file, read_table
 # `publish` replaces what lies between these lines.
 BEGIN = "<!-- `ci/real-bugs --publish` writes the following. -->"
 END = "<!-- End of the written part. -->"
+# The families of the faults that stop a node's process.
+CRASHES = ("kill", "restart", "crash-loop", "power-failure", "torn-write")
 
 
 @dataclass(frozen=True)
@@ -67,6 +69,38 @@ def exit_code(results: dict[Hunt, Result], settings: Settings, has_failed: bool)
     if not all(result.is_finished or hunt.has_found_all(settings) for hunt, result in results.items()):
         return 2
     return int(has_failed)
+
+
+def fault_counts(results: list[Result]) -> tuple[float, float]:
+    """The median number of faults that took effect in a hunt, and of the crashes among them."""
+    return (
+        median(sum(result.faults.values()) for result in results),
+        median(sum(result.faults.get(family, 0) for family in CRASHES) for result in results),
+    )
+
+
+def control_table(results: dict[Hunt, Result]) -> list[str]:
+    """What the finished hunts in each control tested. A baseline is shown if it has finished the same seeds."""
+    done = {hunt: result for hunt, result in results.items() if result.is_finished and result.verdict != "error"}
+    controls = [hunt for hunt in done if hunt.side == "control"]
+    lines = []
+    overall: Counter[str] = Counter()
+    for subject in dict.fromkeys(hunt.subject for hunt in controls):
+        hunts = [hunt for hunt in controls if hunt.subject == subject]
+        own = [done[hunt] for hunt in hunts]
+        baseline = [result for hunt in hunts if (result := done.get(replace(hunt, side="baseline")))]
+        scenarios = sum((Counter(result.scenarios) for result in own), Counter[str]())
+        overall += scenarios
+        faults, crashes = fault_counts(own)
+        compared = ["-", "-"]
+        if len(baseline) == len(own):
+            old_faults, old_crashes = fault_counts(baseline)
+            compared = [f"{old_faults:g} ({old_crashes:g})", f"{faults / old_faults:.1f}" if old_faults else "-"]
+        counts = map(str, [subject.nodes, scenarios.total(), scenarios["valid_in_part"], scenarios["inconclusive"]])
+        lines.append([version(subject, own), *counts, f"{faults:g} ({crashes:g})", *compared])
+    heading = ["control", "nodes", "scenarios", "valid in part", "inconclusive", "faults (crashes)", "baseline", "ratio"]
+    share = f"Inconclusive scenarios in the controls: {overall['inconclusive']} of {overall.total()}."
+    return ["", table(heading, lines), "", share] if lines else []
 
 
 def score_rows(rows: list[Row], hunts: list[Hunt], settings: Settings) -> Score:
@@ -130,6 +164,7 @@ def score_rows(rows: list[Row], hunts: list[Hunt], settings: Settings) -> Score:
         public.append(f"- Bugs that no signature identifies, and that count as misses: {links}.")
     if unmatched and None not in outcomes.values():
         public.append(total("All bugs", [*outcomes.values(), *(False for _ in unmatched)]))
+    public += control_table(results)
     text = [
         *public,
         "",

@@ -29,6 +29,8 @@ out.mkdir(exist_ok=True)
 common = {"seconds": 10 * int(flag("--seed")), "workload": "mix", "faults": [], "folder": str(out)}
 summary = {"verdict": "invalid" if anomalies else "valid", "finished": True, "runs": 1}
 summary |= {"budget_s": int(flag("--budget")[:-1]), "findings": [common | {"anomaly": it} for it in anomalies]}
+summary["faults"] = {"kill": 2, "pause": 2 if sys.argv[0].endswith("older") else 2 * int(flag("--seed")) ** 2}
+summary["scenario_tally"] = {"conclusive": 7, "valid_in_part": 2, "inconclusive": 1}
 (out / "results.json").write_text(json.dumps({"diagnosis": {"cause": "".join(anomalies[:1])}}))
 (out / "next.json").write_text(json.dumps(summary))
 (out / "next.json").rename(out / "hunt.json")
@@ -59,6 +61,20 @@ class RealBugs(unittest.TestCase):
         self.assertIn("| nats 1, `nats` | 2 of 3 | 30 s | nats 2, `nats:safe` | 3 valid |", output)
         self.assertRegex(output, r"may be other bugs:\n- .*seed 3: crash")
         self.assertEqual(self.run_with({})[::2], (0, []))
+
+    def test_a_baseline_hunts_in_the_controls_and_its_faults_are_compared(self):
+        output = self.run_with(FOUND)[1]
+        self.assertIn("| nats 2, `nats:safe` | 3 | 30 | 6 | 3 | 10 (2) | - | - |", output)
+        self.assertIn("Inconclusive scenarios in the controls: 3 of 30.", output)
+        older = self.folder / "older"
+        self.assertEqual(self.run_with({}, "--baseline", older)[::2], (254, []))
+        older.symlink_to("workloads")
+        code, output, calls = self.run_with({"nats:safe 2": None}, "--baseline", older)
+        self.assertEqual((code, len(calls)), (255, 3), output)
+        self.assertIn("| 10 (2) | - | - |", output)
+        code, output, calls = self.run_with({"nats:safe 2": ["crash"]}, "--baseline", older)
+        self.assertEqual((code, len(calls)), (0, 1), output)
+        self.assertIn("| 10 (2) | 4 (2) | 2.5 |", output)
 
     def test_the_cause_of_each_finding_of_a_row_is_scored(self):
         output = self.run_with(FOUND, "--only", "affected")[1]
