@@ -98,7 +98,8 @@ def control_table(results: dict[Hunt, Result]) -> list[str]:
             compared = [f"{old_faults:g} ({old_crashes:g})", f"{faults / old_faults:.1f}" if old_faults else "-"]
         counts = map(str, [subject.nodes, scenarios.total(), scenarios["valid_in_part"], scenarios["inconclusive"]])
         lines.append([version(subject, own), *counts, f"{faults:g} ({crashes:g})", *compared])
-    heading = ["control", "nodes", "scenarios", "valid in part", "inconclusive", "faults (crashes)", "baseline", "ratio"]
+    heading = ["control", "nodes", "scenarios", "valid in part", "inconclusive"]
+    heading += ["faults (crashes)", "baseline", "ratio"]
     share = f"Inconclusive scenarios in the controls: {overall['inconclusive']} of {overall.total()}."
     return ["", table(heading, lines), "", share] if lines else []
 
