@@ -2,6 +2,8 @@
 
 pub mod current_exe;
 pub mod https;
+#[doc(hidden)]
+pub mod internal;
 pub(crate) mod namespace;
 pub mod out;
 pub(crate) mod process_tree;

@@ -44,6 +44,7 @@ impl RunDir {
             path = parent.join(format!("{stamp}-{again}"));
             again += 1;
         }
+        super::origin::mark(&path);
         let dir = Self { root, path };
         let current = dir.root.join("current");
         if is_run(&current) || !has_an_owner(&current) {

@@ -2,6 +2,7 @@
 
 pub(crate) mod folder;
 pub(crate) mod notation;
+pub(crate) mod origin;
 pub(crate) mod program_copy;
 pub(crate) mod recorder;
 pub(crate) mod results;

@@ -1,6 +1,5 @@
 //! The pods that a namespace and a selector name, and what may be done to them.
 
-use std::io::IsTerminal;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -371,17 +370,12 @@ impl Selection {
             self.kubectl.namespace(),
             self.kubectl.context()
         );
-        if !std::io::stdin().is_terminal() {
-            return Err(PodsError::Unusable(format!(
+        match crate::os::internal::confirm(&format!("Inject faults into these {place}?")) {
+            Some(true) => Ok(()),
+            Some(false) => Err(PodsError::Unusable("not confirmed; nothing was changed".into())),
+            None => Err(PodsError::Unusable(format!(
                 "faults against {place} need a confirmation: add --yes"
-            )));
-        }
-        crate::complain!("Inject faults into these {place}? [y/N]");
-        let mut answer = String::new();
-        let _ = std::io::stdin().read_line(&mut answer);
-        match answer.trim().to_lowercase().as_str() {
-            "y" | "yes" => Ok(()),
-            _ => Err(PodsError::Unusable("not confirmed; nothing was changed".into())),
+            ))),
         }
     }
 }

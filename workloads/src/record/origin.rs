@@ -1,0 +1,162 @@
+//! Where a run's folder came from, which decides where its system file is and whether its programs are trusted.
+//!
+//! A folder is local if it is the very directory that this user's Ordeal created: `origin.json` holds a digest of the
+//! machine's id and of the directory's inode and creation time. A rename keeps those. A copy or an archive does not.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Result, bail, ensure};
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use nemesis::os::internal::confirm;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+pub(crate) const FILE: &str = "origin.json";
+
+/// The contents of `origin.json`.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "lowercase")]
+pub(crate) enum Origin {
+    /// The folder was created by a command whose working directory was `directory`.
+    Run { stamp: String, directory: PathBuf },
+    /// The folder is part of a bundle. `system` is the value of `--system` for the packed file, relative to the folder.
+    Bundle { system: Option<String> },
+}
+
+impl Origin {
+    /// `None` for the folder of an older version.
+    fn read(run: &Path) -> Option<Self> {
+        serde_json::from_slice(&fs::read(run.join(FILE)).ok()?).ok()
+    }
+}
+
+/// Marks a new folder as local. Without the mark it only counts as foreign, so errors are ignored.
+pub(super) fn mark(run: &Path) {
+    if let (Some(stamp), Ok(directory)) = (stamp_of(run), std::env::current_dir())
+        && let Ok(json) = serde_json::to_vec(&Origin::Run { stamp, directory })
+    {
+        let _ = fs::write(run.join(FILE), json);
+    }
+}
+
+/// `None` if the directory is another user's.
+fn stamp_of(run: &Path) -> Option<String> {
+    let user = nix::unistd::geteuid().as_raw();
+    let folder = run.metadata().ok().filter(|folder| folder.uid() == user)?;
+    let machine = fs::read_to_string("/etc/machine-id").unwrap_or_default();
+    let created = folder
+        .created()
+        .ok()
+        .and_then(|time| jiff::Timestamp::try_from(time).ok());
+    let identity = format!("{machine} {} {}", folder.ino(), created.unwrap_or_default());
+    Some(BASE64_STANDARD.encode(Sha256::digest(identity)))
+}
+
+/// The absolute path of `folder`, or of its exploration if it is a finding of `crash`.
+fn run_of(folder: &Path) -> PathBuf {
+    let folder = folder.canonicalize().unwrap_or_else(|_| folder.to_owned());
+    let findings = folder.parent().filter(|parent| parent.ends_with("findings"));
+    findings.and_then(Path::parent).unwrap_or(&folder).to_owned()
+}
+
+/// The working directory of the command that created a local folder; `None` if the folder came from elsewhere.
+pub(crate) fn directory(folder: &Path) -> Option<PathBuf> {
+    let run = run_of(folder);
+    match Origin::read(&run)? {
+        Origin::Run { stamp, directory } => (stamp_of(&run)? == stamp).then_some(directory),
+        Origin::Bundle { .. } => None,
+    }
+}
+
+/// The value of `--system` that names the folder's system from the current directory. `recorded` is the value that
+/// the folder records, which may be relative to another directory or refer to another machine.
+pub(crate) fn system(folder: &Path, recorded: &str) -> String {
+    let run = run_of(folder);
+    if let Some(Origin::Bundle { system: Some(packed) }) = Origin::read(&run) {
+        return run.join(packed).display().to_string();
+    }
+    let file = recorded.rsplit_once(':').map_or(recorded, |(file, _)| file);
+    let here = std::env::current_dir().unwrap_or_default();
+    match directory(folder) {
+        Some(there) if there != here && file.contains(['/', '.']) && there.join(file).is_file() => {
+            there.join(recorded).display().to_string()
+        }
+        _ => recorded.to_owned(),
+    }
+}
+
+/// What allows the programs of a folder from elsewhere to run, other than a yes on the terminal.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Consent {
+    /// There is no terminal. This is for commands that scripts already call without a flag.
+    Implied,
+    /// The value of `--run-program`. For a bundle, nothing else counts.
+    Flag(bool),
+}
+
+/// Asks before running the programs of a folder from elsewhere. `programs` names them: a system, or a command.
+pub(crate) fn confirm_programs(folder: &Path, programs: &str, consent: Consent) -> Result<()> {
+    if matches!(consent, Consent::Flag(true)) || directory(folder).is_some() {
+        return Ok(());
+    }
+    let warning = nemesis::out::one_line(&format!(
+        "{} may have come from elsewhere, and this command runs the programs that it names ({programs}) with your \
+         permissions",
+        folder.display()
+    ));
+    let is_bundle = matches!(Origin::read(&run_of(folder)), Some(Origin::Bundle { .. }));
+    let answer = match consent {
+        Consent::Flag(_) if is_bundle => None,
+        _ => confirm(&format!("{warning}. Run them?")),
+    };
+    match (answer, consent) {
+        (Some(yes), _) => ensure!(yes, "not confirmed; nothing was run"),
+        (None, Consent::Implied) => nemesis::complain!("note: {warning}"),
+        (None, Consent::Flag(_)) => bail!("{warning}. If you trust it, add --run-program"),
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn folder_is_local_after_a_rename_but_not_after_a_copy() {
+        let store = tempfile::tempdir().expect("a folder");
+        let [first, renamed, copy] = ["first", "renamed", "copy"].map(|name| store.path().join(name));
+        for run in [&first, &copy] {
+            fs::create_dir_all(run.join("findings/1")).expect("made");
+        }
+        assert_eq!(directory(&first), None);
+        mark(&first);
+        fs::copy(first.join(FILE), copy.join(FILE)).expect("copied");
+        fs::rename(&first, &renamed).expect("renamed");
+        for below in ["", "findings/1"] {
+            assert_eq!(directory(&renamed.join(below)), std::env::current_dir().ok());
+            assert_eq!(directory(&copy.join(below)), None);
+        }
+        assert!(confirm_programs(&renamed, "s", Consent::Flag(false)).is_ok());
+    }
+
+    #[test]
+    fn bundle_needs_the_flag_and_names_its_own_system_file() {
+        let run = tempfile::tempdir().expect("a folder");
+        let run = &run.path().canonicalize().expect("there");
+        fs::write(
+            run.join(FILE),
+            r#"{"kind": "bundle", "system": "system/s.toml:v"}"#,
+        )
+        .expect("written");
+        let error = confirm_programs(run, "s", Consent::Flag(false)).expect_err("refused");
+        assert!(error.to_string().ends_with("add --run-program"), "{error}");
+        assert!(confirm_programs(run, "s", Consent::Flag(true)).is_ok());
+        assert_eq!(
+            Path::new(&system(run, "/else/s.toml:v")),
+            run.join("system/s.toml:v")
+        );
+    }
+}
