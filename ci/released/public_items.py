@@ -4,8 +4,10 @@
     ci/released/public_items.py
 
 An item is a public path, or a method, constant, field or variant of a public type or trait, including those that are
-`#[doc(hidden)]`. The input is rustdoc's JSON output. rustdoc reads the dependencies' metadata that the gate's clippy
-command leaves behind, so nothing is compiled after that command.
+`#[doc(hidden)]`. A hidden module named `internal` is not public API, and is left out.
+
+The input is rustdoc's JSON output. rustdoc reads the dependencies' metadata that the gate's clippy command leaves
+behind, so nothing is compiled after that command.
 """
 
 import json
@@ -93,13 +95,21 @@ class Item:
     members: list[str]
 
 
+def is_internal(path: str, item: Json) -> bool:
+    """Whether this is a module for our own crates only."""
+    return path.endswith("::internal") and "module" in item["inner"] and "doc(hidden)" in str(item["attrs"])
+
+
 class Crate:
     """The public items in rustdoc's JSON of a crate."""
 
     def __init__(self, document: Json) -> None:
         self.index: dict[int, Json] = {int(key): item for key, item in document["index"].items()}
         self.name = self.index[document["root"]]["name"]
-        self.public = list(self.walk(self.index[document["root"]]))
+        paths = list(self.walk(self.index[document["root"]]))
+        internal = tuple(f"{path}::" for path, item in paths if is_internal(path, item))
+        self.public = [(path, item) for path, item in paths if not f"{path}::".startswith(internal)]
+        self.named = {item["id"] for _, item in paths}
 
     def walk(self, root: Json) -> Iterator[tuple[str, Json]]:
         """Every public path with its item, the shortest first."""
@@ -127,7 +137,8 @@ class Crate:
                 paths[item["id"]].append(path)
         # Users can reach some types through a field or a result although no path leads to them.
         for key, item in self.index.items():
-            if key not in paths and item["crate_id"] == 0 and only(item["inner"])[0] in ("struct", "enum", "trait"):
+            is_type = only(item["inner"])[0] in ("struct", "enum", "trait")
+            if is_type and key not in self.named and item["crate_id"] == 0:
                 paths[key].append(f"{self.name}::_::{item['name']}")
         for key, named in paths.items():
             yield Item(named, sorted(set(self.members(self.index[key]))))

@@ -3,7 +3,7 @@
 
 import unittest
 
-from public_items import PLACEHOLDER, Item, problems
+from public_items import PLACEHOLDER, Item, all_items, problems
 
 RELEASED = "# A comment.\na::Old new size\n"
 
@@ -27,6 +27,21 @@ class Rules(unittest.TestCase):
 
     def test_a_line_that_is_not_needed_is_refused(self):
         self.assertEqual(listed([Item(["a::Old"], [])], "a::Old  why\na::gone  why"), [["a::Old", "a::gone"]])
+
+    def test_a_module_is_left_out_only_if_it_is_hidden_and_named_internal(self):
+        def paths(name, attrs):
+            items = [
+                {"name": "a", "inner": {"module": {"items": [1]}}},
+                {"name": name, "inner": {"module": {"items": [2]}}, "attrs": attrs},
+                {"name": "T", "inner": {"trait": {"items": []}}},
+            ]
+            index = {key: {"id": key, "crate_id": 0, **item} for key, item in enumerate(items)}
+            return [item.paths[0] for item in all_items([{"root": 0, "index": index}])]
+
+        hidden = [{"other": "#[doc(hidden)]"}]
+        self.assertEqual(paths("internal", hidden), [])
+        self.assertEqual(paths("internal", []), ["a::internal", "a::internal::T"])
+        self.assertEqual(paths("other", hidden), ["a::other", "a::other::T"])
 
 
 if __name__ == "__main__":

@@ -37,8 +37,8 @@ def rows(name):
         return list(csv.DictReader(file, delimiter="\t"))
 
 
-def run(*command, timeout=TIMEOUT):
-    return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=timeout)
+def run(*command, timeout=TIMEOUT, cwd=None):
+    return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=timeout, cwd=cwd)
 
 
 def request(port, method, path, body=None, headers=None):
@@ -273,6 +273,18 @@ class Released(unittest.TestCase):
 
     def test_a_run_with_triggered_faults_stays_valid(self):
         self.check_run_again("run-triggered")
+
+    def repeat_command(self, fixture):
+        expected = self.unpack(fixture)
+        done = run(*expected["command"], cwd=self.folder)
+        self.assertEqual(done.returncode, expected["exit_code"], done.stdout + done.stderr)
+        self.assertIn(expected["says"], done.stdout + done.stderr)
+
+    def test_a_crash_finding_replays(self):
+        self.repeat_command("crash-sqlite")
+
+    def test_a_run_of_a_users_workload_stays_invalid(self):
+        self.repeat_command("own-booking")
 
     def test_a_hunt_opens_and_resumes(self):
         expected = self.unpack("hunt")
