@@ -39,8 +39,9 @@ COPY shared-features shared-features
 COPY kvnode/Cargo.toml kvnode/
 COPY nemesis/Cargo.toml nemesis/
 COPY workloads/Cargo.toml workloads/
+COPY workloads/drivers/Cargo.toml workloads/drivers/
 RUN set -eu; \
-    for crate in checker checker/browser kvnode nemesis workloads; do \
+    for crate in checker checker/browser kvnode nemesis workloads workloads/drivers; do \
         mkdir -p $crate/src; \
         echo 'fn main() {}' >$crate/src/main.rs; \
         : >$crate/src/lib.rs; \

@@ -7,10 +7,7 @@ import subprocess
 from collections import defaultdict
 from pathlib import Path
 
-PROGRAMS = {
-    "Cargo.toml": ["checker", "kvnode", "nemesis", "workloads"],
-    "workloads/drivers/Cargo.toml": ["ordeal-drivers"],
-}
+PROGRAMS = ["checker", "kvnode", "nemesis", "ordeal-drivers", "workloads"]
 LICENCE_FILE = re.compile(r"licen[cs]e|copying|copyright|notice", re.IGNORECASE)
 
 
@@ -19,15 +16,11 @@ def cargo(*arguments: str) -> str:
 
 
 def main() -> None:
-    linked: set[str] = set()
-    packages = {}
-    for manifest, programs in PROGRAMS.items():
-        workspace = f"--manifest-path={manifest}"
-        selected = [f"--package={program}" for program in programs]
-        tree = cargo("tree", workspace, *selected, "--edges=normal,no-proc-macro", "--prefix=none")
-        linked |= {" ".join(line.split()[:2]) for line in tree.splitlines()}
-        for package in json.loads(cargo("metadata", workspace, "--format-version=1"))["packages"]:
-            packages[f"{package['name']} v{package['version']}"] = package
+    selected = [f"--package={program}" for program in PROGRAMS]
+    tree = cargo("tree", *selected, "--edges=normal,no-proc-macro", "--prefix=none")
+    linked = {" ".join(line.split()[:2]) for line in tree.splitlines()}
+    metadata = json.loads(cargo("metadata", "--format-version=1"))
+    packages = {f"{package['name']} v{package['version']}": package for package in metadata["packages"]}
     users: dict[str, list[str]] = defaultdict(list)
     print("The programs link the GNU C Library (LGPL-2.1-or-later) and these crates, whose source is on crates.io:\n")
     for name, package in sorted(packages.items()):

@@ -35,7 +35,11 @@ pub(super) fn find(bin: &Path, name: &str, planted: bool) -> Result<PathBuf> {
     }
     let missing = format!("{file} is not installed in {} or on PATH", bin.display());
     let Some(source) = source(root, name, name) else {
-        bail!("{missing}; copy it there from the release archive, or test another system with --system");
+        let flag = if planted { " --planted" } else { "" };
+        bail!(
+            "{missing}; copy it there from the release archive, run `ci/install{flag}` in a checkout, or test \
+             another system with --system"
+        );
     };
     let (features, root) = match planted {
         true => (format!(" --features {PLANTED}"), planted_root.as_path()),

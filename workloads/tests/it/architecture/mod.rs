@@ -143,6 +143,7 @@ fn crate_arrows_point_one_way() {
         ("checker", BTreeSet::new()),
         ("kvnode", BTreeSet::from(["shared-features"])),
         ("nemesis", BTreeSet::from(["shared-features"])),
+        ("ordeal-drivers", BTreeSet::new()),
         ("shared-features", BTreeSet::new()),
         (
             "workloads",
@@ -156,6 +157,7 @@ fn crate_arrows_point_one_way() {
         // It checks the histories of simulated clusters.
         ("kvnode", BTreeSet::from(["checker"])),
         ("nemesis", BTreeSet::new()),
+        ("ordeal-drivers", BTreeSet::new()),
         ("shared-features", BTreeSet::new()),
         ("workloads", BTreeSet::from(["browser"])),
     ]);
