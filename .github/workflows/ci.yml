@@ -17,27 +17,40 @@ env:
 
 jobs:
   check:
-    # Everything that ci/check does on a laptop, in the same script: no second truth here.
+    # The parts of ci/check, in parallel.
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [lint, test, compat, system]
     runs-on: ubuntu-latest
-    timeout-minutes: 75
+    timeout-minutes: 45
     steps:
       - uses: actions/checkout@v7
       - name: Rust
-        run: rustup toolchain install stable --profile minimal --component rustfmt,clippy && rustup default stable
+        # The version matters: the check of public items reads rustdoc's unstable JSON.
+        run: rustup toolchain install 1.95 --profile minimal --component rustfmt,clippy && rustup default 1.95
       - uses: Swatinem/rust-cache@v2
-      - name: Allow user namespaces, which Ubuntu's AppArmor forbids, and the TUN device
+        with:
+          key: ${{ matrix.part }}
+      - name: Allow user namespaces, which Ubuntu's AppArmor forbids, and load the lab's drivers
         run: |
           sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-          sudo modprobe tun
-      - name: The gate
-        run: ci/check
+          sudo modprobe --all tun fuse
+      - name: As an ordinary user
+        if: matrix.part != 'system'
+        run: ci/check ${{ matrix.part }}
+      - name: As root
+        if: matrix.part == 'system'
+        run: |
+          trap 'sudo chown --recursive "$USER" . ~/.cargo' EXIT
+          sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" ci/check system
       - name: What the runs left, the worst first
-        if: always()
+        if: always() && matrix.part == 'system'
         # The gate's own run is annotated and summed up by ci/action/run, which ci/check calls.
         run: |
           target/debug/workloads bundle store --out "$RUNNER_TEMP/runs" --cap 100MB
       - name: Reports and histories
-        if: always()
+        if: always() && matrix.part == 'system'
         uses: actions/upload-artifact@v7
         with:
           name: runs
@@ -45,13 +58,25 @@ jobs:
           if-no-files-found: warn
           retention-days: 14
       - name: The pages as the browser showed them
-        if: always()
+        if: always() && matrix.part == 'test'
         uses: actions/upload-artifact@v7
         with:
           name: screenshots
           path: target/debug/*-samples/**/*.png
           if-no-files-found: warn
           retention-days: 14
+
+  drivers:
+    # This part of ci/check needs Debian 12's PostgreSQL and MariaDB.
+    runs-on: ubuntu-latest
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v7
+      - uses: Swatinem/rust-cache@v2
+      - run: ci/check drivers
 
   action:
     # The action that others use, on ourselves: builds, runs, annotates, keeps.

@@ -47,6 +47,20 @@ pub(crate) fn eventually<T>(what: &str, mut found: impl FnMut() -> Option<T>) ->
     }
 }
 
+/// Keeps the tests in other processes from choosing a port, even while its node is down, until this process exits.
+fn reserve(port: u16) -> bool {
+    use std::os::linux::net::SocketAddrExt;
+    use std::os::unix::net::{SocketAddr, UnixDatagram};
+    let name = SocketAddr::from_abstract_name(format!("kvnode-test-port-{port}")).expect("a short name");
+    match UnixDatagram::bind_addr(&name) {
+        Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => false,
+        bound => {
+            std::mem::forget(bound.expect("a socket"));
+            true
+        }
+    }
+}
+
 /// Free ports from below the kernel's ephemeral range.
 fn free_ports(count: usize) -> Vec<u16> {
     use std::sync::atomic::{AtomicU32, Ordering};
@@ -57,7 +71,7 @@ fn free_ports(count: usize) -> Vec<u16> {
     while ports.len() < count {
         let step = NEXT.fetch_add(1, Ordering::Relaxed);
         let port = 10_000 + ((base + step) % 22_000) as u16;
-        if kvnode::env::net::free_port(port).is_ok() {
+        if reserve(port) && kvnode::env::net::free_port(port).is_ok() {
             ports.push(port);
         }
     }

@@ -20,6 +20,7 @@ use kvnode::cli::Cli;
 use kvnode::env::fs;
 use kvnode::run::End;
 use kvnode::seams::Seams;
+use libtest_mimic::{Arguments, Trial};
 
 use disk::{FailingDisk, Failure, HANGS};
 
@@ -45,10 +46,6 @@ fn main() -> ExitCode {
             .expect("when, or how often");
         return node(FailingDisk::new(failure, number), arguments.collect());
     }
-    // A `cargo test` filter selects only the tests here whose names contain it.
-    let filters: Vec<String> = arguments.filter(|argument| !argument.starts_with('-')).collect();
-    let wanted =
-        |name: &str| filters.is_empty() || filters.iter().any(|filter| name.contains(filter.as_str()));
     let tests: [(&str, fn()); 5] = [
         ("a_failed_fsync_stops_the_node", failed_fsyncs_stop_the_node),
         (
@@ -65,11 +62,13 @@ fn main() -> ExitCode {
             follower::a_heartbeat_waits_for_the_entries_before_it,
         ),
     ];
-    for (name, test) in tests.into_iter().filter(|(name, _)| wanted(name)) {
-        test();
-        println!("{name}: ok");
-    }
-    ExitCode::SUCCESS
+    let trials = tests.map(|(name, test)| {
+        Trial::test(name, move || {
+            test();
+            Ok(())
+        })
+    });
+    libtest_mimic::run(&Arguments::from_args(), trials.into()).exit_code()
 }
 
 fn node(disk: FailingDisk, flags: Vec<String>) -> ExitCode {

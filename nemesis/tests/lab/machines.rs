@@ -30,21 +30,6 @@ const REFUSES: &str = "refuses";
 /// The file that is mounted over [`BOOT_ID`] on all machines.
 const BOOT: &str = "boot_id";
 
-/// Why the scenario cannot run on this machine.
-pub(crate) fn lacking() -> Option<&'static str> {
-    if !nix::unistd::geteuid().is_root() {
-        return Some("sshd lets others in only as root");
-    }
-    let missing = |program: &&str| {
-        let folders = std::env::var("PATH").unwrap_or_default() + ":/usr/sbin:/sbin:/bin";
-        !std::env::split_paths(&folders).any(|folder| folder.join(program).exists())
-    };
-    ["sshd", "ssh", "ssh-keygen", "ping", "iptables"]
-        .into_iter()
-        .find(missing)
-        .map(|_| "it takes openssh-server, openssh-client, iputils-ping and iptables")
-}
-
 /// An sshd for each node, with keys generated for this scenario.
 pub(crate) fn specs(folder: &Path) -> Vec<NodeSpec> {
     // Debian's sshd needs /run/sshd. A private /run keeps the host's clean.

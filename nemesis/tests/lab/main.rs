@@ -14,7 +14,6 @@ fn main() -> ExitCode {
     match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
         ["node", id, port] => node::serve(id, port.parse().expect("a port")),
         ["scenario", name, folder] => scenarios::run(name, folder.as_ref()),
-        // The usual arguments of a test binary: an optional filter.
-        _ => outside::run_all(args.iter().find(|arg| !arg.starts_with('-')).map(String::as_str)),
+        _ => libtest_mimic::run(&libtest_mimic::Arguments::from_args(), outside::tests()).exit_code(),
     }
 }

@@ -3,9 +3,10 @@
 use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Child, Command, ExitCode, ExitStatus, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
+use libtest_mimic::Trial;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use rand::rngs::ChaCha8Rng;
@@ -19,120 +20,154 @@ const TIMEOUT: Duration = Duration::from_secs(180);
 /// were reparented.
 const MARK: &str = "NEMESIS_TEST_MARK";
 
-type Test = (&'static str, fn(&Scene));
+/// Declares the tests. They are marked as ordinary tests are, so that `ci/test` finds what they need.
+macro_rules! tests {
+    ($($(#[ignore = $needs:literal])? fn $name:ident($scene:ident) $body:block)*) => {
+        pub(crate) fn tests() -> Vec<Trial> {
+            vec![$(trial(stringify!($name), &[$($needs)?], |$scene| $body)),*]
+        }
+    };
+}
 
-const TESTS: [Test; 23] = [
-    ("five nodes are cut, killed, paused, restarted", |scene| {
+tests! {
+    fn nodes_are_partitioned_killed_paused_and_restarted(scene) {
         scene.exits("cut-kill-pause-restart-forward", 0);
-    }),
-    (
-        "all processes of a node are paused and killed, whatever their group",
-        |scene| {
-            scene.exits("company", 0);
-        },
-    ),
-    ("links get slow, lossy, narrow, and good again", |scene| {
+    }
+
+    fn faults_reach_a_child_in_another_process_group(scene) {
+        scene.exits("process-group", 0);
+    }
+
+    #[ignore = "needs nested namespaces"]
+    fn faults_reach_a_child_in_other_namespaces(scene) {
+        scene.exits("sandbox", 0);
+    }
+
+    fn links_degrade_and_heal(scene) {
         scene.exits("links", 0);
-    }),
-    ("the kernel's own network is cut, nodes killed", |scene| {
+    }
+
+    #[ignore = "needs iptables"]
+    fn kernel_network_is_partitioned(scene) {
         scene.exits("everything-iptables", 0);
-    }),
-    ("the kernel's own links get lossy and narrow", |scene| {
+    }
+
+    #[ignore = "needs iptables"]
+    fn kernel_links_degrade_and_heal(scene) {
         scene.exits("links-iptables", 0);
-    }),
-    ("without a TUN driver the kernel's network serves", |scene| {
+    }
+
+    #[ignore = "needs iptables"]
+    fn kernel_network_replaces_a_missing_tun(scene) {
         scene.exits("no-tun-switch", 0);
         scene.exits("no-tun", 0);
-    }),
-    ("a majority is killed, all are restarted in turn", |scene| {
+    }
+
+    fn a_majority_is_killed_and_all_restart_in_turn(scene) {
         scene.exits("many", 0);
-    }),
-    ("files of a dead node are damaged", |scene| {
+    }
+
+    fn files_of_a_dead_node_are_damaged(scene) {
         scene.exits("damage", 0);
-    }),
-    ("machines behind sshd are cut, killed, damaged", |scene| {
+    }
+
+    #[ignore = "needs root and sshd and iptables"]
+    fn machines_behind_sshd_are_faulted(scene) {
         scene.exits("ssh", 0);
-    }),
-    ("disks lose power, fill up, fail, slow down and rot", |scene| {
+    }
+
+    #[ignore = "needs FUSE"]
+    fn disks_lose_power_fill_up_fail_and_slow_down(scene) {
         scene.exits("disk", 0);
-    }),
-    ("clocks jump, run and strobe", |scene| {
+    }
+
+    #[ignore = "needs libfaketime"]
+    fn clocks_jump_drift_and_strobe(scene) {
         scene.exits("clock", 0);
         let left = scene.folder.path().join("n1/clock/faketime");
         assert!(!left.exists(), "the clock file went with the lab");
-    }),
-    ("a plain user has a lab", plain_user),
-    ("SIGKILL at any moment ends all", killed_at_any_moment),
-    (
-        "a node that does not start is told with its last words",
-        |scene| {
-            scene.exits("broken", 0);
-            scene.exits("missing", 0);
-        },
-    ),
-    ("a node is not started again as another program", |scene| {
+    }
+
+    #[ignore = "needs root and FUSE"]
+    fn lab_works_after_dropping_root(scene) {
+        plain_user(scene);
+    }
+
+    fn sigkill_during_startup_leaves_nothing(scene) {
+        killed_at_any_moment(scene, "hold");
+    }
+
+    #[ignore = "needs FUSE and libfaketime"]
+    fn sigkill_during_faults_leaves_nothing(scene) {
+        killed_at_any_moment(scene, "break-all");
+    }
+
+    #[ignore = "needs iptables"]
+    fn sigkill_during_kernel_faults_leaves_nothing(scene) {
+        killed_at_any_moment(scene, "break-iptables");
+    }
+
+    fn a_failed_start_quotes_the_log(scene) {
+        scene.exits("broken", 0);
+        scene.exits("missing", 0);
+    }
+
+    fn a_replaced_program_is_not_restarted(scene) {
         scene.exits("replaced", 0);
-    }),
-    ("a port in use is a clear error", |scene| {
+    }
+
+    fn a_port_in_use_is_a_clear_error(scene) {
         let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
         let port = taken.local_addr().expect("bound").port();
         std::fs::write(scene.folder.path().join("port"), port.to_string()).expect("writable");
         scene.exits("port-in-use", 0);
-    }),
-    ("a crash is told once and not healed away", |scene| {
-        scene.exits("crash", 0);
-    }),
-    ("the exit code comes through", |scene| {
-        scene.exits("exit-9", 9);
-    }),
-    ("a panic leaves nothing", |scene| {
-        scene.exits("panic", 101);
-    }),
-    ("nodes are reached from the host", reached_from_the_host),
-    ("ctrl-c ends all", |scene| {
-        ended_by(scene, Signal::SIGINT);
-    }),
-    ("SIGKILL of the outer process ends all", |scene| {
-        ended_by(scene, Signal::SIGKILL);
-    }),
-    ("SIGKILL of any process of it ends all", killed_within),
-];
-
-pub(crate) fn run_all(filter: Option<&str>) -> ExitCode {
-    let mut failed = 0;
-    for (name, test) in TESTS {
-        if filter.is_some_and(|filter| !name.contains(filter)) {
-            continue;
-        }
-        let scene = Scene::new(name);
-        let outcome = std::panic::catch_unwind(|| test(&scene));
-        let left = scene.processes();
-        let verdict = match (&outcome, left.is_empty()) {
-            (Ok(()), true) => "ok",
-            (Err(panic), _) if panic.is::<Skipped>() && std::env::var_os("CI").is_some() => {
-                "FAILED: it cannot run on this machine (see above), and CI skips nothing"
-            }
-            (Err(panic), _) if panic.is::<Skipped>() => {
-                "SKIPPED: it cannot be played on this machine (said above)"
-            }
-            (Ok(()), false) => "FAILED: processes were left",
-            (Err(_), _) => "FAILED",
-        };
-        failed += usize::from(verdict.starts_with("FAILED"));
-        println!("test {name} ... {verdict}");
-        for pid in left {
-            println!(
-                "  left: {pid:?} {}",
-                std::fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default()
-            );
-            let _ = kill(pid, Signal::SIGKILL);
-        }
     }
-    ExitCode::from(u8::from(failed > 0))
+
+    fn a_crash_is_reported_once_and_not_healed(scene) {
+        scene.exits("crash", 0);
+    }
+
+    fn the_exit_code_is_passed_on(scene) {
+        scene.exits("exit-9", 9);
+    }
+
+    fn a_panic_leaves_nothing(scene) {
+        scene.exits("panic", 101);
+    }
+
+    fn nodes_are_reached_from_the_host(scene) {
+        reached_from_the_host(scene);
+    }
+
+    fn sigint_leaves_nothing(scene) {
+        ended_by(scene, Signal::SIGINT);
+    }
+
+    fn sigkill_of_the_outer_process_leaves_nothing(scene) {
+        ended_by(scene, Signal::SIGKILL);
+    }
+
+    fn sigkill_of_an_inner_process_leaves_nothing(scene) {
+        killed_within(scene);
+    }
 }
 
-/// The panic payload of a test that cannot run on this machine.
-struct Skipped;
+/// A test that also fails if it leaves a process behind.
+fn trial(name: &'static str, needs: &[&str], test: fn(&Scene)) -> Trial {
+    let run = move || {
+        let scene = Scene::new(name);
+        let outcome = std::panic::catch_unwind(|| test(&scene));
+        let mut left = Vec::new();
+        for pid in scene.processes() {
+            left.push(std::fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default());
+            let _ = kill(pid, Signal::SIGKILL);
+        }
+        outcome.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        assert!(left.is_empty(), "processes were left: {left:?}");
+        Ok(())
+    };
+    Trial::test(name, run).with_ignored_flag(!needs.is_empty())
+}
 
 /// A folder and a mark for the processes of one test.
 struct Scene {
@@ -142,7 +177,7 @@ struct Scene {
 
 impl Scene {
     fn new(name: &str) -> Scene {
-        let mark = format!("{MARK}={}-{}", std::process::id(), name.replace(' ', "-"));
+        let mark = format!("{MARK}={}-{name}", std::process::id());
         Scene {
             folder: tempfile::tempdir().expect("a temporary folder"),
             mark,
@@ -176,21 +211,11 @@ impl Scene {
             .expect("piped")
             .read_to_string(&mut output)
             .expect("text");
-        if status.code() == Some(77) {
-            std::panic::resume_unwind(Box::new(Skipped));
-        }
         assert_eq!(status.code(), Some(code), "{scenario}: {output}");
     }
 
-    /// Starts a lab that runs until it is killed, and returns its nodes' forwarded addresses.
-    fn hold(&self) -> (Child, Vec<SocketAddr>) {
-        let held = self.ready("hold");
-        held.unwrap_or_else(|| std::panic::resume_unwind(Box::new(Skipped)))
-    }
-
-    /// Starts a scenario that runs until it is killed, and waits until it is ready. `None` if it cannot run
-    /// on this machine.
-    fn ready(&self, scenario: &str) -> Option<(Child, Vec<SocketAddr>)> {
+    /// Starts a scenario that runs until it is killed, and returns its nodes' forwarded addresses once it is ready.
+    fn ready(&self, scenario: &str) -> (Child, Vec<SocketAddr>) {
         let mut child = self.start(scenario);
         let mut reader = BufReader::new(child.stdout.take().expect("piped"));
         let mut addresses = Vec::new();
@@ -198,13 +223,10 @@ impl Scene {
             let mut line = String::new();
             if reader.read_line(&mut line).expect("text") == 0 {
                 let status = wait(&mut child);
-                if status.code() == Some(77) {
-                    return None;
-                }
                 panic!("the lab ended too early: {status}");
             }
             match line.trim() {
-                "ready" => return Some((child, addresses)),
+                "ready" => return (child, addresses),
                 address => addresses.push(address.parse().expect("an address")),
             }
         }
@@ -251,7 +273,7 @@ fn wait(child: &mut Child) -> ExitStatus {
 }
 
 fn reached_from_the_host(scene: &Scene) {
-    let (mut child, addresses) = scene.hold();
+    let (mut child, addresses) = scene.ready("hold");
     assert_eq!(addresses.len(), 5);
     for (place, address) in addresses.iter().enumerate() {
         assert!(address.ip().is_loopback());
@@ -265,7 +287,7 @@ fn reached_from_the_host(scene: &Scene) {
 }
 
 fn ended_by(scene: &Scene, signal: Signal) {
-    let (mut child, _) = scene.hold();
+    let (mut child, _) = scene.ready("hold");
     assert!(scene.processes().len() >= 8, "outer, init, runner and five nodes");
     kill(Pid::from_raw(child.id() as i32), signal).expect("our child");
     wait(&mut child);
@@ -275,7 +297,7 @@ fn ended_by(scene: &Scene, signal: Signal) {
 /// Kills the outer process, init and the runner in turn. They have the three lowest pids.
 fn killed_within(scene: &Scene) {
     for victim in 0..3 {
-        let (mut child, _) = scene.hold();
+        let (mut child, _) = scene.ready("hold");
         let mut pids = scene.processes();
         pids.sort_unstable();
         kill(pids[victim], Signal::SIGKILL).expect("it lives");
@@ -286,38 +308,35 @@ fn killed_within(scene: &Scene) {
 
 /// Kills a lab process with SIGKILL at a random moment: during startup, just after it, or while faults are
 /// being injected and healed.
-fn killed_at_any_moment(scene: &Scene) {
+fn killed_at_any_moment(scene: &Scene, scenario: &str) {
     let seed = u64::from(std::process::id());
     println!("  seed {seed}");
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
-    let mut scenarios = Vec::new();
-    let mut latest = Duration::from_millis(500);
-    // Cover every kind of state that could be left behind, as far as this machine supports it.
-    for scenario in ["hold", "break-all", "break-iptables"] {
-        let begun = Instant::now();
-        let Some((mut child, _)) = scene.ready(scenario) else {
-            println!("  not here: {scenario}");
-            continue;
-        };
-        latest = latest.max(2 * begun.elapsed());
-        child.kill().expect("our child");
-        wait(&mut child);
-        scene.wait_until_gone();
-        scenarios.push(scenario);
-    }
-    if scenarios.is_empty() {
-        std::panic::resume_unwind(Box::new(Skipped));
-    }
+    let begun = Instant::now();
+    let (mut child, _) = scene.ready(scenario);
+    let mut latest = Duration::from_millis(500).max(2 * begun.elapsed());
+    child.kill().expect("our child");
+    wait(&mut child);
+    scene.wait_until_gone();
     let mut struck = 0;
-    // Set NEMESIS_ROUNDS=1000 for a soak test.
+    // Set NEMESIS_ROUNDS=1000 for a soak test. The three scenarios share the rounds.
     let rounds = std::env::var("NEMESIS_ROUNDS")
         .ok()
         .and_then(|rounds| rounds.parse().ok())
-        .unwrap_or(100);
-    for round in 0..rounds {
+        .unwrap_or(100_usize)
+        .div_ceil(3);
+    for round in 0.. {
+        if round >= rounds {
+            if struck > 0 || scenario == "hold" {
+                break;
+            }
+            // The machine is slower than it was for the first start.
+            latest = latest.mul_f64(1.2);
+            assert!(latest < TIMEOUT, "no kill happened during a fault");
+        }
         let journal = scene.folder.path().join("journal");
         let _ = std::fs::remove_file(&journal);
-        let mut child = scene.start(scenarios[round % scenarios.len()]);
+        let mut child = scene.start(scenario);
         std::thread::sleep(latest.mul_f64(rng.random()));
         let mut pids = scene.processes();
         pids.sort_unstable();
@@ -342,8 +361,7 @@ fn killed_at_any_moment(scene: &Scene) {
         let (begun, ended) = (r#""do":"begin""#, r#""do":"end""#);
         struck += usize::from(text.matches(begun).count() > text.matches(ended).count());
     }
-    println!("  {struck} of {rounds} were killed with something broken");
-    assert!(struck > 0 || scenarios == ["hold"], "none was killed in the act");
+    println!("  {struck} kills happened during a fault");
 }
 
 /// Our mounts that are visible on the host. There must never be any. (Only a process, an open file or a mount
@@ -359,10 +377,6 @@ fn mounts(folder: &tempfile::TempDir) -> Vec<String> {
 
 /// Runs the lab as an unprivileged user.
 fn plain_user(scene: &Scene) {
-    if !nix::unistd::geteuid().is_root() {
-        // Without root, every other test already covers this.
-        return;
-    }
     let nobody = 65534;
     // Copy the binary, because the other user may be unable to read our home directory.
     let program = scene.folder.path().join("program");
@@ -392,9 +406,6 @@ fn plain_user(scene: &Scene) {
             .spawn()
             .expect("starts");
         let status = wait(&mut child);
-        if status.code() == Some(77) {
-            std::panic::resume_unwind(Box::new(Skipped));
-        }
         assert_eq!(status.code(), Some(0), "{scenario}");
     }
 }

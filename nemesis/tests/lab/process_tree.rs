@@ -3,7 +3,6 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use nemesis::fault::Fault;
@@ -17,19 +16,9 @@ const PORT: u16 = 7000;
 const SECOND: u16 = 7001;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-pub(crate) fn play(lab: &Lab, folder: &Path) {
-    pause_and_kill(lab, folder, "spawn", "second");
-    let sandbox = Command::new("unshare").args(["--user", "--net", "true"]).status();
-    if sandbox.is_ok_and(|status| status.success()) {
-        pause_and_kill(lab, folder, "sandbox", "sandboxed");
-    } else {
-        eprintln!("SKIPPED: a node may not make namespaces here");
-    }
-}
-
 /// Pauses and kills a node that has two processes. `start` is the request that makes the node start the second one,
 /// whose name is `name`.
-fn pause_and_kill(lab: &Lab, folder: &Path, start: &str, name: &str) {
+pub(crate) fn pause_and_kill(lab: &Lab, folder: &Path, start: &str, name: &str) {
     let n1 = NodeId::numbered(1);
     let mut nemesis = Nemesis::new(Box::new(lab.backend()), &folder.join("journal"), 1).expect("a nemesis");
     let at = |port| SocketAddr::from((lab.address(&n1).expect("a node of the lab"), port));

@@ -17,13 +17,7 @@ const PORT: u16 = 7000;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) fn run(name: &str, folder: &Path) -> ExitCode {
-    let handle = match lab::enter() {
-        Ok(handle) => handle,
-        Err(error) => {
-            eprintln!("{error}");
-            return ExitCode::from(77);
-        }
-    };
+    let handle = lab::enter().expect("this machine supports the lab");
     let options = LabOptions {
         simulated_disks: matches!(name, "disk" | "break-all"),
         net: if name.ends_with("-iptables") {
@@ -31,7 +25,7 @@ pub(crate) fn run(name: &str, folder: &Path) -> ExitCode {
         } else {
             Net::Switch
         },
-        fake_clocks: name == "clock" || name == "break-all" && nemesis::doctor::find_faketime().is_ok(),
+        fake_clocks: matches!(name, "clock" | "break-all"),
         ..LabOptions::default()
     };
     let options = if name.starts_with("no-tun") {
@@ -39,12 +33,6 @@ pub(crate) fn run(name: &str, folder: &Path) -> ExitCode {
     } else {
         options
     };
-    if name == "ssh"
-        && let Some(why) = machines::lacking()
-    {
-        eprintln!("{why}");
-        return ExitCode::from(77);
-    }
     let mut specs = if name == "ssh" {
         machines::specs(folder)
     } else {
@@ -62,10 +50,6 @@ pub(crate) fn run(name: &str, folder: &Path) -> ExitCode {
     }
     let lab = match Lab::start(handle, &options, specs) {
         Ok(lab) => lab,
-        Err(lab::LabError::Unsupported(why)) if name != "no-tun-switch" => {
-            eprintln!("{why}");
-            return ExitCode::from(77);
-        }
         Err(error) => return refused(name, &error.to_string(), folder),
     };
     if name == "broken" {
@@ -96,7 +80,8 @@ pub(crate) fn run(name: &str, folder: &Path) -> ExitCode {
         }
         "many" => many(&lab, folder),
         "crash" => crash(&lab, folder),
-        "company" => process_tree::play(&lab, folder),
+        "process-group" => process_tree::pause_and_kill(&lab, folder, "spawn", "second"),
+        "sandbox" => process_tree::pause_and_kill(&lab, folder, "sandbox", "sandboxed"),
         "replaced" => replaced(&lab, folder),
         "disk" => disk(&lab, folder),
         "clock" => clock(&lab, folder),

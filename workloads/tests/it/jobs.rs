@@ -14,7 +14,8 @@ use crate::patience::wait_until;
 use crate::program::{folder, said, workloads};
 
 const ON: &str = "--on kubernetes --image example.com/runner:1 --parallel 2 --linger 2m";
-const QUIET: &str = "--nodes 1 --nemesis none --workload register --rate 100 --time-limit 2s --concurrency 4";
+const QUIET: &str =
+    "--nodes 1 --nemesis none --workload register --rate 100 --ops 150 --time-limit 60s --concurrency 4";
 const STALE: &str = "--bug follower-read --nodes 3 --workload register --concurrency 6 --rate 200 --keys 2";
 
 /// A mock cluster and a campaign's folder. Dropping it ends the pods.
@@ -158,8 +159,7 @@ fn each_seed_counts_once_when_the_command_and_a_pod_are_killed() {
     let pid = mock.read("cluster/pod-0-0/pid").trim().parse().expect("a pid");
     kill(Pid::from_raw(pid), Signal::SIGKILL).expect("killed");
     let (code, out, errors) = mock.run(&soak);
-    // On a busy machine, a short run may be unknown.
-    assert!(matches!(code, Some(0 | 2)), "{out}{errors}");
+    assert_eq!(code, Some(0), "{out}{errors}");
     assert!(
         out.contains("reattaching") && out.contains("\n6 runs in "),
         "{out}"
@@ -284,7 +284,7 @@ fn seeds_without_a_result_do_not_pass_and_are_run_by_the_next_command() {
         "{out}"
     );
     let (code, out, errors) = mock.run(&soak);
-    assert!(matches!(code, Some(0 | 2)), "{out}{errors}");
+    assert_eq!(code, Some(0), "{out}{errors}");
     assert!(
         out.contains("\n2 runs in ") && !out.contains("without a verdict"),
         "{out}"

@@ -17,7 +17,7 @@ pub(crate) fn workloads(dir: &Path) -> Command {
         .env("ORDEAL_STORE", dir.join("store"))
         .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
         .stdin(Stdio::null());
-    // With CARGO set, every run has cargo bring kvnode up to date. `ci/check` has built both kinds already.
+    // With CARGO set, every run has cargo bring kvnode up to date. `ci/test` has built both kinds already.
     if std::env::var_os("ORDEAL_TEST_PREBUILT").is_some() {
         command.env_remove("CARGO");
     }
