@@ -35,6 +35,7 @@ pub mod cluster;
 mod compat;
 pub mod config;
 mod crash;
+mod finding;
 pub mod generator;
 mod record;
 pub mod report;

@@ -1,0 +1,96 @@
+//! The identity of a bug, shared by `run`, `hunt`, `soak` and `crash`.
+//!
+//! Invariants:
+//! - A [`Signature`] holds no key, node, time or seed, so that two runs give one bug the same signature.
+//! - It names a fault or a file only if experiments showed that the bug needs it. Faults and files that were merely
+//!   there are the [`Circumstances`] of a finding.
+
+mod known;
+mod signature;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+pub(crate) use known::{KnownBug, unseen};
+pub(crate) use signature::{Signature, fault_kind, file_pattern, includes, weaker};
+
+/// Where `reduce` stores a run's finding with its evidence, in the run's folder.
+pub(crate) const EXPLAINED: &str = "reduced/finding.json";
+
+/// One occurrence of a bug.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Finding {
+    pub(crate) signature: Signature,
+    /// The results of experiments, one sentence each.
+    #[serde(default)]
+    pub(crate) evidence: Vec<String>,
+    /// Why the bug is accepted, if it is a known bug.
+    pub(crate) known: Option<String>,
+    #[serde(flatten)]
+    pub(crate) circumstances: Circumstances,
+}
+
+/// What preceded a finding. None of it need be its cause.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Circumstances {
+    /// When its proof begins and ends, in seconds on the run's clock.
+    pub(crate) between_s: Option<(f64, f64)>,
+    /// The [kinds](fault_kind) of the earlier faults.
+    pub(crate) faults: BTreeSet<String>,
+    /// Those of them that were active during the proof, or last before it.
+    pub(crate) nearest_faults: BTreeSet<String>,
+    /// The [patterns](file_pattern) of the files that power failures had damaged, the most suspect first.
+    pub(crate) lost_files: Vec<String>,
+}
+
+impl From<Signature> for Finding {
+    fn from(signature: Signature) -> Self {
+        Self {
+            signature,
+            evidence: Vec::new(),
+            known: None,
+            circumstances: Circumstances::default(),
+        }
+    }
+}
+
+impl Finding {
+    /// The finding that `reduce` examined in the run in `folder`.
+    pub(crate) fn explained(folder: &Path) -> Option<Self> {
+        serde_json::from_slice(&std::fs::read(folder.join(EXPLAINED)).ok()?).ok()
+    }
+
+    /// Whether this can be the bug with that signature. Where experiments have not shown what it needs, its
+    /// circumstances decide.
+    pub(crate) fn fits(&self, bug: &Signature) -> bool {
+        let (own, around) = (&self.signature, &self.circumstances);
+        let has = |faults: &BTreeSet<String>, need: &str| faults.iter().any(|fault| includes(fault, need));
+        let has_faults = bug.needs.iter().filter(|needs| !needs.is_empty()).all(|needs| {
+            let nearest = own.needs.as_ref().unwrap_or(&around.nearest_faults);
+            let all = own.needs.as_ref().unwrap_or(&around.faults);
+            needs.iter().all(|need| has(all, need)) && needs.iter().any(|need| has(nearest, need))
+        });
+        let has_file = bug.file.iter().all(|file| match &own.file {
+            Some(own) => own == file,
+            None => around.lost_files.contains(file),
+        });
+        let has_line = (bug.line.iter()).all(|line| own.line.as_ref().is_some_and(|own| own.contains(line)));
+        own.what == bug.what && has_line && has_faults && has_file
+    }
+
+    /// Marks the finding as known if it fits one of these bugs.
+    pub(crate) fn accept(&mut self, known: &[KnownBug]) {
+        let bug = known.iter().find(|bug| self.fits(&bug.signature));
+        self.known = bug.map(|bug| bug.reason.clone());
+    }
+}
+
+/// The finding that stands for a run: its first new one, or else its first.
+pub(crate) fn principal(findings: &[Finding]) -> Option<&Finding> {
+    findings.iter().min_by_key(|finding| finding.known.is_some())
+}
