@@ -6,6 +6,7 @@ use nemesis::disk::Rules;
 use serde::{Deserialize, Serialize};
 
 use super::SystemSpec;
+use crate::finding::KnownBug;
 use crate::system::custom_fault::CustomFault;
 use crate::system::deployment::Deployment;
 use crate::system::external::ExternalFaults;
@@ -107,6 +108,8 @@ pub(in crate::system) struct RawSystem {
     #[serde(default)]
     scope: Scope,
     #[serde(default)]
+    known_bug: Vec<KnownBug>,
+    #[serde(default)]
     params: BTreeMap<String, String>,
     #[serde(default)]
     clients: Clients,
@@ -195,6 +198,7 @@ impl From<RawSystem> for SystemSpec {
                 disk: raw.disk,
             },
             scope: raw.scope,
+            known_bugs: raw.known_bug,
             external: raw.external,
             protocol: raw.driver,
             client: raw.client,

@@ -39,6 +39,8 @@ pub(crate) struct SystemSpec {
     pub(crate) deployment: Deployment,
     /// The `[scope]` table.
     pub(crate) scope: Scope,
+    /// The `[[known_bug]]` tables.
+    pub(crate) known_bugs: Vec<crate::finding::KnownBug>,
     /// The `[replica]` table.
     pub(crate) replica: Option<Operation>,
     /// The `[workload.*]` tables.
@@ -181,6 +183,7 @@ impl SystemSpec {
             grpc: None,
             deployment: Deployment::default(),
             scope: Scope::default(),
+            known_bugs: Vec::new(),
             replica: None,
             workloads: BTreeMap::new(),
             revisions: Revisions::default(),
