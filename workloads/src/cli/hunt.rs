@@ -110,7 +110,8 @@ fn typed(matches: &ArgMatches, flags: &[Arg]) -> Flags {
         }
         let values = matches.get_raw(id)?.filter(|_| flag.get_action().takes_values());
         let values: Vec<_> = values.map(|value| value.to_string_lossy()).collect();
-        Some((flag.get_long()?.to_owned(), values.join(",")))
+        let delimiter = flag.get_value_delimiter().unwrap_or(',').to_string();
+        Some((flag.get_long()?.to_owned(), values.join(&delimiter)))
     };
     flags.iter().filter_map(value).collect()
 }

@@ -138,6 +138,7 @@ impl Settings {
     pub(super) fn options(&self) -> impl Iterator<Item = (&'static str, String)> {
         let values = [
             ("consistency", self.consistency.clone()),
+            ("spare", self.spare.as_ref().map(ToString::to_string)),
             (
                 "fault-duration",
                 self.fault_duration.map(|range| range.to_string()),
@@ -158,23 +159,7 @@ impl Settings {
 
     /// The command that repeats the run.
     pub(crate) fn again(&self) -> String {
-        // Make paths relative to the working directory, so that the command still works if that directory is moved.
-        let here = std::env::current_dir().unwrap_or_default();
-        let from_here = |word: &String| match Path::new(word).strip_prefix(&here) {
-            Ok(path) if !path.as_os_str().is_empty() => quoted(&path.to_string_lossy()),
-            _ => quoted(word),
-        };
-        let words: Vec<String> = self.arguments().iter().map(from_here).collect();
-        // Suggest cargo only if it started this process; otherwise the source may not be available.
-        let program = match std::env::var_os("CARGO_MANIFEST_DIR") {
-            Some(_) => "cargo run --release -p workloads --".to_owned(),
-            // In CI, the command is copied to another machine, where this program's path is meaningless.
-            None if std::env::var_os("CI").is_some() => "workloads".to_owned(),
-            None => std::env::args()
-                .next()
-                .map_or_else(|| "workloads".to_owned(), |name| quoted(&name)),
-        };
-        format!("{program} {}", words.join(" "))
+        command(&self.arguments())
     }
 
     /// The arguments of `workloads` that repeat the run, without `--store`. They do not depend on any machine's
@@ -235,6 +220,9 @@ impl Settings {
             option("bug", bug.clone());
         }
         self.options().for_each(|(name, value)| option(name, value));
+        for bug in &self.known_bug {
+            option("known-bug", bug.to_string());
+        }
         if self.placement.pods.yes {
             words.push("--yes".to_owned());
         }
@@ -285,4 +273,32 @@ impl Settings {
         };
         toml::to_string(&file).expect("settings are plain data")
     }
+}
+
+/// The command line that runs this program with `arguments`.
+fn command(arguments: &[String]) -> String {
+    // Make paths relative to the working directory, so that the command still works if that directory is moved.
+    let here = std::env::current_dir().unwrap_or_default();
+    let from_here = |word: &String| match Path::new(word).strip_prefix(&here) {
+        Ok(path) if !path.as_os_str().is_empty() => quoted(&path.to_string_lossy()),
+        _ => quoted(word),
+    };
+    let words: Vec<String> = arguments.iter().map(from_here).collect();
+    // Suggest cargo only if it started this process; otherwise the source may not be available.
+    let program = match std::env::var_os("CARGO_MANIFEST_DIR") {
+        Some(_) => "cargo run --release -p workloads --".to_owned(),
+        // In CI, the command is copied to another machine, where this program's path is meaningless.
+        None if std::env::var_os("CI").is_some() => "workloads".to_owned(),
+        None => std::env::args()
+            .next()
+            .map_or_else(|| "workloads".to_owned(), |name| quoted(&name)),
+    };
+    format!("{program} {}", words.join(" "))
+}
+
+/// The command line of a subcommand that takes a folder, such as `replay`.
+pub(crate) fn command_on(subcommand: &str, folder: &Path) -> String {
+    // A link such as `store/latest` soon leads to another run.
+    let folder = folder.canonicalize().unwrap_or_else(|_| folder.to_owned());
+    command(&[subcommand.to_owned(), folder.display().to_string()])
 }

@@ -21,6 +21,7 @@ use rand::RngExt;
 use crate::analysis::consistency::Consistency;
 use crate::cluster::kubernetes::Link;
 use crate::cluster::{ClusterSpec, DOCKER_NODES, Provisioner};
+use crate::finding::KnownBug;
 use crate::generator::{Arrivals, KeyChoice, Pace};
 use crate::system::{CONSISTENCY_MODEL, DurationRange, SystemSpec, is_write};
 use crate::workload::{
@@ -30,6 +31,7 @@ use schedule::Schedule;
 
 pub use args::{ClusterKind, RunArgs};
 pub(crate) use args::{duration, latest, positive, workload};
+pub(crate) use display::command_on;
 pub use faults::{DEFAULT_FAULTS, is_fault};
 pub(crate) use faults::{
     LeftOut, is_excluded, is_fault_of, killed, of_a_dependency, promises_recovery, simulates_disk,
@@ -74,6 +76,8 @@ pub(crate) struct Settings {
     pub(crate) at_once: usize,
     pub(crate) fault_duration: Option<DurationRange>,
     pub(crate) recovery: Option<DurationRange>,
+    /// The files that survive power failures.
+    pub(crate) spare: Option<nemesis::fault::FilePattern>,
 
     pub(crate) cluster: ClusterKind,
     /// The user's own cluster, if the run uses one.
@@ -111,6 +115,8 @@ pub(crate) struct Settings {
 
     /// Whether the load continues after a violation.
     pub(crate) keep_going: bool,
+    /// The values of `--known-bug`.
+    pub(crate) known_bug: Vec<KnownBug>,
     /// The checker's time limit.
     pub(crate) check_limit: Duration,
     /// The results directory.
@@ -254,6 +260,8 @@ impl Settings {
             consistency,
             fault_duration: options.fault_duration.or(system.defaults.fault_duration),
             recovery: options.recovery.or(system.defaults.recovery),
+            known_bug: options.known_bug.clone(),
+            spare: options.spare.clone(),
             placement: options.placement.clone(),
             jobs: options.jobs.clone(),
             open_ended: options.open_ended,
@@ -311,6 +319,16 @@ impl Settings {
         }
         let spec = self.placement.spec(self.cluster, self.net, &self.system)?;
         spec.provisioner(&self.system, self.bug.as_deref())
+    }
+
+    /// The accepted bugs of the flags and of the system file.
+    pub(crate) fn known_bugs(&self) -> Vec<KnownBug> {
+        [&self.known_bug[..], &self.system.known_bugs].concat()
+    }
+
+    /// Whether the online checker stops the load. It cannot tell a known bug from a new one.
+    pub(crate) fn stops_at_violation(&self) -> bool {
+        !self.keep_going && self.known_bugs().is_empty()
     }
 
     /// The longest that the load may last.

@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use clap::Args;
+use nemesis::fault::FilePattern;
 
 use super::args::{CHECKING, FAULTS, duration};
 use super::jobs::JobOptions;
 use super::placement::Placement;
+use crate::finding::KnownBug;
 use crate::system::DurationRange;
 
 /// Further flags of `run`, `soak` and `matrix`.
@@ -33,6 +35,12 @@ pub struct RunOptions {
     /// written since the last such gap through every node
     #[arg(long, value_parser = duration, value_name = "TIME", help_heading = CHECKING)]
     pub(crate) check_gap: Option<Duration>,
+    /// Accept the bug with this signature: it is reported, but only other findings fail the command. Repeatable
+    #[arg(long, value_delimiter = ';', value_name = "SIGNATURE=REASON", help_heading = CHECKING)]
+    pub(crate) known_bug: Vec<KnownBug>,
+    /// Let the files that match this pattern survive every power failure, to test whether a bug needs their loss
+    #[arg(long, value_name = "GLOB", help_heading = FAULTS)]
+    pub(crate) spare: Option<FilePattern>,
     /// Delete the nodes' data directories after a valid run; their logs are kept
     #[arg(long, help_heading = CHECKING)]
     pub discard_data: bool,

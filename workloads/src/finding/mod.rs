@@ -83,6 +83,15 @@ impl Finding {
         own.what == bug.what && has_line && has_faults && has_file
     }
 
+    /// Its signature, and where the history shows it.
+    pub(crate) fn describe(&self) -> String {
+        let between = self
+            .circumstances
+            .between_s
+            .map(|(from, to)| format!(", from {from:.3} to {to:.3} s"));
+        format!("{}{}", self.signature, between.unwrap_or_default())
+    }
+
     /// Marks the finding as known if it fits one of these bugs.
     pub(crate) fn accept(&mut self, known: &[KnownBug]) {
         let bug = known.iter().find(|bug| self.fits(&bug.signature));

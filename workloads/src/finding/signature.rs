@@ -60,9 +60,13 @@ impl Signature {
         Self { line, ..self }
     }
 
-    /// Whether the same thing broke, whatever caused it.
-    pub(crate) fn has_symptom_of(&self, other: &Self) -> bool {
-        self.what == other.what && self.line == other.line
+    /// What broke, without its cause.
+    pub(crate) fn symptom(&self) -> Self {
+        Self {
+            needs: None,
+            file: None,
+            ..self.clone()
+        }
     }
 }
 

@@ -12,6 +12,8 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::finding::{self, Signature};
+
 /// The file's name in the folder of a run.
 pub(crate) const FILE: &str = "results.json";
 /// The format version. It grows when a field is removed or changes its meaning, not when one is added.
@@ -34,6 +36,7 @@ pub struct Results<Figures = IgnoredAny, A = Analysis, C = Conduct, V = Coverage
     pub(crate) settings: BTreeMap<String, String>,
     pub(crate) versions: BTreeMap<String, String>,
     pub(crate) anomalies: Vec<Finding>,
+    pub(crate) findings: Vec<finding::Finding>,
     /// Why the run is inconclusive.
     pub doubts: Vec<String>,
     pub(crate) violation: Option<Violation>,
@@ -186,6 +189,22 @@ impl<Figures: DeserializeOwned + Default> Results<Figures> {
         let cause = self.cause.as_ref().map(|cause| cause.class.as_str());
         let other = self.anomalies.first().map(|finding| finding.kind.as_str());
         cause.or(self.analysis.anomaly()).or(other).map(str::to_owned)
+    }
+
+    /// The run's findings. Older results have none, so theirs is derived from the violation's name.
+    pub(crate) fn findings(&self) -> Vec<finding::Finding> {
+        if self.valid != Validity::Invalid || !self.findings.is_empty() {
+            return self.findings.clone();
+        }
+        let name = self.anomaly().unwrap_or_else(|| "violation".to_owned());
+        let mut only = finding::Finding::from(Signature::new(&name));
+        only.circumstances.between_s = self.violation.as_ref().map(|it| (it.at_s, it.at_s));
+        vec![only]
+    }
+
+    /// Whether the run is invalid only because of bugs that the user has accepted.
+    pub(crate) fn has_only_known_bugs(&self) -> bool {
+        finding::principal(&self.findings).is_some_and(|finding| finding.known.is_some())
     }
 
     /// When the violation was found, in seconds: during the load, or else at the end.
