@@ -17,12 +17,15 @@ use checker::{Analysis, CheckOptions, Explain, Limit, ModelName, Verdict};
 use nemesis::out::one_line;
 use serde::{Deserialize, Serialize};
 
+use super::follow_up;
 use super::json;
 use super::node_logs;
 use super::signals::Signals;
 use super::suspicion;
 use crate::analysis::consistency;
+use crate::analysis::findings::CheckedRun;
 use crate::analysis::{Conduct, Coverage, Diagnosis, Finding, Plan, Role, diagnose, doubts, incidents};
+use crate::finding::{self, KnownBug};
 use crate::record::folder::write_whole;
 use crate::record::results::{Validity, Violation};
 use crate::record::{program_copy, results};
@@ -58,6 +61,9 @@ pub(crate) struct RunMetadata {
     pub(crate) addresses: Vec<String>,
     /// Notes on what this machine does not support.
     pub(crate) notes: Vec<String>,
+    /// The bugs that the user has accepted.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) known_bugs: Vec<KnownBug>,
 }
 
 impl RunMetadata {
@@ -107,6 +113,7 @@ struct Assessment {
     analysis: Analysis,
     conduct: Conduct,
     coverage: Coverage,
+    findings: Vec<finding::Finding>,
     anomalies: Vec<Finding>,
     doubts: Vec<String>,
     details: Details,
@@ -146,8 +153,10 @@ pub(super) fn conclude(
     }
     Ok(match outcome {
         RunOutcome::Valid => 0,
-        RunOutcome::Invalid => 1,
-        RunOutcome::Unknown => 2,
+        RunOutcome::Invalid if assessment.details.follow_up.known.is_none() => 1,
+        // Known bugs do not fail a run, but it must still be conclusive.
+        RunOutcome::Invalid if assessment.doubts.is_empty() => 0,
+        RunOutcome::Invalid | RunOutcome::Unknown => 2,
     })
 }
 
@@ -222,7 +231,31 @@ fn assess(
         .flat_map(|log| log.complaints.clone())
         .collect();
     details.diagnosis = diagnose(history, &analysis, &conduct, &anomalies, &errors);
+    let known = &metadata.known_bugs;
+    let mut findings = Vec::new();
+    if let Some(diagnosis) = &mut details.diagnosis {
+        let run = CheckedRun {
+            history,
+            analysis: &analysis,
+            conduct: &conduct,
+            coverage: &coverage,
+            anomalies: &anomalies,
+            diagnosis,
+            known,
+            options: options(if interrupted.is_some() {
+                GLANCE
+            } else {
+                check_limit
+            }),
+        };
+        let unchecked;
+        (findings, unchecked) = run.findings();
+        doubts.extend(unchecked);
+        follow_up::add_experiments(dir, &mut findings, diagnosis);
+    }
+    details.follow_up = follow_up::of(dir, &findings, known, &doubts);
     Ok(Assessment {
+        findings,
         details,
         metadata,
         analysis,
@@ -240,7 +273,7 @@ fn print(brief: &Brief, outcome: RunOutcome, assessment: &Assessment) {
     }
     nemesis::say!("\n{}", assessment.coverage.summary().join("\n"));
     let again = &assessment.metadata.again;
-    if !again.is_empty() && outcome != RunOutcome::Valid {
+    if !again.is_empty() && outcome != RunOutcome::Valid && assessment.details.follow_up.replay.is_none() {
         nemesis::say!("reproduce with: {again}");
     }
 }
@@ -252,6 +285,7 @@ fn save(dir: &Path, input: ReportInput<'_>, assessment: &Assessment, brief: &Bri
         analysis,
         conduct,
         coverage,
+        findings,
         anomalies,
         doubts,
         details,
@@ -272,6 +306,7 @@ fn save(dir: &Path, input: ReportInput<'_>, assessment: &Assessment, brief: &Bri
         settings: metadata.settings.iter().cloned().collect(),
         versions: metadata.versions.iter().cloned().collect(),
         anomalies: anomalies.clone(),
+        findings: findings.clone(),
         doubts: doubts.clone(),
         violation: Violation::of(analysis, conduct, details.diagnosis.as_ref()),
         cause: input.run.cause.clone(),

@@ -15,6 +15,7 @@ mod driver;
 mod events;
 mod faults;
 mod file_limit;
+mod follow_up;
 mod held_fsync;
 mod json;
 mod leader_probe;
@@ -396,7 +397,11 @@ impl Run<'_> {
         let stop = watch::Sender::new(false);
         let stop_early = (!self.config.keep_going).then(|| stop.clone());
         let header = self.header();
-        let judge = online::judge(&header, stop_early.clone(), live)?;
+        let judge = online::judge(
+            &header,
+            self.config.stops_at_violation().then(|| stop.clone()),
+            live,
+        )?;
         let recorder = Recorder::create(&self.dir.join("history.jsonl"), &header, Some(judge.events))?;
         let recorder = Arc::new(recorder);
         let faults = Watch::new(recorder.clone(), live.clone(), stop_early.clone());
@@ -543,7 +548,7 @@ impl Run<'_> {
 
     /// Records the end of the load, and replaces `plan.json` with the faults as they were really injected.
     fn end_load(&self, load: &dyn Load, driver: &mut Driver<'_>, recording: &Recording, signals: &Signals) {
-        let cut_short = recording.cut_short(signals, self.config.keep_going);
+        let cut_short = recording.cut_short(signals, !self.config.stops_at_violation());
         let timing = self.config.timing();
         let rate = timing.due(GREATEST_RATE) / timing.at_least().as_secs_f64();
         let executed = driver.finish(cut_short.is_some(), rate);
@@ -706,6 +711,7 @@ impl Run<'_> {
                 .map(|(name, value)| (name.to_owned(), value))
                 .collect(),
             again: config.again(),
+            known_bugs: config.known_bugs(),
             addresses: self
                 .cluster
                 .members

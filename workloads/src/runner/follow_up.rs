@@ -1,0 +1,80 @@
+//! What follows a verdict: the signatures of its findings, the results of experiments, and the next commands.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use nemesis::FaultPlan;
+
+use crate::analysis::Diagnosis;
+use crate::config::command_on;
+use crate::finding::{Finding, KnownBug, principal, unseen};
+use crate::report::FollowUp;
+
+/// Adds what `reduce` has found out about the run in `dir`.
+pub(super) fn add_experiments(dir: &Path, findings: &mut [Finding], diagnosis: &mut Diagnosis) {
+    let Some(explained) = Finding::explained(dir) else {
+        return;
+    };
+    let symptom = explained.signature.symptom();
+    let is_it = |finding: &Finding| finding.known == explained.known && finding.fits(&symptom);
+    let Some(place) = findings.iter().position(is_it) else {
+        return;
+    };
+    let plan = fs::read_to_string(dir.join("reduced/plan.json")).unwrap_or_default();
+    // The diagnosis is about the first finding.
+    if let (0, Ok(mut plan)) = (place, FaultPlan::from_json(&plan)) {
+        if explained.signature.needs.as_ref().is_some_and(BTreeSet::is_empty) {
+            plan.steps.clear();
+        }
+        let mut kinds = Vec::from_iter(plan.steps.iter().map(|step| step.fault.kind.name().to_owned()));
+        // A held fsync ends in a power failure, which has no step of its own.
+        if plan
+            .steps
+            .iter()
+            .any(|step| matches!(step.fault.kind, nemesis::FaultKind::HoldFsync { .. }))
+        {
+            kinds.push("power-failure".to_owned());
+        }
+        diagnosis.narrow(&kinds);
+    }
+    let finding = &mut findings[place];
+    (finding.signature, finding.evidence) = (explained.signature, explained.evidence);
+}
+
+pub(super) fn of(dir: &Path, findings: &[Finding], known: &[KnownBug], doubts: &[String]) -> FollowUp {
+    let mut notes = unseen(known, findings);
+    let Some(principal) = principal(findings) else {
+        return FollowUp {
+            notes,
+            ..FollowUp::default()
+        };
+    };
+    for (place, other) in findings
+        .iter()
+        .enumerate()
+        .filter(|(_, other)| *other != principal)
+    {
+        let signature = &other.signature;
+        notes.push(match &other.known {
+            Some(reason) if place == 0 => format!(
+                "The proof above is of a known bug: {signature} ({reason}). The new finding is {}",
+                principal.describe()
+            ),
+            Some(reason) => format!("Also found, and known: {signature} ({reason})"),
+            None => format!("Further signature: {signature}"),
+        });
+    }
+    if principal.known.is_some() {
+        notes.extend(doubts.iter().map(|doubt| format!("Not a pass: {doubt}")));
+    }
+    let command = |name| dir.join("test.toml").is_file().then(|| command_on(name, dir));
+    FollowUp {
+        signature: Some(principal.signature.to_string()),
+        needs: principal.evidence.clone(),
+        known: principal.known.clone(),
+        replay: command("replay"),
+        reduce: command("reduce"),
+        notes,
+    }
+}
