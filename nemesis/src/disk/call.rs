@@ -31,6 +31,12 @@ pub(crate) enum Call {
     FailedSync {
         inode: Inode,
     },
+    /// A write-back from this page on, for `sync_file_range` or before a hole is punched. It makes nothing durable, but
+    /// lets pages overtake earlier ones.
+    WriteRange {
+        inode: Inode,
+        page: u64,
+    },
     /// `sync` or `syncfs`.
     SyncAll,
     /// The kernel commits the journal by itself.
@@ -39,6 +45,16 @@ pub(crate) enum Call {
     WriteBack {
         inode: Inode,
     },
+}
+
+impl Call {
+    /// Whether it makes something durable.
+    pub(crate) fn is_sync(&self) -> bool {
+        matches!(
+            self,
+            Call::Sync { .. } | Call::SyncAll | Call::Commit | Call::WriteBack { .. }
+        )
+    }
 }
 
 /// What a sync of one inode covers.
@@ -50,4 +66,6 @@ pub(crate) enum SyncScope {
     Data,
     /// `msync` of these pages.
     Pages(Range<u64>),
+    /// A write to these pages through `O_DSYNC`, or with `has_metadata` through `O_SYNC`.
+    Written { pages: Range<u64>, has_metadata: bool },
 }

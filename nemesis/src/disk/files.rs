@@ -7,9 +7,12 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
+use nix::fcntl::AT_FDCWD;
 use nix::libc;
-use nix::sys::stat::{Mode, SFlag, mknod};
+use nix::sys::stat::{Mode, SFlag, UtimensatFlags, mknod, utimensat};
+use nix::sys::time::TimeSpec;
 
 use super::image::{Entry, Image, Inode, Kind, Node, ROOT};
 use super::pages::{PAGE, Pages};
@@ -28,7 +31,7 @@ impl Image {
         image
             .nodes
             .entry(ROOT)
-            .and_modify(|root| root.attributes.mode = mode_of(&owner));
+            .and_modify(|root| (root.attributes.mode, root.modified_ns) = (mode_of(&owner), time_of(&owner)));
         let (mut open, mut linked) = (vec![(path.to_owned(), ROOT)], BTreeMap::new());
         while let Some((path, folder)) = open.pop() {
             for entry in fs::read_dir(path)? {
@@ -77,6 +80,8 @@ impl Image {
         written.insert(ROOT, path.to_owned());
         for (inode, path) in written {
             let node = self.node(inode)?;
+            let time = TimeSpec::from(Duration::from_nanos(node.modified_ns));
+            utimensat(AT_FDCWD, &path, &time, &time, UtimensatFlags::NoFollowSymlink)?;
             // A directory stays writable for its owner, who must be able to remove it.
             let mode = u32::from(node.attributes.mode) | if node.is_folder() { 0o700 } else { 0 };
             if !matches!(node.kind, Kind::Link(_)) {
@@ -91,6 +96,13 @@ fn mode_of(meta: &fs::Metadata) -> u16 {
     (meta.mode() & 0o7777) as u16
 }
 
+fn time_of(meta: &fs::Metadata) -> u64 {
+    let seconds = u64::try_from(meta.mtime()).unwrap_or(0);
+    seconds
+        .saturating_mul(1_000_000_000)
+        .saturating_add_signed(meta.mtime_nsec())
+}
+
 fn read(path: &Path, meta: &fs::Metadata) -> io::Result<Option<Node>> {
     let kind = match meta.file_type() {
         kind if kind.is_dir() => Kind::Folder(BTreeMap::new()),
@@ -99,12 +111,19 @@ fn read(path: &Path, meta: &fs::Metadata) -> io::Result<Option<Node>> {
         kind if kind.is_socket() => Kind::Socket,
         kind if kind.is_file() => {
             let mut pages = Pages::default();
-            pages.write(0, &fs::read(path)?);
+            let (bytes, is_sparse) = (fs::read(path)?, meta.blocks() * 512 < meta.len());
+            for (offset, page) in (0..).step_by(PAGE).zip(bytes.chunks(PAGE)) {
+                if !is_sparse || page != &[0; PAGE][..page.len()] {
+                    pages.write(offset, page);
+                }
+            }
+            pages.resize(bytes.len() as u64);
             Kind::File(pages)
         }
         _ => return Ok(None),
     };
     let mut node = Node::new(kind, mode_of(meta), meta.uid(), meta.gid());
+    node.modified_ns = time_of(meta);
     node.attributes.extended = extended_attributes(&CString::new(path.as_os_str().as_bytes())?);
     Ok(Some(node))
 }

@@ -43,6 +43,8 @@ pub(crate) struct Attributes {
     pub(crate) uid: u32,
     pub(crate) gid: u32,
     pub(crate) extended: BTreeMap<OsString, Vec<u8>>,
+    /// The modification time that was last set explicitly. It distinguishes states that differ in nothing else.
+    pub(crate) given_time_ns: Option<u64>,
 }
 
 impl Node {
@@ -55,6 +57,7 @@ impl Node {
                 uid,
                 gid,
                 extended,
+                given_time_ns: None,
             },
             modified_ns: 0,
             links: 0,
@@ -105,7 +108,7 @@ pub(crate) enum Change {
         inode: Inode,
         length: u64,
     },
-    /// Zeroes a range of bytes.
+    /// Frees the whole pages that make up a range of bytes.
     Punch {
         inode: Inode,
         bytes: Range<u64>,
@@ -143,9 +146,24 @@ impl Change {
         }
     }
 
-    /// Whether it changes the contents of its file.
-    pub(super) fn changes_contents(&self) -> bool {
-        matches!(self, Self::Resize { .. } | Self::Punch { .. })
+    /// The bytes that it removes from its file.
+    pub(super) fn discarded(&self) -> Range<u64> {
+        match self {
+            Self::Resize { length, .. } => *length..u64::MAX,
+            Self::Punch { bytes, .. } => bytes.clone(),
+            _ => 0..0,
+        }
+    }
+
+    /// Applies what it does to its file's contents. Returns whether it sets the length.
+    pub(super) fn apply_to(&self, file: &mut Pages) -> bool {
+        match self {
+            Self::Resize { length, .. } => file.resize(*length),
+            Self::Punch { bytes, .. } => file.punch(bytes.start, bytes.end - bytes.start),
+            Self::Reserve { pages, .. } => file.reserve(pages.clone()),
+            _ => {}
+        }
+        matches!(self, Self::Resize { .. })
     }
 }
 
@@ -182,10 +200,13 @@ impl Image {
         }
     }
 
-    /// A hash of the paths, attributes and contents. It is valid only within one process.
+    /// A hash of the paths, attributes and contents, and of the order in which the files were modified. It is valid only
+    /// within one process.
     pub fn digest(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
-        for (path, _, node) in self.walk() {
+        let mut nodes = self.walk();
+        nodes.sort_by_key(|(.., node)| matches!(node.kind, Kind::File(_)).then_some(node.modified_ns));
+        for (path, _, node) in nodes {
             (
                 path,
                 &node.attributes,
@@ -257,11 +278,9 @@ impl Image {
                 self.set_entry(from, other.filter(|_| *is_exchange));
                 self.set_entry(to, Some(*inode));
             }
-            Change::Resize { inode, length } => self.change_file(*inode, |pages| pages.resize(*length)),
-            Change::Punch { inode, bytes } => {
-                self.change_file(*inode, |pages| pages.punch(bytes.start, bytes.end - bytes.start));
+            Change::Resize { inode, .. } | Change::Punch { inode, .. } | Change::Reserve { inode, .. } => {
+                self.change_file(*inode, |file| _ = change.apply_to(file));
             }
-            Change::Reserve { inode, pages } => self.change_file(*inode, |file| file.reserve(pages.clone())),
             Change::Attributes { inode, attributes } => {
                 if let Some(node) = self.nodes.get_mut(inode) {
                     node.attributes.clone_from(attributes);
@@ -308,18 +327,43 @@ impl Image {
             }
         }
         for (path, inode) in reached {
-            if let (Some(Ok(folder)), Some(name)) =
-                (path.parent().map(|above| self.find(above)), path.file_name())
-            {
-                self.set_entry(
-                    &Entry {
-                        folder,
-                        name: name.to_owned(),
-                    },
-                    Some(inode),
-                );
+            if let Some(entry) = self.entry_of(&path) {
+                self.set_entry(&entry, Some(inode));
             }
         }
+    }
+
+    /// Makes the paths that match, and everything below them, the same as in `live`, another version of this image.
+    pub(crate) fn spare(&mut self, live: &Image, matches: impl Fn(&Path) -> bool) {
+        let is_spared = |path: &Path| path.ancestors().any(&matches);
+        let spared = Vec::from_iter(live.walk().into_iter().filter(|(path, ..)| is_spared(path)));
+        // With the directories above them, which sort first.
+        let paths = BTreeSet::from_iter(spared.iter().flat_map(|(path, ..)| path.ancestors()));
+        let inodes = BTreeSet::from_iter(paths.iter().flat_map(|path| live.find(path)));
+        let before = self.clone();
+        for (path, inode, _) in before.walk() {
+            let is_outdated = (is_spared(&path) || inodes.contains(&inode)) && live.find(&path) != Ok(inode);
+            if let Some(entry) = before.entry_of(&path).filter(|_| is_outdated) {
+                self.set_entry(&entry, None);
+            }
+        }
+        for path in paths {
+            let (Some(entry), Ok(inode)) = (live.entry_of(path), live.find(path)) else {
+                continue;
+            };
+            let mut node = live.nodes[&inode].clone();
+            if node.is_folder() {
+                node.kind = Kind::Folder(self.names(inode).cloned().unwrap_or_default());
+            }
+            self.nodes.insert(inode, node);
+            self.set_entry(&entry, Some(inode));
+        }
+        self.prune();
+    }
+
+    pub(super) fn entry_of(&self, path: &Path) -> Option<Entry> {
+        let (folder, name) = (self.find(path.parent()?).ok()?, path.file_name()?.to_owned());
+        Some(Entry { folder, name })
     }
 
     /// Resolves a path relative to the root.

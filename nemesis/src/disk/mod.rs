@@ -7,16 +7,21 @@
 //! Under [`Rules::Journaled`] every state is one that ext4 or xfs can leave:
 //! - Changes of names, lengths and attributes are journaled. They persist as a prefix of their order.
 //! - A sync makes its file's data durable, and the journal up to that file's last change of metadata. It covers only the
-//!   writes that ended before it began.
-//! - A file's unsynced data survives as a prefix of its dirty pages. One overwritten page may also keep its old contents.
+//!   writes that ended before it began. `fdatasync` needs only the metadata that locates the data, and `msync` or a
+//!   synchronous write covers only its range.
+//! - Each dirty page survives in any of the versions that it has had. An overwritten page can also tear between sectors.
 //! - A write that allocates space or extends the file is visible only through the journal, so it survives only together
-//!   with every earlier journaled change.
+//!   with every earlier journaled change. An overwrite needs nothing from the journal.
+//! - Appended data survives as a prefix, with the two exceptions of `Model::needed_beyond`.
 //! - A failed sync marks its pages clean without writing them (Rebello et al., ATC 2020).
 //! - The journal is committed after 5 seconds, and a dirty file is written back after 30.
 
 mod call;
+mod dirty;
 mod files;
 mod image;
+#[doc(hidden)]
+pub mod internal;
 mod losses;
 mod model;
 mod pages;

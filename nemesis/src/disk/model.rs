@@ -8,7 +8,9 @@ use rand::RngExt;
 
 use super::Rules;
 use super::call::{Call, SyncScope};
+use super::dirty::{DirtyPage, Version};
 use super::image::{Change, Image, Inode, Kind, Node};
+use super::internal::AtomicWrite;
 use super::pages::{PAGE, Pages};
 
 /// The age at which ext4 commits its journal. xfs waits longer.
@@ -16,6 +18,10 @@ const COMMIT_AFTER: Duration = Duration::from_secs(5);
 /// The age at which Linux writes a dirty file back: the default of `vm.dirty_expire_centisecs`.
 const WRITE_BACK_AFTER: Duration = Duration::from_secs(30);
 const ALL_PAGES: Range<u64> = 0..u64::MAX;
+/// To bound memory, a write replaces the latest version of a page that has this many...
+const MOST_VERSIONS: usize = 8;
+/// ...or whose file has more dirty pages than this.
+const MOST_VERSIONED_PAGES: usize = 256;
 
 /// The state of a disk. `live` is what a process sees, and `durable` is what survives any power failure.
 ///
@@ -23,6 +29,9 @@ const ALL_PAGES: Range<u64> = 0..u64::MAX;
 #[derive(Clone, Debug)]
 pub(crate) struct Model {
     pub(super) rules: Rules,
+    pub(crate) atomic_write: AtomicWrite,
+    /// The number of the last call that may have committed the whole journal, as any sync may.
+    pub(super) last_sync: usize,
     /// The number of calls so far.
     pub(super) calls: usize,
     pub(super) live: Image,
@@ -43,6 +52,8 @@ pub(super) struct Pending {
     pub(super) change: Change,
     /// Whether a sync has made this change durable although earlier ones are not. Only the POSIX rules allow that.
     pub(super) is_synced: bool,
+    /// The modification times that were replaced between this change and the next. They return if it is lost.
+    pub(super) former_times: BTreeMap<Inode, u64>,
 }
 
 /// What has happened to an inode.
@@ -50,10 +61,12 @@ pub(super) struct Pending {
 pub(super) struct Status {
     /// The number of the call that made its last journaled change.
     changed: usize,
-    /// The number of the call that last resized it or punched a hole in it.
-    reshaped: usize,
+    /// The number of the last call that created it, or changed its length or its space through the journal.
+    pub(super) reshaped: usize,
+    /// The number of the last call that wrote some of its pages back ahead of earlier ones.
+    pub(super) reordered: usize,
     /// The number of the call that last wrote to it.
-    written: usize,
+    pub(super) written: usize,
     pub(super) dirty: BTreeMap<u64, DirtyPage>,
     /// When it became dirty.
     dirtied_at: Option<Instant>,
@@ -65,18 +78,6 @@ pub(super) struct Status {
     pub(super) sync_failed: bool,
 }
 
-/// A page that was written and not synced.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct DirtyPage {
-    /// The first and the last call that wrote it.
-    pub(super) first: usize,
-    pub(super) last: usize,
-    /// The file's length after the last of those calls, capped at the end of this page.
-    pub(super) end: u64,
-    /// Whether it only replaces durable bytes, and so needs nothing from the journal.
-    pub(super) is_overwrite: bool,
-}
-
 impl Model {
     /// A disk on which all of `image` is durable.
     pub(crate) fn new(image: Image, rules: Rules) -> Model {
@@ -86,6 +87,8 @@ impl Model {
         };
         Model {
             rules,
+            atomic_write: AtomicWrite::default(),
+            last_sync: 0,
             calls: 0,
             durable: image.clone(),
             journal: VecDeque::new(),
@@ -100,6 +103,7 @@ impl Model {
     pub(crate) fn restart(&mut self, image: Image) {
         *self = Model {
             next_inode: self.next_inode,
+            atomic_write: self.atomic_write,
             ..Model::new(image, self.rules)
         };
     }
@@ -118,8 +122,20 @@ impl Model {
         self.next_inode - 1
     }
 
-    /// Sets a modification time. Times are not part of the model: the latest always survives.
+    /// Notes that a file's unsynced changes may have begun as early as `at`.
+    pub(crate) fn backdate(&mut self, inode: Inode, at: Instant) {
+        if let Some((first, ..)) = &mut self.status(inode).unsynced {
+            *first = at.min(*first);
+        }
+    }
+
+    /// Sets a modification time. It survives together with the journal so far.
     pub(crate) fn touch(&mut self, inode: Inode, modified_ns: u64) {
+        if let (Some(last), Ok(node), Rules::Journaled) =
+            (self.journal.back_mut(), self.live.node(inode), self.rules)
+        {
+            last.former_times.entry(inode).or_insert(node.modified_ns);
+        }
         for image in [&mut self.live, &mut self.durable] {
             image
                 .nodes
@@ -134,7 +150,7 @@ impl Model {
             Call::Create { inode, node, entry } => {
                 self.live.nodes.insert(*inode, node.clone());
                 self.durable.nodes.insert(*inode, node.clone());
-                self.files.insert(*inode, Status::default());
+                self.status(*inode).reshaped = self.calls;
                 match entry.clone() {
                     Some(entry) => self.change(Change::Link { entry, inode: *inode }, now),
                     None => drop(self.orphans.insert(*inode)),
@@ -150,6 +166,15 @@ impl Model {
                 status.sync_failed |= !status.dirty.is_empty();
                 (status.dirty, status.dirtied_at) = Default::default();
             }
+            Call::WriteRange { inode, page } => {
+                if self
+                    .dirty(*inode)
+                    .next()
+                    .is_some_and(|(lowest, _)| lowest < *page)
+                {
+                    self.status(*inode).reordered = self.calls;
+                }
+            }
             Call::SyncAll => {
                 self.commit(self.calls);
                 for inode in Vec::from_iter(self.files.keys().copied()) {
@@ -161,6 +186,9 @@ impl Model {
                 self.commit(self.files.get(inode).map_or(0, |status| status.reshaped));
                 self.write_out(*inode, ALL_PAGES, self.calls, 0);
             }
+        }
+        if call.is_sync() {
+            self.last_sync = self.calls;
         }
     }
 
@@ -191,6 +219,13 @@ impl Model {
             Change::Rename { other, .. } => other,
             _ => None,
         };
+        let shape = |image: &Image| {
+            image
+                .file(inode)
+                .map(|file| (file.length(), file.allocated()))
+                .unwrap_or_default()
+        };
+        let before = shape(&self.live);
         self.live.apply(&change);
         for inode in [inode].into_iter().chain(other) {
             self.status(inode).changed = call;
@@ -204,93 +239,136 @@ impl Model {
         for folder in folders {
             self.status(folder).changed = call;
         }
-        match &change {
-            Change::Resize { length, .. } => self.discard(inode, *length..u64::MAX, now),
-            Change::Punch { bytes, .. } => self.discard(inode, bytes.clone(), now),
-            _ => {}
+        let discarded = change.discarded();
+        if shape(&self.live) != before || !discarded.is_empty() && discarded.start < before.0 {
+            self.status(inode).reshaped = call;
         }
         self.journal.push_back(Pending {
             call,
             at: now,
             change,
             is_synced: false,
+            former_times: BTreeMap::new(),
         });
+        if !discarded.is_empty() {
+            self.discard(inode, &discarded, before.0, now);
+        }
     }
 
-    /// Accounts for bytes that a journaled change has removed from a file.
-    fn discard(&mut self, inode: Inode, bytes: Range<u64>, now: Instant) {
-        let (call, page) = (self.calls, PAGE as u64);
-        let length = self.live.file(inode).map_or(0, Pages::length);
-        let status = self.status(inode);
-        status.reshaped = call;
-        status.note_write(0, now);
-        status.dirty.retain(|number, dirty| {
-            let (start, end) = (number * page, (number + 1) * page);
-            if start < bytes.end && bytes.start < end {
-                (dirty.last, dirty.end, dirty.is_overwrite) = (call, end.min(length), false);
+    /// Accounts for bytes that a journaled change has removed from a file whose length was `before`.
+    fn discard(&mut self, inode: Inode, bytes: &Range<u64>, before: u64, now: Instant) {
+        let (first, freed) = (bytes.start / PAGE as u64, Pages::within(bytes));
+        self.status(inode).note_write(0, now);
+        if bytes.end < u64::MAX {
+            // A hole keeps the length that its data gave the file.
+            let length = self.live.file(inode).map_or(0, Pages::length);
+            let holes = self.status(inode).dirty.range(freed).map(|(number, _)| *number);
+            for number in Vec::from_iter(holes.filter(|number| number * (PAGE as u64) < length)) {
+                self.note_version(inode, number, before, true);
             }
-            start < bytes.start || bytes.end < end
-        });
+        } else if bytes.start < before && self.live.file(inode).is_ok_and(|file| file.has(first)) {
+            // The rest of the last page is zeroed in place, which can reach the disk before the new length.
+            self.note_version(inode, first, before, true);
+        }
     }
 
     fn write(&mut self, inode: Inode, offset: u64, data: &[u8], now: Instant) {
-        let (Some(live), Ok(durable)) = (self.live.file_mut(inode), self.durable.file(inode)) else {
+        let Some(live) = self.live.file_mut(inode) else {
             return;
         };
+        let (before, pages) = (live.length(), Pages::touched(offset, data.len()));
         live.write(offset, data);
-        let (call, oldest) = (self.calls, self.journal.front().map(|pending| pending.call));
-        let status = self.files.entry(inode).or_default();
-        let is_reshaped = oldest.is_some_and(|oldest| oldest <= status.reshaped);
-        for number in Pages::touched(offset, data.len()) {
-            let end = live.length().min((number + 1) * PAGE as u64);
-            let is_overwrite = !is_reshaped && end <= durable.length() && durable.has(number);
-            let page = DirtyPage {
-                first: call,
-                last: call,
-                end,
-                is_overwrite,
-            };
-            let dirty = status.dirty.entry(number).or_insert(page);
-            (dirty.last, dirty.end) = (call, end);
-            dirty.is_overwrite &= is_overwrite;
+        // A write beyond the end also fills the former last page with zeros.
+        let last = before / PAGE as u64;
+        let filled = (last < pages.start && live.has(last)).then_some(last);
+        for number in filled.into_iter().chain(pages) {
+            self.note_version(inode, number, before, offset.max(number * PAGE as u64) < before);
         }
-        status.written = call;
-        status.dirtied_at.get_or_insert(now);
+        let status = self.files.entry(inode).or_default();
+        status.written = self.calls;
         status.note_write(data.len(), now);
     }
 
+    /// Adds the visible contents of a page to its versions. The file's length was `before` until this call.
+    fn note_version(&mut self, inode: Inode, number: u64, before: u64, overwrites: bool) {
+        let Ok(live) = self.live.file(inode) else { return };
+        let clamp = |length: u64| length.clamp(number * PAGE as u64, (number + 1) * PAGE as u64);
+        let mut version = Version {
+            call: self.calls,
+            bytes: live.snapshot(number),
+            growth: clamp(before)..clamp(live.length()),
+            overwrites,
+        };
+        let dirty = &mut self.files.entry(inode).or_default().dirty;
+        let most = if dirty.len() > MOST_VERSIONED_PAGES {
+            1
+        } else {
+            MOST_VERSIONS
+        };
+        let page = dirty.entry(number).or_insert(DirtyPage {
+            first: self.calls,
+            versions: Vec::new(),
+        });
+        let (is_full, changed) = (
+            page.versions.len() >= most,
+            self.journal.back().map_or(0, |last| last.call),
+        );
+        if let Some(last) = page.versions.pop_if(|last| is_full && last.call > changed) {
+            version.growth.start = last.growth.start;
+            version.overwrites |= last.overwrites;
+        }
+        page.versions.push(version);
+    }
+
     fn sync(&mut self, inode: Inode, began: usize, scope: &SyncScope) {
+        let (pages, has_metadata) = match scope.clone() {
+            SyncScope::All => (ALL_PAGES, true),
+            SyncScope::Data => (ALL_PAGES, false),
+            SyncScope::Pages(pages) => (pages, false),
+            SyncScope::Written { pages, has_metadata } => (pages, has_metadata),
+        };
         let status = self.status(inode);
         status.was_synced = true;
-        let (mut needed, mut pages) = (status.changed, ALL_PAGES);
-        match scope {
-            SyncScope::All => needed = needed.max(status.written.min(began)),
-            SyncScope::Data => {}
-            SyncScope::Pages(range) => pages = range.clone(),
-        }
+        let needed = if has_metadata {
+            status.changed.max(status.written.min(began))
+        } else {
+            status.reshaped
+        };
         match self.rules {
             Rules::Journaled => self.commit(needed),
             Rules::Posix => self.commit_only(inode),
         }
-        // The kernel allocates space when it writes the data out, which is after every call that preceded the sync. So
-        // a page that needs space commits the journal at least up to `began`.
         self.write_out(inode, pages, began, began);
     }
 
-    /// Makes durable each page in `pages` that was already dirty when call `began` ended. Under the journaled rules, if
-    /// one of them is not a plain overwrite, also commits the journal at least up to call `allocated`.
+    /// Makes durable each page in `pages` that was already dirty when call `began` ended. Under the journaled rules, also
+    /// commits the journal that gives them their space and length. That is all of it up to call `allocated`, unless an
+    /// earlier commit may have included them.
     fn write_out(&mut self, inode: Inode, pages: Range<u64>, began: usize, allocated: usize) {
         let dirty = &mut self.status(inode).dirty;
         let written: Vec<(u64, DirtyPage)> = dirty.extract_if(pages, |_, page| page.first <= began).collect();
-        let allocating = written.iter().filter(|(_, page)| !page.is_overwrite);
-        if let Some(last) = allocating.map(|(_, page)| page.last).max()
-            && self.rules == Rules::Journaled
-        {
-            self.commit(last.max(allocated));
+        let needs = |(number, page): &(u64, DirtyPage)| {
+            let durable = self.durable.file(inode).ok()?;
+            let grown = page
+                .versions
+                .iter()
+                .rfind(|version| !version.growth.is_empty() && version.growth.end > durable.length());
+            let filled = page
+                .versions
+                .iter()
+                .find(|version| version.bytes.is_allocated() && !durable.has(*number));
+            grown.into_iter().chain(filled).map(|version| version.call).max()
+        };
+        if let (Some(last), Rules::Journaled) = (written.iter().filter_map(needs).max(), self.rules) {
+            self.commit(if last > self.last_sync {
+                last.max(allocated)
+            } else {
+                last
+            });
         }
         if let (Ok(live), Some(durable)) = (self.live.file(inode), self.durable.file_mut(inode)) {
             for (number, page) in written {
-                durable.adopt(number, live, page.end);
+                durable.restore(number, &live.snapshot(number), page.end());
             }
         }
         let is_complete =
@@ -313,23 +391,47 @@ impl Model {
             .journal
             .pop_front_if(|oldest| oldest.call <= call || oldest.is_synced)
         {
-            self.durable.apply(&pending.change);
+            self.make_durable(&pending);
         }
+    }
+
+    /// Applies a change to the durable image, and removes the bytes that it discards from the older versions of pages.
+    fn make_durable(&mut self, pending: &Pending) {
+        self.durable.apply(&pending.change);
+        let bytes = pending.change.discarded();
+        let Some(status) = self.files.get_mut(&pending.change.inode()) else {
+            return;
+        };
+        let pages = bytes.start / PAGE as u64..bytes.end / PAGE as u64;
+        let emptied = status.dirty.extract_if(pages, |number, page| {
+            let kept = bytes.start.saturating_sub(number * PAGE as u64);
+            page.versions
+                .retain(|version| kept > 0 || version.call >= pending.call);
+            for version in page
+                .versions
+                .iter_mut()
+                .filter(|version| version.call < pending.call)
+            {
+                version.bytes.truncate(kept);
+                version.growth.end = version.growth.end.min(bytes.start);
+            }
+            page.versions.is_empty()
+        });
+        emptied.for_each(drop);
     }
 
     /// Syncs an inode under the POSIX rules: makes its own changes durable and, for a directory, the changes to its
     /// entries. The rest of the journal stays pending.
     fn commit_only(&mut self, inode: Inode) {
-        let durable = &mut self.durable;
-        self.journal.retain_mut(|pending| {
+        for mut pending in std::mem::take(&mut self.journal) {
             let folders = pending.change.folders();
             pending.is_synced |= folders.contains(&inode);
-            let is_own = folders.is_empty() && pending.change.inode() == inode;
-            if is_own {
-                durable.apply(&pending.change);
+            if folders.is_empty() && pending.change.inode() == inode {
+                self.make_durable(&pending);
+            } else {
+                self.journal.push_back(pending);
             }
-            !is_own
-        });
+        }
         self.commit(0);
     }
 
@@ -393,6 +495,7 @@ impl Model {
 
 impl Status {
     fn note_write(&mut self, bytes: usize, now: Instant) {
+        self.dirtied_at.get_or_insert(now);
         let (first, _, before) = self.unsynced.unwrap_or((now, now, 0));
         self.unsynced = Some((first, now, before + bytes as u64));
     }

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 /// The page size in bytes.
 pub(crate) const PAGE: usize = 4096;
 /// The sector size in bytes. A disk writes a sector atomically.
-const SECTOR: usize = 512;
+pub(super) const SECTOR: usize = 512;
 
 /// A file's contents. Missing pages read as zeros.
 #[derive(Clone, Debug, Default)]
@@ -23,6 +23,33 @@ pub(crate) struct Pages {
 struct Page {
     bytes: [u8; PAGE],
     hash: OnceLock<u64>,
+}
+
+/// The contents of one page at one time, or a hole.
+#[derive(Clone, Debug)]
+pub(super) struct Snapshot(Option<Arc<Page>>);
+
+impl Snapshot {
+    pub(super) fn bytes(&self) -> &[u8; PAGE] {
+        self.0.as_ref().map_or(&[0; PAGE], |page| &page.bytes)
+    }
+
+    pub(super) fn is_allocated(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Zeroes everything after the first `length` bytes.
+    pub(super) fn truncate(&mut self, length: u64) {
+        if let Some(page) = self
+            .0
+            .as_mut()
+            .filter(|_| length < PAGE as u64)
+            .map(Arc::make_mut)
+        {
+            page.hash.take();
+            page.bytes[length as usize..].fill(0);
+        }
+    }
 }
 
 impl PartialEq for Pages {
@@ -99,7 +126,7 @@ impl Pages {
     }
 
     /// Whether this page has been written.
-    pub(super) fn has(&self, number: u64) -> bool {
+    pub(crate) fn has(&self, number: u64) -> bool {
         self.pages.contains_key(&number)
     }
 
@@ -127,6 +154,12 @@ impl Pages {
         }
         let page = PAGE as u64;
         offset / page..(offset + length as u64).div_ceil(page)
+    }
+
+    /// The numbers of the pages that lie wholly within `bytes`.
+    pub(crate) fn within(bytes: &Range<u64>) -> Range<u64> {
+        let first = bytes.start.div_ceil(PAGE as u64);
+        first..first.max(bytes.end / PAGE as u64)
     }
 
     /// The numbers of the pages that have been written.
@@ -196,13 +229,21 @@ impl Pages {
         self.release(offset.div_ceil(PAGE as u64)..end / PAGE as u64);
     }
 
-    /// Copies one page from another version of the file, and extends this one to at least `end` bytes.
-    pub(super) fn adopt(&mut self, number: u64, from: &Pages, end: u64) {
-        match from.pages.get(&number) {
-            Some(page) => self.pages.insert(number, Arc::clone(page)),
+    pub(super) fn snapshot(&self, number: u64) -> Snapshot {
+        Snapshot(self.pages.get(&number).cloned())
+    }
+
+    /// Extends the file to at least `end` bytes, and replaces what it has of one page.
+    pub(super) fn restore(&mut self, number: u64, from: &Snapshot, end: u64) {
+        self.length = self.length.max(end);
+        let mut page = from.clone();
+        if end < self.length {
+            page.truncate(self.length.saturating_sub(number * PAGE as u64));
+        }
+        match page.0 {
+            Some(page) => self.pages.insert(number, page),
             None => self.pages.remove(&number),
         };
-        self.length = self.length.max(end);
     }
 
     /// The offsets of the sectors in which one page differs from another version of the file.
@@ -210,11 +251,6 @@ impl Pages {
         let differs =
             |at: &usize| self.page(number)[*at..at + SECTOR] != other.page(number)[*at..at + SECTOR];
         (0..PAGE).step_by(SECTOR).filter(differs).collect()
-    }
-
-    /// Copies the sector at offset `at` of a page from another version of the file.
-    pub(super) fn adopt_sector(&mut self, number: u64, at: usize, from: &Pages) {
-        self.page_mut(number)[at..at + SECTOR].copy_from_slice(&from.page(number)[at..at + SECTOR]);
     }
 
     /// Flips the bit at this index, if the file is long enough.

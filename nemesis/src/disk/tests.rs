@@ -358,7 +358,7 @@ fn an_image_replaces_a_directory_and_is_read_back_the_same() {
 
 #[test]
 fn a_trace_stops_at_its_limit() {
-    let mut trace = Trace::new(Image::empty(0, 0), Rules::Journaled, 1000);
+    let mut trace = Trace::new(Model::new(Image::empty(0, 0), Rules::Journaled), 1000);
     trace.push(Call::SyncAll, Instant::now());
     assert!(trace.is_complete());
     trace.push(

@@ -1,10 +1,10 @@
 //! The ordered log of a disk's calls, and its replay.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Instant;
 
-use super::Rules;
 use super::call::{Call, SyncScope};
 use super::image::{Change, Entry, Image, Inode};
 use super::model::Model;
@@ -19,6 +19,8 @@ const CALL_BYTES: u64 = 256;
 pub struct Trace {
     start: Model,
     calls: Vec<(Instant, Call)>,
+    /// The modification times that were set, by the number of calls before them and the inode.
+    times: BTreeMap<(usize, Inode), u64>,
     /// The bytes that may still be recorded; `None` once a call did not fit.
     room: Option<u64>,
     pub(crate) unmodelled: BTreeSet<String>,
@@ -49,9 +51,10 @@ pub struct TracedCall {
 }
 
 impl Trace {
-    pub(crate) fn new(image: Image, rules: Rules, limit: u64) -> Trace {
+    pub(crate) fn new(start: Model, limit: u64) -> Trace {
         Trace {
-            start: Model::new(image, rules),
+            start,
+            times: BTreeMap::new(),
             calls: Vec::new(),
             room: Some(limit),
             unmodelled: BTreeSet::new(),
@@ -70,6 +73,11 @@ impl Trace {
         if self.room.is_some() {
             self.calls.push((at, call));
         }
+    }
+
+    /// Records a modification time, as a part of the last call.
+    pub(crate) fn touch(&mut self, inode: Inode, modified_ns: u64) {
+        self.times.insert((self.calls.len(), inode), modified_ns);
     }
 
     /// Whether all calls fitted into the limit on recorded bytes.
@@ -99,17 +107,17 @@ impl Trace {
                 at: *at,
                 verb,
                 inode,
-                path: inode.map(|inode| paths.get(inode)).unwrap_or_default(),
+                path: match call {
+                    Call::Change(Change::Unlink { entry, .. }) => paths.of_entry(entry),
+                    _ => inode.map(|inode| paths.get(inode)).unwrap_or_default(),
+                },
                 detail,
                 bytes: if let Call::Write { data, .. } = call {
                     data.len()
                 } else {
                     0
                 },
-                is_sync: matches!(
-                    call,
-                    Call::Sync { .. } | Call::SyncAll | Call::Commit | Call::WriteBack { .. }
-                ),
+                is_sync: call.is_sync(),
                 is_mapped: matches!(call, Call::Write { is_mapped: true, .. }),
                 is_split: self
                     .calls
@@ -143,28 +151,29 @@ fn is_split(call: &Call, next: &Call) -> bool {
         && data.len() < PAGE
 }
 
-/// The latest name of each inode.
-struct Paths(BTreeMap<Inode, Entry>);
+/// The names of each inode, the latest last. An inode that has lost all its names keeps the last.
+#[derive(Default)]
+struct Paths(BTreeMap<Inode, Vec<Entry>>);
 
 impl Paths {
     fn of(image: &Image) -> Paths {
-        let entries = image.nodes.keys().flat_map(|folder| {
-            let names = image.names(*folder).into_iter().flatten();
-            names.map(|(name, inode)| {
-                (
-                    *inode,
-                    Entry {
-                        folder: *folder,
-                        name: name.clone(),
-                    },
-                )
-            })
-        });
-        Paths(entries.collect())
+        let mut paths = Paths::default();
+        for (path, inode, _) in image.walk() {
+            paths.rename(inode, None, image.entry_of(&path).as_ref());
+        }
+        paths
+    }
+
+    fn rename(&mut self, inode: Inode, from: Option<&Entry>, to: Option<&Entry>) {
+        let names = self.0.entry(inode).or_default();
+        names.extend(to.cloned());
+        if names.len() > 1 {
+            names.retain(|name| Some(name) != from);
+        }
     }
 
     fn get(&self, inode: Inode) -> String {
-        match self.0.get(&inode) {
+        match self.0.get(&inode).and_then(|names| names.last()) {
             Some(entry) => self.of_entry(entry),
             None if inode == super::ROOT => ".".to_owned(),
             None => "(unnamed)".to_owned(),
@@ -172,7 +181,7 @@ impl Paths {
     }
 
     fn of_entry(&self, entry: &Entry) -> String {
-        let above = std::iter::successors(Some(entry), |entry| self.0.get(&entry.folder));
+        let above = std::iter::successors(Some(entry), |entry| self.0.get(&entry.folder)?.last());
         let names: Vec<_> = above.take(self.0.len() + 1).map(|entry| &entry.name).collect();
         PathBuf::from_iter(names.into_iter().rev()).display().to_string()
     }
@@ -181,7 +190,7 @@ impl Paths {
     fn follow(&mut self, call: &Call) -> (&'static str, Option<Inode>, String) {
         let (verb, inode, detail) = match call {
             Call::Create { inode, node, entry } => {
-                self.0.extend(entry.clone().map(|entry| (*inode, entry)));
+                self.rename(*inode, None, entry.as_ref());
                 (
                     if node.is_folder() { "mkdir" } else { "create" },
                     *inode,
@@ -195,25 +204,16 @@ impl Paths {
             Call::Write {
                 inode, offset, data, ..
             } => ("write", *inode, format!("{} bytes at {offset}", data.len())),
-            Call::Sync {
-                inode,
-                scope: SyncScope::All,
-                ..
-            } => ("fsync", *inode, String::new()),
-            Call::Sync {
-                inode,
-                scope: SyncScope::Data,
-                ..
-            } => ("fdatasync", *inode, String::new()),
-            Call::Sync {
-                inode,
-                scope: SyncScope::Pages(pages),
-                ..
-            } => (
-                "msync",
-                *inode,
-                format!("pages {} to {}", pages.start, pages.end - 1),
-            ),
+            Call::Sync { inode, scope, .. } => {
+                let range = |pages: &Range<u64>| format!("pages {} to {}", pages.start, pages.end - 1);
+                match scope {
+                    SyncScope::All => ("fsync", *inode, String::new()),
+                    SyncScope::Data => ("fdatasync", *inode, String::new()),
+                    SyncScope::Pages(pages) => ("msync", *inode, range(pages)),
+                    SyncScope::Written { pages, .. } => ("sync", *inode, range(pages)),
+                }
+            }
+            Call::WriteRange { inode, page } => ("start write-back", *inode, format!("from page {page}")),
             Call::FailedSync { inode } => ("failed fsync", *inode, String::new()),
             Call::WriteBack { inode } => ("write-back", *inode, "by the kernel".to_owned()),
             Call::SyncAll => return ("syncfs", None, String::new()),
@@ -225,11 +225,11 @@ impl Paths {
     fn follow_change(&mut self, change: &Change) -> (&'static str, String) {
         match change {
             Change::Link { entry, inode } => {
-                self.0.insert(*inode, entry.clone());
+                self.rename(*inode, None, Some(entry));
                 ("link", String::new())
             }
             Change::Unlink { entry, inode } => {
-                self.0.insert(*inode, entry.clone());
+                self.rename(*inode, Some(entry), None);
                 ("unlink", String::new())
             }
             Change::Rename {
@@ -239,9 +239,10 @@ impl Paths {
                 other,
                 is_exchange,
             } => {
-                self.0.insert(*inode, to.clone());
-                self.0
-                    .extend(other.filter(|_| *is_exchange).map(|other| (other, from.clone())));
+                self.rename(*inode, Some(from), Some(to));
+                if let Some(other) = other {
+                    self.rename(*other, Some(to), is_exchange.then_some(from));
+                }
                 (
                     if *is_exchange { "exchange" } else { "rename" },
                     format!("from {}", self.of_entry(from)),
@@ -262,7 +263,7 @@ impl Paths {
 #[derive(Clone, Debug)]
 pub struct Replay<'a> {
     trace: &'a Trace,
-    model: Model,
+    pub(super) model: Model,
 }
 
 impl Replay<'_> {
@@ -270,6 +271,10 @@ impl Replay<'_> {
     pub fn advance_to(&mut self, calls: usize) {
         for (at, call) in self.trace.calls.iter().take(calls).skip(self.model.calls) {
             self.model.apply(call, *at);
+            let call = self.model.calls;
+            for ((_, inode), time) in self.trace.times.range((call, 0)..(call + 1, 0)) {
+                self.model.touch(*inode, *time);
+            }
         }
     }
 
@@ -292,16 +297,16 @@ impl Replay<'_> {
 
     /// The first call whose effect `deviation` loses.
     pub fn first_lost_call(&self, deviation: Deviation) -> usize {
-        match deviation {
-            Deviation::JournalFrom { call } | Deviation::Change { call } => call,
-            Deviation::Data { inode } | Deviation::Tail { inode, .. } | Deviation::Page { inode, .. } => {
-                let pages = self.model.changed_pages(inode);
-                pages
-                    .iter()
-                    .map(|(_, dirty)| dirty.first)
-                    .min()
-                    .unwrap_or(self.model.calls)
-            }
+        if let Deviation::JournalFrom { call } | Deviation::Change { call } = deviation {
+            return call;
         }
+        let pages = deviation
+            .inode()
+            .into_iter()
+            .flat_map(|inode| self.model.changed_pages(inode));
+        pages
+            .map(|(_, dirty)| dirty.first)
+            .min()
+            .unwrap_or(self.model.calls)
     }
 }

@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::disk::Rules;
+use crate::disk::internal::AtomicWrite;
+use crate::fault::FilePattern;
 
 /// A program to run on a node, in the node's directory and network, with its output in the node's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,6 +54,9 @@ pub struct NodeExtras {
     pub disk_rules: Rules,
     /// If set, its simulated disk records the calls after `prepare`, up to this many bytes.
     pub record_limit: Option<u64>,
+    pub(super) atomic_write: AtomicWrite,
+    /// The files that a power failure leaves as they are.
+    pub(super) spared: Vec<FilePattern>,
 }
 
 impl Default for NodeExtras {
@@ -63,6 +68,8 @@ impl Default for NodeExtras {
             prepare_within: Duration::from_secs(30),
             disk_rules: Rules::default(),
             record_limit: None,
+            atomic_write: AtomicWrite::default(),
+            spared: Vec::new(),
         }
     }
 }

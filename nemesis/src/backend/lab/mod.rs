@@ -34,6 +34,8 @@ mod clock;
 mod disk;
 mod enter;
 mod forward;
+#[doc(hidden)]
+pub mod internal;
 mod launch;
 mod machine;
 mod net;

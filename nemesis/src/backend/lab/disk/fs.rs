@@ -5,6 +5,7 @@
 
 use std::collections::HashMap;
 use std::ffi::OsStr;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -35,8 +36,11 @@ const BLOCKS: u64 = 16 << 20;
 pub(super) struct Fs(pub(super) Arc<Shared>);
 
 fn now_ns() -> u64 {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
+    unix_ns(SystemTime::now())
+}
+
+fn unix_ns(time: SystemTime) -> u64 {
+    time.duration_since(UNIX_EPOCH)
         .map_or(0, |since| u64::try_from(since.as_nanos()).unwrap_or(u64::MAX))
 }
 
@@ -116,10 +120,11 @@ impl State {
     /// Makes a journaled change, unless a write error is injected.
     fn change(&mut self, change: Change) -> Result<(), Errno> {
         self.may_fail(self.faults.write)?;
-        for folder in change.folders() {
-            self.model.touch(folder, now_ns());
-        }
+        let folders = change.folders();
         self.perform(Call::Change(change));
+        folders
+            .into_iter()
+            .for_each(|folder| self.touch(folder, now_ns()));
         Ok(())
     }
 
@@ -148,16 +153,16 @@ impl State {
         self.require_free(&entry)?;
         node.modified_ns = now_ns();
         let is_unnamed = name.as_encoded_bytes().starts_with(UNNAMED.as_bytes());
-        if is_unnamed {
-            self.unnamed.insert(inode);
-        } else {
-            self.model.touch(parent.0, node.modified_ns);
-        }
         self.perform(Call::Create {
             inode,
             node,
             entry: (!is_unnamed).then_some(entry),
         });
+        if is_unnamed {
+            self.unnamed.insert(inode);
+        } else {
+            self.touch(parent.0, now_ns());
+        }
         self.attr(inode)
     }
 
@@ -207,7 +212,10 @@ impl State {
         error
     }
 
-    pub(super) fn opened(&mut self, inode: Inode) {
+    pub(super) fn opened(&mut self, inode: Inode, flags: i32) {
+        if flags & libc::O_ACCMODE == libc::O_RDWR {
+            self.mappable.entry(inode).or_insert_with(Instant::now);
+        }
         *self.opens.entry(inode).or_default() += 1;
     }
 
@@ -216,6 +224,7 @@ impl State {
             Some(count) if *count > 1 => *count -= 1,
             _ => {
                 self.opens.remove(&inode);
+                self.mappable.remove(&inode);
                 self.unnamed.remove(&inode);
             }
         }
@@ -233,7 +242,10 @@ impl State {
         data: &[u8],
         is_mapped: bool,
     ) -> Result<u32, Errno> {
-        self.may_fail(self.faults.write)?;
+        // A dying process hands over the maps that it changed before the power failed. They are unsynced data like any other.
+        if !(self.off && is_mapped) {
+            self.may_fail(self.faults.write)?;
+        }
         let missing = self.model.live().file(inode)?.missing(offset, data.len());
         self.may_grow(missing)?;
         self.perform(Call::Write {
@@ -242,9 +254,21 @@ impl State {
             data: data.to_vec(),
             is_mapped,
         });
-        self.model.touch(inode, now_ns());
+        if let Some(since) = self.mappable.get(&inode).filter(|_| is_mapped) {
+            self.model.backdate(inode, *since);
+        }
+        self.touch(inode, now_ns());
         self.written += data.len() as u64;
         Ok(data.len() as u32)
+    }
+
+    /// Notes a write through `O_DSYNC` or `O_SYNC`. The kernel may split it, and sends a sync after its last part.
+    fn expect_sync(&mut self, thread: u32, inode: Inode, mut pages: Range<u64>, has_metadata: bool) {
+        if let Some((_, SyncScope::Written { pages: earlier, .. })) = self.range_syncs.get(&thread) {
+            pages = pages.start.min(earlier.start)..pages.end.max(earlier.end);
+        }
+        self.range_syncs
+            .insert(thread, (inode, SyncScope::Written { pages, has_metadata }));
     }
 
     fn set(&mut self, inode: Inode, wanted: &SetAttr) -> Result<FileAttr, Errno> {
@@ -257,18 +281,16 @@ impl State {
         attributes.mode = wanted.mode.map_or(current.mode, |mode| permissions(mode, 0));
         attributes.uid = wanted.uid.unwrap_or(current.uid);
         attributes.gid = wanted.gid.unwrap_or(current.gid);
-        if attributes != *current {
+        let time = match wanted.modified {
+            Some(TimeOrNow::SpecificTime(time)) => Some(unix_ns(time)),
+            None if wanted.size.is_none() => None,
+            _ => Some(now_ns()),
+        };
+        attributes.given_time_ns = time.filter(|_| wanted.size.is_none()).or(current.given_time_ns);
+        if attributes != *current || time.is_some() && wanted.size.is_none() {
             self.change(Change::Attributes { inode, attributes })?;
         }
-        match wanted.modified {
-            Some(TimeOrNow::SpecificTime(time)) => {
-                let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-                self.model
-                    .touch(inode, u64::try_from(since.as_nanos()).unwrap_or(u64::MAX));
-            }
-            None if wanted.size.is_none() => {}
-            _ => self.model.touch(inode, now_ns()),
-        }
+        time.into_iter().for_each(|time| self.touch(inode, time));
         self.attr(inode)
     }
 
@@ -295,6 +317,37 @@ impl State {
         }
     }
 
+    /// Frees the whole pages in a range through the journal, and overwrites the rest of the range with zeros.
+    fn punch(&mut self, inode: Inode, range: Range<u64>) {
+        let (pages, page) = (Pages::within(&range), PAGE as u64);
+        let bytes = pages.start * page..pages.end * page;
+        self.perform(Call::WriteRange {
+            inode,
+            page: range.start / page,
+        });
+        for edge in [range.start..bytes.start.min(range.end), bytes.end..range.end] {
+            if !edge.is_empty()
+                && self
+                    .model
+                    .live()
+                    .file(inode)
+                    .is_ok_and(|file| file.has(edge.start / page))
+            {
+                let (offset, data) = (edge.start, vec![0; (edge.end - edge.start) as usize]);
+                self.perform(Call::Write {
+                    inode,
+                    offset,
+                    data,
+                    is_mapped: false,
+                });
+            }
+        }
+        if !bytes.is_empty() {
+            self.perform(Call::Change(Change::Punch { inode, bytes }));
+        }
+        self.touch(inode, now_ns());
+    }
+
     fn fallocate(&mut self, inode: Inode, offset: u64, length: u64, mode: i32) -> Result<(), Errno> {
         self.may_fail(self.faults.write)?;
         let known = libc::FALLOC_FL_KEEP_SIZE | libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_ZERO_RANGE;
@@ -310,10 +363,7 @@ impl State {
             self.may_grow(file.missing(offset, length as usize))?;
         }
         if mode & (libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_ZERO_RANGE) != 0 && offset < old {
-            self.perform(Call::Change(Change::Punch {
-                inode,
-                bytes: offset..end.min(old),
-            }));
+            self.punch(inode, offset..end.min(old));
         }
         if reserves {
             self.perform(Call::Change(Change::Reserve {
@@ -353,7 +403,13 @@ pub(super) fn sync(
     let chance = state.faults.fsync;
     let synced = state.may_fail(chance);
     match (synced, file) {
-        (Ok(()), Some((inode, scope))) => state.perform(Call::Sync { inode, began, scope }),
+        (Ok(()), Some((inode, scope))) => {
+            if let (Some(since), SyncScope::All | SyncScope::Data) = (state.mappable.get_mut(&inode), &scope)
+            {
+                *since = Instant::now();
+            }
+            state.perform(Call::Sync { inode, began, scope });
+        }
         (Ok(()), None) => state.perform(Call::SyncAll),
         (Err(_), Some((inode, _))) if !state.off => state.perform(Call::FailedSync { inode }),
         // After a power cut, keep the pages dirty: in a torn power failure, some of them may still survive.
@@ -381,8 +437,19 @@ fn synced_path(image: &Image, inode: Inode) -> Vec<PathBuf> {
 }
 
 impl Fs {
-    /// Performs a call that the gate may block. It waits on its own thread, so that the disk keeps serving
-    /// reads and writes however many calls are blocked.
+    /// Replies with the directory entry that `find` finds or makes.
+    fn entry(&self, reply: ReplyEntry, find: impl FnOnce(&mut State) -> Result<FileAttr, Errno>) {
+        let mut state = self.0.state.lock();
+        match find(&mut state) {
+            Ok(attr) if attr.kind == FileType::RegularFile => {
+                reply.entry(&NEVER_CACHED, &attr, Generation(state.generation))
+            }
+            Ok(attr) => reply.entry(&NEVER_CACHED, &attr, Generation(0)),
+            Err(error) => reply.error(errno(error)),
+        }
+    }
+
+    /// Performs a call that the gate may block.
     fn gated(
         &self,
         call: Gated,
@@ -390,11 +457,38 @@ impl Fs {
         perform: impl FnOnce(&Shared) -> Result<(), Errno> + Send + 'static,
         reply: ReplyEmpty,
     ) {
-        if !self.0.state.lock().gate.is_active() {
+        if self.0.state.lock().gate.is_active() {
+            self.after_maps(
+                true,
+                move |shared| gate::pass(shared, call, paths, || perform(shared)),
+                reply,
+            );
+        } else {
+            self.after_maps(false, perform, reply);
+        }
+    }
+
+    /// Performs a call. A recording first gets the changes in memory maps, which precede it. A call that waits for those,
+    /// or that `may_block`, has its own thread, so that the disk keeps serving reads and writes.
+    fn after_maps(
+        &self,
+        may_block: bool,
+        perform: impl FnOnce(&Shared) -> Result<(), Errno> + Send + 'static,
+        reply: ReplyEmpty,
+    ) {
+        let state = self.0.state.lock();
+        let needs_maps = state.trace.is_some() && !state.mappable.is_empty();
+        drop(state);
+        if !may_block && !needs_maps {
             return empty(perform(&self.0), reply);
         }
         let shared = Arc::clone(&self.0);
-        let serve = move || empty(gate::pass(&shared, call, paths, || perform(&shared)), reply);
+        let serve = move || {
+            if needs_maps {
+                shared.observe_maps();
+            }
+            empty(perform(&shared), reply);
+        };
         // The call must not fail just because no thread can be spawned. So the job goes through a channel: if the
         // thread did not start, `send` returns the job and it runs here.
         let (jobs, job) = std::sync::mpsc::channel::<Box<dyn FnOnce() + Send>>();
@@ -413,13 +507,6 @@ struct SetAttr {
     gid: Option<u32>,
     size: Option<u64>,
     modified: Option<TimeOrNow>,
-}
-
-fn entry(made: Result<FileAttr, Errno>, reply: ReplyEntry) {
-    match made {
-        Ok(attr) => reply.entry(&NEVER_CACHED, &attr, Generation(0)),
-        Err(error) => reply.error(errno(error)),
-    }
 }
 
 fn empty(done: Result<(), Errno>, reply: ReplyEmpty) {
@@ -455,15 +542,9 @@ impl Filesystem for Fs {
     }
 
     fn lookup(&self, _request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        let state = self.0.state.lock();
-        entry(
-            state
-                .model
-                .live()
-                .lookup(parent.0, name)
-                .and_then(|inode| state.attr(inode)),
-            reply,
-        );
+        self.entry(reply, |state| {
+            state.attr(state.model.live().lookup(parent.0, name)?)
+        });
     }
 
     fn getattr(&self, _request: &Request, inode: INodeNo, _handle: Option<FileHandle>, reply: ReplyAttr) {
@@ -532,7 +613,7 @@ impl Filesystem for Fs {
             _ => return reply.error(errno(self.0.state.lock().refuse("device files", Errno::EPERM))),
         };
         let node = Node::new(kind, permissions(mode, umask), request.uid(), request.gid());
-        entry(self.0.state.lock().make(parent, name, node), reply);
+        self.entry(reply, |state| state.make(parent, name, node));
     }
 
     fn mkdir(
@@ -545,11 +626,12 @@ impl Filesystem for Fs {
         reply: ReplyEntry,
     ) {
         let node = Node::folder(permissions(mode, umask), request.uid(), request.gid());
-        entry(self.0.state.lock().make(parent, name, node), reply);
+        self.entry(reply, |state| state.make(parent, name, node));
     }
 
     fn unlink(&self, _request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        empty(self.0.state.lock().remove(entry_in(parent, name)), reply);
+        let entry = entry_in(parent, name);
+        self.after_maps(false, move |shared| shared.state.lock().remove(entry), reply);
     }
 
     fn rmdir(&self, _request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
@@ -558,7 +640,7 @@ impl Filesystem for Fs {
 
     fn symlink(&self, request: &Request, parent: INodeNo, name: &OsStr, target: &Path, reply: ReplyEntry) {
         let node = Node::new(Kind::Link(target.to_owned()), 0o777, request.uid(), request.gid());
-        entry(self.0.state.lock().make(parent, name, node), reply);
+        self.entry(reply, |state| state.make(parent, name, node));
     }
 
     fn rename(
@@ -584,15 +666,15 @@ impl Filesystem for Fs {
     }
 
     fn link(&self, _request: &Request, inode: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        entry(self.0.state.lock().link(inode.0, entry_in(parent, name)), reply);
+        self.entry(reply, |state| state.link(inode.0, entry_in(parent, name)));
     }
 
-    fn open(&self, _request: &Request, inode: INodeNo, _flags: OpenFlags, reply: ReplyOpen) {
+    fn open(&self, _request: &Request, inode: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
         let mut state = self.0.state.lock();
         if let Err(error) = state.model.live().node(inode.0) {
             return reply.error(errno(error));
         }
-        state.opened(inode.0);
+        state.opened(inode.0, flags.0);
         drop(state);
         reply.opened(FileHandle(0), FopenFlags::empty());
     }
@@ -678,20 +760,20 @@ impl Filesystem for Fs {
         name: &OsStr,
         mode: u32,
         umask: u32,
-        _flags: i32,
+        flags: i32,
         reply: ReplyCreate,
     ) {
         let mut state = self.0.state.lock();
         let node = Node::file(permissions(mode, umask), request.uid(), request.gid());
         let made = state
             .make(parent, name, node)
-            .inspect(|attr| state.opened(attr.ino.0));
+            .inspect(|attr| state.opened(attr.ino.0, flags));
         match made {
             Ok(attr) => {
                 reply.created(
                     &NEVER_CACHED,
                     &attr,
-                    Generation(0),
+                    Generation(state.generation),
                     FileHandle(0),
                     FopenFlags::empty(),
                 );
@@ -720,23 +802,29 @@ impl Filesystem for Fs {
 
     fn write(
         &self,
-        _request: &Request,
+        request: &Request,
         inode: INodeNo,
         _handle: FileHandle,
         offset: u64,
         data: &[u8],
         write_flags: WriteFlags,
-        _flags: OpenFlags,
+        flags: OpenFlags,
         _owner: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
         let mut state = self.0.state.lock();
-        let written = state.write(
-            inode.0,
-            offset,
-            data,
-            write_flags.contains(WriteFlags::FUSE_WRITE_CACHE),
-        );
+        let is_mapped = write_flags.contains(WriteFlags::FUSE_WRITE_CACHE);
+        let written = state.write(inode.0, offset, data, is_mapped);
+        // A thread of another PID namespace has the id 0. Its sync covers the whole file.
+        if written.is_ok() && !is_mapped && flags.0 & libc::O_DSYNC != 0 && request.pid() != 0 {
+            let has_metadata = flags.0 & libc::O_SYNC == libc::O_SYNC;
+            state.expect_sync(
+                request.pid(),
+                inode.0,
+                Pages::touched(offset, data.len()),
+                has_metadata,
+            );
+        }
         if state.held.is_some() {
             self.0.changed.notify_all();
         }
@@ -780,10 +868,14 @@ impl Filesystem for Fs {
         only_data: bool,
         reply: ReplyEmpty,
     ) {
-        let scope = match self.0.state.lock().msyncs.remove(&request.pid()) {
-            _ if !only_data => SyncScope::All,
-            Some((mapped, pages)) if mapped == inode.0 => SyncScope::Pages(pages),
-            _ => SyncScope::Data,
+        let scope = match self.0.state.lock().range_syncs.remove(&request.pid()) {
+            Some((file, scope))
+                if file == inode.0 && (only_data || !matches!(scope, SyncScope::Pages(_))) =>
+            {
+                scope
+            }
+            _ if only_data => SyncScope::Data,
+            _ => SyncScope::All,
         };
         let paths = move |image: &Image| synced_path(image, inode.0);
         self.gated(

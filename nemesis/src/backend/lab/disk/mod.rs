@@ -8,14 +8,13 @@ mod syscalls;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::OpenOptions;
-use std::ops::Range;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fuser::{BackgroundSession, Config, INodeNo, Session, SessionACL};
+use fuser::{BackgroundSession, Config, INodeNo, Notifier, Session, SessionACL};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use parking_lot::{Condvar, Mutex};
 use rand::rngs::ChaCha8Rng;
@@ -24,7 +23,7 @@ use rand::{RngExt, SeedableRng};
 use crate::backend::lab::launch::NodeExtras;
 use crate::backend::linux::damage::{self, DataFile, Wound};
 use crate::backend::{DiskTrap, OnDiskCall};
-use crate::disk::{Call, Image, Inode, Kind, Model, Node, Pages, Rules, SyncScope, Trace};
+use crate::disk::{Call, Change, Image, Inode, Kind, Model, Node, Pages, SyncScope, Trace};
 use crate::fault::link::Probability;
 use crate::fault::{Damage, DiskFault, FilePattern, LostFile, Trigger};
 use gate::Gate;
@@ -57,20 +56,55 @@ struct Faults {
     slow: Duration,
 }
 
+/// What a call does to a disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CallKind {
+    /// It writes data.
+    Write {
+        /// How much.
+        bytes: usize,
+    },
+    /// It makes something durable.
+    Sync,
+    /// It changes a name, a length or a file's space.
+    Layout,
+    /// Anything else.
+    Other,
+}
+
+/// Runs before a call takes effect.
+struct Hook(Arc<dyn Fn(CallKind) + Send + Sync>);
+
+impl std::fmt::Debug for Hook {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Hook")
+    }
+}
+
 /// The mutable state of a disk.
 #[derive(Debug)]
 struct State {
     model: Model,
-    /// If calls are recorded: the trace so far, and the rules and the byte limit with which to start a new one.
-    trace: Option<(Trace, Rules, u64)>,
+    /// If calls are recorded: the trace so far, and the byte limit with which to start a new one.
+    trace: Option<(Trace, u64)>,
+    hook: Option<Hook>,
+    /// Reaches the kernel's cache while the disk is mounted.
+    notifier: Option<Notifier>,
+    /// The number of power failures. It is each file's generation, so that the kernel forgets what it knew of the
+    /// file, such as a write error that it has yet to report.
+    generation: u64,
+    /// The files that a power failure leaves as they are.
+    spared: Vec<FilePattern>,
+    /// The open files that can have a writable memory map, each with the time since which it may hold unseen changes.
+    mappable: BTreeMap<Inode, Instant>,
     /// When the disk next looks for changes to write back.
     next_write_back: Instant,
     /// The number of open handles of each file. An open file outlives its names.
     opens: BTreeMap<Inode, u32>,
     /// The files that were created without a name and have not been given one.
     unnamed: BTreeSet<Inode>,
-    /// The file and pages of each `msync` in progress, by thread.
-    msyncs: BTreeMap<u32, (Inode, Range<u64>)>,
+    /// The file and scope of each `msync` or synchronous write in progress, by thread. FUSE sends a plain sync for them.
+    range_syncs: BTreeMap<u32, (Inode, SyncScope)>,
     /// Sentences about the calls that the disk refused or cannot see.
     unmodelled: BTreeSet<String>,
     faults: Faults,
@@ -94,8 +128,21 @@ struct State {
 impl State {
     /// Applies a call. Any journal commit or write-back that the kernel would have made by now is applied first.
     fn perform(&mut self, call: Call) {
+        if let Some(Hook(hook)) = &self.hook {
+            match &call {
+                Call::Write { is_mapped: true, .. } => {}
+                Call::Write { data, .. } => hook(CallKind::Write { bytes: data.len() }),
+                Call::Change(Change::Attributes { .. }) => hook(CallKind::Other),
+                Call::Create { .. } | Call::Change(_) => hook(CallKind::Layout),
+                call => hook(if call.is_sync() {
+                    CallKind::Sync
+                } else {
+                    CallKind::Other
+                }),
+            }
+        }
         let now = Instant::now();
-        if now >= self.next_write_back {
+        if now >= self.next_write_back && !self.off {
             self.write_back(now);
         }
         self.apply(call, now);
@@ -116,15 +163,24 @@ impl State {
         }
     }
 
+    /// Sets a modification time, as a part of the last call.
+    fn touch(&mut self, inode: Inode, modified_ns: u64) {
+        self.model.touch(inode, modified_ns);
+        if let Some((trace, _)) = &mut self.trace {
+            trace.touch(inode, modified_ns);
+        }
+    }
+
     /// Replaces the disk's contents with `image`, all of which is durable. A recording starts again.
     fn restart(&mut self, image: Image) {
-        if let Some((trace, rules, limit)) = &mut self.trace {
-            *trace = Trace::new(image.clone(), *rules, *limit);
-        }
         self.model.restart(image);
+        if let Some((trace, limit)) = &mut self.trace {
+            *trace = Trace::new(self.model.clone(), *limit);
+        }
+        self.mappable.clear();
         self.opens.clear();
         self.unnamed.clear();
-        self.msyncs.clear();
+        self.range_syncs.clear();
     }
 
     /// Reports a call that is not modelled, once.
@@ -146,14 +202,20 @@ struct Shared {
 
 impl Shared {
     fn new(image: Image, extras: &NodeExtras, seed: u64) -> Arc<Shared> {
-        let rules = extras.disk_rules;
+        let mut model = Model::new(image, extras.disk_rules);
+        model.atomic_write = extras.atomic_write;
         let state = State {
-            trace: (extras.record_limit).map(|limit| (Trace::new(image.clone(), rules, limit), rules, limit)),
-            model: Model::new(image, rules),
+            trace: (extras.record_limit).map(|limit| (Trace::new(model.clone(), limit), limit)),
+            model,
+            hook: None,
+            notifier: None,
+            generation: 0,
+            spared: extras.spared.clone(),
+            mappable: BTreeMap::new(),
             next_write_back: Instant::now(),
             opens: BTreeMap::new(),
             unnamed: BTreeSet::new(),
-            msyncs: BTreeMap::new(),
+            range_syncs: BTreeMap::new(),
             unmodelled: BTreeSet::new(),
             faults: Faults::default(),
             rng: ChaCha8Rng::seed_from_u64(seed),
@@ -170,6 +232,23 @@ impl Shared {
             state: Mutex::new(state),
             changed: Condvar::new(),
         })
+    }
+
+    /// Invalidates the kernel's cache of these files. It first writes their changed memory maps, and so waits for the disk.
+    fn drop_cached(&self, inodes: impl IntoIterator<Item = Inode>) {
+        let Some(notifier) = self.state.lock().notifier.clone() else {
+            return;
+        };
+        for inode in inodes {
+            // Ignore errors: the kernel may not have the file cached at all.
+            let _ = notifier.inval_inode(INodeNo(inode), 0, 0);
+        }
+    }
+
+    /// Makes the changes in memory maps appear as writes.
+    fn observe_maps(&self) {
+        let inodes = Vec::from_iter(self.state.lock().mappable.keys().copied());
+        self.drop_cached(inodes);
     }
 }
 
@@ -224,6 +303,7 @@ impl Disk {
             config,
         )
         .and_then(Session::spawn);
+        shared.state.lock().notifier = session.as_ref().ok().map(BackgroundSession::notifier);
         match session {
             Ok(session) => Ok(Disk {
                 path: path.to_owned(),
@@ -245,12 +325,16 @@ impl Disk {
     /// Returns a function that installs the system-call filter on the thread that runs it. The disk then also sees the
     /// calls that FUSE does not deliver, for every process that this thread starts afterwards.
     pub(crate) fn interceptor(&self) -> impl FnOnce() + Send + use<> {
-        let interceptor = self.session.as_ref().map(|session| syscalls::Interceptor {
-            shared: Arc::clone(&self.shared),
-            path: self.path.clone(),
-            notifier: session.notifier(),
-        });
-        move || interceptor.into_iter().for_each(syscalls::Interceptor::install)
+        let (shared, path) = (Arc::clone(&self.shared), self.path.clone());
+        move || syscalls::Interceptor { shared, path }.install()
+    }
+
+    pub(crate) fn before_each_call(&self, hook: Arc<dyn Fn(CallKind) + Send + Sync>) {
+        self.shared.state.lock().hook = Some(Hook(hook));
+    }
+
+    pub(crate) fn observe_maps(&self) {
+        self.shared.observe_maps();
     }
 
     /// Ends the recording, and returns it.
@@ -318,12 +402,18 @@ impl Disk {
     pub(crate) fn power_on(&self, torn: bool) -> String {
         let mut state = self.shared.state.lock();
         (state.off, state.held) = (false, None);
-        let State { model, rng, .. } = &mut *state;
-        let image = if torn {
+        state.generation += 1;
+        let State {
+            model, rng, spared, ..
+        } = &mut *state;
+        let mut image = if torn {
             model.torn_image(rng)
         } else {
             model.image(&model.everything_lost())
         };
+        for files in spared {
+            image.spare(model.live(), |path| files.matches(path));
+        }
         let mut text = model.describe_loss(&image, torn);
         state.lost = model.losses(&image, Instant::now());
         state.restart(image);
@@ -373,7 +463,7 @@ impl Disk {
             if flipped.is_empty() {
                 return Err("the disk holds no data to corrupt".to_owned());
             }
-            self.drop_cached(&flipped);
+            self.shared.drop_cached(flipped.iter().map(|(inode, _)| *inode));
             let places: Vec<String> = flipped
                 .iter()
                 .map(|(inode, byte)| format!("byte {byte} of inode {inode}"))
@@ -384,15 +474,6 @@ impl Disk {
         state.gate.holds_fsyncs = holds_fsyncs;
         self.shared.changed.notify_all();
         Ok(None)
-    }
-
-    /// Invalidates the kernel's cache of these files.
-    fn drop_cached(&self, changed: &[(Inode, u64)]) {
-        let Some(session) = &self.session else { return };
-        for (inode, _) in changed {
-            // Ignore errors: the kernel may not have the file cached at all.
-            let _ = session.notifier().inval_inode(INodeNo(*inode), 0, 0);
-        }
     }
 
     /// Verifies the faults by writing, syncing and reading an unnamed file. Returns whether the disk behaved
@@ -416,7 +497,7 @@ impl Disk {
         let mut state = self.shared.state.lock();
         let faults = state.faults;
         let (inode, node) = (state.model.new_inode(), Node::file(0o600, 0, 0));
-        state.opened(inode);
+        state.opened(inode, nix::libc::O_WRONLY);
         state.perform(Call::Create {
             inode,
             node,
@@ -500,11 +581,11 @@ impl Disk {
                     Wound::Cut { length, .. } => pages.resize(*length),
                     Wound::Flip { offset, bit, .. } => pages.flip(offset * 8 + u64::from(*bit)),
                 });
-                struck.push((inode, 0));
+                struck.push(inode);
             }
         }
         drop(state);
-        self.drop_cached(&struck);
+        self.shared.drop_cached(struck.iter().copied());
         (struck.len() == wounds.len(), damage::describe(&wounds))
     }
 
@@ -535,6 +616,7 @@ impl Disk {
         let Some(session) = self.session.take() else {
             return Ok(());
         };
+        self.shared.state.lock().notifier = None;
         umount2(&self.path, MntFlags::MNT_DETACH)?;
         session.join()?;
         self.shared.state.lock().model.live().save(&self.path)

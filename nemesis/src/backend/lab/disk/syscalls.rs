@@ -1,6 +1,7 @@
 //! Intercepts the system calls that FUSE does not deliver, through a seccomp notification (seccomp_unotify(2)).
 //!
-//! The kernel passes on neither `sync` and `syncfs` nor the range of an `msync`, and the FUSE library lacks `O_TMPFILE`.
+//! The kernel passes on neither `sync`, `syncfs` and `sync_file_range` nor the range of an `msync`, and the FUSE library
+//! lacks `O_TMPFILE`.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -10,7 +11,6 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use fuser::{INodeNo, Notifier};
 use nix::errno::Errno;
 use nix::libc;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -18,7 +18,7 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use super::Shared;
 use super::fs::UNNAMED;
 use super::gate::{self, Call};
-use crate::disk::{Inode, PAGE};
+use crate::disk::{self, Inode, PAGE, SyncScope};
 
 /// The bit of `O_TMPFILE` that is not `O_DIRECTORY`.
 const TMPFILE: i32 = libc::O_TMPFILE & !libc::O_DIRECTORY;
@@ -30,6 +30,8 @@ const ARCHITECTURE: Option<u32> = if cfg!(target_arch = "x86_64") {
 } else {
     None
 };
+/// The number of `sync_file_range`, which the `libc` crate lacks for some targets.
+const SYNC_FILE_RANGE: libc::c_long = if cfg!(target_arch = "x86_64") { 277 } else { 84 };
 
 nix::ioctl_readwrite!(receive, b'!', 0, libc::seccomp_notif);
 nix::ioctl_readwrite!(respond, b'!', 1, libc::seccomp_notif_resp);
@@ -40,7 +42,6 @@ pub(super) struct Interceptor {
     pub(super) shared: Arc<Shared>,
     /// The disk's mount point, without symbolic links.
     pub(super) path: PathBuf,
-    pub(super) notifier: Notifier,
 }
 
 /// Filters the calls of this thread and of the processes that it starts. Returns the descriptor that receives them.
@@ -58,8 +59,9 @@ fn install_filter() -> io::Result<OwnedFd> {
     // The offsets are those of `seccomp_data`: the number, the architecture, and the third argument.
     let mut steps = [
         load(4),
-        equals(architecture.into(), 0, 10),
+        equals(architecture.into(), 0, 11),
         load(0),
+        equals(SYNC_FILE_RANGE, 8, 0),
         equals(libc::SYS_sync, 7, 0),
         equals(libc::SYS_syncfs, 6, 0),
         equals(libc::SYS_msync, 0, 2),
@@ -161,10 +163,25 @@ impl Interceptor {
             }
             libc::SYS_msync => {
                 let maps = fs::read_to_string(process.join("maps")).ok()?;
-                let range = maps
+                let (inode, pages) = maps
                     .lines()
                     .find_map(|line| mapped_pages(line, first, second, &self.path))?;
-                self.shared.state.lock().msyncs.insert(request.pid, range);
+                self.shared
+                    .state
+                    .lock()
+                    .range_syncs
+                    .insert(request.pid, (inode, SyncScope::Pages(pages)));
+                None
+            }
+            SYNC_FILE_RANGE => {
+                let file = fs::read_link(process.join(format!("fd/{}", first as i32))).ok()?;
+                let (mut state, page) = (self.shared.state.lock(), second / PAGE as u64);
+                let inode = state
+                    .model
+                    .live()
+                    .find(file.strip_prefix(&self.path).ok()?)
+                    .ok()?;
+                state.perform(disk::Call::WriteRange { inode, page });
                 None
             }
             _ => self.open_unnamed(listener, request, &process),
@@ -172,11 +189,7 @@ impl Interceptor {
     }
 
     fn sync_all(&self) -> Result<(), Errno> {
-        // Invalidating a file makes the kernel write its changed memory maps first.
-        let open: Vec<Inode> = self.shared.state.lock().opens.keys().copied().collect();
-        for inode in open {
-            let _ = self.notifier.inval_inode(INodeNo(inode), 0, 0);
-        }
+        self.shared.observe_maps();
         let sync = || super::fs::sync(&self.shared, None, std::time::Duration::MAX);
         gate::pass(&self.shared, Call::Fsync, |_| vec![".".into()], sync)
     }

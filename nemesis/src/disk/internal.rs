@@ -1,0 +1,62 @@
+//! What Ordeal's own crates need from the disk model. Not a stable interface.
+
+use serde::Deserialize;
+
+use super::pages::{PAGE, SECTOR};
+use super::{Deviation, Image, Replay};
+
+/// The size in bytes of the aligned blocks that a power failure does not tear.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "i64")]
+pub struct AtomicWrite(pub(super) usize);
+
+impl Default for AtomicWrite {
+    fn default() -> Self {
+        Self(SECTOR)
+    }
+}
+
+impl TryFrom<i64> for AtomicWrite {
+    type Error = String;
+
+    fn try_from(bytes: i64) -> Result<Self, String> {
+        match usize::try_from(bytes) {
+            Ok(bytes @ SECTOR..=65536) if bytes.is_power_of_two() => Ok(Self(bytes)),
+            _ => Err(format!(
+                "`atomic_write` is {bytes}; it must be a power of two from 512 to 65536 bytes, such as 4096"
+            )),
+        }
+    }
+}
+
+/// Describes a partial loss of a file's data, in words that follow the file's name. `None` for other losses.
+pub fn tear(deviation: Deviation) -> Option<String> {
+    let byte = |page| page * PAGE as u64;
+    Some(match deviation {
+        Deviation::Tail { page, .. } => format!("keeps its unsynced writes only up to byte {}", byte(page)),
+        Deviation::Page { page, .. } => format!("keeps its old page at byte {} among newer ones", byte(page)),
+        Deviation::Sector { page, bytes, .. } => {
+            format!(
+                "keeps only the first {bytes} bytes of its new page at byte {}",
+                byte(page)
+            )
+        }
+        Deviation::Allocation { .. } => "keeps what was overwritten, but not what was added last".to_owned(),
+        Deviation::Mixed { .. } => {
+            "has its pages and its length from different moments since its last sync".to_owned()
+        }
+        Deviation::Data { .. } | Deviation::JournalFrom { .. } | Deviation::Change { .. } => return None,
+    })
+}
+
+/// A path that a file has at this point, or else one that a power failure would give back to it.
+pub fn path_of(replay: &Replay<'_>, inode: u64) -> Option<String> {
+    let images = [&replay.model.live, &replay.model.durable];
+    let path = images.into_iter().find_map(|image| image.path_of(inode))?;
+    Some(path.display().to_string())
+}
+
+/// Whether a power failure at this point can leave `wanted`, apart from owners and times.
+pub fn can_leave(replay: &Replay<'_>, wanted: &Image) -> bool {
+    replay.model.can_leave(wanted)
+}
