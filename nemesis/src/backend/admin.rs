@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -11,7 +12,8 @@ use serde_json::Value;
 
 use crate::fault::MembershipChange;
 use crate::fault::node::NodeId;
-use crate::os::https::{self, Identity};
+use crate::os::https::Identity;
+use crate::os::internal::{ClientConfig, https_config};
 
 /// The admin requests that a system supports. All are optional.
 ///
@@ -141,8 +143,38 @@ pub struct AdminClient {
     requests: Requests,
     endpoints: BTreeMap<NodeId, Endpoint>,
     http: reqwest::blocking::Client,
+    tls: ClientConfig,
+    server_names: internal::ServerNames,
     other: Option<AskOtherwise>,
     member_requests: Option<Box<dyn MemberRequests>>,
+}
+
+/// Plumbing for Ordeal's own crates. It is not part of the public API.
+#[doc(hidden)]
+pub mod internal {
+    use super::{AdminClient, ClientConfig, SocketAddr, http_builder};
+
+    /// Returns the DNS name of the server at an address, if it has one.
+    pub type ServerNames = Box<dyn Fn(SocketAddr) -> Option<String> + Send + Sync>;
+
+    /// Sets how `client` verifies and names HTTPS servers.
+    ///
+    /// # Errors
+    /// If the HTTP client cannot be built.
+    pub fn set_tls(client: &mut AdminClient, tls: ClientConfig, names: ServerNames) -> reqwest::Result<()> {
+        client.http = http_builder(&tls).build()?;
+        (client.tls, client.server_names) = (tls, names);
+        Ok(())
+    }
+}
+
+fn http_builder(tls: &ClientConfig) -> reqwest::blocking::ClientBuilder {
+    // A proxy from the environment or a redirect would send the request to the wrong node.
+    reqwest::blocking::Client::builder()
+        .no_proxy()
+        .redirect(reqwest::redirect::Policy::none())
+        .pool_max_idle_per_host(0)
+        .tls_backend_preconfigured(tls.clone())
 }
 
 /// Reads and changes the membership by other means than the HTTP [`Requests`].
@@ -181,21 +213,13 @@ impl AdminClient {
         endpoints: BTreeMap<NodeId, Endpoint>,
         identity: Option<&Identity>,
     ) -> io::Result<AdminClient> {
-        https::ready();
-        // A proxy from the environment or a redirect would send the request to the wrong node.
-        let mut http = reqwest::blocking::Client::builder()
-            .no_proxy()
-            .redirect(reqwest::redirect::Policy::none())
-            .pool_max_idle_per_host(0)
-            .tls_danger_accept_invalid_certs(true);
-        if let Some(identity) = identity {
-            http = http.identity(identity.read()?);
-        }
-        let http = http.build().map_err(io::Error::other)?;
+        let tls = https_config(identity, None)?;
         Ok(AdminClient {
             requests,
             endpoints,
-            http,
+            http: http_builder(&tls).build().map_err(io::Error::other)?,
+            tls,
+            server_names: Box::new(|_| None),
             other: None,
             member_requests: None,
         })
@@ -396,7 +420,18 @@ impl AdminClient {
         };
         let method =
             reqwest::Method::from_bytes(request.method.as_bytes()).map_err(|error| error.to_string())?;
-        let mut call = self.http.request(method, fill(&request.url)).timeout(timeout);
+        let (mut http, mut url) = (self.http.clone(), fill(&request.url));
+        if let Some(authority) = url
+            .strip_prefix("https://")
+            .and_then(|rest| rest.split('/').next())
+            && let Ok(node) = authority.parse::<SocketAddr>()
+            && let Some(name) = (self.server_names)(node)
+        {
+            url = url.replacen(authority, &format!("{name}:{}", node.port()), 1);
+            let named = http_builder(&self.tls).resolve(&name, node);
+            http = named.build().map_err(|error| error.to_string())?;
+        }
+        let mut call = http.request(method, url).timeout(timeout);
         if let Some(body) = &request.body {
             call = call.header("content-type", "application/json").body(fill(body));
         }

@@ -1,7 +1,4 @@
 //! TLS setup and client certificates for nodes that serve HTTPS.
-//!
-//! Clients accept any server certificate: the store is under test, not TLS, and no certificate lists the
-//! addresses of a test cluster.
 
 use std::io;
 use std::path::{Path, PathBuf};

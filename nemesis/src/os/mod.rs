@@ -9,3 +9,4 @@ pub mod out;
 pub(crate) mod process_tree;
 pub mod scheduling;
 pub mod signals;
+mod tls;

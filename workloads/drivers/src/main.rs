@@ -2,7 +2,8 @@
 
 mod grpc;
 mod sql;
-#[path = "../../src/client/tls.rs"]
+#[path = "../../../nemesis/src/os/tls.rs"]
+#[allow(unreachable_pub, reason = "nemesis exports it")]
 mod tls;
 
 use std::process::ExitCode;

@@ -20,7 +20,7 @@ use super::open_streams::{OpenStreams, Watch};
 use super::pool::Pool;
 use super::{Lost, Transport, bind_params};
 use crate::system::{
-    Answer, Bindings, Body, Call, Change, DriverKind, Encoding, Stream, System, SystemSpec, marks_rpc,
+    Answer, Bindings, Body, Call, Change, DriverKind, Encoding, Stream, System, SystemSpec, Tls, marks_rpc,
 };
 
 /// How long the comparison of one request with the schema may take.
@@ -32,6 +32,7 @@ pub(crate) struct Grpc {
     program: PathBuf,
     /// The first line for a process, without the address.
     setup: Json,
+    tls: Tls,
     idle: Pool<Process>,
     open: OpenStreams<Process>,
     /// Whether the system file's requests were found to fit the schema.
@@ -98,18 +99,20 @@ impl Grpc {
         setup["tls"] = (system.driver == DriverKind::Https).into();
         setup["identity"] = serde_json::to_value(identity.map(|files| (&files.certificate, &files.key)))?;
         setup["reflection_metadata"] = json!(system.constant_metadata(&bind_params(system)));
-        Ok(Self::with_setup(program, setup))
+        setup["ca"] = serde_json::to_value(&system.tls.ca)?;
+        Ok(Self::with_setup(program, setup, &system.tls))
     }
 
     /// A copy that has its own processes.
-    pub(super) fn afresh(&self) -> Self {
-        Self::with_setup(self.program.clone(), self.setup.clone())
+    pub(super) fn afresh(&self, tls: &Tls) -> Self {
+        Self::with_setup(self.program.clone(), self.setup.clone(), tls)
     }
 
-    fn with_setup(program: PathBuf, setup: Json) -> Self {
+    fn with_setup(program: PathBuf, setup: Json, tls: &Tls) -> Self {
         Self {
             program,
             setup,
+            tls: tls.clone(),
             idle: Pool::default(),
             open: OpenStreams::default(),
             checked: AtomicBool::new(false),
@@ -129,6 +132,7 @@ impl Grpc {
         };
         let mut setup = self.setup.clone();
         setup["address"] = node.to_string().into();
+        setup["server_name"] = self.tls.name_of(node).into();
         process.write(setup).await?;
         Ok(process)
     }

@@ -1,18 +1,21 @@
 //! The HTTP transport.
 
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use nemesis::https::{self, Identity};
+use nemesis::https::Identity;
+use nemesis::os::internal::{ClientConfig, https_config};
 use parking_lot::Mutex;
 use reqwest::Url;
 use serde_json::Value as Json;
 
 use super::open_streams::{OpenStreams, Watch};
 use super::{Lost, Transport};
-use crate::system::{Answer, Body, Call, Change, Encoding, Method, Rule, Stream};
+use crate::system::{Answer, Body, Call, Change, Encoding, Method, Rule, Stream, Tls};
 
 /// The largest response that is read, in bytes. A larger one means a broken or misconfigured system, and is discarded.
 const LARGEST_ANSWER: usize = 4 << 20;
@@ -23,6 +26,10 @@ const URLS_KEPT: usize = 64;
 #[derive(Debug, Clone)]
 pub(super) struct Http {
     client: reqwest::Client,
+    /// A client for each node that is addressed by name, because several nodes may have the same name.
+    named: Arc<Mutex<HashMap<SocketAddr, reqwest::Client>>>,
+    tls: Arc<ClientConfig>,
+    servers: Tls,
     scheme: &'static str,
     patience: Duration,
     /// Parsed URLs by node and path. Most systems have few paths, and parsing one costs more than recording an operation.
@@ -37,23 +44,18 @@ impl Http {
         patience: Duration,
         scheme: &'static str,
         identity: Option<&Identity>,
+        servers: &Tls,
     ) -> io::Result<Self> {
-        https::ready();
-        // No request timeout is set here: every operation already has a deadline, and a second timer only adds
-        // overhead.
-        let mut client = reqwest::Client::builder()
-            .tls_danger_accept_invalid_certs(true)
-            .connect_timeout(patience)
-            .redirect(reqwest::redirect::Policy::none())
-            .retry(reqwest::retry::never())
-            .no_proxy()
-            .tcp_nodelay(true)
-            .pool_idle_timeout(Duration::from_secs(5));
-        if let Some(identity) = identity {
-            client = client.identity(identity.read()?);
-        }
+        let tls = https_config(identity, servers.ca.as_deref())?;
         Ok(Self {
-            client: client.build().map_err(io::Error::other)?,
+            client: builder(&tls, patience).build().map_err(io::Error::other)?,
+            named: Arc::default(),
+            tls: Arc::new(tls),
+            servers: if scheme == "https" {
+                servers.clone()
+            } else {
+                Tls::default()
+            },
             scheme,
             patience,
             urls: Arc::default(),
@@ -61,9 +63,29 @@ impl Http {
         })
     }
 
+    fn client(&self, node: SocketAddr) -> reqwest::Result<reqwest::Client> {
+        let Some(name) = self.servers.name_of(node) else {
+            return Ok(self.client.clone());
+        };
+        Ok(match self.named.lock().entry(node) {
+            Entry::Occupied(known) => known.get().clone(),
+            Entry::Vacant(new) => {
+                let client = builder(&self.tls, self.patience).resolve(name, node).build()?;
+                new.insert(client).clone()
+            }
+        })
+    }
+
+    fn base_url(&self, node: SocketAddr) -> String {
+        match self.servers.name_of(node) {
+            Some(name) => format!("{}://{name}:{}", self.scheme, node.port()),
+            None => format!("{}://{node}", self.scheme),
+        }
+    }
+
     /// GETs `path` from the node at `address`, within the client's timeout.
     pub(super) async fn get(&self, address: SocketAddr, path: &str) -> reqwest::Result<(u16, Json)> {
-        let request = self.client.get(format!("{}://{address}{path}", self.scheme));
+        let request = self.client(address)?.get(self.base_url(address) + path);
         let response = request.timeout(self.patience).send().await?;
         let status = response.status().as_u16();
         let body = response.bytes().await?;
@@ -75,7 +97,7 @@ impl Http {
         if let Some((.., url)) = urls.iter().find(|known| known.0 == node && known.1 == path) {
             return Ok(url.clone());
         }
-        let url: Url = format!("{}://{node}{path}", self.scheme)
+        let url: Url = (self.base_url(node) + &path)
             .parse()
             .map_err(|error| format!("{path}: {error}"))?;
         if urls.len() < URLS_KEPT {
@@ -117,8 +139,8 @@ impl Http {
         request.build().map_err(|error| error.to_string())
     }
 
-    async fn answer(&self, request: reqwest::Request) -> Result<Answer, Lost> {
-        let sent = self.client.execute(request).await;
+    async fn answer(&self, node: SocketAddr, request: reqwest::Request) -> Result<Answer, Lost> {
+        let sent = self.client(node).map_err(Lost::unsent)?.execute(request).await;
         let mut response = sent.map_err(|error| lost(&error))?;
         let status = response.status().as_u16();
         let has_length = has_length(&response);
@@ -139,6 +161,18 @@ impl Http {
         answer.headers = std::mem::take(response.headers_mut());
         Ok(answer)
     }
+}
+
+fn builder(tls: &ClientConfig, connect_timeout: Duration) -> reqwest::ClientBuilder {
+    // No request timeout is set here: every operation already has a deadline, and a second timer only adds overhead.
+    reqwest::Client::builder()
+        .tls_backend_preconfigured(tls.clone())
+        .connect_timeout(connect_timeout)
+        .redirect(reqwest::redirect::Policy::none())
+        .retry(reqwest::retry::never())
+        .no_proxy()
+        .tcp_nodelay(true)
+        .pool_idle_timeout(Duration::from_secs(5))
 }
 
 /// Whether a response delimits its body (RFC 9112, section 6.3). Otherwise the body ends with the connection.
@@ -176,7 +210,8 @@ impl Http {
             Some(open) => open,
             None => {
                 let request = self.request(watch.node, call).map_err(Lost::unsent)?;
-                let sent = tokio::time::timeout_at(until, self.client.execute(request)).await;
+                let client = self.client(watch.node).map_err(Lost::unsent)?;
+                let sent = tokio::time::timeout_at(until, client.execute(request)).await;
                 let sent = sent.map_err(|_| Lost::underway("timeout"))?;
                 (sent.map_err(|error| lost(&error))?, Vec::new())
             }
@@ -228,7 +263,7 @@ impl Http {
 impl Transport for Http {
     async fn exchange(&self, node: SocketAddr, call: Call) -> Result<Answer, Lost> {
         let request = self.request(node, call).map_err(Lost::unsent)?;
-        self.answer(request).await
+        self.answer(node, request).await
     }
 }
 
@@ -273,7 +308,7 @@ mod tests {
         let reading = (step.stream.as_ref().expect("a stream"), &step.rules[..]);
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let node = listener.local_addr().expect("bound");
-        let http = Http::new(Duration::from_secs(60), "http", None).expect("a client");
+        let http = Http::new(Duration::from_secs(60), "http", None, &Tls::default()).expect("a client");
         // The revisions in the first watch from `from` that has any.
         let changes_after = async |from| loop {
             let call = step.call.fill(&crate::system::Bindings::new(), false);
@@ -329,7 +364,7 @@ mod tests {
                 stream
             };
             let patience = Duration::from_secs(60);
-            let http = Http::new(patience, "http", None).expect("a client");
+            let http = Http::new(patience, "http", None, &Tls::default()).expect("a client");
             let call = step.call.fill(&crate::system::Bindings::new(), false);
             let reading = (step.stream.as_ref().expect("a stream"), &step.rules[..]);
             let watch = watch(node, 0, patience);
@@ -361,7 +396,7 @@ mod tests {
             headers: Vec::new(),
             body: None,
         };
-        let http = Http::new(Duration::from_secs(60), "http", None).expect("a client");
+        let http = Http::new(Duration::from_secs(60), "http", None, &Tls::default()).expect("a client");
         let lost = http.exchange(node, call).await.expect_err("it has no end");
         assert!(lost.sent && lost.error.contains("larger than 4 MiB"), "{lost:?}");
         serving.await.expect("no panic");

@@ -21,8 +21,6 @@ mod postgres;
 pub(crate) mod program;
 #[cfg(feature = "redis")]
 mod redis;
-#[cfg(feature = "postgres")]
-mod tls;
 mod zookeeper;
 
 use std::net::SocketAddr;
@@ -36,7 +34,7 @@ use tokio::time::Instant;
 use crate::generator::Invocation;
 use crate::system::{
     Answer, Bindings, Call, DriverKind, LeaderProbe, Login, Member, Operation, Outcome, Ruling, Step, Stream,
-    System, VERBATIM, classify, is_read, unmatched,
+    System, Tls, VERBATIM, classify, is_read, unmatched,
 };
 use grpc::Grpc;
 use http::WatchResult;
@@ -111,6 +109,7 @@ pub enum ClientError {
 pub struct Client {
     driver: DriverKind,
     login: Login,
+    tls: Tls,
     wire: Arc<Wire>,
     http: http::Http,
     /// Replaces `wire` for everything that a client program does.
@@ -172,6 +171,16 @@ impl Client {
     /// # Errors
     /// If this build lacks the driver, or the client cannot be set up.
     pub fn speaking(driver: DriverKind, login: Login, patience: Duration) -> Result<Self, ClientError> {
+        Self::with_tls(driver, login, &Tls::default(), patience)
+    }
+
+    /// Like [`Client::speaking`], naming and verifying the servers as `tls` says.
+    pub(crate) fn with_tls(
+        driver: DriverKind,
+        login: Login,
+        tls: &Tls,
+        patience: Duration,
+    ) -> Result<Self, ClientError> {
         let wire = match driver {
             DriverKind::Http | DriverKind::Https | DriverKind::StdinJson => Wire::Http,
             #[cfg(feature = "redis")]
@@ -179,13 +188,13 @@ impl Client {
             #[cfg(not(feature = "redis"))]
             DriverKind::Redis => left_out!("redis"),
             #[cfg(feature = "postgres")]
-            DriverKind::Postgres => Wire::Postgres(postgres::Postgres::new(&login)?),
+            DriverKind::Postgres => Wire::Postgres(postgres::Postgres::new(&login, tls)?),
             #[cfg(not(feature = "postgres"))]
             DriverKind::Postgres => left_out!("postgres"),
             DriverKind::Zookeeper => Wire::Zookeeper(zookeeper::Zookeeper::default()),
             DriverKind::Nats => Wire::Nats(nats::Nats::new(&login)),
         };
-        Self::over(driver, login, wire, patience)
+        Self::over(driver, login, tls, wire, patience)
     }
 
     /// A copy of this client that has its own connections.
@@ -198,7 +207,7 @@ impl Client {
         }
         let client = match &*self.wire {
             Wire::StdinJson(inside) => Self::inside(inside.0.clone(), self.patience)?,
-            _ => Self::speaking(self.driver, self.login.clone(), self.patience)?
+            _ => Self::with_tls(self.driver, self.login.clone(), &self.tls, self.patience)?
                 .with_grpc(self.grpc.as_deref())
                 .following(self.moves.clone())
                 .within(self.keys.clone()),
@@ -233,7 +242,7 @@ impl Client {
 
     /// Gives the client its own copy of the transport `grpc`.
     pub(crate) fn with_grpc(mut self, grpc: Option<&Grpc>) -> Self {
-        self.grpc = grpc.map(|grpc| Arc::new(grpc.afresh()));
+        self.grpc = grpc.map(|grpc| Arc::new(grpc.afresh(&self.tls)));
         self
     }
 
@@ -248,7 +257,13 @@ impl Client {
     /// Creates a client for nodes on the runner's simulated network.
     pub(crate) fn inside(network: Arc<Network>, patience: Duration) -> Result<Self, ClientError> {
         let wire = Wire::StdinJson(maelstrom::Inside(network));
-        Self::over(DriverKind::StdinJson, Login::default(), wire, patience)
+        Self::over(
+            DriverKind::StdinJson,
+            Login::default(),
+            &Tls::default(),
+            wire,
+            patience,
+        )
     }
 
     /// A client that sends its operations to client programs.
@@ -295,11 +310,18 @@ impl Client {
         starting.join_all().await;
     }
 
-    fn over(driver: DriverKind, login: Login, wire: Wire, patience: Duration) -> Result<Self, ClientError> {
-        let http = http::Http::new(patience, driver.scheme(), login.identity.as_ref())?;
+    fn over(
+        driver: DriverKind,
+        login: Login,
+        tls: &Tls,
+        wire: Wire,
+        patience: Duration,
+    ) -> Result<Self, ClientError> {
+        let http = http::Http::new(patience, driver.scheme(), login.identity.as_ref(), tls)?;
         Ok(Self {
             driver,
             login,
+            tls: tls.clone(),
             wire: Arc::new(wire),
             http,
             program: None,

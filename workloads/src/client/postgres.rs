@@ -4,12 +4,13 @@
 //! must be text too (`v::text`). The response is `{"rows": [["7"], ...]}`, or `{"code": SQLSTATE, "message": ...}`
 //! for an error.
 //!
-//! It uses TLS if it has a client certificate, or if the server refuses a connection without TLS.
+//! It uses TLS if it has a client certificate or a `[tls]` table, or if the server refuses a connection without TLS.
 
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use nemesis::os::internal::{ServerName, tls_config};
 use serde_json::{Value as Json, json};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -19,8 +20,8 @@ use tokio_postgres::{Client, Config, NoTls, Row};
 use tokio_rustls::TlsConnector;
 
 use super::pool::Pool;
-use super::{Lost, Transport, tls};
-use crate::system::{Answer, Call, Login};
+use super::{Lost, Transport};
+use crate::system::{Answer, Call, Login, Tls};
 
 /// The user and the database that every PostgreSQL has.
 const ALWAYS_THERE: &str = "postgres";
@@ -34,11 +35,12 @@ pub(super) struct Postgres {
     /// The login settings. The host is given for each connection.
     login: Box<Config>,
     tls: Arc<rustls::ClientConfig>,
-    has_certificate: bool,
+    servers: Tls,
+    requires_tls: bool,
 }
 
 impl Postgres {
-    pub(super) fn new(login: &Login) -> io::Result<Self> {
+    pub(super) fn new(login: &Login, tls: &Tls) -> io::Result<Self> {
         let mut config = Config::new();
         config
             .user(login.user.as_deref().unwrap_or(ALWAYS_THERE))
@@ -51,13 +53,14 @@ impl Postgres {
         Ok(Self {
             idle: Pool::default(),
             login: Box::new(config),
-            tls: Arc::new(tls::client_config(identity)?),
-            has_certificate: identity.is_some(),
+            tls: Arc::new(tls_config(identity, tls.ca.as_deref())?),
+            servers: tls.clone(),
+            requires_tls: identity.is_some() || tls.is_required(),
         })
     }
 
     async fn connect(&self, node: SocketAddr) -> io::Result<Client> {
-        if self.has_certificate {
+        if self.requires_tls {
             return self.connect_with_tls(node).await;
         }
         match self.log_in(open(node).await?, node).await {
@@ -74,7 +77,10 @@ impl Postgres {
             return Err(io::Error::other("the server does not offer TLS"));
         }
         let connector = TlsConnector::from(self.tls.clone());
-        let stream = connector.connect(node.ip().into(), socket).await?;
+        let name = (self.servers.name_of(node)).and_then(|name| ServerName::try_from(name.to_owned()).ok());
+        let stream = connector
+            .connect(name.unwrap_or(node.ip().into()), socket)
+            .await?;
         (self.log_in(stream, node).await).map_err(|error| io::Error::other(said(&error)))
     }
 

@@ -59,7 +59,7 @@ use crate::client::grpc::Grpc;
 use crate::client::program::Programs;
 use crate::client::{Client, ClientError};
 use crate::record::folder::RunDir;
-use crate::system::{Clients, Dependency, DriverKind, System, SystemSpec, is_elsewhere};
+use crate::system::{Clients, Dependency, DriverKind, System, SystemSpec, Tls, is_elsewhere};
 
 /// How often a node is asked whether it is ready.
 const READY_EVERY: Duration = Duration::from_millis(20);
@@ -90,6 +90,7 @@ pub struct Cluster {
     prober_slot: ProberSlot,
     programs: Option<Arc<Programs>>,
     grpc: Option<Grpc>,
+    tls: Tls,
     roles: roles::Roles,
     operator: actions::Operator,
     /// The proxy in front of each node, if faults of the clients' connections are planned.
@@ -174,6 +175,7 @@ impl Cluster {
             prober_slot,
             programs,
             grpc,
+            tls: system.tls.clone(),
             roles: roles::Roles::default(),
             operator,
             proxies: BTreeMap::new(),
@@ -216,9 +218,8 @@ impl Cluster {
         let client = match (&self.programs, self.deployment.network()) {
             (Some(programs), _) => Client::of_programs(programs.clone(), system, patience)?,
             (None, Some(network)) => Client::inside(network, patience)?,
-            (None, None) => {
-                Client::speaking(system.driver, system.login.clone(), patience)?.with_grpc(self.grpc.as_ref())
-            }
+            (None, None) => Client::with_tls(system.driver, system.login.clone(), &self.tls, patience)?
+                .with_grpc(self.grpc.as_ref()),
         };
         let client = client.following(self.deployment.moves());
         self.deployment.observe_with(system, &client);

@@ -74,6 +74,9 @@ pub(super) fn launches(system: &SystemSpec, members: &[Member], dir: &RunDir) ->
             |(name, text): (&String, &crate::system::Template)| (name.into(), text.fill(&bound).into());
         let mut env: Vec<(OsString, OsString)> = client.env.iter().map(fill).collect();
         env.push(python_path(&env, &files));
+        let (name, ca) = (system.tls.name_of(member.client), system.tls.ca.as_ref());
+        env.extend(name.map(|name| ("ORDEAL_TLS_SERVER_NAME".into(), name.into())));
+        env.extend(ca.map(|ca| ("ORDEAL_TLS_CA".into(), ca.into())));
         Launch {
             node: member.id.to_string(),
             program: program.clone(),

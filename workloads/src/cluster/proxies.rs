@@ -26,10 +26,14 @@ impl Cluster {
         for member in self.serving().to_vec() {
             let proxy = self.nemesis.lock().proxy_clients(&member.id, member.client)?;
             self.proxies.insert(member.id, proxy);
+            let host = self.tls.hosts.get(&member.client).cloned();
+            self.tls.hosts.extend(host.map(|host| (proxy, host)));
         }
         let Some(programs) = &self.programs else {
             return Ok(());
         };
+        let mut system = system.clone();
+        system.tls = self.tls.clone();
         let proxied = |member: &Member| Member {
             client: self.workload_address(member),
             ..member.clone()
@@ -38,7 +42,7 @@ impl Cluster {
         // Keep launches for both the proxies and the nodes, because the runner's own requests bypass the proxies.
         for members in [self.members.iter().map(proxied).collect(), self.members.clone()] {
             let addresses = members.iter().map(|member| member.client);
-            launches.extend(addresses.zip(programs::launches(system, &members, dir)?));
+            launches.extend(addresses.zip(programs::launches(&system, &members, dir)?));
         }
         programs.relaunch(launches, &[]);
         Ok(())

@@ -42,6 +42,7 @@ mod shipped;
 mod spec;
 mod stream;
 mod template;
+mod tls;
 mod workloads;
 
 pub(crate) use custom_fault::CustomKind;
@@ -71,6 +72,7 @@ use spec::{RawSystem, RawVariant};
 pub(crate) use stream::Change;
 pub use stream::{Stream, StreamForm};
 pub use template::{Bindings, JsonTemplate, Template, TemplateError};
+pub(crate) use tls::Tls;
 pub(crate) use workloads::{ProgramCommand, is_workload_name};
 
 use std::collections::BTreeMap;

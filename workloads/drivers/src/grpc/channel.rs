@@ -14,6 +14,7 @@ use h2::{RecvStream, SendStream};
 use http::HeaderMap;
 use percent_encoding::percent_decode;
 use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -51,12 +52,13 @@ pub(super) enum Event {
 /// A connection that is opened when it is needed.
 pub(super) struct Channel {
     address: String,
+    server_name: Option<String>,
     tls: Option<TlsConnector>,
     connection: Option<SendRequest<Bytes>>,
 }
 
 impl Channel {
-    pub(super) fn new(address: String, tls: Option<ClientConfig>) -> Self {
+    pub(super) fn new(address: String, server_name: Option<String>, tls: Option<ClientConfig>) -> Self {
         let tls = tls.map(|mut config| {
             config.alpn_protocols = vec![b"h2".to_vec()];
             TlsConnector::from(Arc::new(config))
@@ -64,6 +66,7 @@ impl Channel {
         let connection = None;
         Self {
             address,
+            server_name,
             tls,
             connection,
         }
@@ -78,7 +81,9 @@ impl Channel {
         keep_open: bool,
     ) -> Result<Call, Failure> {
         let scheme = if self.tls.is_some() { "https" } else { "http" };
-        let mut request = http::Request::post(format!("{scheme}://{}/{method}", self.address))
+        let (host, port) = self.address.rsplit_once(':').unwrap_or_default();
+        let host = self.server_name.as_deref().unwrap_or(host);
+        let mut request = http::Request::post(format!("{scheme}://{host}:{port}/{method}"))
             .header("grpc-accept-encoding", "gzip")
             .header("content-type", "application/grpc")
             .header("te", "trailers");
@@ -119,7 +124,10 @@ impl Channel {
         socket.set_nodelay(true).map_err(unsent)?;
         let connection = match &self.tls {
             Some(tls) => {
-                let name = socket.peer_addr().map_err(unsent)?.ip().into();
+                let name = match &self.server_name {
+                    Some(name) => ServerName::try_from(name.clone()).map_err(unsent)?,
+                    None => socket.peer_addr().map_err(unsent)?.ip().into(),
+                };
                 let stream = tls.connect(name, socket).await;
                 handshake(stream.map_err(|error| unsent(format!("TLS handshake: {error}")))?).await?
             }

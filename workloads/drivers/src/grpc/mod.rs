@@ -27,6 +27,10 @@ struct Setup {
     tls: bool,
     /// The files of the client's certificate and key.
     identity: Option<(PathBuf, PathBuf)>,
+    /// The file to verify the server against.
+    ca: Option<PathBuf>,
+    /// The name that TLS sends and verifies. Default: the address.
+    server_name: Option<String>,
     /// Sent with reflection requests, besides the metadata of the call that needs the schema.
     #[serde(default)]
     reflection_metadata: Vec<(String, String)>,
@@ -88,9 +92,15 @@ async fn serve_lines() -> Result<()> {
     };
     let setup: Setup = serde_json::from_str(&first).context("malformed first line")?;
     let identity = (setup.identity.as_ref()).map(|(certificate, key)| (certificate.as_path(), key.as_path()));
-    let tls = setup.tls.then(|| crate::tls::client_config(identity));
+    let tls = setup
+        .tls
+        .then(|| crate::tls::tls_config(identity, setup.ca.as_deref()));
     let mut client = Client {
-        channel: Channel::new(setup.address, tls.transpose()?),
+        channel: Channel::new(
+            setup.address,
+            setup.server_name.filter(|_| setup.tls),
+            tls.transpose()?,
+        ),
         reflection_metadata: setup.reflection_metadata,
         compiled: setup.protos.compile(),
         reflected: Vec::new(),

@@ -1,12 +1,14 @@
 //! Connections to PostgreSQL and MySQL, reduced to statements and results in text.
 
 use std::error::Error as _;
+use std::net::{IpAddr, ToSocketAddrs};
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
 use mysql::prelude::Queryable;
-use postgres::SimpleQueryMessage;
 use postgres::config::SslMode;
+use postgres::tls::MakeTlsConnect;
+use postgres::{SimpleQueryMessage, Socket};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
 /// MariaDB's "Record has changed since last read", which has no SQLSTATE of its own.
@@ -14,7 +16,7 @@ const ER_CHECKREAD: u16 = 1020;
 
 /// How to reach and log in to a server.
 pub(super) enum Server {
-    Postgres(Box<postgres::Config>, MakeRustlsConnect),
+    Postgres(Box<postgres::Config>, NamedTls),
     Mysql(mysql::Opts),
 }
 
@@ -23,6 +25,34 @@ pub(super) struct Tls<'a> {
     pub(super) required: bool,
     /// The files of the client's certificate and key.
     pub(super) identity: Option<(&'a Path, &'a Path)>,
+    pub(super) ca: Option<&'a Path>,
+    /// The name to send and verify instead of the URL's host.
+    pub(super) server_name: Option<String>,
+}
+
+/// PostgreSQL's TLS connector, and the name that replaces the URL's host in the handshake.
+#[derive(Clone)]
+pub(super) struct NamedTls(MakeRustlsConnect, Option<String>);
+
+impl MakeTlsConnect<Socket> for NamedTls {
+    type Stream = <MakeRustlsConnect as MakeTlsConnect<Socket>>::Stream;
+    type TlsConnect = <MakeRustlsConnect as MakeTlsConnect<Socket>>::TlsConnect;
+    type Error = <MakeRustlsConnect as MakeTlsConnect<Socket>>::Error;
+
+    fn make_tls_connect(&mut self, host: &str) -> Result<Self::TlsConnect, Self::Error> {
+        MakeTlsConnect::<Socket>::make_tls_connect(&mut self.0, self.1.as_deref().unwrap_or(host))
+    }
+}
+
+/// Whether `name` resolves to `address`, and to no other address of its family.
+fn resolves_only_to(name: &str, address: IpAddr) -> bool {
+    let found = (name, 0)
+        .to_socket_addrs()
+        .into_iter()
+        .flatten()
+        .map(|it| it.ip());
+    let mut found = found.filter(|it| it.is_ipv4() == address.is_ipv4()).peekable();
+    found.peek().is_some() && found.all(|it| it == address)
 }
 
 pub(super) enum Connection {
@@ -101,7 +131,7 @@ impl Server {
     pub(super) fn parse(url: &str, password: Option<String>, tls: &Tls<'_>) -> Result<Self> {
         // Only PostgreSQL uses this config. Building it for MySQL too reports a bad certificate or key now; MySQL's
         // library would read those files only when it connects.
-        let tls_config = crate::tls::client_config(tls.identity)?;
+        let tls_config = crate::tls::tls_config(tls.identity, tls.ca)?;
         match url.split_once("://") {
             Some(("postgres" | "postgresql", _)) => {
                 let mut config: postgres::Config = url.parse().context("invalid PostgreSQL URL")?;
@@ -115,19 +145,31 @@ impl Server {
                 }
                 Ok(Self::Postgres(
                     Box::new(config),
-                    MakeRustlsConnect::new(tls_config),
+                    NamedTls(MakeRustlsConnect::new(tls_config), tls.server_name.clone()),
                 ))
             }
             Some(("mysql", _)) => {
                 let opts = mysql::Opts::from_url(url).context("invalid MySQL URL")?;
                 let password = password.or_else(|| opts.get_pass().map(str::to_owned));
+                let address = opts
+                    .get_ip_or_hostname()
+                    .trim_matches(['[', ']'])
+                    .parse::<IpAddr>();
                 // By default the library moves to the server's Unix socket, which no network fault reaches.
                 let mut opts = mysql::OptsBuilder::from_opts(opts).prefer_socket(false);
                 if tls.required {
                     let identity = (tls.identity).map(|(certificate, key)| {
                         mysql::ClientIdentity::new(certificate.to_owned(), key.to_owned())
                     });
-                    let ssl = mysql::SslOpts::default().with_danger_accept_invalid_certs(true);
+                    // This library connects to the name that it sends, so the name must not lead to another node.
+                    if let (Some(name), Ok(address)) = (&tls.server_name, address)
+                        && resolves_only_to(name, address)
+                    {
+                        opts = opts.ip_or_hostname(Some(name));
+                    }
+                    let ssl = mysql::SslOpts::default()
+                        .with_danger_accept_invalid_certs(tls.ca.is_none())
+                        .with_root_cert_path(tls.ca.map(Path::to_owned));
                     opts = opts.ssl_opts(ssl.with_client_identity(identity));
                 }
                 Ok(Self::Mysql(opts.pass(password).into()))

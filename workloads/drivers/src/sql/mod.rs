@@ -25,9 +25,12 @@ pub(crate) struct Args {
     /// postgres://USER@HOST:PORT/DATABASE or mysql://USER@HOST:PORT/DATABASE. The password is in the URL or in the
     /// environment variable ORDEAL_SQL_PASSWORD
     url: String,
-    /// Require TLS. Any server certificate is accepted
+    /// Require TLS. Without --ca, any server certificate is accepted
     #[arg(long)]
     tls: bool,
+    /// Verify the server against these certificates in PEM format; implies --tls. Default: `ca` in the system file
+    #[arg(long, value_name = "FILE")]
+    ca: Option<PathBuf>,
     /// A client certificate in PEM format; implies --tls
     #[arg(long, value_name = "FILE", requires = "key")]
     certificate: Option<PathBuf>,
@@ -77,8 +80,14 @@ pub(crate) fn serve(args: &Args) -> Result<()> {
         tables: args.tables.clone(),
         log_statements: args.log_statements,
     };
+    let ca = args
+        .ca
+        .clone()
+        .or_else(|| std::env::var_os("ORDEAL_TLS_CA").map(PathBuf::from));
     let tls = Tls {
-        required: args.tls || args.certificate.is_some(),
+        ca: ca.as_deref(),
+        server_name: std::env::var("ORDEAL_TLS_SERVER_NAME").ok(),
+        required: args.tls || ca.is_some() || args.certificate.is_some(),
         identity: args.certificate.as_deref().zip(args.key.as_deref()),
     };
     let mut session = Session::new(Server::parse(&args.url, password, &tls)?, settings);

@@ -150,7 +150,13 @@ impl Provisioner for External {
             seed: plan.seed,
             owner: plan.owner,
         };
-        Cluster::assemble(parts, plan.system, plan.dir)
+        let mut system = plan.system.clone();
+        system.tls.hosts = self
+            .endpoints
+            .iter()
+            .map(|it| (it.address, it.host.clone()))
+            .collect();
+        Cluster::assemble(parts, &system, plan.dir)
     }
 }
 
