@@ -6,7 +6,7 @@ from contextlib import closing, contextmanager, suppress
 from typing import Any
 
 import pika
-from ordeal_client import Client, Fail, serve
+from ordeal_client import Client, Fail, Unconfirmed, serve
 from pika.exceptions import AMQPError, UnroutableError
 
 ADDRESS, ADDRESSES, IS_QUORUM = sys.argv[1], sys.argv[2].split(","), sys.argv[3] == "quorum"
@@ -98,6 +98,7 @@ class RabbitMQ(Client):
             # AMQP confirms no acknowledgement. A later response shows that the node has accepted it, but not that the
             # queue has committed it, so it may still be redelivered.
             channel.basic_qos()
+        raise Unconfirmed
 
     def depth(self, key: str, _: None) -> int:
         # AMQP counts only ready messages, and reports 0 if the queue's leader is slow to respond. A get goes through

@@ -36,6 +36,10 @@ class Mismatch(Fail):
         self.current = current
 
 
+class Unconfirmed(Exception):
+    """The broker has the `ack`, but its protocol confirms none. It is indeterminate, and counts as served."""
+
+
 class Client:
     """One client of one node. Connect lazily: it must start while the node is down.
 
@@ -147,6 +151,8 @@ def _respond(client: Client, request: Message, logged: set[type]) -> Message:
         return {"type": "fail", "error": "mismatch", "current": mismatch.current}
     except Elsewhere:
         return {"type": "fail", "error": "elsewhere"}
+    except Unconfirmed:
+        return {"type": "info", "error": "unconfirmed"}
     except Fail as error:
         return {"type": "fail", "error": str(error)}
     except Exception as error:

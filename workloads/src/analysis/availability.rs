@@ -5,7 +5,7 @@ use std::time::Duration;
 use checker::history::{History, Nanos, Outcome};
 use serde::Serialize;
 
-use crate::system::{ErrorCode, is_elsewhere};
+use crate::system::{ErrorCode, is_elsewhere, is_unconfirmed_ack};
 
 /// Which nodes were in a connected majority, over time.
 #[derive(Debug, Clone, Default)]
@@ -95,8 +95,11 @@ impl Reach {
                 continue;
             }
             availability.owed += 1;
-            let answered =
-                |error: &str| error == "mismatch" || ErrorCode::of(error) == Some(ErrorCode::InVain);
+            let answered = |error: &str| {
+                error == "mismatch"
+                    || ErrorCode::of(error) == Some(ErrorCode::InVain)
+                    || is_unconfirmed_ack(operation.f(), error)
+            };
             let kept = operation.outcome() == Outcome::Ok || operation.error().is_some_and(answered);
             availability.kept += u64::from(kept);
         }

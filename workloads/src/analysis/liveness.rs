@@ -88,6 +88,7 @@ impl Liveness {
 fn is_served(operation: Operation<'_>) -> bool {
     let is_answer = |error: &str| {
         error == "mismatch"
+            || crate::system::is_unconfirmed_ack(operation.f(), error)
             || matches!(
                 ErrorCode::of(error),
                 Some(ErrorCode::InVain | ErrorCode::Compacted)

@@ -341,7 +341,9 @@ impl Reader {
         let mut excuses = BTreeMap::<(&str, &str, &str), u64>::new();
         let mut wrote = BTreeSet::new();
         for operation in history.operations() {
-            let definite = operation.outcome() == Outcome::Ok || operation.error() == Some("mismatch");
+            let is_answer =
+                |error| error == "mismatch" || crate::system::is_unconfirmed_ack(operation.f(), error);
+            let definite = operation.outcome() == Outcome::Ok || operation.error().is_some_and(is_answer);
             let phase = if operation.invoked_at() < load_end {
                 LOAD
             } else {

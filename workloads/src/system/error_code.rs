@@ -75,6 +75,12 @@ pub(crate) fn is_lost(error: &str) -> bool {
     ErrorCode::of(error) == Some(ErrorCode::Lost)
 }
 
+/// Whether this indeterminate operation is an `ack` that reached a broker which confirms none. It can do no better, so
+/// it counts as served. No other operation does: a run must not pass on writes that were never acknowledged.
+pub(crate) fn is_unconfirmed_ack(f: &str, error: &str) -> bool {
+    (f, error) == ("ack", "unconfirmed")
+}
+
 /// The status and the body, if the error is a node's own reply and not a timeout or a broken connection.
 pub(crate) fn reply_status(error: &str) -> Option<(u16, &str)> {
     let reply = ErrorCode::split(error).1;

@@ -48,7 +48,7 @@ mod workloads;
 pub(crate) use custom_fault::CustomKind;
 pub(crate) use deployment::{Dependency, Deployment};
 pub(crate) use durability::Durability;
-pub(crate) use error_code::{ErrorCode, is_elsewhere, is_lost, is_reply, reply_status};
+pub(crate) use error_code::{ErrorCode, is_elsewhere, is_lost, is_reply, is_unconfirmed_ack, reply_status};
 pub(crate) use external::{CommandTemplate, ExternalFaults, FaultCommands};
 pub(crate) use grpc::marks_rpc;
 pub use login::{Login, Secret};

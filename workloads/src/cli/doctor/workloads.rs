@@ -28,7 +28,7 @@ pub(super) async fn examine(system: &SystemSpec, client: &Client, nodes: &[Socke
             }
         };
         for (f, outcome) in best_outcomes(workload, own, system, client, nodes).await {
-            let is_ok = matches!(outcome, Outcome::Ok { .. } | Outcome::Mismatch { .. });
+            let is_ok = is_success(f, &outcome);
             let what = format!("{}: {f}", workload.name);
             nemesis::say!(
                 "  {} {what:<44} {}",
@@ -43,6 +43,11 @@ pub(super) async fn examine(system: &SystemSpec, client: &Client, nodes: &[Socke
         }
     }
     findings
+}
+
+fn is_success(f: &str, outcome: &Outcome) -> bool {
+    matches!(outcome, Outcome::Ok { .. } | Outcome::Mismatch { .. })
+        || matches!(outcome, Outcome::Info { error } if crate::system::is_unconfirmed_ack(f, error))
 }
 
 /// For each function, its first success or else its last outcome.
@@ -88,10 +93,10 @@ async fn best_outcomes(
             Outcome::Fail { error } if is_elsewhere(error) => node = (node + 1) % nodes.len(),
             _ => {}
         }
-        if !matches!(
-            best.get(invocation.f),
-            Some(Outcome::Ok { .. } | Outcome::Mismatch { .. })
-        ) {
+        if !best
+            .get(invocation.f)
+            .is_some_and(|best| is_success(invocation.f, best))
+        {
             best.insert(invocation.f, outcome);
         }
     }
