@@ -137,20 +137,35 @@ pub(crate) fn is_run(folder: &Path) -> bool {
 /// The run directories in and below `folder`, in reverse order of name.
 pub(crate) fn runs_below(folder: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
-    walk(folder, DEPTH, &mut found);
+    walk(folder, DEPTH, is_run, &mut found);
+    found
+}
+
+/// Whether this is the directory of a run or of `crash`, even one that reached no verdict.
+pub(crate) fn is_result(folder: &Path) -> bool {
+    let test = folder.parent().and_then(Path::file_name).unwrap_or_default();
+    is_run(folder)
+        || folder.join("crash.json").is_file()
+        || test.to_string_lossy().ends_with("-crash") && folder.join(super::origin::FILE).is_file()
+}
+
+/// Like [`runs_below`], with the directories of `crash`.
+pub(crate) fn results_below(folder: &Path) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    walk(folder, DEPTH, is_result, &mut found);
     found
 }
 
 /// Links are not followed: each run is found once, and none outside.
-fn walk(folder: &Path, depth: usize, found: &mut Vec<PathBuf>) {
+fn walk(folder: &Path, depth: usize, is_wanted: fn(&Path) -> bool, found: &mut Vec<PathBuf>) {
     if found.len() >= MOST {
         return;
     }
-    if is_run(folder) {
+    if is_wanted(folder) {
         found.push(folder.to_owned());
     } else if depth > 0 {
         for below in folders(folder).iter().rev() {
-            walk(below, depth - 1, found);
+            walk(below, depth - 1, is_wanted, found);
         }
     }
 }
