@@ -16,6 +16,7 @@ use crate::system::node::RawNode;
 use crate::system::program::ClientProgram;
 use crate::system::role::Role;
 use crate::system::scope::Scope;
+use crate::system::tls::Tls;
 use crate::system::workloads::WorkloadProgram;
 use crate::system::{
     Clients, DriverKind, Durability, DurationRange, LeaderProbe, Login, Operation, Ready, StateProbe, System,
@@ -94,6 +95,8 @@ pub(in crate::system) struct RawSystem {
     grpc: Option<Protos>,
     #[serde(default)]
     login: Login,
+    #[serde(default)]
+    tls: Tls,
     #[serde(default)]
     packages: Vec<String>,
     #[serde(default)]
@@ -197,6 +200,7 @@ impl From<RawSystem> for SystemSpec {
                 durability: raw.durability,
                 disk: raw.disk,
             },
+            tls: raw.tls,
             scope: raw.scope,
             known_bugs: raw.known_bug,
             external: raw.external,

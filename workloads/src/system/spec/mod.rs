@@ -15,6 +15,7 @@ use super::membership::{MemberCall, MemberRequest};
 use super::problem::{self, Problem};
 use super::program::{self, ClientProgram};
 use super::scope::Scope;
+use super::tls::Tls;
 use super::workloads::WorkloadProgram;
 use super::{DriverKind, Operation, System, SystemError, check, embedded, shipped};
 pub(crate) use file::{CONSISTENCY_MODEL, Revisions};
@@ -37,6 +38,8 @@ pub(crate) struct SystemSpec {
     pub(crate) grpc: Option<Protos>,
     /// Roles, shell commands and the file's own faults.
     pub(crate) deployment: Deployment,
+    /// The `[tls]` table.
+    pub(crate) tls: Tls,
     /// The `[scope]` table.
     pub(crate) scope: Scope,
     /// The `[[known_bug]]` tables.
@@ -89,6 +92,9 @@ impl SystemSpec {
         if let (Some(here), Some(identity)) = (&system.here, &mut system.login.identity) {
             *identity = identity.from_folder(here);
         }
+        if let (Some(here), Some(ca)) = (&system.here, &mut spec.tls.ca) {
+            *ca = here.join(&ca);
+        }
         system.file = path.canonicalize().ok().filter(|_| !spec.is_piped);
         Ok(spec)
     }
@@ -137,6 +143,7 @@ impl SystemSpec {
         if let Some(replica) = &self.replica {
             check::check_replica(system, replica, is_program)?;
         }
+        self.tls.check(system.driver, is_program)?;
         self.scope.check(&self.deployment)?;
         grpc::check(
             system,
@@ -182,6 +189,7 @@ impl SystemSpec {
             client: None,
             grpc: None,
             deployment: Deployment::default(),
+            tls: Tls::default(),
             scope: Scope::default(),
             known_bugs: Vec::new(),
             replica: None,
