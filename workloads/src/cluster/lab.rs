@@ -205,7 +205,10 @@ fn processes(
 ) -> Result<NodeExtras> {
     let mut extras = NodeExtras::default();
     extras.prepare_within = plan.start.system.ready_within();
-    extras.disk_rules = plan.start.system.defaults.disk;
+    let defaults = &plan.start.system.defaults;
+    extras.disk_rules = defaults.disk;
+    lab::internal::set_atomic_write(&mut extras, defaults.atomic_write);
+    lab::internal::spare_files(&mut extras, Vec::from_iter(defaults.spare.clone()));
     for part in parts(plan, deployment, place, bound) {
         let fill = |(name, value): (&String, &Template)| (name.into(), value.fill(&part.bound).into());
         let mut env: Vec<(OsString, OsString)> = plan
