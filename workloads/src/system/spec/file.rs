@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use nemesis::disk::Rules;
+use nemesis::disk::internal::AtomicWrite;
 use serde::{Deserialize, Serialize};
 
 use super::SystemSpec;
@@ -35,6 +36,9 @@ pub(crate) struct RunDefaults {
     pub(crate) durability: Durability,
     /// The rules of the simulated disk.
     pub(crate) disk: Rules,
+    pub(crate) atomic_write: AtomicWrite,
+    /// The files that power failures leave as they are. Only `--spare` sets it.
+    pub(crate) spare: Option<nemesis::fault::FilePattern>,
 }
 
 /// The values of `revisions`: the scope within which revisions are unique and increasing.
@@ -109,6 +113,8 @@ pub(in crate::system) struct RawSystem {
     #[serde(default)]
     disk: Rules,
     #[serde(default)]
+    atomic_write: AtomicWrite,
+    #[serde(default)]
     scope: Scope,
     #[serde(default)]
     known_bug: Vec<KnownBug>,
@@ -157,6 +163,7 @@ pub(in crate::system) struct RawVariant {
     recovery: Option<DurationRange>,
     durability: Option<Durability>,
     disk: Option<Rules>,
+    atomic_write: Option<AtomicWrite>,
     scope: Option<Scope>,
     #[serde(default)]
     params: BTreeMap<String, String>,
@@ -185,6 +192,8 @@ impl From<RawSystem> for SystemSpec {
                 recovery: variant.recovery.or(raw.recovery),
                 durability: variant.durability.unwrap_or(raw.durability),
                 disk: variant.disk.unwrap_or(raw.disk),
+                atomic_write: variant.atomic_write.unwrap_or(raw.atomic_write),
+                spare: None,
             };
             (defaults, variant.scope.as_ref().unwrap_or(&raw.scope).clone())
         };
@@ -199,6 +208,8 @@ impl From<RawSystem> for SystemSpec {
                 recovery: raw.recovery,
                 durability: raw.durability,
                 disk: raw.disk,
+                atomic_write: raw.atomic_write,
+                spare: None,
             },
             tls: raw.tls,
             scope: raw.scope,
