@@ -1,0 +1,133 @@
+//! Detects nodes that exit by themselves, and decides whether a fault explains it.
+
+use super::{DiskState, KILLED, LAST_WORDS, Nemesis};
+use crate::fault::node::{EndStatus, NodeId, NodeState};
+use crate::fault::probe::Probe;
+use crate::fault::record::Record;
+
+impl Nemesis {
+    /// Reports nodes that exited on their own. An exit that a disk fault explains is not a crash, and the next
+    /// enforcement restarts that node.
+    pub(super) fn notice_crashes(&mut self) {
+        for node in self.backend.nodes().to_vec() {
+            // Ignore a node that is being replaced. It may exit when a lagging member still takes it
+            // for its removed predecessor.
+            if self.is_outside(&node) {
+                continue;
+            }
+            match self.backend.state(&node) {
+                Ok(state @ NodeState::Dead { asked: false, .. })
+                    if self.held.get(&node).is_none_or(|held| held.is_alive()) =>
+                {
+                    self.notice_death(&node, state);
+                }
+                Ok(state) if state.is_alive() && self.is_to_be_dead(&node) => self.kill_again(&node),
+                Ok(NodeState::Running) => {
+                    self.crashed.remove(&node);
+                    self.ended.remove(&node);
+                    // If a killed node runs again and no fault applies to it, stop holding it, so that a later exit
+                    // counts as a crash. A paused node stays held, because it may only seem to run.
+                    let was_dead = self.held.get(&node).is_some_and(|state| !state.is_alive());
+                    if was_dead && self.desired_state(&node).is_none() {
+                        self.held.remove(&node);
+                    }
+                    // The node has survived its disk fault. Expire the entry only when the node is seen
+                    // running: one that is found dead may have exited at any time since the last check.
+                    if self
+                        .repaired_disks
+                        .get(&node)
+                        .is_some_and(|at| at.elapsed() >= LAST_WORDS)
+                    {
+                        self.repaired_disks.remove(&node);
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Reports a node's unrequested exit, unless it was already reported.
+    pub(super) fn notice_death(&mut self, node: &NodeId, state: NodeState) {
+        let NodeState::Dead { asked: false, status } = state else {
+            return;
+        };
+        if self.crashed.contains_key(node) || self.is_outside(node) || self.dependencies.is_outside(node) {
+            return;
+        }
+        let node = node.clone();
+        if let Some((reason, certain)) = self.reason_to_end(&node, status) {
+            self.held.entry(node.clone()).or_insert(KILLED);
+            // A node that exited while paused is still held as paused, so every check gets here. Report it once.
+            if !self.ended.insert(node.clone()) {
+                return;
+            }
+            let lacks_dependency = self.lacks_dependency(&node);
+            self.dependencies.note_exit(&node, lacks_dependency);
+            let reason = reason.to_owned();
+            self.notify(&Record::Ended {
+                node,
+                status,
+                reason,
+                certain,
+            });
+            return;
+        }
+        self.crashed.insert(node.clone(), state);
+        self.notify(&Record::Crashed { node, status });
+    }
+
+    /// Whether the node was killed by a fault that still requires it to be dead.
+    fn is_to_be_dead(&self, node: &NodeId) -> bool {
+        let is_dead = |state: &NodeState| !state.is_alive();
+        self.held.get(node).is_some_and(is_dead) && self.desired_state(node).as_ref().is_some_and(is_dead)
+    }
+
+    /// Kills a node that something else restarted during a kill fault.
+    fn kill_again(&mut self, node: &NodeId) {
+        let seen = "it was restarted during a kill fault; disable automatic restarts, for example by systemd";
+        for active in &mut self.active {
+            if active.entry.effect.processes.contains_key(node) {
+                active.later.push(Probe::trial(node, seen, false));
+            }
+        }
+        self.trouble(format!("{node}: {seen}"));
+        if let Err(error) = self.backend.kill(node) {
+            self.trouble(format!("could not kill {node} again: {error}"));
+        }
+    }
+
+    /// The fault that allows a node to exit, if any, and whether it is certainly the cause. Damaged files are never a
+    /// certain cause, because the node may read them at any time, or never.
+    fn reason_to_end(&self, node: &NodeId, status: Option<EndStatus>) -> Option<(&'static str, bool)> {
+        // A panic, an abort or a fatal signal is not a deliberate exit. Some exit codes are ambiguous: a Go panic, for
+        // example, exits with 2.
+        let broke = match status {
+            Some(EndStatus::Exited(code)) => matches!(code, 101 | 129..=192),
+            Some(EndStatus::Signaled(_)) => true,
+            None => false,
+        };
+        let may_have_panicked = matches!(status, Some(EndStatus::Exited(2 | 255)));
+        if self.stalled.contains(node)
+            && (self.has_failing_disk(node) || self.repaired_disks.contains_key(node))
+        {
+            // Some systems exit by design when their disk stalls.
+            Some(("its fsyncs were held", false))
+        } else if self.has_failing_disk(node) {
+            Some(("a disk fault is active", true))
+        } else if self.repaired_disks.contains_key(node) {
+            Some(("a disk fault had just ended", true))
+        } else if self.is_removed(node) && !broke {
+            Some(("it was removed from the cluster", !may_have_panicked))
+        } else if self.lacks_dependency(node) && !broke {
+            Some(("a dependency was unavailable", !may_have_panicked))
+        } else if self.damaged.contains(node) {
+            Some(("its files were damaged", false))
+        } else {
+            None
+        }
+    }
+
+    pub(super) fn has_failing_disk(&self, node: &NodeId) -> bool {
+        self.disks.get(node).is_some_and(DiskState::may_end_its_node)
+    }
+}
