@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 use crate::fault::link::Link;
 use crate::fault::node::{NodeId, NodeState};
 
+/// How the probe of a graceful stop begins if the node did not exit in time.
+pub(crate) const FORCED_STOP: &str = "it needed SIGKILL";
+
 /// One observation.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "probe", rename_all = "lowercase")]

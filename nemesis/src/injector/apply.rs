@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use super::action::PendingAction;
 use super::{Active, KILLED, Nemesis, NemesisError, millis, since_1970_ms};
 use crate::fault::effect::{Effect, ProcessChange};
 use crate::fault::node::NodeId;
@@ -18,13 +19,13 @@ impl Nemesis {
     /// # Errors
     /// A [`NemesisError`]; the fault is then not active.
     pub fn inject(&mut self, fault: &FaultSpec, lasting: Option<Duration>) -> Result<Applied, NemesisError> {
+        if fault.kind.action().is_some() && fault.trigger.is_none() {
+            return PendingAction::prepare(self, fault)?.perform().finish(self);
+        }
         let instances = self.notice_removals()?;
         // Detect crashes first, so that they are not mistaken for kills by this fault.
         self.notice_crashes();
-        if let (FaultKind::Action { name, target }, None) = (&fault.kind, &fault.trigger) {
-            self.dependencies.note_action();
-            return self.act(fault, name, target);
-        }
+
         self.require_running(&fault.kind)?;
         let kind = self.narrow(fault)?;
         let (effect, description) = self.effect_for(&kind)?;

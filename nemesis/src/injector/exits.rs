@@ -5,6 +5,17 @@ use crate::fault::node::{EndStatus, NodeId, NodeState};
 use crate::fault::probe::Probe;
 use crate::fault::record::Record;
 
+/// Whether a node that has just exited with this status logged a panic.
+pub(super) type PanicDetector = Box<dyn Fn(&NodeId, Option<EndStatus>) -> bool + Send>;
+
+/// Lets `nemesis` recognize the panics that an exit status does not show.
+pub fn detect_panics(
+    nemesis: &mut Nemesis,
+    detector: impl Fn(&NodeId, Option<EndStatus>) -> bool + Send + 'static,
+) {
+    nemesis.has_panicked = Box::new(detector);
+}
+
 impl Nemesis {
     /// Reports nodes that exited on their own. An exit that a disk fault explains is not a crash, and the next
     /// enforcement restarts that node.
@@ -76,6 +87,21 @@ impl Nemesis {
         self.notify(&Record::Crashed { node, status });
     }
 
+    /// Reports a crash if a node that is being replaced panicked at its removal. Its other exits are expected.
+    pub(super) fn notice_panic(&mut self, node: &NodeId) {
+        if let Ok(NodeState::Dead { asked: false, status }) = self.backend.state(node)
+            && !self.crashed.contains_key(node)
+            && !self.ended.contains(node)
+            && self.reason_to_end(node, status).is_none()
+            && (self.has_panicked)(node, status)
+        {
+            self.notify(&Record::Crashed {
+                node: node.clone(),
+                status,
+            });
+        }
+    }
+
     /// Whether the node was killed by a fault that still requires it to be dead.
     fn is_to_be_dead(&self, node: &NodeId) -> bool {
         let is_dead = |state: &NodeState| !state.is_alive();
@@ -116,7 +142,7 @@ impl Nemesis {
             Some(("a disk fault is active", true))
         } else if self.repaired_disks.contains_key(node) {
             Some(("a disk fault had just ended", true))
-        } else if self.is_removed(node) && !broke {
+        } else if self.is_removed(node) && !broke && !(self.has_panicked)(node, status) {
             Some(("it was removed from the cluster", !may_have_panicked))
         } else if self.lacks_dependency(node) && !broke {
             Some(("a dependency was unavailable", !may_have_panicked))

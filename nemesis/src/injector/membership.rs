@@ -119,7 +119,9 @@ impl Nemesis {
 
     /// Wipes a removed node's data, restarts it and adds it to the cluster.
     fn make_new(&mut self, node: &NodeId) -> Result<Result<String, String>, NemesisError> {
-        self.outside.insert(node.clone());
+        if self.outside.insert(node.clone()) {
+            self.notice_panic(node);
+        }
         self.backend.kill(node)?;
         // An earlier request to add the node may have succeeded despite a timeout. Never wipe a member: it would forget
         // its votes and could vote twice, which is not the requested fault.

@@ -1,12 +1,12 @@
 //! The fault injector, [`Nemesis`]: journals, applies, verifies and undoes faults.
 
-mod action;
+pub(crate) mod action;
 mod apply;
 mod clients;
 mod dependencies;
 mod election;
 mod enforce;
-mod exits;
+pub(crate) mod exits;
 mod inherited;
 mod instances;
 pub(crate) mod journal;
@@ -17,7 +17,7 @@ mod released;
 mod resolve;
 pub(crate) mod ticker;
 mod undo;
-mod versions;
+pub(crate) mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -136,6 +136,7 @@ pub struct Nemesis {
     observers: Vec<Observer>,
     loss_observers: Vec<losses::LossObserver>,
     actions: BTreeMap<String, action::Action>,
+    has_panicked: exits::PanicDetector,
     /// The proxies through which clients reach the nodes.
     proxies: BTreeMap<NodeId, Proxy>,
     dependencies: dependencies::Dependencies,
@@ -245,6 +246,7 @@ impl Nemesis {
             observers: Vec::new(),
             loss_observers: Vec::new(),
             actions: BTreeMap::new(),
+            has_panicked: Box::new(|_, _| false),
             proxies: BTreeMap::new(),
             dependencies: dependencies::Dependencies::default(),
             over: Arc::default(),

@@ -4,8 +4,13 @@ use super::{KILLED, Nemesis, NemesisError};
 use crate::backend::{BackendError, Unsupported};
 use crate::fault::FaultKind;
 use crate::fault::node::NodeId;
-use crate::fault::probe::Probe;
+use crate::fault::probe::{FORCED_STOP, Probe};
 use crate::fault::target::Target;
+
+/// Whether `probe` is that of a graceful stop which ended in SIGKILL.
+pub fn is_forced_stop(probe: &Probe) -> bool {
+    matches!(probe, Probe::Trial { seen, .. } if seen.starts_with(FORCED_STOP))
+}
 
 impl Nemesis {
     /// Checks that nodes can be stopped gracefully, and have at least this many versions.

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use checker::history::{Event, Nanos, Value};
+use checker::history::{Event, History, Nanos, Value};
 use nemesis::{FaultSpec, Record};
 use serde::{Deserialize, Serialize};
 
@@ -115,6 +115,8 @@ pub(crate) enum Note {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         no_leader: bool,
     },
+    /// A fault that the user named was not completed when the load ended.
+    Incomplete { why: String },
     /// A node's reported role or term changed.
     Standing(Standing),
     /// Every node is ready again after a fault.
@@ -145,6 +147,17 @@ pub(crate) enum Note {
 }
 
 impl Note {
+    /// The reasons of a history's [`Note::Incomplete`] events. Each makes the run inconclusive.
+    pub(crate) fn incomplete_faults(history: &History) -> impl Iterator<Item = String> {
+        history
+            .nemesis_events()
+            .iter()
+            .filter_map(|event| match Entry::of(event) {
+                Entry::Note(Self::Incomplete { why }) => Some(why),
+                _ => None,
+            })
+    }
+
     /// Records the note as an event called `f`.
     pub(crate) fn record(&self, recorder: &Recorder, f: &str) -> Nanos {
         recorder.nemesis(f, serde_json::to_value(self).expect("a note is plain data"))

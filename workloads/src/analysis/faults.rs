@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use checker::history::Nanos;
 use nemesis::backend::kubernetes::DELETE_POD;
 use nemesis::effect::Effect;
+use nemesis::internal::is_forced_stop;
 use nemesis::probe::Probe;
 use nemesis::{Applied, FaultId, FaultSpec, Record};
 use serde::Serialize;
@@ -57,6 +58,8 @@ pub(crate) struct Interval {
     /// The fault and the reason, if it was not applied.
     pub(super) skipped: Option<String>,
     pub(super) action: Option<Action>,
+    /// The probes of the nodes whose graceful stop ended in SIGKILL.
+    forced: Vec<String>,
 }
 
 /// An operator's action, and the nodes on which it succeeded.
@@ -77,7 +80,7 @@ pub(crate) struct FaultLog {
 }
 
 impl FaultLog {
-    /// Reads the next nemesis event. Returns the fault that it injects or heals.
+    /// Reads the next nemesis event. Returns the fault that it injects or heals, unless later faults overtook it.
     pub(crate) fn read(&mut self, at: Nanos, entry: &Entry) -> Option<&Interval> {
         match entry {
             Entry::Record(Record::Applied(applied)) => {
@@ -85,8 +88,11 @@ impl FaultLog {
                     self.active.insert(applied.id, self.intervals.len());
                 }
                 let interval = Interval::applied(self.begun.take(), at, applied);
-                self.push(interval);
-                return self.intervals.last();
+                let place = self.push(interval);
+                return self
+                    .intervals
+                    .last()
+                    .filter(|_| place + 1 == self.intervals.len());
             }
             Entry::Record(Record::Undone(undone)) => {
                 let interval = &mut self.intervals[self.active.remove(&undone.id)?];
@@ -108,15 +114,54 @@ impl FaultLog {
         None
     }
 
-    fn push(&mut self, mut interval: Interval) {
+    /// Adds a fault, and returns its index.
+    fn push(&mut self, mut interval: Interval) -> usize {
         if let Some((family, why)) = self.trigger.take() {
             interval.record.family = family;
             interval.record.description += &format!(", because {why}");
         }
-        self.intervals.push(interval);
+        // An action is recorded when it ends, after the faults that started while it ran.
+        let is_later =
+            |other: &&Interval| interval.action.is_some() && other.record.from_ns > interval.record.from_ns;
+        let place = self.intervals.len() - self.intervals.iter().rev().take_while(is_later).count();
+        let later = place..self.intervals.len();
+        self.active
+            .values_mut()
+            .filter(|at| later.contains(at))
+            .for_each(|at| *at += 1);
+        self.intervals.insert(place, interval);
+        place
     }
 
-    /// Every fault so far, in the order of the history.
+    /// Lines for a run's summary: the stops that needed SIGKILL, and the versions of `nodes` if any changed.
+    pub(super) fn stop_summary(&self, nodes: &[String]) -> Vec<String> {
+        let forced: Vec<&String> = self.intervals.iter().flat_map(|fault| &fault.forced).collect();
+        let mut lines = Vec::from_iter(
+            forced
+                .first()
+                .map(|first| format!("Forced stops: {} (the first of {first})", forced.len())),
+        );
+        let count = |kind: &str, node: &str| {
+            let faults = self.intervals.iter().filter(|fault| fault.record.kind == kind);
+            faults
+                .flat_map(|fault| fault.effect.processes.keys())
+                .filter(|it| it.as_str() == node)
+                .count()
+        };
+        if nodes.iter().any(|node| count("upgrade", node) > 0) {
+            let each = nodes.iter().map(|node| {
+                format!(
+                    "{node} {} up, {} down",
+                    count("upgrade", node),
+                    count("downgrade", node)
+                )
+            });
+            lines.push(format!("Version changes: {}", Vec::from_iter(each).join("; ")));
+        }
+        lines
+    }
+
+    /// Every fault so far, in the order in which they started.
     pub(super) fn intervals(&self) -> &[Interval] {
         &self.intervals
     }
@@ -139,6 +184,8 @@ impl Interval {
         // the time that it took.
         let injected = Nanos(at.0.saturating_sub(applied.took_ms.saturating_mul(1_000_000)));
         let fault = FaultSpec::from(&applied.fault);
+        // If actions overlap, the last `Begin` note may be that of a later one.
+        let begun = begun.filter(|begun| fault.kind.action().is_none() || *begun < injected);
         Self {
             record: FaultRecord {
                 kind: fault.kind.name().to_owned(),
@@ -155,6 +202,12 @@ impl Interval {
             effect: applied.effect.clone(),
             confirmed: at,
             instant: applied.over,
+            forced: applied
+                .seen
+                .iter()
+                .filter(|probe| is_forced_stop(probe))
+                .map(ToString::to_string)
+                .collect(),
             skipped: (applied.idle).then(|| format!("{fault} (its nodes were already down)")),
             action: fault.kind.action().map(|name| Action {
                 name: name.to_owned(),
@@ -182,6 +235,7 @@ impl Interval {
             instant: true,
             skipped: Some(format!("{fault} ({why})")),
             action: None,
+            forced: Vec::new(),
         }
     }
 }

@@ -61,23 +61,17 @@ fn failed_assertions(history: &History) -> impl Iterator<Item = Incident> {
 }
 
 fn crash(history: &History, node: &str, how: &str, last_line: Option<String>) -> Incident {
-    let last_line = last_line.map_or_else(String::new, |line| format!("; {line}"));
-    let sentence = format!("{node} exited unexpectedly ({how}){last_line}");
-    let times = history
-        .nemesis_events()
-        .iter()
-        .filter_map(|event| match Entry::of(event) {
-            Entry::Record(Record::Crashed {
-                node: crashed,
-                status,
-            }) => {
-                let same =
-                    crashed.to_string() == node && status.is_none_or(|status| status.to_string() == how);
-                same.then(|| (event.time, sentence.clone()))
-            }
-            _ => None,
-        });
-    let facts = times.take(1).collect();
+    let event = history.nemesis_events().iter().find(|event| {
+        matches!(Entry::of(event), Entry::Record(Record::Crashed { node: crashed, status })
+            if crashed.as_str() == node && status.is_none_or(|status| status.to_string() == how))
+    });
+    // Prefer the quote taken at the crash: the log also has the output of earlier and later processes.
+    let quote = event.and_then(|event| Some(event.value.to_json()["quote"].as_str()?.to_owned()));
+    let quote = quote
+        .or(last_line)
+        .map_or_else(String::new, |line| format!("; {line}"));
+    let sentence = format!("{node} exited unexpectedly ({how}){quote}");
+    let facts = Vec::from_iter(event.map(|event| (event.time, sentence.clone())));
     Incident::new("crash", format!("Node {node} crashed"), sentence, facts)
 }
 

@@ -12,7 +12,7 @@ use super::shell::Script;
 use crate::client::Client;
 use crate::system::{Bindings, CustomKind, Member, SystemSpec};
 
-/// How long an action's shell command may take. No other fault is applied or undone meanwhile.
+/// How long an action's shell command may take.
 const SHELL_LIMIT: Duration = Duration::from_secs(10);
 
 /// The runtime and the client that actions use, which exist only once the cluster is ready.

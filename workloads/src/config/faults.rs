@@ -15,11 +15,12 @@ use nemesis::target::Target;
 use nemesis::{Ability, FaultKind, FaultSpec, NodeId};
 
 use super::triggers::holds_fsyncs;
-use super::{ClusterKind, RunArgs};
+use super::{ClusterKind, RunArgs, Settings};
 use crate::analysis::SKIPPED;
 use crate::cluster::ClusterSpec;
 use crate::cluster::kubernetes::pod_deletion;
 use crate::system::{Bindings, Dependency, Deployment, DriverKind, Durability, System, SystemSpec, nearest};
+use crate::workload::Workload;
 
 /// The default faults. A run uses those that its cluster supports, together with those of the system file. In
 /// measurements, these catch the most planted bugs in the least time (docs/evidence.md). They target leaders, and are
@@ -106,11 +107,45 @@ pub(super) fn planned(path: &Path, load: Option<Duration>) -> Result<(PathBuf, F
 
 /// The default faults for this run, and the reasons for those that are skipped.
 pub(super) fn usual(args: &RunArgs, system: &SystemSpec, spec: &ClusterSpec) -> (Vec<String>, Vec<LeftOut>) {
-    let (cluster, nodes) = (args.cluster, usize::from(args.nodes));
+    standard_set(args.workload, args.cluster, args.nodes.into(), system, spec)
+}
+
+impl Settings {
+    /// Each name in `--nemesis`, with the faults that it stands for. Empty for the standard set, even if it is spelled out,
+    /// as it is for the runs of a campaign.
+    pub(crate) fn named_faults(&self) -> Result<Vec<(String, Vec<FaultSpec>)>> {
+        if self.nemesis.is_empty() {
+            return Ok(Vec::new());
+        }
+        let (system, nodes) = (&self.system, self.nodes);
+        let spec = self.placement.spec(self.cluster, self.net, system)?;
+        if self.nemesis == standard_set(self.workload, self.cluster, nodes, system, &spec).0 {
+            return Ok(Vec::new());
+        }
+        let (dependencies, mut remaining) = (spec.dependencies(system, nodes), self.families.iter());
+        let named = self.nemesis.iter().filter_map(|name| {
+            let count = families(std::slice::from_ref(name), system, nodes, &dependencies)
+                .ok()?
+                .0
+                .len();
+            let faults: Vec<FaultSpec> = remaining.by_ref().take(count).flatten().cloned().collect();
+            (!faults.is_empty()).then(|| (name.clone(), faults))
+        });
+        Ok(named.collect())
+    }
+}
+
+fn standard_set(
+    workload: &Workload,
+    cluster: ClusterKind,
+    nodes: usize,
+    system: &SystemSpec,
+    spec: &ClusterSpec,
+) -> (Vec<String>, Vec<LeftOut>) {
     let leaderless = !can_find_leader(system);
     let at_leaders =
         |name: &str| specs_named(name).is_some_and(|faults| faults.iter().all(FaultSpec::needs_leader));
-    let mut names = match args.workload.faults {
+    let mut names = match workload.faults {
         Some(names) => names.to_vec(),
         None if !matches!(spec, ClusterSpec::Lab(_)) => DEFAULT_FAULTS.to_vec(),
         None => {

@@ -24,7 +24,7 @@ use super::signals::Signals;
 use super::suspicion;
 use crate::analysis::consistency;
 use crate::analysis::findings::CheckedRun;
-use crate::analysis::{Conduct, Coverage, Diagnosis, Finding, Plan, Role, diagnose, doubts, incidents};
+use crate::analysis::{Conduct, Coverage, Diagnosis, Finding, Note, Plan, Role, diagnose, doubts, incidents};
 use crate::finding::{self, KnownBug};
 use crate::record::folder::write_whole;
 use crate::record::results::{Validity, Violation};
@@ -189,6 +189,7 @@ fn assess(
     let mut anomalies: Vec<Finding> = incidents.into_iter().map(|incident| incident.finding).collect();
 
     let mut doubts = doubts(&conduct, &coverage.adjust(&metadata.plan));
+    doubts.extend(Note::incomplete_faults(history));
     doubts.extend(coverage.doubt().filter(|_| conduct.cut_short.is_none()));
     // List a failure to recover first, since it explains missing operations and faults. List it last if a node exited
     // or the run was cut short, since that explains more.
@@ -267,11 +268,13 @@ fn assess(
 }
 
 fn print(brief: &Brief, outcome: RunOutcome, assessment: &Assessment) {
-    nemesis::say!("");
-    for line in brief.lines() {
-        nemesis::say!("{}", one_line(&line));
+    let verdict = Vec::from_iter(brief.lines().iter().map(|line| one_line(line).to_string())).join("\n");
+    let coverage = assessment.coverage.summary().join("\n");
+    match outcome {
+        // End with the next command.
+        RunOutcome::Invalid => nemesis::say!("\n{coverage}\n\n{verdict}"),
+        RunOutcome::Valid | RunOutcome::Unknown => nemesis::say!("\n{verdict}\n\n{coverage}"),
     }
-    nemesis::say!("\n{}", assessment.coverage.summary().join("\n"));
     let again = &assessment.metadata.again;
     if !again.is_empty() && outcome != RunOutcome::Valid && assessment.details.follow_up.replay.is_none() {
         nemesis::say!("reproduce with: {again}");
@@ -452,24 +455,28 @@ pub(super) fn report_is_in(folder: &Path) {
 fn run_info(dir: &Path, history: &History, assessment: &Assessment) -> RunInfo {
     let Assessment {
         metadata,
-        analysis,
         conduct,
+        details,
         ..
     } = assessment;
     let header = history.header();
     let started = header.started.clone().unwrap_or_default();
-    let window = violation(analysis).and_then(|(from, to)| {
-        let zero: jiff::Timestamp = started.parse().ok()?;
-        let at = |nanos: Nanos| {
-            zero.checked_add(jiff::SignedDuration::from_nanos(
-                nanos.0.min(i64::MAX as u64) as i64
+    let window = details
+        .diagnosis
+        .as_ref()
+        .map(|it| it.failure)
+        .and_then(|(from, to)| {
+            let zero: jiff::Timestamp = started.parse().ok()?;
+            let at = |nanos: Nanos| {
+                zero.checked_add(jiff::SignedDuration::from_nanos(
+                    nanos.0.min(i64::MAX as u64) as i64
+                ))
+            };
+            Some((
+                at(from).ok()?.checked_sub(LOG_WINDOW).ok()?,
+                at(to).ok()?.checked_add(LOG_WINDOW).ok()?,
             ))
-        };
-        Some((
-            at(from).ok()?.checked_sub(LOG_WINDOW).ok()?,
-            at(to).ok()?.checked_add(LOG_WINDOW).ok()?,
-        ))
-    });
+        });
     let nodes = header.nodes.iter().enumerate().map(|(place, name)| NodeReport {
         name: name.clone(),
         address: metadata.addresses.get(place).cloned().unwrap_or_default(),

@@ -4,12 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use checker::history::Nanos;
-use nemesis::{FaultId, Nemesis, Record};
+use nemesis::internal::{detect_panics, is_forced_stop};
+use nemesis::{FaultId, Nemesis, NodeId, Record};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use super::exit_log::ExitLog;
 use super::progress::Live;
 use crate::analysis::{DiskLoss, Note};
+use crate::cluster::Member;
 use crate::record::recorder::Recorder;
 
 /// Records what the nemesis does, whether the schedule or a user of the `nemesis` command requested it.
@@ -41,9 +44,16 @@ impl Watch {
     }
 
     /// Subscribes to the records and disk losses of `nemesis`.
-    pub(super) fn over(&self, nemesis: &mut Nemesis) {
+    pub(super) fn over(&self, nemesis: &mut Nemesis, members: &[Member]) {
+        let members = members.to_vec();
+        let log_of =
+            move |node: &NodeId| ExitLog::read(members.iter().find(|it| it.id == *node)?.log.as_ref()?);
+        let read = log_of.clone();
+        detect_panics(nemesis, move |node, status| {
+            read(node).is_some_and(|log| log.has_panicked(status))
+        });
         let watch = self.clone();
-        nemesis.observe(move |record| watch.notice(record));
+        nemesis.observe(move |record| watch.notice(record, &log_of));
         let recorder = self.recorder.clone();
         nemesis.observe_losses(move |node, files, unmodelled| {
             let loss = DiskLoss::new(node, files, unmodelled, recorder.instant(Nanos(0)));
@@ -51,8 +61,13 @@ impl Watch {
         });
     }
 
-    fn notice(&self, record: &Record) {
-        let value = serde_json::to_value(record).expect("a record is plain data");
+    fn notice(&self, record: &Record, log_of: impl Fn(&NodeId) -> Option<ExitLog>) {
+        let mut value = serde_json::to_value(record).expect("a record is plain data");
+        if let Record::Crashed { node, .. } = record
+            && let Some(log) = log_of(node)
+        {
+            value["quote"] = log.quote().into();
+        }
         let f = match record {
             Record::Applied(applied) => applied.fault.name(),
             Record::Undone(undone) => undone.fault.name(),
@@ -63,7 +78,10 @@ impl Watch {
         let now = self.recorder.nemesis(f, value);
         let line = match record {
             Record::Applied(applied) => {
-                format!("{}: {}{}", applied.fault, applied.description, applied.doubt())
+                let mut line = format!("{}: {}{}", applied.fault, applied.description, applied.doubt());
+                let forced = applied.seen.iter().filter(|probe| is_forced_stop(probe));
+                line.extend(forced.map(|probe| format!(" ({probe})")));
+                line
             }
             Record::Undone(undone) => {
                 let doubt = if undone.healed { "" } else { "  (NOT healed)" };

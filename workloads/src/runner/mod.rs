@@ -13,6 +13,7 @@ pub mod bench;
 mod checks;
 mod driver;
 mod events;
+pub(crate) mod exit_log;
 mod faults;
 mod file_limit;
 mod follow_up;
@@ -20,6 +21,7 @@ mod held_fsync;
 mod json;
 mod leader_probe;
 mod log_tail;
+mod named;
 mod node_data;
 mod node_logs;
 mod observer;
@@ -69,6 +71,7 @@ use assertions::Assertions;
 use driver::Driver;
 use events::Events;
 use faults::Watch;
+use named::NamedFaults;
 use observer::Observer;
 use pacing::{Pacing, Topology};
 use progress::{Live, Tally};
@@ -126,6 +129,7 @@ pub(crate) fn execute(config: &Settings) -> Result<u8> {
     let owner = std::process::id();
     file_limit::make_room(config.concurrency)?;
     let mut provisioner = config.provisioner()?;
+    let named = config.named_faults()?;
     provisioner.enter()?;
     file_limit::reserve(config.concurrency)?;
     let dir = RunDir::create(&config.store, &config.test_name(), jiff::Timestamp::now())?;
@@ -173,6 +177,7 @@ pub(crate) fn execute(config: &Settings) -> Result<u8> {
                 cluster: &cluster,
                 dir: &dir,
                 schedule: &schedule,
+                named,
                 launched,
             };
             runtime.block_on(run.go(&signals, &live))
@@ -220,6 +225,7 @@ struct Run<'a> {
     cluster: &'a Cluster,
     dir: &'a RunDir,
     schedule: &'a Schedule,
+    named: Vec<(String, Vec<nemesis::FaultSpec>)>,
     /// When the cluster was started.
     launched: Instant,
 }
@@ -405,7 +411,7 @@ impl Run<'_> {
         let recorder = Recorder::create(&self.dir.join("history.jsonl"), &header, Some(judge.events))?;
         let recorder = Arc::new(recorder);
         let faults = Watch::new(recorder.clone(), live.clone(), stop_early.clone());
-        faults.over(&mut self.cluster.nemesis.lock());
+        faults.over(&mut self.cluster.nemesis.lock(), &self.cluster.members);
         let nodes = self.cluster.members.iter().map(|member| member.id.to_string());
         Ok(Recording {
             assertions: Assertions::follow(self.dir.path(), nodes, recorder.clone(), stop_early.clone()),
@@ -502,7 +508,11 @@ impl Run<'_> {
             recording.observer.clone(),
             self.schedule.clone(),
         );
-        Driver::new(context, pacing)
+        Driver::new(
+            context,
+            pacing,
+            NamedFaults::new(self.config, self.named.clone(), self.schedule),
+        )
     }
 
     /// Runs the load and the schedule of faults side by side. Returns the load, which knows what to read at the end.

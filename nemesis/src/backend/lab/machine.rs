@@ -26,7 +26,9 @@ use crate::backend::lab::clock::Clock;
 use crate::backend::lab::disk::{Disk, Interrupt};
 use crate::backend::lab::launch::{Launch, NodeExtras};
 use crate::fault::node::{EndStatus, NodeId, NodeState};
+use crate::fault::probe::FORCED_STOP;
 use crate::os::namespace::Namespace;
+use crate::os::node_log::mark_restart;
 use crate::os::process_tree::ProcessTree;
 
 /// How long a signal may take to have its effect.
@@ -165,6 +167,7 @@ impl Machine {
         if matches!(*process, Process::Alive(_)) {
             return Ok(());
         }
+        mark_restart(&self.spec.log);
         self.initialise(spawner)?;
         *self.asked.lock() = false;
         self.same_program()
@@ -393,7 +396,7 @@ impl Machine {
             self.version.store(version, Ordering::Relaxed);
         }
         Ok(match self.state()?.end_status() {
-            _ if !is_graceful => format!("it was killed {TIMEOUT:?} after SIGTERM"),
+            _ if !is_graceful => format!("{FORCED_STOP} {TIMEOUT:?} after SIGTERM"),
             Some(status) => format!("it exited with {status}"),
             None => "it exited".to_owned(),
         })

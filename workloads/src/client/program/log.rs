@@ -84,6 +84,9 @@ impl Source {
             let is_panic = cause.starts_with("panic: ") || cause.contains(" panicked at ");
             if !is_panic && text.starts_with(|first: char| !first.is_whitespace()) {
                 cause.replace_range(.., &text);
+            } else if is_panic && cause.ends_with(':') {
+                // Rust gives the message of a panic on the next line.
+                cause = format!("{cause} {}", text.trim_end_matches(':'));
             }
             if !self.log.line(&self.label, &text) {
                 discarded += 1;

@@ -108,6 +108,7 @@ impl Process {
     }
 
     fn spawn(&self) -> std::io::Result<Child> {
+        nemesis::internal::mark_restart(&self.start.log);
         let log = OpenOptions::new()
             .create(true)
             .append(true)

@@ -2,21 +2,22 @@
 //!
 //! A fault with a trigger waits for its event. Unless a plan is given, the driver provokes events that need a fault.
 
+mod actions;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use nemesis::effect::Effect;
 use nemesis::fault::{Event, Trigger};
 use nemesis::grudge::ShapeError;
 use nemesis::plan::FaultStep;
-use nemesis::probe::Probe;
-use nemesis::{Applied, FaultId, FaultPlan, FaultSpec, Nemesis, NemesisError, Record, Span};
+use nemesis::{Applied, FaultPlan, FaultSpec, Nemesis, NemesisError, Span};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::checks;
 use super::events::Events;
+use super::named::NamedFaults;
 use super::observer::Observer;
 use super::pacing::{Action, Ended, JUST_NOW, Pacing, SETTLE, whole_millis};
 use super::progress::Live;
@@ -56,6 +57,10 @@ pub(super) struct Driver<'a> {
     run: Context<'a>,
     pub(super) pacing: Pacing<'a>,
     waiting: Vec<Waiting>,
+    named: NamedFaults<'a>,
+    actions: Vec<actions::Running>,
+    /// The actions that failed, by index in `executed`.
+    failed: Vec<usize>,
     /// What was applied, and when.
     executed: Vec<FaultStep>,
     /// The triggered faults with their outcomes, by index in `executed`.
@@ -68,11 +73,14 @@ pub(super) struct Driver<'a> {
 }
 
 impl<'a> Driver<'a> {
-    pub(super) fn new(run: Context<'a>, pacing: Pacing<'a>) -> Self {
+    pub(super) fn new(run: Context<'a>, pacing: Pacing<'a>, named: NamedFaults<'a>) -> Self {
         Self {
             run,
             pacing,
             waiting: Vec::new(),
+            named,
+            actions: Vec::new(),
+            failed: Vec::new(),
             executed: Vec::new(),
             outcomes: Vec::new(),
             number: 0,
@@ -86,6 +94,13 @@ impl<'a> Driver<'a> {
     pub(super) async fn carry_out<F: Future<Output = bool>>(&mut self, ready: impl Fn() -> F) {
         while !self.stopped() {
             let now = self.observe();
+            if let Some(place) = self.actions.iter().position(actions::Running::is_finished) {
+                self.finish_action(place).await;
+                if self.is_calm() {
+                    self.recover(ready()).await;
+                }
+                continue;
+            }
             if let Some(place) = self.due_trigger(now) {
                 self.resolve_trigger(place, &ready).await;
                 continue;
@@ -94,10 +109,15 @@ impl<'a> Driver<'a> {
                 Action::CutPower(place, why) => self.cut_power(place, &why).await,
                 Action::End(place) => {
                     self.end(place).await;
-                    if self.pacing.is_calm() {
+                    if self.is_calm() {
                         self.recover(ready()).await;
                     }
                 }
+                Action::Recover if !self.is_calm() => {
+                    // The recovery follows when the action ends.
+                    self.pacing.recovery.is_owed = false;
+                }
+                Action::Start | Action::StartWhenServing if self.awaits_action() => self.tick(now).await,
                 Action::Recover => self.recover(ready()).await,
                 Action::Wait => self.tick(now).await,
                 Action::StartWhenServing => {
@@ -109,7 +129,7 @@ impl<'a> Driver<'a> {
                     if self.start_next(&ready).await {
                         continue;
                     }
-                    if self.pacing.is_calm() && self.waiting.is_empty() {
+                    if self.is_calm() && self.waiting.is_empty() {
                         break;
                     }
                     self.tick(now).await;
@@ -118,6 +138,9 @@ impl<'a> Driver<'a> {
         }
         // A trapped disk call must not block the last operations.
         self.waiting.iter_mut().for_each(Waiting::release);
+        while !self.actions.is_empty() {
+            self.finish_action(0).await;
+        }
         // If the load can be extended, the driver stops it here. An explicit time limit is enforced by the generator.
         if self.run.config.longest_load() > self.run.config.time_limit {
             self.sleep_until(self.run.config.time_limit).await;
@@ -167,6 +190,9 @@ impl<'a> Driver<'a> {
                 skipped.push(fault);
             }
         }
+        for why in self.named.incomplete(now).into_iter().filter(|_| !cut_short) {
+            Note::Incomplete { why }.record(&self.run.recorder, "incomplete");
+        }
         let millis = |duration: Duration| duration.as_millis() as u64;
         Note::Measured(Measurements {
             startup_ms: millis(pacing.cluster.startup),
@@ -182,6 +208,9 @@ impl<'a> Driver<'a> {
         for (step, fault) in self.outcomes.drain(..) {
             plan.steps[step].fault = fault;
         }
+        let mut places = 0..;
+        plan.steps
+            .retain(|_| places.next().is_some_and(|place| !self.failed.contains(&place)));
         let mut next = length;
         for step in plan.steps.iter_mut().rev() {
             step.at.0 = step.at.0.min(length);
@@ -190,6 +219,11 @@ impl<'a> Driver<'a> {
             next = step.at.0;
         }
         plan
+    }
+
+    /// Whether no fault is active and no action is running.
+    fn is_calm(&self) -> bool {
+        self.pacing.is_calm() && self.actions.is_empty()
     }
 
     fn stopped(&self) -> bool {
@@ -223,7 +257,10 @@ impl<'a> Driver<'a> {
     }
 
     /// Injects a fault that has no trigger.
-    async fn start<F: Future<Output = bool>>(&mut self, turn: Turn, ready: &impl Fn() -> F) {
+    async fn start<F: Future<Output = bool>>(&mut self, mut turn: Turn, ready: &impl Fn() -> F) {
+        if actions::runs_in_background(&turn.fault) {
+            return self.start_action(turn).await;
+        }
         let now = self.now();
         let suspect = (self.waiting.is_empty())
             .then(|| self.pacing.next_suspect(&turn.fault, now))
@@ -236,9 +273,10 @@ impl<'a> Driver<'a> {
             return;
         };
         self.number += 1;
+        self.named.applied(&mut turn, &applied.0, applied.1.at);
         self.pacing.started(&turn, applied.1.at);
         let step = self.add_step(applied.1.at, fault, turn.lasting);
-        if !self.activate(turn, step, applied, suspect.is_some()) && self.pacing.is_calm() {
+        if !self.activate(turn, step, applied, suspect.is_some()) && self.is_calm() {
             self.recover(ready()).await;
         }
     }
@@ -292,7 +330,7 @@ impl<'a> Driver<'a> {
     /// Starts the timeouts of the triggers whose events were provoked, once no fault is active.
     fn resume_countdowns(&mut self) {
         let now = self.now();
-        if self.pacing.is_calm() {
+        if self.is_calm() {
             (self.waiting.iter_mut()).for_each(|waiting| waiting.resume_countdown(now));
         }
     }
@@ -317,6 +355,10 @@ impl<'a> Driver<'a> {
             .turn
             .fault
             .caused_by(&fired.node, &self.pacing.cluster.nodes);
+        self.note_trap(&waiting);
+        if actions::runs_in_background(&fault) {
+            return self.start_triggered_action(waiting, fault, fired.detail).await;
+        }
         self.explain(&waiting.turn.fault, &fired.detail);
         let deadline = now + waiting.turn.lasting + LEADERLESS;
         let applied = self.apply(&fault, waiting.number, deadline).await;
@@ -326,6 +368,7 @@ impl<'a> Driver<'a> {
             self.pacing.recovery.is_owed |= waiting.provoked;
             return;
         };
+        self.named.applied(&mut waiting.turn, &applied.0, applied.1.at);
         self.pacing.fired(&waiting.turn, applied.1.at);
         let turn = Turn {
             fault,
@@ -333,7 +376,7 @@ impl<'a> Driver<'a> {
         };
         let is_active = self.activate(turn, waiting.step, applied, false);
         self.pacing.abandon_takeovers();
-        if !is_active && self.pacing.is_calm() {
+        if !is_active && self.is_calm() {
             self.recover(ready()).await;
         }
     }
@@ -499,8 +542,29 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Applies a fault. While there is no leader, one that needs a leader is tried again until `deadline`.
-    async fn apply(&self, fault: &FaultSpec, number: u64, deadline: Duration) -> Option<(Applied, Before)> {
+    async fn apply(
+        &mut self,
+        fault: &FaultSpec,
+        number: u64,
+        deadline: Duration,
+    ) -> Option<(Applied, Before)> {
+        let applied = self
+            .attempt(fault, number, deadline, |nemesis, fault| {
+                nemesis.inject(fault, None)
+            })
+            .await?;
+        self.note_overlap(&applied.0);
+        Some(applied)
+    }
+
+    /// Starts a fault with `inject`. While there is no leader, one that needs a leader is tried again until `deadline`.
+    async fn attempt<T: Send + 'static>(
+        &self,
+        fault: &FaultSpec,
+        number: u64,
+        deadline: Duration,
+        inject: fn(&mut Nemesis, &FaultSpec) -> Result<T, NemesisError>,
+    ) -> Option<(T, Before)> {
         loop {
             let before = Before::observe(&self.run.observer, self.now());
             Note::Begin {}.record(&self.run.recorder, fault.kind.name());
@@ -508,7 +572,7 @@ impl<'a> Driver<'a> {
             let apply = move || {
                 let mut nemesis = nemesis.lock();
                 nemesis.set_turn(number);
-                nemesis.inject(&wanted, None)
+                inject(&mut nemesis, &wanted)
             };
             let applied = tokio::task::spawn_blocking(apply).await;
             let error = match applied.expect("the nemesis does not panic") {
@@ -523,44 +587,9 @@ impl<'a> Driver<'a> {
                     continue;
                 }
             }
-            if let Some(applied) = self.interrupted_action(fault, &before) {
-                return Some((applied, before));
-            }
             self.record_refusal(fault, error.to_string(), no_leader);
             return None;
         }
-    }
-
-    /// Records a failed action as applied if a trigger fired meanwhile: the action got far enough to cause the event, and
-    /// the trigger then kept it from finishing.
-    fn interrupted_action(&self, fault: &FaultSpec, before: &Before) -> Option<Applied> {
-        fault.kind.action()?;
-        let caught = self
-            .waiting
-            .iter()
-            .filter(|waiting| waiting.trigger.event.disk_call().is_some());
-        let fired = caught
-            .filter_map(Waiting::fired)
-            .find(|fired| fired.at >= before.at)?;
-        let applied = Applied {
-            id: FaultId(0),
-            fault: fault.into(),
-            description: fired.node.to_string(),
-            effect: Effect::default(),
-            seen: vec![Probe::Trial {
-                node: fired.node.clone(),
-                seen: format!("a trigger interrupted it: {}", fired.detail),
-                as_wanted: true,
-            }],
-            bit: true,
-            idle: false,
-            over: true,
-            took_ms: (self.now() - before.at).as_millis() as u64,
-        };
-        self.say(&format!("{fault}: interrupted by a trigger"));
-        let record = serde_json::to_value(Record::Applied(applied.clone())).expect("a record is plain data");
-        self.run.recorder.nemesis(fault.kind.name(), record);
-        Some(applied)
     }
 
     /// Records why the next fault is injected. `fault` is the one that waited for the event.

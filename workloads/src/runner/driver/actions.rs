@@ -1,0 +1,161 @@
+//! Runs operator actions in the background, so that other faults start and end on time.
+
+use std::time::Duration;
+
+use nemesis::backend::kubernetes::DELETE_POD;
+use nemesis::internal::PendingAction;
+use nemesis::{Applied, FaultSpec, NodeId};
+use tokio::task::{JoinHandle, spawn_blocking};
+
+use super::{Before, Driver, LEADERLESS, Turn, Waiting};
+
+/// An action that has started.
+pub(super) struct Running {
+    task: JoinHandle<PendingAction>,
+    turn: Turn,
+    /// Its index in the executed plan.
+    step: usize,
+    before: Before,
+    /// The event that triggered it.
+    event: Option<String>,
+    /// The nodes that were hit since it started, and by what.
+    interruptions: Vec<(NodeId, String)>,
+}
+
+impl Running {
+    fn new(
+        (action, before): (PendingAction, Before),
+        turn: Turn,
+        step: usize,
+        event: Option<String>,
+    ) -> Self {
+        let task = spawn_blocking(move || action.perform());
+        Self {
+            task,
+            turn,
+            step,
+            before,
+            event,
+            interruptions: Vec::new(),
+        }
+    }
+
+    pub(super) fn is_finished(&self) -> bool {
+        self.task.is_finished()
+    }
+
+    /// Notes a disk call that a trigger has blocked during the action.
+    fn note_trap(&mut self, waiting: &Waiting) {
+        let fired = waiting
+            .fired()
+            .filter(|fired| waiting.trigger.event.disk_call().is_some() && fired.at >= self.before.at);
+        self.interruptions
+            .extend(fired.map(|fired| (fired.node.clone(), format!("a trigger: {}", fired.detail))));
+    }
+}
+
+/// A pod's deletion keeps the nemesis locked, which would otherwise take it for a crash.
+pub(super) fn runs_in_background(fault: &FaultSpec) -> bool {
+    fault.kind.action().is_some_and(|name| name != DELETE_POD)
+}
+
+impl Driver<'_> {
+    /// Whether the next fault must wait for a running action. A step of a plan waits only if it is the same action.
+    pub(super) fn awaits_action(&self) -> bool {
+        let next = self
+            .pacing
+            .schedule
+            .turns
+            .front()
+            .and_then(|turn| turn.fault.kind.action());
+        self.actions
+            .iter()
+            .any(|running| self.pacing.is_paced() || running.turn.fault.kind.action() == next)
+    }
+
+    pub(super) async fn start_action(&mut self, turn: Turn) {
+        let now = self.now();
+        let prepared = self
+            .attempt(
+                &turn.fault,
+                self.number,
+                now + turn.lasting + LEADERLESS,
+                PendingAction::prepare,
+            )
+            .await;
+        let at = prepared.as_ref().map_or(now, |(_, before)| before.at);
+        self.pacing.started(&turn, at);
+        self.number += u64::from(prepared.is_some() || !self.pacing.is_paced());
+        if let Some(prepared) = prepared {
+            let step = self.add_step(at, &turn.fault, Duration::ZERO);
+            self.actions.push(Running::new(prepared, turn, step, None));
+        }
+    }
+
+    /// Starts `fault`, which is the action of `waiting` with its target resolved.
+    pub(super) async fn start_triggered_action(
+        &mut self,
+        mut waiting: Waiting,
+        fault: FaultSpec,
+        event: String,
+    ) {
+        let deadline = self.now() + waiting.turn.lasting + LEADERLESS;
+        let prepared = self
+            .attempt(&fault, waiting.number, deadline, PendingAction::prepare)
+            .await;
+        self.pacing.fired(&waiting.turn, self.now());
+        self.pacing.recovery.is_owed |= waiting.provoked;
+        self.actions
+            .extend(prepared.map(|it| Running::new(it, waiting.turn.clone(), waiting.step, Some(event))));
+        waiting.release();
+    }
+
+    /// Waits for the action at `place`, and records its result.
+    pub(super) async fn finish_action(&mut self, place: usize) {
+        let mut running = self.actions.remove(place);
+        self.waiting.iter().for_each(|waiting| running.note_trap(waiting));
+        let mut action = running.task.await.expect("an action does not panic");
+        for (node, cause) in &running.interruptions {
+            action.interrupted(node, cause);
+        }
+        if let Some(event) = &running.event {
+            self.explain(&running.turn.fault, event);
+        }
+        let nemesis = self.run.nemesis.clone();
+        let applied = spawn_blocking(move || action.finish(&mut nemesis.lock())).await;
+        match applied.expect("the nemesis does not panic") {
+            Ok(applied) => {
+                self.named.applied(&mut running.turn, &applied, running.before.at);
+                self.activate(running.turn, running.step, (applied, running.before), false);
+            }
+            Err(error) => {
+                self.refuse(&running.turn.fault, error.to_string());
+                if running.event.is_none() {
+                    self.failed.push(running.step);
+                    self.number -= u64::from(self.pacing.is_paced());
+                }
+            }
+        }
+    }
+
+    pub(super) fn note_trap(&mut self, waiting: &Waiting) {
+        self.actions
+            .iter_mut()
+            .for_each(|running| running.note_trap(waiting));
+    }
+
+    /// Notes a fault that may make the running actions fail.
+    pub(super) fn note_overlap(&mut self, applied: &Applied) {
+        let effect = &applied.effect;
+        for running in &mut self.actions {
+            let nodes = effect
+                .processes
+                .keys()
+                .chain(effect.disks.keys())
+                .chain(effect.links.iter().map(|link| &link.to));
+            running
+                .interruptions
+                .extend(nodes.map(|node| (node.clone(), applied.fault.to_string())));
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! What a node's last process logged before it exited.
+
+use std::fs::File;
+use std::io::{Cursor, Read, Seek, SeekFrom};
+use std::path::Path;
+
+use checker::history::Nanos;
+use nemesis::internal::RESTART_LINE;
+use nemesis::node::EndStatus;
+
+use crate::report::{LogDigest, LogExcerpt, Moments};
+
+/// How much of the end of a log is read: enough for a dump of all threads.
+const MOST_BYTES: u64 = 1 << 20;
+/// How the lines begin with which a runtime aborts the whole process.
+const ABORTS: [&str; 5] = [
+    "panic: ",
+    "fatal error: ",
+    "thread 'main' ",
+    "terminate called",
+    "Exception in thread \"main\"",
+];
+/// The marks of a panic that a process may survive.
+const PANICS: [&str; 4] = [" panicked at ", "\"panic\"", "PANIC", "Assertion"];
+/// Words with which a line reports a failure, even without a log level.
+const FAILURES: [&str; 6] = ["fail", "fatal", "cannot", "could not", "unable", "refus"];
+
+pub(crate) struct ExitLog {
+    /// The most severe of its last errors.
+    reason: Option<String>,
+    last_line: Option<String>,
+    has_aborted: bool,
+}
+
+impl ExitLog {
+    /// Must be called before the node restarts. `None` if the log is missing or empty, as a container's is during a run.
+    pub(crate) fn read(log: &Path) -> Option<Self> {
+        let (mut file, mut bytes) = (File::open(log).ok()?, Vec::new());
+        let start = file.metadata().ok()?.len().saturating_sub(MOST_BYTES);
+        file.seek(SeekFrom::Start(start)).ok()?;
+        file.take(MOST_BYTES)
+            .read_to_end(&mut bytes)
+            .ok()
+            .filter(|read| *read > 0)?;
+        Self::of(&String::from_utf8_lossy(&bytes))
+    }
+
+    fn of(log: &str) -> Option<Self> {
+        let own = log.rsplit(RESTART_LINE).next()?.trim();
+        let moments = Moments {
+            crashed: Some(Nanos(0)),
+            ..Moments::default()
+        };
+        Some(Self {
+            reason: LogDigest::read(Cursor::new(own), moments).ok()?.fatal,
+            last_line: LogExcerpt::read(Cursor::new(own), None).ok()?.tail.pop(),
+            has_aborted: own
+                .lines()
+                .any(|line| ABORTS.iter().any(|start| line.starts_with(start))),
+        })
+    }
+
+    /// Whether the process died of a panic. A wrapper script may have replaced its `status`.
+    pub(super) fn has_panicked(&self, status: Option<EndStatus>) -> bool {
+        let is_panic = |reason: &String| PANICS.iter().any(|mark| reason.contains(mark));
+        self.has_aborted || status != Some(EndStatus::Exited(0)) && self.reason.as_ref().is_some_and(is_panic)
+    }
+
+    /// A clause that quotes why the process exited.
+    pub(crate) fn quote(&self) -> String {
+        let is_failure = |line: &str| {
+            !line.starts_with([' ', '\t']) && FAILURES.iter().any(|word| line.to_lowercase().contains(word))
+        };
+        match (&self.reason, &self.last_line) {
+            // The earlier error may be unrelated to the exit.
+            (Some(reason), Some(last))
+                if !self.has_panicked(None) && !reason.ends_with(last) && is_failure(last) =>
+            {
+                format!("last log line: {last}; before that, it logged: {reason}")
+            }
+            (Some(reason), _) => format!("it logged: {reason}"),
+            (None, Some(last)) => format!("last log line: {last}"),
+            (None, None) => "it logged nothing".to_owned(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn after_restart(text: &str) -> ExitLog {
+        ExitLog::of(&format!(
+            "panic: of an earlier process\nhalf a li{RESTART_LINE}\n{text}"
+        ))
+        .expect("read")
+    }
+
+    #[test]
+    fn quote_comes_from_the_last_process() {
+        for (text, quote) in [
+            ("", "it logged nothing"),
+            ("stale lock file\n\n", "last log line: stale lock file"),
+            ("ERROR no manifest\nbye", "it logged: ERROR no manifest"),
+            (
+                "ERROR hang-up\ncannot lock",
+                "last log line: cannot lock; before that, it logged: ERROR hang-up",
+            ),
+            (
+                "thread 'main' (7) panicked at a.rs:3:9:\nbad header\nnote: run with `RUST_BACKTRACE=1`",
+                "it logged: thread 'main' (7) panicked at a.rs:3:9: bad header",
+            ),
+        ] {
+            assert_eq!(after_restart(text).quote(), quote);
+        }
+    }
+
+    #[test]
+    fn panic_is_distinguished_from_a_deliberate_exit() {
+        for (text, code, has_panicked) in [
+            ("panic: removed all voters", 0, true),
+            ("thread 'raft' panicked at a.rs:1:1:\nno voters", 1, true),
+            (
+                "thread 'http' panicked at a.rs:1:1:\nhang-up\nINFO removed",
+                0,
+                false,
+            ),
+            ("FATAL this member was removed", 1, false),
+        ] {
+            assert_eq!(
+                after_restart(text).has_panicked(Some(EndStatus::Exited(code))),
+                has_panicked,
+                "{text}"
+            );
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! Tracks the faults that the user named, in `--nemesis` or in a plan. A run that does not complete them is unknown.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use nemesis::effect::ProcessChange;
+use nemesis::{Applied, FaultKind, FaultSpec, NodeId};
+
+use crate::config::Settings;
+use crate::config::schedule::{Schedule, Turn, changes_version};
+
+/// How long a named rolling restart stays active after its last node is due.
+const LAST_RESTART: Duration = Duration::from_millis(500);
+
+pub(super) struct NamedFaults<'a> {
+    config: &'a Settings,
+    /// Each name, with the faults of which one must complete.
+    names: Vec<(String, Vec<FaultSpec>)>,
+    /// The faults that took effect, and when each is complete.
+    done: Vec<(FaultSpec, Duration)>,
+    /// The planned families that have had no effect. The analysis reports those by itself.
+    unseen: BTreeSet<String>,
+    versions: BTreeMap<NodeId, usize>,
+}
+
+impl<'a> NamedFaults<'a> {
+    /// `names` is the result of [`Settings::named_faults`].
+    pub(super) fn new(
+        config: &'a Settings,
+        mut names: Vec<(String, Vec<FaultSpec>)>,
+        schedule: &Schedule,
+    ) -> Self {
+        for fault in schedule.owed().filter(|_| config.plan.is_some()) {
+            if !names.iter().any(|(_, faults)| faults.contains(fault)) {
+                names.push((fault.to_string(), vec![fault.clone()]));
+            }
+        }
+        Self {
+            config,
+            names,
+            done: Vec::new(),
+            unseen: schedule.owed().map(FaultSpec::label).collect(),
+            versions: (1..=config.nodes)
+                .map(|number| (NodeId::numbered(number), 0))
+                .collect(),
+        }
+    }
+
+    /// Notes that the fault of `turn` was applied. Prolongs a named rolling restart until it has reached every node.
+    pub(super) fn applied(&mut self, turn: &mut Turn, applied: &Applied, at: Duration) {
+        let mut needs = Duration::ZERO;
+        for (node, change) in &applied.effect.processes {
+            match (&turn.fault.kind, self.versions.get_mut(node), change) {
+                (FaultKind::Upgrade { .. }, Some(version), _) => *version += 1,
+                (FaultKind::Downgrade { .. }, Some(version), _) => *version = version.saturating_sub(1),
+                (.., ProcessChange::Restart { after }) => needs = needs.max(after.0),
+                _ => {}
+            }
+        }
+        let is_planned = self.config.plan.is_some();
+        if !is_planned
+            && !needs.is_zero()
+            && self
+                .names
+                .iter()
+                .any(|(_, faults)| faults.iter().eq([&turn.fault]))
+        {
+            turn.lasting = turn.lasting.max(needs + LAST_RESTART);
+        }
+        if applied.bit {
+            self.unseen.remove(&turn.fault.label());
+        }
+        // A plan may target a node that is already down, and such a node still changes its version.
+        if applied.bit || applied.idle && (is_planned || changes_version(&turn.fault)) {
+            self.done.push((turn.fault.clone(), at + needs.min(turn.lasting)));
+        }
+    }
+
+    /// How often `fault` must take effect. An upgrade or a downgrade needs all its steps.
+    fn required(&self, fault: &FaultSpec) -> usize {
+        match &self.config.plan {
+            _ if !changes_version(fault) => 1,
+            Some((_, plan)) => plan
+                .steps
+                .iter()
+                .filter(|step| step.fault == *fault)
+                .count()
+                .max(1),
+            None => self.config.nodes * self.config.system.deployment.upgrades.len(),
+        }
+    }
+
+    /// A sentence for each name that is not completed at `now`.
+    pub(super) fn incomplete(&self, now: Duration) -> Vec<String> {
+        let advice = match self.config.open_ended {
+            true => "See the skipped faults, or increase --extend-to",
+            false => "Increase or omit --time-limit",
+        };
+        let sentence = |(name, faults): &(String, Vec<FaultSpec>)| {
+            let done = self
+                .done
+                .iter()
+                .filter(|(fault, at)| faults.contains(fault) && *at <= now)
+                .count();
+            let required = self.required(&faults[0]);
+            if done >= required {
+                None
+            } else if changes_version(&faults[0]) {
+                Some(format!(
+                    "`{name}` completed {done} of {required} steps: {}. {advice}",
+                    self.programs()
+                ))
+            } else {
+                let is_reported = faults.iter().any(|fault| self.unseen.contains(&fault.label()));
+                (!is_reported).then(|| format!("`{name}` was requested, but never completed. {advice}"))
+            }
+        };
+        self.names.iter().filter_map(sentence).collect()
+    }
+
+    /// The program that each node runs.
+    fn programs(&self) -> String {
+        let system = &self.config.system;
+        let each = self.versions.iter().map(|(node, version)| {
+            let upgrade = system.deployment.upgrades.iter().take(*version).next_back();
+            let program = upgrade.map_or_else(|| system.program(), |word| system.fill_program(word));
+            format!("{node} runs {}", program.display())
+        });
+        Vec::from_iter(each).join(", ")
+    }
+}
