@@ -33,6 +33,8 @@ pub mod control;
 pub mod disk;
 pub mod fault;
 mod injector;
+#[doc(hidden)]
+pub mod internal;
 pub mod os;
 pub mod plan;
 
