@@ -253,6 +253,11 @@ fn is_outside_scope(system: &SystemSpec, name: &str) -> bool {
             .any(|fault| is_excluded(fault, &excluded))
 }
 
+/// Whether `except` of `[scope]` leaves `fault` among those that the system promises to survive.
+pub(crate) fn is_in_scope(system: &SystemSpec, fault: &FaultSpec) -> bool {
+    !is_excluded(fault, &all_named(system, &system.scope.except))
+}
+
 /// Whether the system promises to serve again by itself after `fault`.
 pub(crate) fn promises_recovery(system: &SystemSpec, fault: &FaultSpec) -> bool {
     !is_excluded(fault, &all_named(system, &system.scope.no_recovery))

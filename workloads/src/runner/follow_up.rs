@@ -1,6 +1,5 @@
 //! What follows a verdict: the signatures of its findings, the results of experiments, and the next commands.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
@@ -8,7 +7,7 @@ use nemesis::FaultPlan;
 
 use crate::analysis::Diagnosis;
 use crate::config::command_on;
-use crate::finding::{Finding, KnownBug, principal, unseen};
+use crate::finding::{Finding, KnownBug, fault_kind, principal, unseen};
 use crate::report::FollowUp;
 
 /// Adds what `reduce` has found out about the run in `dir`.
@@ -22,11 +21,13 @@ pub(super) fn add_experiments(dir: &Path, findings: &mut [Finding], diagnosis: &
         return;
     };
     let plan = fs::read_to_string(dir.join("reduced/plan.json")).unwrap_or_default();
-    // The diagnosis is about the first finding.
-    if let (0, Ok(mut plan)) = (place, FaultPlan::from_json(&plan)) {
-        if explained.signature.needs.as_ref().is_some_and(BTreeSet::is_empty) {
-            plan.steps.clear();
-        }
+    // The diagnosis is about the first finding. It may rely on the plan only if each of its faults is needed.
+    if let (0, Ok(plan), Some(needs)) = (place, FaultPlan::from_json(&plan), &explained.signature.needs)
+        && plan
+            .steps
+            .iter()
+            .all(|step| needs.contains(fault_kind(&step.fault.label())))
+    {
         let mut kinds = Vec::from_iter(plan.steps.iter().map(|step| step.fault.kind.name().to_owned()));
         // A held fsync ends in a power failure, which has no step of its own.
         if plan
