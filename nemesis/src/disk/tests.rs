@@ -82,6 +82,16 @@ impl Story {
                     began,
                     scope: SyncScope::Pages(number(page)..number(page) + 1),
                 },
+                ["put", path, offset, text] => Call::Write {
+                    inode: self.inode(path),
+                    offset: number(offset),
+                    data: text.into(),
+                    is_mapped: false,
+                },
+                ["write-back", path, page] => Call::WriteRange {
+                    inode: self.inode(path),
+                    page: number(page),
+                },
                 ["fail", path] => Call::FailedSync {
                     inode: self.inode(path),
                 },
@@ -117,6 +127,16 @@ impl Story {
     }
 
     fn states(&self) -> BTreeSet<String> {
+        self.images().iter().map(show).collect()
+    }
+
+    /// Every contents that a power failure can leave of a file.
+    fn contents(&self, path: &str) -> BTreeSet<Vec<u8>> {
+        let read = |image: &Image| image.file(self.inode(path)).expect(path).read(0, usize::MAX);
+        self.images().iter().map(read).collect()
+    }
+
+    fn images(&self) -> Vec<Image> {
         let mut states = vec![Vec::new()];
         for choices in self.model.choices() {
             let with = |state: &Vec<Deviation>| {
@@ -127,10 +147,7 @@ impl Story {
             };
             states.extend(states.iter().flat_map(with).collect::<Vec<_>>());
         }
-        states
-            .iter()
-            .map(|state| show(&self.model.image(state)))
-            .collect()
+        states.iter().map(|state| self.model.image(state)).collect()
     }
 }
 
@@ -186,13 +203,26 @@ fn names_persist_in_order_and_a_sync_commits_the_earlier_ones() {
 }
 
 #[test]
-fn data_survives_as_a_prefix_of_its_pages_and_only_an_overwritten_page_can_be_skipped() {
+fn appended_pages_survive_as_a_prefix_and_others_in_any_order() {
     check(
         Rules::Journaled,
         &[
             ("write f 1 ab", "f=o | f=oa | f=oab"),
             ("write f 0 ab", "f=o | f=a | f=ab | f=ob"),
-            ("truncate f 3; fsync f; write f 1 ab", "f=o00 | f=oa0 | f=oab"),
+            (
+                "truncate f 3; fsync f; write f 1 ab",
+                "f=o00 | f=oa0 | f=o0b | f=oab",
+            ),
+            (
+                "write f 1 ab; write-back f 2",
+                "f=o | f=o0 | f=oa | f=o00 | f=oa0 | f=o0b | f=oab",
+            ),
+            ("write f 1 ab; write-back f 1", "f=o | f=oa | f=oab"),
+            ("write f 0 a; write f 0 b", "f=o | f=a | f=b"),
+            (
+                "write f 1 oo; fsync f; write f 0 abc",
+                "f=ooo | f=aoo | f=obo | f=ooc | f=abo | f=aoc | f=obc | f=abc",
+            ),
             ("write f 1 a; write f 2 b; slow-fsync f", "f=oa | f=oab"),
             ("write f 1 o; fsync f; write f 0 ab; msync f 1", "f=ob | f=ab"),
             ("write f 0 a; fail f; fsync f; wait 60", "f=o"),
@@ -200,6 +230,76 @@ fn data_survives_as_a_prefix_of_its_pages_and_only_an_overwritten_page_can_be_sk
             ("create g; write g 0 n; write f 0 a; syncfs", "f=a g=n"),
         ],
     );
+}
+
+#[test]
+fn an_overwrite_survives_without_the_journal() {
+    check(
+        Rules::Journaled,
+        &[
+            ("truncate f 2; write f 0 n", "f=o | f=n | f=o0 | f=n0"),
+            ("write f 0 n; truncate f 0", "f=o | f=n | f="),
+            ("rename f g; write g 0 n; fdatasync g", "f=n | g=n"),
+        ],
+    );
+    let story = Story::new(Rules::Journaled, "create f; put f 0 old; fsync f; put f 0 longer");
+    assert_eq!(
+        story.contents("f"),
+        ["old", "lon", "longer"].map(Vec::from).into()
+    );
+}
+
+#[test]
+fn a_commit_exposes_a_lost_append_to_the_last_block_as_zeros() {
+    let mut story = Story::new(Rules::Journaled, "create f; put f 0 a; fsync f; put f 1 b");
+    assert_eq!(story.contents("f"), ["a", "ab"].map(Vec::from).into());
+    story.run("create g; fsync g");
+    assert_eq!(story.contents("f"), ["a", "a\0", "ab"].map(Vec::from).into());
+}
+
+#[test]
+fn writes_tear_only_between_atomic_units() {
+    let mut story = Story::new(Rules::Journaled, "create f; write f 0 oo; fsync f; write f 0 nn");
+    for (unit, states) in [(512, 18), (2048, 6), (4096, 4), (8192, 2)] {
+        story.model.atomic_write = (unit as i64).try_into().expect("valid");
+        let contents = story.contents("f");
+        assert_eq!(contents.len(), states, "{unit}");
+        let mut units = contents.iter().flat_map(|bytes| bytes.chunks(unit));
+        assert!(units.all(|bytes| bytes[0] == bytes[unit - 1]), "{unit}");
+    }
+    for unit in [-512, 0, 256, 1000, 1 << 17] {
+        assert!(internal::AtomicWrite::try_from(unit).is_err(), "{unit}");
+    }
+}
+
+#[test]
+fn can_leave_accepts_exactly_the_listed_states() {
+    let story = Story::new(
+        Rules::Journaled,
+        "create f; write f 0 o; fsync f; write f 0 n; write f 1 ab",
+    );
+    assert!(story.images().iter().all(|image| story.model.can_leave(image)));
+    for script in [
+        "fsync f",
+        "write f 0 x",
+        "write f 0 n; write f 2 b",
+        "write f 0 o; create g",
+    ] {
+        let other = Story::new(Rules::Journaled, &format!("create f; {script}"));
+        assert!(!story.model.can_leave(&other.model.live), "{script}");
+    }
+}
+
+#[test]
+fn spared_files_keep_their_data_and_names_while_others_lose_theirs() {
+    let script = "create t; create old.wal; create f; syncfs; rename f g; mkdir d; create d/x; \
+                  write t 0 n; rename t d/new.wal; unlink old.wal";
+    let model = Story::new(Rules::Journaled, script).model;
+    let mut left = model.image(&model.everything_lost());
+    left.spare(&model.live, |path| {
+        path.extension().is_some_and(|end| end == "wal")
+    });
+    assert_eq!(show(&left), "d/new.wal=n f=");
 }
 
 #[test]
@@ -241,19 +341,25 @@ fn after_random_calls_nothing_lost_is_what_was_visible_and_a_synced_file_has_no_
         for _ in 0..40 {
             let [name, other] = [(); 2].map(|()| ["a", "b", "c"][rng.random_range(0..3)]);
             let (page, letter) = (rng.random_range(0..3), char::from(rng.random_range(b'a'..=b'z')));
-            let step = match rng.random_range(0..9) {
+            let step = match rng.random_range(0..10) {
                 _ if story.model.live.find(Path::new(name)).is_err() => format!("create {name}"),
                 0 => format!("unlink {name}"),
                 1 if name != other => format!("rename {name} {other}"),
                 2 => format!("truncate {name} {page}"),
                 3 => format!("fdatasync {name}"),
                 4 => format!("wait {}", page * 10),
+                5 => format!("fsync {name}"),
                 _ => format!("write {name} {page} {letter}{letter}"),
             };
             story.run(&step);
             let model = &story.model;
             assert_eq!(show(&model.image(&[])), show(&model.live), "seed {seed}");
-            if step.starts_with("fdatasync") && rules == Rules::Journaled {
+            if step.starts_with("fdatasync") {
+                let inode = story.inode(name);
+                assert_eq!(model.durable.file(inode), model.live.file(inode), "seed {seed}");
+                assert!(model.changed_pages(inode).is_empty(), "seed {seed}");
+            }
+            if step.starts_with("fsync") && rules == Rules::Journaled {
                 let left = model.torn_image(&mut rng);
                 let inode = left.find(Path::new(name)).expect("its name is durable");
                 assert_eq!(
@@ -280,13 +386,13 @@ fn a_torn_write_splits_only_an_overwritten_page_and_only_between_sectors() {
     let survivors = |story: &Story| -> BTreeSet<usize> {
         let image = |seed| story.model.torn_image(&mut ChaCha8Rng::seed_from_u64(seed));
         let bytes = |seed| image(seed).file(story.inode("f")).expect("a file").read(0, PAGE);
-        (0..100)
+        (0..400)
             .map(|seed| bytes(seed).iter().filter(|byte| **byte == b'n').count())
             .collect()
     };
     assert_eq!(
         survivors(&overwritten),
-        (1..=8).map(|sectors| sectors * 512).collect()
+        (0..=8).map(|sectors| sectors * 512).collect()
     );
     assert_eq!(survivors(&appended), [0, PAGE].into());
 }

@@ -5,6 +5,8 @@
 mod fs;
 mod gate;
 mod syscalls;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::OpenOptions;
