@@ -268,7 +268,7 @@ fn assess(
 }
 
 fn print(brief: &Brief, outcome: RunOutcome, assessment: &Assessment) {
-    let verdict = Vec::from_iter(brief.lines().iter().map(|line| one_line(line).to_string())).join("\n");
+    let verdict = Vec::from_iter(brief.lines().iter().map(|line| one_line(line))).join("\n");
     let coverage = assessment.coverage.summary().join("\n");
     match outcome {
         // End with the next command.

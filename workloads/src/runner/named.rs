@@ -129,3 +129,95 @@ impl<'a> NamedFaults<'a> {
         Vec::from_iter(each).join(", ")
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use nemesis::effect::Effect;
+    use rand::SeedableRng;
+
+    use super::*;
+
+    /// The reasons for unknown at `second`, in a run with three nodes and two versions that applied the `done` faults at 0.
+    fn incomplete(names: &str, done: &[&str], second: u64) -> Vec<String> {
+        let folder = tempfile::tempdir().expect("a folder");
+        let (file, versions) = (
+            folder.path().join("system.toml"),
+            "program = 'old'\nupgrades = ['new']",
+        );
+        let system = include_str!("../../../systems/kvnode.toml").replace("cargo = \"kvnode\"", versions);
+        std::fs::write(&file, system).expect("written");
+        let settings = |flags: &str| {
+            let line = format!(
+                "workloads --nodes 3 --seed 1 --time-limit 5s --system {} {flags}",
+                file.display()
+            );
+            let (cli, options) = crate::cli::parse(line.split_whitespace()).expect("valid flags");
+            Settings::new(&cli.run, &options).expect("consistent")
+        };
+        let config = settings(&format!(
+            "--nemesis {}",
+            names.replace("STANDARD", &settings("").nemesis.join(","))
+        ));
+        let schedule = Schedule::of(&config).expect("long enough");
+        let mut named = NamedFaults::new(&config, config.named_faults().expect("known"), &schedule);
+        for (number, name) in done.iter().enumerate() {
+            let fault = nemesis::plan::specs_named(name).expect("a fault").remove(0);
+            let mut nodes = Vec::from_iter((1..=3).map(NodeId::numbered));
+            if changes_version(&fault) {
+                nodes = vec![nodes.remove(number % 3)];
+            }
+            let mut rng = rand::rngs::ChaCha8Rng::seed_from_u64(1);
+            let (effect, description) =
+                Effect::resolve(&fault.kind, &nodes, nodes.first(), &mut rng).expect("it fits");
+            let applied = Applied {
+                id: nemesis::FaultId(1),
+                fault: (&fault).into(),
+                description,
+                effect,
+                seen: Vec::new(),
+                bit: true,
+                idle: false,
+                over: false,
+                took_ms: 0,
+            };
+            named.applied(
+                &mut Turn {
+                    fault,
+                    ..schedule.turns[0].clone()
+                },
+                &applied,
+                Duration::ZERO,
+            );
+        }
+        named.incomplete(Duration::from_secs(second))
+    }
+
+    #[test]
+    fn half_an_upgrade_lists_each_version() {
+        let reasons = incomplete("upgrade,downgrade", &["upgrade"; 2], 5);
+        assert!(
+            reasons[0].starts_with("`upgrade` completed 2 of 3 steps: n1 runs new, n2 runs new, n3 runs old"),
+            "{reasons:?}"
+        );
+        assert!(
+            reasons[1].starts_with("`downgrade` completed 0 of 3"),
+            "{reasons:?}"
+        );
+        assert_eq!(incomplete("upgrade", &["upgrade"; 3], 5), [""; 0]);
+    }
+
+    #[test]
+    fn every_name_must_complete_except_in_the_standard_set() {
+        for (names, done, second, missing) in [
+            ("kill-one,kill-all", "kill-one", 5, Some("kill-all")),
+            ("kill", "kill-one", 5, None),
+            ("STANDARD", "kill-one", 5, None),
+            ("rolling-restart", "rolling-restart", 3, Some("rolling-restart")),
+            ("rolling-restart", "rolling-restart", 5, None),
+        ] {
+            let reasons = incomplete(names, &[done], second);
+            let reported = Vec::from_iter(reasons.iter().filter_map(|reason| reason.split('`').nth(1)));
+            assert_eq!(reported, Vec::from_iter(missing), "{names}");
+        }
+    }
+}

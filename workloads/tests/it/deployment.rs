@@ -222,3 +222,79 @@ fn what_cannot_start_is_refused_with_its_reason() {
         );
     }
 }
+
+/// Runs a variant of `exits.toml` under these faults, and requires the exit code.
+fn run_exits(dir: &Path, variant: &str, faults: &[serde_json::Value], code: i32) -> (String, PathBuf) {
+    let system = Path::new(DATA).join(format!("exits.toml{variant}"));
+    let flags = format!("--nodes 1 --workload register {}", plan(dir, "5s", faults));
+    let (exit, text, run) = run_file(dir, &system, &flags);
+    assert_eq!(exit, Some(code), "{text}");
+    crate::schema::history(&run.join("history.jsonl")).expect("as the schema says");
+    (text, run)
+}
+
+#[test]
+fn timed_fault_starts_and_ends_during_an_action() {
+    let dir = folder();
+    let faults = [
+        json!({"fault": "action", "name": "outlast", "target": "n1"}),
+        json!({"fault": "kill", "target": "n1"}),
+    ];
+    let (_, run) = run_exits(dir.path(), "", &faults, 0);
+    let results: serde_json::Value = serde_json::from_str(&read(run.join("results.json"))).expect("JSON");
+    let faults = &results["conduct"]["faults"];
+    let seen = faults[0]["seen"].to_string();
+    assert!(
+        seen.contains("interrupted by kill n1") && seen.contains("connection lost"),
+        "{faults}"
+    );
+    assert!(
+        faults[0]["from_ns"].as_u64() < faults[1]["from_ns"].as_u64(),
+        "{faults}"
+    );
+}
+
+#[test]
+fn crash_quotes_the_process_that_died() {
+    let (text, _) = run_exits(
+        folder().path(),
+        ":locked",
+        &[json!({"fault": "kill", "target": "n1"})],
+        1,
+    );
+    assert!(
+        text.contains("(exit code 1); last log line: stale lock file"),
+        "{text}"
+    );
+}
+
+#[test]
+fn stop_that_needs_sigkill_is_reported() {
+    let (text, _) = run_exits(
+        folder().path(),
+        ":stubborn",
+        &[json!({"fault": "stop", "target": "n1"})],
+        0,
+    );
+    assert!(
+        text.contains("Forced stops: 1 (") && text.contains("n1: it needed SIGKILL"),
+        "{text}"
+    );
+}
+
+#[test]
+fn planned_fault_is_not_replaced_by_a_similar_one() {
+    let pause = |pattern: &str| json!({"fault": "pause", "target": "n1", "when": {"event": "log", "pattern": pattern}});
+    // Only Ordeal's own line between two processes has the second pattern.
+    let faults = [
+        pause("started"),
+        pause("restarting"),
+        json!({"fault": "kill", "target": "n1"}),
+    ];
+    let (text, _) = run_exits(folder().path(), "", &faults, 2);
+    assert!(
+        text.lines()
+            .any(|line| line.contains("restarting") && line.contains("never completed")),
+        "{text}"
+    );
+}

@@ -99,3 +99,19 @@ impl Source {
         cause
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rust_panic_is_quoted_with_its_message() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let log = Arc::new(Log::create(folder.path().join("log")).expect("created"));
+        let stderr = "thread 'main' panicked at a.rs:3:9:\nbad header\nnote: run with `RUST_BACKTRACE=1`\n";
+        assert_eq!(
+            log.source("n1".into()).copy(stderr.as_bytes()),
+            "thread 'main' panicked at a.rs:3:9: bad header"
+        );
+    }
+}
