@@ -16,6 +16,15 @@ pub fn detect_panics(
     nemesis.has_panicked = Box::new(detector);
 }
 
+/// Whether the status is that of a panic, an abort or a fatal signal. Some exit codes are ambiguous: a Go panic, for
+/// example, exits with 2.
+fn is_abnormal(status: Option<EndStatus>) -> bool {
+    matches!(
+        status,
+        Some(EndStatus::Exited(101 | 129..=192) | EndStatus::Signaled(_))
+    )
+}
+
 impl Nemesis {
     /// Reports nodes that exited on their own. An exit that a disk fault explains is not a crash, and the next
     /// enforcement restarts that node.
@@ -93,7 +102,7 @@ impl Nemesis {
             && !self.crashed.contains_key(node)
             && !self.ended.contains(node)
             && self.reason_to_end(node, status).is_none()
-            && (self.has_panicked)(node, status)
+            && (is_abnormal(status) || (self.has_panicked)(node, status))
         {
             self.notify(&Record::Crashed {
                 node: node.clone(),
@@ -125,13 +134,7 @@ impl Nemesis {
     /// The fault that allows a node to exit, if any, and whether it is certainly the cause. Damaged files are never a
     /// certain cause, because the node may read them at any time, or never.
     fn reason_to_end(&self, node: &NodeId, status: Option<EndStatus>) -> Option<(&'static str, bool)> {
-        // A panic, an abort or a fatal signal is not a deliberate exit. Some exit codes are ambiguous: a Go panic, for
-        // example, exits with 2.
-        let broke = match status {
-            Some(EndStatus::Exited(code)) => matches!(code, 101 | 129..=192),
-            Some(EndStatus::Signaled(_)) => true,
-            None => false,
-        };
+        let broke = is_abnormal(status);
         let may_have_panicked = matches!(status, Some(EndStatus::Exited(2 | 255)));
         if self.stalled.contains(node)
             && (self.has_failing_disk(node) || self.repaired_disks.contains_key(node))

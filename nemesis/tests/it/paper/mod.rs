@@ -430,6 +430,17 @@ fn who_is_removed_may_end_and_is_back_when_that_is_undone() {
     assert!(!scene.sheet.lock().is_alive(&n(2)), "it is evidence");
 }
 
+#[test]
+fn removal_does_not_excuse_a_logged_panic() {
+    let scene = Scene::new(3);
+    let mut nemesis = scene.nemesis();
+    nemesis::internal::detect_panics(&mut nemesis, |_, _| true);
+    nemesis.apply(&fault(REMOVE)).expect("removes");
+    scene.sheet.lock().crash(&n(2));
+    nemesis.tick();
+    assert_eq!(scene.crashes(), [n(2)]);
+}
+
 /// The node must run to rejoin the cluster, and is killed again afterwards.
 #[test]
 fn who_is_taken_back_stays_dead_if_another_fault_wants_that() {
