@@ -179,8 +179,10 @@ pub(super) enum Verb {
         #[command(flatten)]
         lasting: Lasting,
     },
-    /// Kill nodes and empty their disks, without removing them from the cluster
-    #[command(after_help = "Example: nemesis wipe n1 --for 1s")]
+    /// Kill nodes and delete their data permanently, without removing them from the cluster
+    #[command(
+        after_help = "Outside the lab, it lists the data first, and asks on a terminal unless --yes is given. External and shared volumes are kept.\n\nExample: nemesis wipe n1 --for 1s"
+    )]
     Wipe {
         /// Node names (n1,n3), or one, minority, majority, all, leader, followers
         target: Target,

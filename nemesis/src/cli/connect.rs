@@ -35,6 +35,8 @@ const IDLE: Duration = Duration::from_secs(3);
 /// A connection to the nemesis of the running cluster.
 pub(super) struct Connection {
     client: Client,
+    /// Where the cluster is, if it consists of containers or other machines.
+    pub(super) site: Option<Site>,
 }
 
 impl Connection {
@@ -88,18 +90,20 @@ impl Connection {
 
     fn of_file(path: &Path, file: &ClusterFile) -> anyhow::Result<Connection> {
         let folder = path.parent().unwrap_or(Path::new("."));
-        match (Client::connect(folder), &file.backend) {
-            (Ok(client), _) => Ok(Connection { client }),
-            // Containers and remote hosts outlive the process that started them.
-            (Err(ClientError::Gone { .. }), BackendKind::Docker { project, .. }) => {
-                Connection::of_site(&Site::Project {
-                    project: project.clone(),
-                    described: Some(path.to_owned()),
-                })
-            }
-            (Err(ClientError::Gone { .. }), BackendKind::Ssh(_)) => Connection::of_site(&Site::Machines {
+        let site = match &file.backend {
+            BackendKind::Lab => None,
+            BackendKind::Docker { project, .. } => Some(Site::Project {
+                project: project.clone(),
+                described: Some(path.to_owned()),
+            }),
+            BackendKind::Ssh(_) => Some(Site::Machines {
                 described: path.to_owned(),
             }),
+        };
+        match (Client::connect(folder), site) {
+            (Ok(client), site) => Ok(Connection { client, site }),
+            // Containers and remote hosts outlive the process that started them.
+            (Err(ClientError::Gone { .. }), Some(site)) => Connection::of_site(&site),
             (Err(error), _) => Err(bad(error)),
         }
     }
@@ -108,7 +112,9 @@ impl Connection {
         // Only Docker gets a limit. Connecting to machines takes as long as the user's ssh timeouts allow, and the
         // warden exits by itself when they expire.
         let limit = matches!(site, Site::Project { .. }).then_some(TIMEOUT);
-        Connection::of_warden(&warden_folder(site), site, limit)
+        let mut connection = Connection::of_warden(&warden_folder(site), site, limit)?;
+        connection.site = Some(site.clone());
+        Ok(connection)
     }
 
     /// Connects to the warden in `folder`. If there is none, starts one for `site` and waits for at most `limit`.
@@ -119,7 +125,7 @@ impl Connection {
     ) -> anyhow::Result<Connection> {
         std::fs::create_dir_all(folder).with_context(|| format!("creating {}", folder.display()))?;
         if let Ok(client) = Client::connect(folder) {
-            return Ok(Connection { client });
+            return Ok(Connection { client, site: None });
         }
         let log = folder.join("warden.log");
         let output = std::fs::File::create(&log).with_context(|| format!("writing {}", log.display()))?;
@@ -137,7 +143,7 @@ impl Connection {
         let begun = Instant::now();
         loop {
             if let Ok(client) = Client::connect(folder) {
-                return Ok(Connection { client });
+                return Ok(Connection { client, site: None });
             }
             if let Some(status) = warden.try_wait()? {
                 let message = std::fs::read_to_string(&log).unwrap_or_default();

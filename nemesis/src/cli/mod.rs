@@ -6,6 +6,7 @@
 mod args;
 mod bench;
 mod connect;
+mod deletion;
 #[cfg(test)]
 mod docs_test;
 mod faults;
@@ -119,7 +120,7 @@ fn report(outcome: anyhow::Result<bool>) -> ExitCode {
 
 /// Runs the command. Returns whether verification succeeded.
 fn run(args: &Args) -> anyhow::Result<bool> {
-    let question = match args.verb.as_ref().unwrap_or(&Verb::Status) {
+    let mut question = match args.verb.as_ref().unwrap_or(&Verb::Status) {
         Verb::Status => Question::Status,
         Verb::Watch { every } => return watch(args, *every),
         Verb::Resume { target } => Question::Resume {
@@ -158,6 +159,7 @@ fn run(args: &Args) -> anyhow::Result<bool> {
     if args.dry_run && undoes {
         return would_undo(&question, connection.ask(&Question::Status)?, args.json);
     }
+    deletion::confirm_fault(args, &mut connection, &mut question)?;
     let answer = connection.ask(&question)?;
     let healed = matches!(&answer, Answer::Healed(healed) if healed.healed);
     let done = finish(&question, answer, args.json)?;
@@ -296,9 +298,10 @@ fn play(args: &Args, file: &std::path::Path) -> anyhow::Result<bool> {
         return Ok(true);
     }
     let mut connection = Connection::reach(args, true)?;
-    let started = std::time::Instant::now();
     let check = Question::Check { plan: (&plan).into() };
     finish(&check, connection.ask(&check)?, args.json)?;
+    deletion::confirm_plan(args, &mut connection, &plan)?;
+    let started = std::time::Instant::now();
     let mut as_wanted = true;
     for step in &plan.steps {
         std::thread::sleep(step.at.0.saturating_sub(started.elapsed()));

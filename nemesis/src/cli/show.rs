@@ -11,20 +11,23 @@ use crate::fault::{FaultKind, FaultSpec, MembershipChange};
 
 /// Prints a response and its probes.
 pub(super) fn answer(question: &Question, answer: &Answer) {
+    let (kind, lasting) = match question {
+        Question::Apply { fault, lasting } => (Some(FaultSpec::from(fault).kind), *lasting),
+        Question::Preview { fault } => (Some(FaultSpec::from(fault).kind), None),
+        _ => (None, None),
+    };
     match answer {
         Answer::Able => {}
         Answer::Status(status) => crate::os::out::text(matrix(status)),
         Answer::Applied(applied) => {
             crate::say!("{applied}");
-            if let Question::Apply {
-                lasting: Some(lasting),
-                ..
-            } = question
-            {
+            if matches!(kind, Some(FaultKind::Wipe { .. } | FaultKind::Damage { .. })) {
+                let undo = format!("`nemesis undo {}` or `nemesis heal`", applied.id.0);
+                let when = lasting.map_or(undo, |lasting| lasting.to_string());
+                crate::say!("will restart after {when}; the data will not be restored");
+            } else if let Some(lasting) = lasting {
                 crate::say!("will be undone automatically after {lasting}");
-            } else if !applied.over
-                && matches!(FaultSpec::from(&applied.fault).kind, FaultKind::Restart { .. })
-            {
+            } else if !applied.over && matches!(kind, Some(FaultKind::Restart { .. })) {
                 crate::say!(
                     "restarting one node at a time; `nemesis undo {}` cancels the remaining restarts",
                     applied.id.0
@@ -36,9 +39,8 @@ pub(super) fn answer(question: &Question, answer: &Answer) {
         }
         Answer::Preview { effect, sentence } => {
             crate::say!("would target: {sentence}");
-            crate::os::out::text(effect_lines(effect));
-            if matches!(question, Question::Preview { fault } if FaultSpec::from(fault).kind == FaultKind::KillElection)
-            {
+            crate::os::out::text(effect_lines(effect, matches!(kind, Some(FaultKind::Wipe { .. }))));
+            if kind == Some(FaultKind::KillElection) {
                 crate::say!("  then the first candidate for leader: kill");
             }
         }
@@ -72,7 +74,7 @@ fn seen(probes: &[Probe]) {
     }
 }
 
-fn effect_lines(effect: &Effect) -> String {
+fn effect_lines(effect: &Effect, is_wipe: bool) -> String {
     let mut text = String::new();
     for change in &effect.links {
         text += &format!("  {} -> {}: {}\n", change.from, change.to, change.link);
@@ -82,6 +84,7 @@ fn effect_lines(effect: &Effect) -> String {
     }
     for (node, change) in &effect.processes {
         let what = match change {
+            ProcessChange::Kill if is_wipe => "kill, and delete its data permanently".to_owned(),
             ProcessChange::Kill => "kill".to_owned(),
             ProcessChange::Pause => "pause".to_owned(),
             ProcessChange::Restart { after } if after.0.is_zero() => "restart".to_owned(),

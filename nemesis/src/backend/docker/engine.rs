@@ -36,6 +36,7 @@ pub(crate) struct Container {
     pub(crate) ports: Vec<u16>,
     /// The volumes that it may write to.
     pub(crate) volumes: Vec<Volume>,
+    pub(crate) labels: BTreeMap<String, String>,
 }
 
 /// A volume that a container mounts.
@@ -298,6 +299,7 @@ impl Inspected {
                 .into_values()
                 .filter_map(address)
                 .collect(),
+            labels,
         }
     }
 }

@@ -4,6 +4,7 @@
 //! requires root. Signals are sent through the engine. Published ports keep working during a partition,
 //! because the rules match only the nodes' addresses.
 
+mod compose_files;
 mod engine;
 mod process_tree;
 mod project;
@@ -38,6 +39,7 @@ use process_tree::seen_by_host;
 use project::node_of;
 
 pub use project::only_running_project;
+pub(crate) use volumes::wipe_lines;
 
 /// The polling interval for a process that was sent a signal.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -85,6 +87,8 @@ pub enum DockerError {
 pub struct DockerBackend {
     project: String,
     nodes: Vec<NodeId>,
+    /// Whether a run has named the nodes. Otherwise the project is the user's, and any service is a node.
+    is_copy: bool,
     /// The container of each node. Only [`Backend::instances`] changes it.
     ids: BTreeMap<NodeId, String>,
     /// The engine's latest description of each container. Removed containers have no entry.
@@ -138,6 +142,7 @@ impl DockerBackend {
             project,
             _claim: claim,
             nodes: Vec::new(),
+            is_copy: false,
             ids: BTreeMap::new(),
             known: BTreeMap::new(),
             learned: BTreeMap::new(),
@@ -171,6 +176,7 @@ impl DockerBackend {
             return Err(DockerError::Project(message));
         }
         self.nodes = nodes.to_vec();
+        self.is_copy = true;
         Ok(())
     }
 
@@ -370,16 +376,9 @@ impl DockerBackend {
     fn volumes(&self, node: &NodeId) -> Result<Vec<PathBuf>, BackendError> {
         let container = self.known.get(node);
         let container = container.ok_or_else(|| BackendError::UnknownNode(node.clone()))?;
-        let own = volumes::created_by(&self.project, &container.volumes)
-            .map_err(refused("querying the Docker engine"))?;
-        if own.is_empty() {
-            return Err(BackendError::Refused {
-                what: format!("the data of node {node}"),
-                message: "its container has no volume of its own: add one in the compose file (bind mounts, \
-                          external volumes and those of other containers are never damaged)"
-                    .into(),
-            });
-        }
+        let own = volumes::Volumes::of(&self.project, container, self.is_copy)
+            .map_err(refused(&format!("the data of node {node}")))?
+            .own;
         let shared = |volume: &&Volume| {
             let mut others = self.known.iter().filter(|(other, _)| *other != node);
             others.any(|(_, other)| other.volumes.contains(volume))
@@ -483,6 +482,10 @@ impl Backend for DockerBackend {
             Ability::Partition => doctor::can_cut_containers(),
             Ability::Links | Ability::Loss | Ability::Bandwidth => {
                 doctor::can_cut_containers().and_then(|()| self.means.can(ability))
+            }
+            // In the user's own project, a service without data must not rule out faults of the others.
+            Ability::Damage if !self.is_copy && self.nodes.iter().any(|node| self.volumes(node).is_ok()) => {
+                Ok(())
             }
             Ability::Damage => match self.nodes.iter().find_map(|node| self.volumes(node).err()) {
                 Some(error) => Err(Unsupported::new(

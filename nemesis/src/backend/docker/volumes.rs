@@ -1,11 +1,13 @@
-//! Selects the volumes that a project created. Faults may damage only those.
+//! Selects the volumes that a project created for one container. Faults may damage only those.
 
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
-use super::DockerError;
-use super::engine::{PROJECT, Volume, docker};
+use super::compose_files::external_volumes;
+use super::engine::{self, Container, PROJECT, Volume, docker};
+use super::{DockerError, node_of};
+use crate::fault::node::NodeId;
 
 /// The length of an anonymous volume's generated name, in hexadecimal digits.
 const ANONYMOUS_NAME: usize = 64;
@@ -20,55 +22,104 @@ struct Inspected {
     options: Option<BTreeMap<String, String>>,
 }
 
-/// Those of `volumes` whose files the project created.
-pub(super) fn created_by(project: &str, volumes: &[Volume]) -> Result<Vec<Volume>, DockerError> {
-    let mut own = Vec::new();
-    for volume in volumes {
-        let text = docker(&["volume", "inspect", "--format", "{{json .}}", &volume.name])?;
-        let inspected: Inspected = serde_json::from_str(&text).map_err(|error| DockerError::Command {
-            command: "docker volume inspect".to_owned(),
-            message: error.to_string(),
-        })?;
-        if inspected.is_of(project, || projects_that_mount(&volume.name))? {
-            own.push(volume.clone());
-        }
-    }
-    Ok(own)
+/// The volumes of a container.
+#[derive(Default)]
+pub(super) struct Volumes {
+    /// Those that faults may damage: at least one.
+    pub(super) own: Vec<Volume>,
+    /// The name of each other one, with the reason to spare it.
+    spared: Vec<String>,
 }
 
-/// The project of each container that mounts a volume; an empty name for one without a project.
-fn projects_that_mount(volume: &str) -> Result<Vec<String>, DockerError> {
-    let (filter, format) = (
-        format!("volume={volume}"),
-        format!("{{{{.Label \"{PROJECT}\"}}}}"),
-    );
-    let listed = docker(&["ps", "--all", "--filter", &filter, "--format", &format])?;
-    Ok(listed.lines().map(str::to_owned).collect())
+impl Volumes {
+    /// `is_copy` says that the project is a run's private copy, whose other containers have nothing to lose.
+    pub(super) fn of(project: &str, container: &Container, is_copy: bool) -> Result<Self, DockerError> {
+        let mut volumes = Self::default();
+        for volume in &container.volumes {
+            let text = docker(&["volume", "inspect", "--format", "{{json .}}", &volume.name])?;
+            let inspected: Inspected = serde_json::from_str(&text).map_err(|error| DockerError::Command {
+                command: "docker volume inspect".to_owned(),
+                message: error.to_string(),
+            })?;
+            let filter = format!("volume={}", volume.name);
+            let format = format!("{{{{.ID}}}} {{{{.Names}}}} {{{{.Label \"{PROJECT}\"}}}}");
+            let users = docker(&[
+                "ps",
+                "--all",
+                "--no-trunc",
+                "--filter",
+                &filter,
+                "--format",
+                &format,
+            ])?;
+            let other = users.lines().find_map(|line| {
+                let mut words = line.split(' ');
+                let (id, name) = (words.next()?, words.next()?);
+                (id != container.id && !(is_copy && words.next() == Some(project))).then_some(name)
+            });
+            match inspected.reason_to_spare(project, other, || external_volumes(&container.labels)) {
+                Some(why) => volumes.spared.push(format!("volume {}: {why}", volume.name)),
+                None => volumes.own.push(volume.clone()),
+            }
+        }
+        if volumes.own.is_empty() {
+            volumes.spared.push("bind mounts are never damaged".to_owned());
+            return Err(DockerError::Project(format!(
+                "service {} has no volume of its own: add one in the compose file ({})",
+                container.service,
+                volumes.spared.join("; ")
+            )));
+        }
+        Ok(volumes)
+    }
+}
+
+/// What a wipe of `node` deletes and keeps, a line for each. For `is_copy`, see [`Volumes::of`].
+pub(crate) fn wipe_lines(project: &str, node: &NodeId, is_copy: bool) -> Result<Vec<String>, DockerError> {
+    let containers = engine::containers(project)?;
+    let container = containers
+        .iter()
+        .find(|it| node_of(it).is_ok_and(|name| name == *node));
+    let container = container.ok_or_else(|| DockerError::Gone(format!("the container of {node} is gone")))?;
+    let Volumes { own, spared } = Volumes::of(project, container, is_copy)?;
+    let deleted = own
+        .iter()
+        .map(|volume| format!("delete everything in volume {}", volume.name));
+    Ok(deleted
+        .chain(spared.iter().map(|line| format!("keep {line}")))
+        .collect())
 }
 
 impl Inspected {
-    fn is_of(
+    /// `other` is another container that mounts the volume.
+    fn reason_to_spare(
         &self,
         project: &str,
-        users: impl FnOnce() -> Result<Vec<String>, DockerError>,
-    ) -> Result<bool, DockerError> {
-        // A volume with the `device` option is backed by a host directory, a disk or a network share, so its files may
-        // not be the project's.
-        let has_device = self
-            .options
-            .as_ref()
-            .is_some_and(|options| options.contains_key("device"));
-        if self.driver != "local" || has_device {
-            return Ok(false);
+        other: Option<&str>,
+        external: impl FnOnce() -> Result<Vec<String>, String>,
+    ) -> Option<String> {
+        // The `device` option names a host directory, a disk or a network share.
+        if self.driver != "local"
+            || self
+                .options
+                .as_ref()
+                .is_some_and(|options| options.contains_key("device"))
+        {
+            return Some("its files are stored outside Docker".to_owned());
         }
-        if let Some(owner) = self.labels.as_ref().and_then(|labels| labels.get(PROJECT)) {
-            return Ok(owner == project);
+        if let Some(other) = other {
+            return Some(format!("it is shared with container {other}"));
         }
-        // An anonymous volume has no project label, and `volumes_from` may have taken it from any container. So it
-        // belongs to the project only if every container that mounts it does.
         let is_anonymous =
             self.name.len() == ANONYMOUS_NAME && self.name.chars().all(|c| c.is_ascii_hexdigit());
-        Ok(is_anonymous && users()?.iter().all(|user| user == project))
+        let owner = self.labels.as_ref().and_then(|labels| labels.get(PROJECT));
+        if !owner.map_or(is_anonymous, |owner| owner == project) {
+            return Some("the project did not create it".to_owned());
+        }
+        match external() {
+            Ok(names) => names.contains(&self.name).then(|| "it is external".to_owned()),
+            Err(why) => Some(format!("it may be external, because {why}")),
+        }
     }
 }
 
@@ -81,41 +132,31 @@ mod tests {
     #[test]
     fn only_a_plain_volume_that_the_project_created_is_its_own() {
         let anonymous = "0f".repeat(32);
-        let bind = json!({"type": "none", "o": "bind", "device": "/home/me/data"});
-        for (name, driver, labels, options, users, expected) in [
-            (
-                "p_data",
-                "local",
-                json!({PROJECT: "p"}),
-                json!(null),
-                ["p", "p"],
-                true,
-            ),
-            ("p_data", "local", json!({PROJECT: "p"}), bind, ["p", "p"], false),
-            (
-                "p_data",
-                "plugin",
-                json!({PROJECT: "p"}),
-                json!({}),
-                ["p", "p"],
-                false,
-            ),
-            (
-                "q_data",
-                "local",
-                json!({PROJECT: "q"}),
-                json!(null),
-                ["p", "p"],
-                false,
-            ),
-            ("external", "local", json!(null), json!(null), ["p", "p"], false),
-            (&anonymous, "local", json!(null), json!(null), ["p", "p"], true),
-            (&anonymous, "local", json!(null), json!(null), ["p", ""], false),
+        let bind = &json!({"type": "none", "o": "bind", "device": "/home/me/data"});
+        let (ours, theirs, null) = (&json!({PROJECT: "p"}), &json!({PROJECT: "q"}), &json!(null));
+        for (name, driver, labels, options, other, expected) in [
+            ("p_data", "local", ours, null, None, "own"),
+            ("p_data", "local", ours, bind, None, "outside Docker"),
+            ("p_data", "plugin", ours, null, None, "outside Docker"),
+            ("p_data", "local", ours, null, Some("backup"), "container backup"),
+            ("p_kept", "local", ours, null, None, "is external"),
+            ("q_data", "local", theirs, null, None, "did not create"),
+            ("external", "local", null, null, None, "did not create"),
+            (&anonymous, "local", null, null, None, "own"),
+            (&anonymous, "local", null, null, Some("c"), "shared"),
         ] {
             let volume = json!({"Name": name, "Driver": driver, "Labels": labels, "Options": options});
             let inspected = Inspected::deserialize(&volume).expect("what docker prints");
-            let is_own = inspected.is_of("p", || Ok(users.map(str::to_owned).to_vec()));
-            assert_eq!(is_own.ok(), Some(expected), "{volume} {users:?}");
+            let why = inspected.reason_to_spare("p", other, || Ok(vec!["p_kept".to_owned()]));
+            assert!(
+                why.as_deref().unwrap_or("own").contains(expected),
+                "{volume}: {why:?}"
+            );
+            assert!(
+                inspected
+                    .reason_to_spare("p", other, || Err("no file".to_owned()))
+                    .is_some()
+            );
         }
     }
 }

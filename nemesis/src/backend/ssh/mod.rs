@@ -6,6 +6,7 @@
 
 mod command;
 mod connection;
+mod data;
 mod pings;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,6 +29,7 @@ use crate::fault::{Ability, Damage};
 
 use command::SshCommand;
 use connection::{Line, Spare, quoted};
+use data::DataDir;
 
 /// The interval between checks for machines that have lost their rules.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -61,7 +63,7 @@ pub struct SshCluster {
     pub pids: String,
     /// A command that starts the node and returns, for example `systemctl start etcd`.
     pub start: String,
-    /// The node's data directory. Set it to allow faults that damage or delete the data.
+    /// The absolute path of the node's data directory. Set it to allow faults that damage or delete the data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data: Option<String>,
 }
@@ -273,10 +275,30 @@ impl SshBackend {
         tried.into_iter().collect()
     }
 
-    fn data(&self, node: &NodeId) -> Result<String, BackendError> {
+    fn data(&self, node: &NodeId) -> Result<DataDir, BackendError> {
         let data = self.cluster.data.as_ref();
         let data = data.ok_or_else(|| BackendError::unsupported("ssh", Ability::Damage, node))?;
-        Ok(quoted(&self.filled(data, node)))
+        DataDir::examine(self.line(node)?, &self.filled(data, node))
+            .map_err(BackendError::system(format!("examining the data of node {node}")))
+    }
+
+    /// Refuses an unsafe data directory before any node is killed. Other errors are left to the fault itself.
+    fn require_safe_data(&self, data: &str) -> Result<(), Unsupported> {
+        let examined = self.everywhere(
+            |node, line| match DataDir::examine(line, &self.filled(data, node)) {
+                Err(error) if error.kind() == std::io::ErrorKind::InvalidInput => Err(Unsupported::new(
+                    format!("on {node}, {error}"),
+                    "set `data` to the absolute path of a directory that holds only the node's data",
+                )),
+                _ => Ok(()),
+            },
+        );
+        examined.into_iter().collect()
+    }
+
+    /// What a wipe of `node` deletes and keeps, a line for each.
+    pub(crate) fn wipe_lines(&self, node: &NodeId) -> Result<Vec<String>, BackendError> {
+        Ok(self.data(node)?.wipe_lines())
     }
 
     fn counts(&self) -> Result<BTreeMap<NodeId, BTreeMap<Ipv4Addr, Count>>, BackendError> {
@@ -312,7 +334,7 @@ impl Backend for SshBackend {
             Ability::Partition | Ability::Loss | Ability::Bandwidth | Ability::Links => self.means[&ability]
                 .get_or_init(|| self.try_everywhere(ability))
                 .clone(),
-            Ability::Damage if self.cluster.data.is_some() => Ok(()),
+            Ability::Damage if let Some(data) = &self.cluster.data => self.require_safe_data(data),
             Ability::Damage => Err(Unsupported::new(
                 "the nodes' data directory is not configured",
                 "add \"data\" to the backend in cluster.json",
@@ -468,10 +490,10 @@ impl Backend for SshBackend {
     }
 
     fn damage(&mut self, node: &NodeId, damage: Damage, seed: u64) -> Result<Probe, BackendError> {
-        let data = self.data(node)?;
+        let find = self.data(node)?.find();
         let line = self.line(node)?;
         let strike = || {
-            let listed = line.script(&format!("find -H {data} -type f -exec sh -c '{USED}' sh {{}} +"))?;
+            let listed = line.script(&format!("{find} -type f -exec sh -c '{USED}' sh {{}} +"))?;
             let found: Vec<DataFile> = listed
                 .lines()
                 .filter_map(|line| line.split_once(' '))
@@ -497,9 +519,9 @@ impl Backend for SshBackend {
     }
 
     fn wipe(&mut self, node: &NodeId) -> Result<(), BackendError> {
-        let data = self.data(node)?;
+        let find = self.data(node)?.find();
         self.line(node)?
-            .script(&format!("find -H {data} -mindepth 1 -delete"))
+            .script(&format!("{find} -delete"))
             .map(drop)
             .map_err(BackendError::system(format!(
                 "wiping the data directory of node {node}"
