@@ -522,3 +522,72 @@ fn containers_are_cut_killed_paused_and_healed() {
     );
     killed_at_any_moment(&cluster, folder.path());
 }
+
+/// A Compose project whose containers are never started, and a container outside it that mounts its `backups`.
+struct Stopped(tempfile::TempDir, String);
+
+impl Stopped {
+    /// Runs a script in the project's folder. `$P` is the project's name, and `file V` prints a path in its volume V.
+    fn shell(&self, script: &str, stdin: Stdio) -> String {
+        let prelude = r#"exec 2>&1
+            compose() { if docker compose version; then docker compose -p $P "$@"; else docker-compose -p $P "$@"; fi; }
+            file() { docker volume inspect --format '{{.Mountpoint}}/file' "${P}_$1"; }"#;
+        let output = Command::new("sh")
+            .args([
+                "-c",
+                &format!("{prelude}\n{script}"),
+                env!("CARGO_BIN_EXE_nemesis"),
+            ])
+            .env("P", &self.1)
+            .env("XDG_STATE_HOME", self.0.path())
+            .current_dir(&self.0)
+            .stdin(stdin)
+            .output();
+        String::from_utf8_lossy(&output.expect("sh").stdout).into_owned()
+    }
+}
+
+impl Drop for Stopped {
+    fn drop(&mut self) {
+        // The background nemesis exits once the containers are gone.
+        let script = r#"docker rm $P-other; compose down --volumes; docker volume rm ${P}_old; docker rmi $P
+            timeout 60 sh -c 'while [ -e ordeal/nemesis/$P/control.sock ]; do sleep 0.1; done'"#;
+        self.shell(script, Stdio::null());
+    }
+}
+
+#[test]
+#[ignore = "needs Docker and root"]
+fn wipe_asks_first_and_spares_external_and_shared_volumes() {
+    let project = Stopped(
+        tempfile::tempdir().expect("a folder"),
+        format!("nemesiswipe{}", std::process::id()),
+    );
+    let setup = r#"echo "{services: {db: {image: $P, command: x, network_mode: none, volumes: ['data:/a', 'backups:/b', 'old:/c']}},
+        volumes: {data: {}, backups: {}, old: {external: true, name: ${P}_old}}}" >docker-compose.yml
+        tar -c docker-compose.yml | docker import - $P
+        docker volume create --label com.docker.compose.project=$P ${P}_old
+        compose up --no-start
+        docker create --name $P-other --volume ${P}_backups:/b $P x
+        for volume in data backups old; do printf "$volume " >"$(file $volume)"; done"#;
+    let log = project.shell(setup, Stdio::null());
+    let wipe = r#""$0" wipe db --project $P; echo "exit $?"
+        for volume in data backups old; do cat "$(file $volume)" 2>/dev/null; done"#;
+    for (answer, end) in [
+        ("\n", "exit 254\ndata backups old "),
+        ("y\n", "exit 0\nbackups old "),
+    ] {
+        let terminal = nix::pty::openpty(None, None).expect("a terminal");
+        nix::unistd::write(&terminal.master, answer.as_bytes()).expect("typed");
+        let out = project.shell(wipe, terminal.slave.into());
+        assert!(out.ends_with(end), "{log}{out}");
+        for line in [
+            "delete everything in volume",
+            "_old: it is external",
+            "_backups: it is shared",
+            "[y/N]",
+        ] {
+            assert!(out.contains(line), "{line}: {out}");
+        }
+    }
+}

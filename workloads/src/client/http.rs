@@ -291,6 +291,103 @@ mod tests {
     use tokio::net::TcpListener;
     use tokio::time::Instant;
 
+    /// Requests `/` from a server with the certificate `own`. Returns the name that the server was sent.
+    #[cfg(feature = "postgres")]
+    async fn name_sent(
+        own: &rcgen::Certificate,
+        key: &rcgen::KeyPair,
+        host: &str,
+        mut tls: Tls,
+    ) -> Result<String, String> {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let node = listener.local_addr().expect("bound");
+        tls.hosts.insert(node, host.to_owned());
+        let http = Http::new(Duration::from_secs(60), "https", None, &tls).expect("a client");
+        let config = rustls::ServerConfig::builder().with_no_client_auth();
+        let config = config.with_single_cert(
+            vec![own.der().clone()],
+            key.serialize_der().try_into().expect("a key"),
+        );
+        let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config.expect("usable")));
+        let serve = async {
+            let mut stream = acceptor.accept(listener.accept().await?.0).await?;
+            stream.read_u8().await?;
+            stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").await?;
+            io::Result::Ok(stream)
+        };
+        let (stream, response) = tokio::join!(serve, http.get(node, "/"));
+        response.map_err(|error| lost(&error).error)?;
+        Ok(stream
+            .expect("served")
+            .get_ref()
+            .1
+            .server_name()
+            .unwrap_or_default()
+            .to_owned())
+    }
+
+    #[cfg(feature = "postgres")]
+    #[tokio::test]
+    async fn https_sends_the_name_and_verifies_against_the_ca_file() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let [issuer, _] = ["ca", "other"].map(|name| {
+            let mut params = rcgen::CertificateParams::default();
+            params.distinguished_name.push(rcgen::DnType::CommonName, name);
+            let key = rcgen::KeyPair::generate().expect("a key");
+            let pem = params.self_signed(&key).expect("signed").pem();
+            std::fs::write(folder.path().join(name), pem).expect("written");
+            rcgen::Issuer::new(params, key)
+        });
+        let key = rcgen::KeyPair::generate().expect("a key");
+        let params = rcgen::CertificateParams::new(["db.invalid".to_owned()]).expect("a name");
+        let own = params.signed_by(&key, &issuer).expect("signed");
+        for (host, server_name, ca, expected) in [
+            ("127.0.0.1", None, None, r#"Ok("")"#),
+            ("any.invalid", None, None, r#"Ok("any.invalid")"#),
+            ("db.invalid", None, Some("ca"), r#"Ok("db.invalid")"#),
+            (
+                "any.invalid",
+                Some("db.invalid"),
+                Some("ca"),
+                r#"Ok("db.invalid")"#,
+            ),
+            ("any.invalid", None, Some("ca"), "not valid for name"),
+            ("db.invalid", None, Some("other"), "UnknownIssuer"),
+        ] {
+            let tls = Tls {
+                ca: ca.map(|name| folder.path().join(name)),
+                server_name: server_name.map(str::to_owned),
+                ..Tls::default()
+            };
+            let sent = format!("{:?}", name_sent(&own, &key, host, tls).await);
+            assert!(sent.contains(expected), "{host} {ca:?}: {sent}");
+        }
+    }
+
+    #[test]
+    fn v1_client_certificate_is_explained() {
+        const V1: &str = "-----BEGIN CERTIFICATE-----
+MIHUMIGHAhRCcudIT5ASf8sZglDvXiB7/jQMUjAFBgMrZXAwDTELMAkGA1UEAwwC
+djEwHhcNMjYxMjI4MTI0NzM0WhcNMjcwMTI3MTI0NzM0WjANMQswCQYDVQQDDAJ2
+MTAqMAUGAytlcAMhAERogvxaR5UGG6335KbcOAo7I7NoNre/vW6awHI7UqX5MAUG
+AytlcANBANVOEv+pZlrAPLF1MNiGZQsZJX4VpLac8J5gF0N/i+LYNdrBj1iByK7+
+ZvK4U305Y4Mxe+2Ok2WO35uZzuTt7g0=
+-----END CERTIFICATE-----
+";
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, V1).expect("written");
+        let identity = Identity {
+            certificate: file.path().to_owned(),
+            key: "unread".into(),
+        };
+        let error =
+            Http::new(Duration::ZERO, "https", Some(&identity), &Tls::default()).expect_err("refused");
+        assert!(
+            error.to_string().contains("is an X.509 v1 certificate"),
+            "{error}"
+        );
+    }
+
     fn watch(node: SocketAddr, from: i64, lasting: Duration) -> Watch {
         Watch {
             node,

@@ -66,7 +66,7 @@ impl Database {
     fn start(kind: Kind) -> Self {
         let dir = folder();
         let at = |name: &str| dir.path().join(name);
-        let own = rcgen::generate_simple_self_signed(["ordeal.example".to_owned()]).expect("a certificate");
+        let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
         fs::write(at("own.pem"), own.cert.pem()).expect("written");
         fs::write(at("own.key"), own.signing_key.serialize_pem()).expect("written");
         fs::set_permissions(at("own.key"), PermissionsExt::from_mode(0o600)).expect("changed");
@@ -117,12 +117,13 @@ impl Database {
     }
 
     /// Starts a second run while the first has its `tables`. Both must be valid, and leave the foreign tables alone.
+    /// They verify the server by its name.
     fn run_twice(&self, system: &str, workload: &str, tables: usize) {
         let file = self.dir.path().join("system.toml");
-        fs::write(&file, system).expect("written");
+        fs::write(&file, format!("{system}\n[tls]\nca = 'own.pem'")).expect("written");
         let start = |store: &str| {
             let line = format!(
-                "run --endpoints 127.0.0.1:{} --workload {workload} --concurrency 3 --rate 50 --time-limit 6s --seed 1 --system",
+                "run --endpoints localhost:{} --workload {workload} --concurrency 3 --rate 50 --time-limit 6s --seed 1 --system",
                 self.port
             );
             let mut command = workloads(&self.dir.path().join(store));

@@ -126,7 +126,10 @@ fn kvnode_serves_grpc_over_tls_to_a_client_with_a_certificate() {
             "driver = 'grpcs'\nlogin = { certificate = 'own.pem', key = 'own.key' }",
         )
         .replace("\"--insecure\",", tls);
-    write("tls.toml", &text);
+    write(
+        "tls.toml",
+        &(text + "[tls]\nca = 'own.pem'\nserver_name = 'ordeal.example'"),
+    );
     let file = dir.path().join("tls.toml");
     run(
         dir.path(),
