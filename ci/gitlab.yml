@@ -41,7 +41,7 @@
       else
         git clone --quiet "$ORDEAL_REPOSITORY" .ordeal/source
         git -C .ordeal/source checkout --quiet "$ORDEAL_COMMIT"
-        (cd .ordeal/source && cargo build --release --locked -p kvnode -p workloads) || exit 255
+        (cd .ordeal/source && cargo build --release --locked -p kvnode -p workloads -p ordeal-drivers) || exit 255
         ordeal_program=$CARGO_TARGET_DIR/release/workloads
       fi
     - test -c /dev/net/tun || { mkdir -p /dev/net && mknod /dev/net/tun c 10 200; }

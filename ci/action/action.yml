@@ -67,7 +67,8 @@ runs:
       run: |
         root=$(cd "$ACTION/../.." && pwd)
         echo "root=$root" >>"$GITHUB_OUTPUT"
-        hash=$(cd "$root" && find Cargo.lock Cargo.toml checker shared-features kvnode nemesis workloads systems -type f -print0 | sort -z | xargs -0 sha256sum | sha256sum | cut -c1-32)
+        # The programs embed files from all over the tree, so all of it is hashed.
+        hash=$(cd "$root" && find . \( -name .git -o -path ./target -o -path ./store \) -prune -o -type f -print0 | sort -z | xargs -0 sha256sum | sha256sum | cut -c1-32)
         echo "key=ordeal-$RUNNER_OS-$RUNNER_ARCH-$hash" >>"$GITHUB_OUTPUT"
         echo "target=$RUNNER_TEMP/ordeal-target" >>"$GITHUB_OUTPUT"
     - name: Restore Ordeal from the cache
@@ -78,6 +79,7 @@ runs:
         path: |
           ${{ runner.temp }}/ordeal-target/release/workloads
           ${{ runner.temp }}/ordeal-target/release/kvnode
+          ${{ runner.temp }}/ordeal-target/release/ordeal-drivers
         key: ${{ steps.source.outputs.key }}
     - name: Build Ordeal
       if: inputs.program == '' && inputs.archive == '' && steps.cache.outputs.cache-hit != 'true'
@@ -87,7 +89,7 @@ runs:
         CARGO_TARGET_DIR: ${{ steps.source.outputs.target }}
       run: |
         rustup toolchain install stable --profile minimal
-        cargo +stable build --release --locked -p kvnode -p workloads
+        cargo +stable build --release --locked -p kvnode -p workloads -p ordeal-drivers
     - name: Run Ordeal
       id: run
       shell: bash
@@ -107,5 +109,6 @@ runs:
       with:
         name: ${{ inputs.artifact-name }}
         path: ${{ steps.run.outputs.artifacts }}
+        include-hidden-files: true # A crash state may have some.
         if-no-files-found: warn
         retention-days: ${{ inputs.retention-days }}
