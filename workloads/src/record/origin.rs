@@ -3,11 +3,13 @@
 //! A folder is local if it is the very directory that this user's Ordeal created: `origin.json` holds a digest of the
 //! machine's id and of the directory's inode and creation time. A rename keeps those. A copy or an archive does not.
 
+use std::collections::BTreeMap;
 use std::fs;
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
+use std::path::{Component, Path, PathBuf};
+use std::time::SystemTime;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use nemesis::os::internal::confirm;
@@ -23,7 +25,72 @@ pub(crate) enum Origin {
     /// The folder was created by a command whose working directory was `directory`.
     Run { stamp: String, directory: PathBuf },
     /// The folder is part of a bundle. `system` is the value of `--system` for the packed file, relative to the folder.
-    Bundle { system: Option<String> },
+    Bundle {
+        system: Option<String>,
+        #[serde(default)]
+        files: Vec<Attributes>,
+        /// The packed copy of each absolute path in the commands of `crash --run`.
+        #[serde(default)]
+        paths: BTreeMap<String, PathBuf>,
+    },
+}
+
+/// What a CI artifact or a zip archive may lose of a bundle's file, link or empty folder.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Attributes {
+    /// Relative to the run's folder.
+    path: PathBuf,
+    mode: u32,
+    modified: SystemTime,
+    pub(crate) link: Option<PathBuf>,
+}
+
+impl Attributes {
+    /// The attributes of `original`, for its copy at `path`.
+    pub(crate) fn of(path: &Path, original: &Path) -> Result<Self> {
+        let metadata = original.symlink_metadata()?;
+        Ok(Self {
+            path: path.to_owned(),
+            mode: metadata.mode(),
+            modified: metadata.modified()?,
+            link: original.read_link().ok(),
+        })
+    }
+
+    /// Applies them in the folder `run`. A file that the bundle left out stays missing.
+    pub(crate) fn restore(&self, run: &Path) -> Result<()> {
+        let path = run.join(&self.path);
+        let is_below = self
+            .path
+            .components()
+            .all(|part| matches!(part, Component::Normal(_)));
+        let mut parts = path.ancestors().take(self.path.iter().count());
+        if !is_below || parts.any(Path::is_symlink) {
+            return Ok(());
+        }
+        let restore = || {
+            if let Some(target) = &self.link {
+                return fs::create_dir_all(path.with_file_name("")).and_then(|()| symlink(target, &path));
+            }
+            if self.mode & nix::libc::S_IFMT == nix::libc::S_IFDIR {
+                fs::create_dir_all(&path)?;
+            }
+            if path
+                .metadata()
+                .is_ok_and(|it| it.mode() != self.mode || it.modified().ok() != Some(self.modified))
+            {
+                fs::set_permissions(&path, PermissionsExt::from_mode(self.mode & 0o777))?;
+                fs::File::open(&path)?.set_modified(self.modified)?;
+            }
+            Ok(())
+        };
+        restore().with_context(|| {
+            format!(
+                "cannot restore {}; copy the bundle to a folder of your own",
+                path.display()
+            )
+        })
+    }
 }
 
 impl Origin {
@@ -75,7 +142,10 @@ pub(crate) fn directory(folder: &Path) -> Option<PathBuf> {
 /// the folder records, which may be relative to another directory or refer to another machine.
 pub(crate) fn system(folder: &Path, recorded: &str) -> String {
     let run = run_of(folder);
-    if let Some(Origin::Bundle { system: Some(packed) }) = Origin::read(&run) {
+    if let Some(Origin::Bundle {
+        system: Some(packed), ..
+    }) = Origin::read(&run)
+    {
         return run.join(packed).display().to_string();
     }
     let file = recorded.rsplit_once(':').map_or(recorded, |(file, _)| file);
@@ -88,6 +158,18 @@ pub(crate) fn system(folder: &Path, recorded: &str) -> String {
     }
 }
 
+/// The absolute paths in the folder's commands that have a copy in its bundle, each with that copy.
+pub(crate) fn packed_paths(folder: &Path) -> Vec<(String, PathBuf)> {
+    let run = run_of(folder);
+    match Origin::read(&run) {
+        Some(Origin::Bundle { paths, .. }) => paths
+            .into_iter()
+            .map(|(word, copy)| (word, run.join(copy)))
+            .collect(),
+        _ => Vec::new(),
+    }
+}
+
 /// What allows the programs of a folder from elsewhere to run, other than a yes on the terminal.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Consent {
@@ -97,8 +179,18 @@ pub(crate) enum Consent {
     Flag(bool),
 }
 
-/// Asks before running the programs of a folder from elsewhere. `programs` names them: a system, or a command.
+/// Asks before running the programs of a folder from elsewhere. `programs` names them: a system, or a command. Once
+/// they may run, a bundle's files get back their [`Attributes`].
 pub(crate) fn confirm_programs(folder: &Path, programs: &str, consent: Consent) -> Result<()> {
+    require_consent(folder, programs, consent)?;
+    let run = run_of(folder);
+    match Origin::read(&run) {
+        Some(Origin::Bundle { files, .. }) => files.iter().try_for_each(|file| file.restore(&run)),
+        _ => Ok(()),
+    }
+}
+
+fn require_consent(folder: &Path, programs: &str, consent: Consent) -> Result<()> {
     if matches!(consent, Consent::Flag(true)) || directory(folder).is_some() {
         return Ok(());
     }

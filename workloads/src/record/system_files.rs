@@ -131,7 +131,7 @@ impl SystemFiles {
     }
 }
 
-fn is_separator(c: char) -> bool {
+pub(crate) fn is_separator(c: char) -> bool {
     c.is_whitespace() || "=:;,'\"()<>|&".contains(c)
 }
 
@@ -146,6 +146,19 @@ pub(crate) fn params<'a>(document: &'a Value, variant: &str) -> BTreeMap<String,
     (params.flatten())
         .filter_map(|(name, value)| Some((format!("{{{name}}}"), value.as_str()?)))
         .collect()
+}
+
+/// A shell command that `folder` records, changed to use the scripts in its bundle, if it is in one.
+pub(crate) fn with_packed_scripts(folder: &Path, command: &str) -> String {
+    super::origin::packed_paths(folder)
+        .iter()
+        .fold(command.to_owned(), |command, (word, copy)| {
+            let copy = crate::system::quoted(&copy.to_string_lossy());
+            let forms = [format!("'{word}'"), format!("\"{word}\""), word.clone()];
+            forms
+                .iter()
+                .fold(command, |command, form| replace_word(&command, form, &copy))
+        })
 }
 
 /// Replaces `word` wherever it is a whole word.

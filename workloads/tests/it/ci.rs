@@ -4,6 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use crate::program::{folder, said, workloads};
+
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
 struct Said {
@@ -147,4 +149,99 @@ fn what_cannot_be_done_is_said_before_or_after_the_run() {
     let said = call(dir.path(), &["--", "list"]);
     assert_eq!(said.code, Some(254));
     assert!(said.errors.contains("is not empty"), "{}", said.errors);
+}
+
+/// A store that never syncs. It reads a file that its system file names by an absolute path.
+const CARELESS: &str = r#"#!/usr/bin/env python3
+import os, sys
+from pathlib import Path
+from ordeal_client import Client, serve
+print("logging in with", os.environ["DB_PASSWORD"], Path(sys.argv[2]).read_text(), file=sys.stderr)
+class Store(Client):
+    def ready(self):
+        return True
+    def get(self, key):
+        file = Path(sys.argv[1], key)
+        return eval(file.read_text() or "None") if file.exists() else None
+    def set(self, key, value):
+        Path(sys.argv[1], key).write_text(repr(value))
+serve(Store())
+"#;
+
+#[test]
+#[ignore = "needs FUSE"]
+fn crash_finding_is_annotated_and_its_bundle_replays_without_the_originals() {
+    let (dir, project) = (folder(), folder());
+    let here = project.path().display();
+    let system = format!(
+        "name = 'careless'\ndriver = 'embedded'\nparams.conf = '{here}/a.conf'\n[client]\n\
+         command = ['./client.py', '{{data}}', '{{conf}}', 'own.pem']\n\
+         env.DB_PASSWORD = 'hunter2'\noperations = ['get', 'set']"
+    );
+    let key = "-----BEGIN PRIVATE KEY-----\nhunter2";
+    for (name, text) in [
+        ("s.toml", &*system),
+        ("client.py", CARELESS),
+        ("a.conf", ""),
+        ("own.pem", key),
+    ] {
+        fs::write(project.path().join(name), text).expect("written");
+    }
+    let shell = |folder: &Path, script: &str| {
+        said(
+            &Command::new("sh")
+                .args(["-ec", script])
+                .current_dir(folder)
+                .output()
+                .expect("sh"),
+        )
+        .1
+    };
+    shell(project.path(), "chmod +x client.py");
+    let ran = call(
+        dir.path(),
+        &[
+            "--",
+            "crash",
+            "--budget=3s",
+            "--jobs=1",
+            &format!("--system={here}/s.toml"),
+        ],
+    );
+    assert_eq!(ran.code, Some(1), "{}{}", ran.out, ran.errors);
+    for line in [
+        "title=Ordeal%3A finding 1 in careless::",
+        "/system/client.py",
+        "system/own.pem is left out",
+    ] {
+        assert!(ran.out.contains(line), "{line}: {}{}", ran.out, ran.errors);
+    }
+    assert!(
+        ran.summary.contains("❌ Crash test of careless"),
+        "{}",
+        ran.summary
+    );
+    let all = shell(&out(dir.path()), "find . -type f -exec gzip -cdf {} +");
+    assert!(all.contains("logging in with REDACTED") && !all.contains("hunter2"));
+
+    drop(project);
+    // An artifact's zip archive loses modes and empty folders.
+    shell(
+        dir.path(),
+        "rm -r store; find . -type f -exec chmod 644 {} + -o -empty -delete",
+    );
+    let replay = |flags: &[&str]| {
+        said(
+            &workloads(dir.path())
+                .arg("replay")
+                .arg(out(dir.path()))
+                .args(flags)
+                .output()
+                .expect("starts"),
+        )
+    };
+    let (code, _, errors) = replay(&[]);
+    assert!(code == Some(254) && errors.contains("--run-program"), "{errors}");
+    let (code, out, errors) = replay(&["--run-program"]);
+    assert!(code == Some(1) && !out.contains("Traceback"), "{out}{errors}");
 }

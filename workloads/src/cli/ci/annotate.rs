@@ -1,15 +1,16 @@
 //! `workloads annotate`: the results of runs as GitHub workflow commands or plain lines.
 
 use std::env;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
 
 use super::{Found, Severity, runs};
 use crate::config::latest;
+use crate::system::quoted;
 
 /// Flags of `annotate`.
 #[derive(Debug, Clone, Args)]
@@ -56,7 +57,12 @@ pub fn annotate(args: &AnnotateArgs) -> Result<()> {
             Ok("true") => Form::Github,
             _ => Form::Plain,
         });
-    let runs = runs(&args.paths)?;
+    let (mut runs, here) = (runs(&args.paths)?, env::current_dir().unwrap_or_default());
+    for run in &mut runs {
+        // GitHub needs a path from the repository's root.
+        let file = run.file.as_deref().map(Path::new).filter(|file| file.is_file());
+        run.file = file.map(|file| file.strip_prefix(&here).unwrap_or(file).display().to_string());
+    }
     for annotation in runs.iter().flat_map(annotations) {
         // These are the only workflow commands that the program prints; their text is already escaped.
         nemesis::out::text(annotation.said(form) + "\n");
@@ -69,13 +75,7 @@ pub fn annotate(args: &AnnotateArgs) -> Result<()> {
         .open(path)
         .with_context(cannot)?;
     for run in &runs {
-        let text = fs::read_to_string(run.path.join("summary.md")).unwrap_or_else(|_| {
-            format!(
-                "### No verdict: {}\n\nThe run left no summary.\n",
-                run.path.display()
-            )
-        });
-        writeln!(file, "{text}").with_context(cannot)?;
+        writeln!(file, "{}", run.summary()).with_context(cannot)?;
     }
     Ok(())
 }
@@ -83,11 +83,37 @@ pub fn annotate(args: &AnnotateArgs) -> Result<()> {
 /// The annotations for a run: the verdict, then any other findings.
 fn annotations(run: &Found) -> Vec<Annotation> {
     let annotation = |level, title: String, text: String| Annotation {
-        level,
+        level: if run.has_only_known_bugs() {
+            "warning"
+        } else {
+            level
+        },
         title: format!("Ordeal: {title}"),
         text,
         file: run.file.clone(),
     };
+    if let Some(crash) = &run.crash {
+        let level = match run.severity() {
+            Severity::Valid => "notice",
+            Severity::Illegal => "error",
+            Severity::Unknown | Severity::NoVerdict => "warning",
+        };
+        let text = crash
+            .notes
+            .iter()
+            .fold(crash.headline.clone(), |text, note| text + "\n" + note);
+        let findings = (1..).zip(&crash.findings).map(|(number, it)| {
+            let folder = quoted(&format!("{}/findings/{number}", run.path.display()));
+            let text = format!(
+                "{}\ncause: {}\nreproduce with: workloads replay {folder}",
+                it.effect, it.cause
+            );
+            let level = if it.known.is_some() { "warning" } else { "error" };
+            annotation(level, format!("finding {number} in {}", crash.system), text)
+        });
+        let first = annotation(level, format!("crash test of {}", crash.system), text);
+        return std::iter::once(first).chain(findings).collect();
+    }
     let Some(results) = &run.results else {
         let text = format!(
             "the run in {} ended without a verdict; see its node logs",
@@ -191,6 +217,8 @@ mod tests {
         Found {
             path: "store/t/1".into(),
             results: results.map(|results| serde_json::from_value(results).expect("results")),
+            crash: None,
+            variant: String::new(),
             file: Some("systems/mine.toml".into()),
         }
     }

@@ -5,6 +5,7 @@
 
 mod annotate;
 mod bundle;
+mod exploration;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,21 +13,25 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 use serde::Deserialize;
 
-use crate::record::folder::runs_below;
-use crate::record::results;
+use crate::record::folder::results_below;
 use crate::record::results::{Results, Validity};
+use crate::record::{origin, results};
+use exploration::{Exploration, Verdict};
 
 pub use annotate::{AnnotateArgs, Form, annotate};
 pub use bundle::{BundleArgs, bundle};
 
-/// The directory of a run.
+/// The directory of a run, or of `crash`.
 #[derive(Debug)]
 struct Found {
     path: PathBuf,
     /// The contents of `results.json`; `None` if the run reached no verdict.
     results: Option<Results>,
-    /// The path of the system file as `test.toml` gives it, if that file exists.
+    crash: Option<Exploration>,
+    /// The path of the system file, unless the system is built in.
     file: Option<String>,
+    /// `:VARIANT`, or nothing.
+    variant: String,
 }
 
 #[derive(Deserialize)]
@@ -47,16 +52,48 @@ impl Found {
     fn at(path: PathBuf) -> Result<Self> {
         let finished = path.join(results::FILE).is_file();
         let results = finished.then(|| Results::read(&path)).transpose()?;
-        let settings = fs::read_to_string(path.join("test.toml")).ok();
-        let settings = settings.and_then(|text| toml::from_str::<Settings>(&text).ok());
-        let file = settings
-            .map(|settings| settings.system)
-            .filter(|system| Path::new(system).is_file());
-        Ok(Self { path, results, file })
+        let read = |name: &str| fs::read_to_string(path.join(name)).unwrap_or_default();
+        let settings = toml::from_str::<Settings>(&read("test.toml")).ok();
+        let settings = settings.or_else(|| serde_json::from_str(&read("findings/1/finding.json")).ok());
+        let mut system = settings
+            .map(|it| origin::system(&path, &it.system))
+            .unwrap_or_default();
+        let colon = system.rfind(':').filter(|at| !system[*at..].contains('/'));
+        Ok(Self {
+            variant: system.split_off(colon.unwrap_or(system.len())),
+            file: system.contains(['/', '.']).then_some(system),
+            crash: Exploration::read(&path)?,
+            path,
+            results,
+        })
+    }
+
+    /// The result in Markdown.
+    fn summary(&self) -> String {
+        let none = |_| {
+            format!(
+                "### No verdict: {}\n\nThe run left no summary.\n",
+                self.path.display()
+            )
+        };
+        match &self.crash {
+            Some(crash) => crash.summary(),
+            None => fs::read_to_string(self.path.join("summary.md")).unwrap_or_else(none),
+        }
+    }
+
+    fn has_only_known_bugs(&self) -> bool {
+        self.results.as_ref().is_some_and(Results::has_only_known_bugs)
+            || self.crash.as_ref().is_some_and(Exploration::has_only_known_bugs)
     }
 
     fn severity(&self) -> Severity {
-        match self.results.as_ref().map(|results| results.valid) {
+        let of_crash = self.crash.as_ref().map(|crash| match crash.verdict {
+            Verdict::Valid => Validity::Valid,
+            Verdict::Invalid => Validity::Invalid,
+            Verdict::Unknown => Validity::Unknown,
+        });
+        match self.results.as_ref().map(|results| results.valid).or(of_crash) {
             None => Severity::NoVerdict,
             Some(Validity::Valid) => Severity::Valid,
             Some(Validity::Invalid) => Severity::Illegal,
@@ -74,7 +111,7 @@ fn runs(places: &[PathBuf]) -> Result<Vec<Found>> {
         if !place.is_dir() {
             bail!(nothing(place.display().to_string()));
         }
-        for run in runs_below(place) {
+        for run in results_below(place) {
             let run = run
                 .canonicalize()
                 .with_context(|| format!("cannot open {}", run.display()))?;
@@ -88,6 +125,6 @@ fn runs(places: &[PathBuf]) -> Result<Vec<Found>> {
     paths.sort();
     paths.dedup();
     let mut runs = paths.into_iter().map(Found::at).collect::<Result<Vec<_>>>()?;
-    runs.sort_by_key(Found::severity);
+    runs.sort_by_key(|run| (run.severity(), run.has_only_known_bugs()));
     Ok(runs)
 }

@@ -1,10 +1,15 @@
-//! `workloads bundle`: copies the files of runs into a size-limited directory.
+//! `workloads bundle`: copies the files of runs into a size-limited directory, from which they can be replayed.
 //!
-//! Files are added in a fixed order: small, informative ones first, and node logs last. A file that does not fit is
+//! Files are added in a fixed order: small, informative ones first. A file that does not fit is
 //! dropped entirely and reported, because a silently truncated history could be mistaken for a complete one.
 
+mod contents;
+mod credentials;
+mod system;
+
+use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, BufRead, BufReader, BufWriter, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
@@ -12,9 +17,10 @@ use clap::Args;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
-use super::{Found, runs};
+use super::{Severity, runs};
 use crate::config::latest;
-use crate::record::folder::folders;
+use contents::{Contents, Kind, ORDER, Source};
+use credentials::Credentials;
 
 /// The file that lists what the bundle includes and omits.
 const LIST: &str = "bundle.txt";
@@ -37,52 +43,12 @@ pub struct BundleArgs {
     pub cap: u64,
 }
 
-/// The order in which files are added. One kind is taken from all runs before the next kind.
-const KINDS: [Kind; 4] = [
-    Kind {
-        what: "results and settings",
-        names: &[
-            "results.json",
-            "summary.md",
-            "junit.xml",
-            "test.toml",
-            "plan.json",
-            // The output of `reduce` for a failed run: the smaller plan, and the command that runs it.
-            "reduced/plan.json",
-            "reduced/reduced.json",
-        ],
-        packed: false,
-    },
-    Kind {
-        what: "reports",
-        names: &["report.html", "over-time.svg"],
-        packed: false,
-    },
-    Kind {
-        what: "histories",
-        names: &["history.jsonl"],
-        packed: true,
-    },
-    Kind {
-        what: "node logs",
-        names: &[],
-        packed: true,
-    },
-];
-
-struct Kind {
-    what: &'static str,
-    /// The file names in a run's directory; empty for the logs in the nodes' directories.
-    names: &'static [&'static str],
-    /// Whether the files are compressed with gzip, which the checker reads directly.
-    packed: bool,
-}
-
 /// The names and sizes of the files that were kept and dropped.
 #[derive(Debug, Default)]
 struct Tally {
     kept: Vec<(String, u64)>,
     dropped: Vec<(String, u64)>,
+    notes: BTreeSet<String>,
 }
 
 /// Copies the files of runs, worst run first, and reports those that did not fit.
@@ -101,52 +67,86 @@ pub fn bundle(args: &BundleArgs) -> Result<()> {
     fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
     let mut left = args.cap.saturating_sub(LIST_ROOM);
     let mut tally = Tally::default();
-    for kind in &KINDS {
-        for run in &runs {
-            for file in kind.files(run) {
-                let mut name = place(run, &file)?;
-                if kind.packed {
-                    name.push_str(".gz");
+    let contents = runs.iter().map(Contents::of).collect::<Result<Vec<_>>>()?;
+    let mut groups = Vec::new();
+    for (run, contents) in runs.iter().zip(&contents) {
+        tally.notes.extend(contents.notes.iter().cloned());
+        // The system files of a campaign's valid runs must not displace anything of its failed runs.
+        let is_last = |kind| kind == Kind::System && run.severity() == Severity::Valid;
+        groups.extend(
+            contents
+                .groups
+                .iter()
+                .map(|(kind, group)| ((is_last(*kind), *kind), contents, group)),
+        );
+    }
+    groups.sort_by_key(|(order, ..)| *order);
+    for (_, run, group) in groups {
+        let may_fit = group.len() == 1 || group.iter().map(|(_, source)| source.size()).sum::<u64>() <= left;
+        for (name, source) in group {
+            let name = run.place.join(name);
+            let copied = may_fit.then(|| copy(source, &out.join(&name), &run.credentials, left));
+            let name = name.display().to_string();
+            match copied.transpose()?.flatten() {
+                Some(size) => {
+                    left -= size;
+                    tally.kept.push((name, size));
                 }
-                match copy(&file, &out.join(&name), kind.packed, left)? {
-                    Some(size) => {
-                        left -= size;
-                        tally.kept.push((name, size));
-                    }
-                    None => {
-                        let size = fs::metadata(&file)
-                            .with_context(|| format!("{}", file.display()))?
-                            .len();
-                        tally.dropped.push((name, size));
-                    }
-                }
+                None => tally.dropped.push((name, source.size())),
             }
+        }
+    }
+    for run in &contents {
+        // Links are left to a replay, because an upload would follow them.
+        for attributes in run.attributes.iter().filter(|it| it.link.is_none()) {
+            attributes.restore(&out.join(&run.place))?;
         }
     }
     let text = tally.text(args.cap);
     fs::write(out.join(LIST), &text).with_context(|| format!("cannot write {}", out.join(LIST).display()))?;
-    nemesis::say!("{}", text.lines().next().unwrap_or_default());
-    nemesis::say!("written to {}", out.display());
+    nemesis::say!("{}", text.split("\ndropped (").next().unwrap_or_default());
+    nemesis::say!(
+        "written to {}; read the files before you publish them",
+        out.display()
+    );
     for (name, size) in tally.dropped.iter().take(LISTED) {
         nemesis::say!("dropped, does not fit --cap: {name} ({})", human(*size));
     }
     Ok(())
 }
 
-impl Kind {
-    /// A run's files of this kind, in a fixed order. Only regular files count, since the system under test may leave
-    /// anything.
-    fn files(&self, run: &Found) -> Vec<PathBuf> {
-        if !self.names.is_empty() {
-            let paths = self.names.iter().map(|name| run.path.join(name));
-            return paths.filter(|path| is_plain(path)).collect();
+impl Source {
+    fn size(&self) -> u64 {
+        match self {
+            Self::Text(text) => text.len() as u64,
+            Self::File(path) | Self::Compressed(path) | Self::Exact(path) => {
+                path.metadata().map_or(0, |it| it.len())
+            }
         }
-        let nodes = folders(&run.path).into_iter().flat_map(fs::read_dir);
-        let paths = nodes.flatten().flatten().map(|file| file.path());
-        let is_log = |path: &PathBuf| path.extension().is_some_and(|end| end == "log") && is_plain(path);
-        let mut logs: Vec<PathBuf> = paths.filter(is_log).collect();
-        logs.sort();
-        logs
+    }
+
+    fn write(&self, sink: &mut dyn Write, credentials: &Credentials) -> io::Result<()> {
+        let lines = |path: &Path, sink: &mut dyn Write| {
+            let (mut file, mut sink, mut line) = (
+                BufReader::new(File::open(path)?),
+                BufWriter::new(sink),
+                Vec::new(),
+            );
+            while file.read_until(b'\n', &mut line)? > 0 {
+                sink.write_all(&credentials.scrub(&line))?;
+                line.clear();
+            }
+            sink.flush()
+        };
+        match self {
+            Self::Text(text) => sink.write_all(&credentials.scrub(text.as_bytes())),
+            Self::File(path) => lines(path, sink),
+            Self::Compressed(path) => {
+                let mut packer = GzEncoder::new(sink, Compression::default());
+                lines(path, &mut packer).and_then(|()| packer.try_finish())
+            }
+            Self::Exact(path) => io::copy(&mut File::open(path)?, sink).map(drop),
+        }
     }
 }
 
@@ -154,12 +154,17 @@ impl Tally {
     fn text(&self, cap: u64) -> String {
         let sum: u64 = self.kept.iter().map(|(_, size)| size).sum();
         let mut text = format!(
-            "bundle: {} files, {} of at most {}, {} dropped\n\nFiles are added by kind, and within a kind from the worst run to the best. The kinds, in order: {}.\n",
+            "bundle: {} files, {} of at most {}, {} dropped\n\nFiles are added by kind, and within a kind from the worst run to the best. The kinds, in order: {ORDER}.\n",
             self.kept.len(),
             human(sum),
             human(cap),
             self.dropped.len(),
-            KINDS.map(|kind| kind.what).join(", "),
+        );
+        text.extend(
+            self.notes
+                .iter()
+                .take(LISTED)
+                .map(|note| format!("note: {note}\n")),
         );
         for (title, files) in [
             ("kept", &self.kept),
@@ -177,37 +182,17 @@ impl Tally {
     }
 }
 
-/// The path of a run's file in the bundle: `<test>/<start>/...`, as in the results directory.
-fn place(run: &Found, file: &Path) -> Result<String> {
-    let store = run.path.ancestors().nth(2).unwrap_or(Path::new("/"));
-    let place = file
-        .strip_prefix(store)
-        .with_context(|| format!("{} is not in {}", file.display(), store.display()))?;
-    Ok(place.display().to_string())
-}
-
-fn is_plain(path: &Path) -> bool {
-    fs::symlink_metadata(path).is_ok_and(|meta| meta.is_file())
-}
-
-/// Copies a file, compressed if `packed`, and returns the bytes written. Returns `None` if it needs more than `room`.
-fn copy(from: &Path, to: &Path, packed: bool, room: u64) -> Result<Option<u64>> {
-    let failed = || format!("cannot copy {} to {}", from.display(), to.display());
+/// Writes a file, and returns its size. Returns `None` if it needs more than `room`.
+fn copy(source: &Source, to: &Path, credentials: &Credentials, room: u64) -> Result<Option<u64>> {
+    let failed = || format!("cannot pack {}", to.display());
     let folder = to.parent().unwrap_or(Path::new("."));
     fs::create_dir_all(folder).with_context(failed)?;
-    let mut source = File::open(from).with_context(failed)?;
     let mut sink = Capped {
         file: File::create_new(to).with_context(failed)?,
         written: 0,
         room,
     };
-    let copied = if packed {
-        let mut packer = GzEncoder::new(&mut sink, Compression::default());
-        io::copy(&mut source, &mut packer).and_then(|_| packer.try_finish())
-    } else {
-        io::copy(&mut source, &mut sink).map(drop)
-    };
-    match copied {
+    match source.write(&mut sink, credentials) {
         Ok(()) => Ok(Some(sink.written)),
         Err(error) if error.kind() == ErrorKind::QuotaExceeded => {
             fs::remove_file(to).with_context(failed)?;
@@ -343,6 +328,8 @@ mod tests {
         std::os::unix::fs::symlink(&illegal, store.join("latest")).expect("linked");
         let all = bundled(&store, &folder.path().join("all"), "25MB");
         let wanted = [
+            "origin.json",
+            "issue.md",
             "results.json",
             "test.toml",
             "report.html",

@@ -1,0 +1,329 @@
+//! Selects the files of one run for a bundle, and writes those that only a bundle has.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+
+use super::credentials::{Credentials, STAND_IN, is_credential};
+use super::system::PortableSystem;
+use crate::cli::ci::{Found, Severity};
+use crate::finding::Finding;
+use crate::record::folder::folders;
+use crate::record::origin::{self, Attributes, Origin};
+use crate::record::system_files::{SystemFiles, is_separator};
+use crate::report::markdown;
+use crate::system::quoted;
+
+/// A larger file of the system, such as its program, is packed last and not searched for credentials.
+const LARGE: u64 = 1_000_000;
+
+/// The kinds of file, in the order in which they are packed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Kind {
+    Results,
+    System,
+    Report,
+    History,
+    CrashState,
+    Log,
+    Large,
+}
+
+pub(super) const ORDER: &str =
+    "results and settings, system files, reports, histories, crash states, logs, large system files";
+
+pub(super) enum Source {
+    Text(String),
+    /// A text file, in which credentials are replaced.
+    File(PathBuf),
+    /// The same, compressed with gzip.
+    Compressed(PathBuf),
+    /// A file that must not change.
+    Exact(PathBuf),
+}
+
+/// Files that are packed together or not at all, by their paths in the run's folder.
+pub(super) type Group = Vec<(PathBuf, Source)>;
+
+#[derive(Default)]
+pub(super) struct Contents {
+    /// The run's folder in the bundle: `<test>/<start>`, as in the results directory.
+    pub(super) place: PathBuf,
+    pub(super) groups: Vec<(Kind, Group)>,
+    pub(super) attributes: Vec<Attributes>,
+    pub(super) credentials: Credentials,
+    /// What was left out or changed.
+    pub(super) notes: BTreeSet<String>,
+}
+
+impl Contents {
+    pub(super) fn of(run: &Found) -> Result<Self> {
+        let mut contents = Self {
+            place: run
+                .path
+                .iter()
+                .skip(run.path.iter().count().saturating_sub(2).max(1))
+                .collect(),
+            ..Self::default()
+        };
+        contents.add_outputs(&run.path);
+        let directory = origin::directory(&run.path).map_or_else(std::env::current_dir, Ok)?;
+        let paths = contents.add_scripts(&run.path, &directory)?;
+        let system = contents.add_system(run, &directory).unwrap_or_else(|error| {
+            contents
+                .notes
+                .insert(format!("{error:#}; give `replay` one with --system"));
+            None
+        });
+        let states = folders(&run.path.join("findings"))
+            .into_iter()
+            .map(|it| (Kind::CrashState, it));
+        let workload = Some((Kind::System, run.path.join("workload"))).filter(|(_, it)| it.is_dir());
+        for (kind, folder) in states.chain(workload) {
+            let group = contents
+                .tree(&run.path, &folder)
+                .with_context(|| format!("cannot read {}", folder.display()))?;
+            contents.groups.push((kind, group));
+        }
+        let files = contents.attributes.clone();
+        let mut written = vec![
+            (
+                origin::FILE,
+                serde_json::to_string(&Origin::Bundle { system, files, paths })?,
+            ),
+            ("issue.md", contents.issue(run)),
+        ];
+        if let Some(crash) = &run.crash {
+            written.extend([("summary.md", crash.summary()), ("junit.xml", crash.junit())]);
+        }
+        for (name, text) in written {
+            contents
+                .groups
+                .retain(|(_, group)| group.iter().all(|(other, _)| other != Path::new(name)));
+            contents
+                .groups
+                .push((Kind::Results, vec![(name.into(), Source::Text(text))]));
+        }
+        Ok(contents)
+    }
+
+    /// Adds what the run wrote. Only regular files count, since the system under test may leave anything.
+    fn add_outputs(&mut self, run: &Path) {
+        let entries = folders(run)
+            .into_iter()
+            .chain([run.to_owned()])
+            .flat_map(fs::read_dir)
+            .flatten()
+            .flatten();
+        let files = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_file()));
+        for path in files.map(|entry| entry.path()).collect::<BTreeSet<_>>() {
+            let name = path.strip_prefix(run).unwrap_or(&path).display().to_string();
+            let kind = match name.as_str() {
+                "summary.md" | "junit.xml" | "test.toml" => Kind::Results,
+                "report.html" | "over-time.svg" => Kind::Report,
+                "history.jsonl" | "calls.txt" => Kind::History,
+                "cluster.json" | "reduced/candidate.json" => continue,
+                _ if name.ends_with(".log") => Kind::Log,
+                _ if name.ends_with(".json") && !name.trim_start_matches("reduced/").contains('/') => {
+                    Kind::Results
+                }
+                _ => continue,
+            };
+            let file = match kind {
+                Kind::History | Kind::Log => ((name + ".gz").into(), Source::Compressed(path)),
+                _ => (name.into(), Source::File(path)),
+            };
+            self.groups.push((kind, vec![file]));
+        }
+    }
+
+    /// Adds the system file and what it names. Returns their value of `--system`, or `None` for a built-in system.
+    fn add_system(&mut self, run: &Found, directory: &Path) -> Result<Option<String>> {
+        let Some(file) = &run.file else { return Ok(None) };
+        let mut system =
+            PortableSystem::read(Path::new(file), run.variant.trim_start_matches(':'), directory)
+                .with_context(|| format!("the system file {file} is not packed"))?;
+        for (name, value) in &system.named.env {
+            self.credentials.add(value);
+            self.notes.insert(format!(
+                "the password in {name} is left out; set that variable to replay"
+            ));
+        }
+        system.named.files.insert(system.file.clone());
+        let name = packed_names(&system.named.files, &system.file.with_file_name(""));
+        for file in &system.named.files {
+            self.add_file(
+                &run.path,
+                name(file),
+                file,
+                (*file == system.file).then_some(&system.text),
+            )?;
+        }
+        Ok(Some(format!("{}{}", name(&system.file).display(), run.variant)))
+    }
+
+    /// Adds the files that the commands of `crash --run` name. Returns the name of each one's copy.
+    fn add_scripts(&mut self, run: &Path, directory: &Path) -> Result<BTreeMap<String, PathBuf>> {
+        let finding = fs::read(run.join("findings/1/finding.json")).unwrap_or_default();
+        let finding: serde_json::Value = serde_json::from_slice(&finding).unwrap_or_default();
+        let commands = finding["commands"]
+            .as_object()
+            .into_iter()
+            .flatten()
+            .filter_map(|(_, it)| it.as_str());
+        // They run in the simulated folder, so only an absolute path can name a file of the user's.
+        let words = commands.flat_map(|it| it.split(is_separator).chain(it.split(['"', '\''])));
+        let words: Vec<&str> = words.filter(|word| word.starts_with('/')).collect();
+        let named = SystemFiles::find(&words.into(), "", directory, directory)?;
+        let name = packed_names(&named.files, directory);
+        for file in &named.files {
+            self.add_file(run, name(file), file, None)?;
+        }
+        Ok(named
+            .unportable
+            .into_iter()
+            .map(|(word, path)| (word, name(&path)))
+            .collect())
+    }
+
+    /// Adds one of the user's files under `name`. `text` replaces its contents.
+    fn add_file(&mut self, run: &Path, name: PathBuf, file: &Path, text: Option<&String>) -> Result<()> {
+        let metadata = file.metadata()?;
+        if run
+            .join(origin::FILE)
+            .metadata()
+            .is_ok_and(|start| metadata.modified().ok() > start.modified().ok())
+        {
+            self.notes
+                .insert(format!("{} has changed since the run began", name.display()));
+        }
+        let source = match text {
+            Some(text) => Some(self.redacted(&name, text)),
+            None => self.source(&name, file)?,
+        };
+        self.attributes
+            .push(Attributes::of(&name, &file.canonicalize()?)?);
+        let kind = if metadata.len() > LARGE {
+            Kind::Large
+        } else {
+            Kind::System
+        };
+        self.groups
+            .extend(source.map(|source| (kind, vec![(name, source)])));
+        Ok(())
+    }
+
+    /// The files at and below `path`, in the folder `run`. Folders and links are recorded in `attributes`.
+    fn tree(&mut self, run: &Path, path: &Path) -> Result<Group> {
+        let (name, kind) = (path.strip_prefix(run)?, path.symlink_metadata()?.file_type());
+        let mut group = Group::new();
+        if kind.is_dir() {
+            for entry in fs::read_dir(path)? {
+                group.extend(self.tree(run, &entry?.path())?);
+            }
+        } else if kind.is_file() {
+            // A node's disk is in findings/NUMBER/NODE/data.
+            let source =
+                match name.starts_with("findings") && name.iter().nth(3).is_some_and(|it| it == "data") {
+                    true => Some(Source::Exact(path.to_owned())),
+                    false => self.source(name, path)?,
+                };
+            group.extend(source.map(|source| (name.to_owned(), source)));
+        }
+        self.attributes.push(Attributes::of(name, path)?);
+        Ok(group)
+    }
+
+    /// How to pack one of the user's files under `name`; `None` if it is a credential.
+    fn source(&mut self, name: &Path, file: &Path) -> Result<Option<Source>> {
+        if let Err(error) = fs::File::open(file) {
+            self.notes
+                .insert(format!("{} is left out: {error}", name.display()));
+            return Ok(None);
+        }
+        let bytes = (file.metadata()?.len() <= LARGE)
+            .then(|| fs::read(file))
+            .transpose()?;
+        let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
+        let known = text.as_deref().unwrap_or_default();
+        if is_credential(name, known) {
+            self.credentials.add(known.trim());
+            self.credentials.extract(name, known);
+            self.notes.insert(format!(
+                "{} is left out, because it holds credentials",
+                name.display()
+            ));
+            return Ok(None);
+        }
+        Ok(Some(text.map_or_else(
+            || Source::Exact(file.to_owned()),
+            |text| self.redacted(name, &text),
+        )))
+    }
+
+    fn redacted(&mut self, name: &Path, text: &str) -> Source {
+        let redacted = self.credentials.extract(name, text);
+        if redacted != text {
+            self.notes.insert(format!(
+                "{} has {STAND_IN} in place of its credentials",
+                name.display()
+            ));
+        }
+        Source::Text(redacted)
+    }
+
+    /// The text of `issue.md`.
+    fn issue(&self, run: &Found) -> String {
+        let mut text = run.summary();
+        // The summary ends with a command that works only where the run was.
+        if let Some(command) = text
+            .rfind("\n```sh\n")
+            .filter(|_| run.severity() == Severity::Illegal)
+        {
+            text.truncate(command);
+        }
+        let versions =
+            (run.results.iter().map(|it| &it.versions)).chain(run.crash.iter().map(|it| &it.versions));
+        let versions = versions
+            .flatten()
+            .map(|(name, version)| format!("{name}: {version}"));
+        let packer = format!("packed by: Ordeal {}", env!("CARGO_PKG_VERSION"));
+        for (title, lines) in [
+            (
+                "Experiments",
+                Finding::explained(&run.path)
+                    .map(|it| it.evidence)
+                    .unwrap_or_default(),
+            ),
+            ("Versions", versions.chain([packer]).collect()),
+            (
+                "Differences from the original files",
+                self.notes.iter().cloned().collect(),
+            ),
+        ] {
+            if !lines.is_empty() {
+                text += &format!("\n#### {title}\n\n");
+                text.extend(lines.iter().map(|line| format!("- {}\n", markdown(line))));
+            }
+        }
+        if run.severity() == Severity::Illegal {
+            text += &format!(
+                "\n#### To reproduce\n\nRun this in the bundle's folder. It starts the packed programs, which \
+                 `bundle.txt` lists.\n\n    workloads replay {} --run-program\n",
+                quoted(&self.place.to_string_lossy())
+            );
+        }
+        text
+    }
+}
+
+/// Maps a path to its place in `system/`, which stands for the deepest folder that holds `here` and all `files`.
+fn packed_names(files: &BTreeSet<PathBuf>, here: &Path) -> impl Fn(&Path) -> PathBuf + use<> {
+    let root = here
+        .ancestors()
+        .find(|folder| files.iter().all(|file| file.starts_with(folder)));
+    let root = root.unwrap_or(here).to_owned();
+    move |file| Path::new("system").join(file.strip_prefix(&root).unwrap_or(file))
+}
