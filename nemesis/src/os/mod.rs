@@ -5,6 +5,7 @@ pub mod https;
 #[doc(hidden)]
 pub mod internal;
 pub(crate) mod namespace;
+pub(crate) mod node_log;
 pub mod out;
 pub(crate) mod process_tree;
 pub mod scheduling;
