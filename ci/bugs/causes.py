@@ -6,7 +6,6 @@ from dataclasses import dataclass
 from pathlib import Path
 
 CANNOT_TELL = "cannot-tell"
-LEAST_RIGHT = 0.9
 MOST_UNDECIDED = 0.2
 # Fewer findings are reported, and do not fail a command.
 FEWEST_FINDINGS = 10
@@ -40,8 +39,7 @@ class CauseScore:
 
     @property
     def has_failed(self) -> bool:
-        is_inaccurate = self.right < LEAST_RIGHT * (self.right + len(self.wrong))
-        return self.total >= FEWEST_FINDINGS and (is_inaccurate or self.undecided > MOST_UNDECIDED * self.total)
+        return self.total >= FEWEST_FINDINGS and (bool(self.wrong) or self.undecided > MOST_UNDECIDED * self.total)
 
     def __str__(self) -> str:
         counts = f"{self.right} right, {len(self.wrong)} wrong, {self.undecided} cannot tell"

@@ -85,8 +85,8 @@ class RealBugs(unittest.TestCase):
             causes = ["a"] * right + ["b"] * wrong + ["cannot-tell"] * undecided
             return CauseScore.of(("bug", cause, ["a"]) for cause in causes).has_failed
 
-        self.assertFalse(has_failed(9, 1, 2))
-        self.assertTrue(has_failed(8, 1, 2))
+        self.assertFalse(has_failed(10, 0, 2))
+        self.assertTrue(has_failed(20, 1, 0))
         self.assertTrue(has_failed(10, 0, 3))
 
     def test_a_larger_budget_resumes_the_hunts_without_a_finding(self):

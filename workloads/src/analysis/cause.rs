@@ -29,8 +29,8 @@ pub(crate) enum CauseKind {
 }
 
 impl CauseKind {
-    /// A description of the bug. It mentions a leader only if `has_leader` is set.
-    pub(super) fn sentence(self, has_leader: bool) -> &'static str {
+    /// A description of the bug.
+    pub(super) fn sentence(self) -> &'static str {
         match self {
             Self::UnsyncedData => {
                 "the system relied on data that it had not synced to disk when the power failed"
@@ -42,25 +42,15 @@ impl CauseKind {
             Self::IgnoredDiskError => {
                 "a write or sync failed, and the system carried on as if it had succeeded"
             }
-            Self::DamagedFile => "the system used a damaged file without detecting or repairing the damage",
+            Self::DamagedFile => "the system does not handle a damaged or missing file",
             Self::BadRecovery => {
-                "state did not survive a restart: it had never reached a file, or recovery discarded or misread it"
+                "a restart is not safe: state had never reached a file, or a node recovers or rejoins wrongly"
             }
-            Self::LostInFailover if has_leader => {
-                "a node that lacked acknowledged writes took over as the leader"
-            }
-            Self::LostInFailover => {
-                "writes were acknowledged before they were replicated, and the nodes that lacked them prevailed"
-            }
+            Self::LostInFailover => "nodes that lacked acknowledged writes took over",
             Self::AdminOperation => "a membership change or an operator's action was not handled safely",
             Self::ClockDependence => "the outcome of a write depends on a node's wall clock",
-            Self::DroppedWrite => {
-                "the normal request path acknowledges writes that it does not apply: no fault was involved"
-            }
-            Self::EarlyAcknowledgement => "the leader acknowledges writes before it has applied them",
-            Self::StaleRead if has_leader => {
-                "a node served reads from outdated state, as a deposed leader or a lagging follower has"
-            }
+            Self::DroppedWrite => "the system drops acknowledged writes in normal operation",
+            Self::EarlyAcknowledgement => "the leader acknowledges writes before its own reads see them",
             Self::StaleRead => "a node served reads from outdated state",
             Self::ReplicaDivergence => {
                 "a replica skipped, repeated or reordered writes, or does not apply them deterministically"
@@ -82,20 +72,7 @@ impl CauseKind {
                 "a lock was granted although its lease had ended, or while another holder's lease was alive"
             }
             Self::CorruptValue => "data was corrupted, or mixed up with another key's or another request's",
-            Self::CannotTell => "cannot tell",
+            Self::CannotTell => "cannot tell from this run",
         }
-    }
-
-    /// Whether it concerns what a node keeps on its disk.
-    pub(super) fn is_storage(self) -> bool {
-        matches!(
-            self,
-            Self::UnsyncedData
-                | Self::UnsyncedName
-                | Self::TornWrite
-                | Self::IgnoredDiskError
-                | Self::DamagedFile
-                | Self::BadRecovery
-        )
     }
 }

@@ -16,6 +16,14 @@ use crate::system::{is_elsewhere, is_read};
 
 /// The prefix of a header note about a fault that the run skips.
 pub(crate) const SKIPPED: &str = "skipped, not passed: ";
+/// Parts of the reasons for which a fault cannot apply to a system. The summary does not list such faults as skipped.
+const INAPPLICABLE: [&str; 5] = [
+    "nodes, and the cluster has 1)",
+    "has no [leader]",
+    "does not use {data}",
+    "excluded by [scope]",
+    "`durability` allows",
+];
 /// The field of a history's header that maps each dependency to its nodes.
 pub(crate) const DEPENDENCIES: &str = "dependencies";
 /// The fewest operations of a kind that a run needs, however slow the system is.
@@ -253,13 +261,11 @@ impl Coverage {
 
     fn sentences(&self) -> Vec<String> {
         let share = |part, whole| format!("{} of {} ({})", count(part), count(whole), percent(part, whole));
-        let mut faults = format!(
-            "Faults: {} applied, {} skipped",
-            self.faults_applied, self.faults_skipped
-        );
-        if !self.skipped.is_empty() {
-            let names = self.skipped.iter().filter_map(|note| note.split(" (").next());
-            faults += &format!(" ({})", names.collect::<Vec<_>>().join(", "));
+        let mut faults = format!("Faults: {} applied", self.faults_applied);
+        let skipped = (self.skipped.iter()).filter(|note| !INAPPLICABLE.iter().any(|why| note.contains(why)));
+        let names: Vec<&str> = skipped.filter_map(|note| note.split(" (").next()).collect();
+        if !names.is_empty() {
+            faults += &format!(", {} skipped ({})", names.len(), names.join(", "));
         }
         let longest = self.isolations.iter().map(|(_, it)| it.lasted_ms).max();
         let failovers = match (self.failovers, self.failover_ms, longest) {
@@ -294,9 +300,13 @@ impl Coverage {
         if !self.never_faulted.is_empty() {
             faults += &format!("; never faulted: {}", self.never_faulted.join(", "));
         }
+        let can_fail_over = self.has_leader
+            || self.failover_ms.is_some()
+            || self.never_failed_over
+            || self.isolations.iter().any(|(_, it)| it.aimed);
         vec![
             faults,
-            if self.is_single_node {
+            if self.is_single_node || !can_fail_over {
                 format!("Node restarts: {restarts}")
             } else {
                 format!("Failovers: {failovers}; node restarts: {restarts}")

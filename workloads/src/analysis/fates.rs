@@ -36,7 +36,10 @@ pub(super) struct MissedWrite<'a> {
     pub(super) left_gap: bool,
     /// Whether an undecided write is probably lost. That takes two things: it was missed more than once or after a
     /// restart, and it was missed at the leader or at a majority of the nodes.
-    is_suspect: bool,
+    pub(super) is_suspect: bool,
+    /// The operations that show its fate: the write, its first and last miss, the last read that returned it and, for
+    /// a register, the older write that the first miss returned.
+    pub(super) witnesses: Vec<Operation<'a>>,
 }
 
 /// Every missed write, by invocation. The final reads start at `load_end`. A system that does not promise `real_time`
@@ -129,7 +132,23 @@ fn trace<'a>(key: &Key<'a>, place: usize, timeline: &Timeline<'_>, load_end: Nan
     let follows_restart = stops.any(|fault| fault.overlaps(write.invoked_at(), first_miss.invoked_at()));
     let before_miss = sightings.iter().map(|read| start(read));
     let before_miss = before_miss.filter(|at| *at < first_miss.invoked_at());
+    let older = misses
+        .first()
+        .unwrap_or(&all_misses[0])
+        .sources
+        .iter()
+        .filter(|_| !key.is_collection);
+    let mut witnesses = vec![write, first_miss];
+    witnesses.extend(older.map(|source| key.writes[*source].operation));
+    witnesses.extend(
+        misses
+            .last()
+            .into_iter()
+            .chain(sightings.last())
+            .map(|read| read.operation),
+    );
     MissedWrite {
+        witnesses,
         write,
         fate,
         misses: all_misses.iter().map(|read| read.operation).collect(),

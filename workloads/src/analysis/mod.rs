@@ -1,4 +1,4 @@
-//! Analysis of a run beyond the checker's verdict: what it tested, other findings, and the likely cause.
+//! Analysis of a run beyond the checker's verdict: what it tested, other findings, and the cause.
 //!
 //! Everything here is computed from the history alone, so a run can be analyzed again later, even one that was
 //! killed half-way. The runner records, as nemesis events, each fault, what the probes saw, and where its phases end.
@@ -7,7 +7,6 @@
 
 mod availability;
 mod balances;
-mod blame;
 mod cause;
 pub(crate) mod consistency;
 mod coverage;

@@ -51,10 +51,10 @@ pub(super) struct LeftOut<'a> {
 }
 
 /// The first read whose revision shows that its node skipped a write. The interval between the write and the read
-/// must be `quiet`, because a restarted node may fall behind its earlier state.
+/// must be `quiet` at that node, because a restarted node may fall behind its earlier state.
 ///
 /// Returns `None` if two writes got the same revision: the system's revisions are then only predictions.
-pub(super) fn left_out(history: &History, quiet: impl Fn(Nanos, Nanos) -> bool) -> Option<LeftOut<'_>> {
+pub(super) fn left_out(history: &History, quiet: impl Fn(&str, Nanos, Nanos) -> bool) -> Option<LeftOut<'_>> {
     let mut made: HashMap<(String, String), i64> = HashMap::new();
     let mut by_key: HashMap<String, BTreeMap<i64, Operation<'_>>> = HashMap::new();
     let mut acknowledged: BTreeMap<i64, Operation<'_>> = BTreeMap::new();
@@ -83,7 +83,7 @@ pub(super) fn left_out(history: &History, quiet: impl Fn(Nanos, Nanos) -> bool) 
             reads.entry(node).or_default().push((read, key, *revision));
         }
     }
-    let found = reads.values().filter_map(|reads| {
+    let found = reads.iter().filter_map(|(node, reads)| {
         let mut done: Vec<&(Operation<'_>, String, i64)> = reads.iter().collect();
         done.sort_by_key(|(read, ..)| read.completed_at());
         let mut done = done.into_iter().peekable();
@@ -103,6 +103,7 @@ pub(super) fn left_out(history: &History, quiet: impl Fn(Nanos, Nanos) -> bool) 
                 .filter(|(_, write)| write.completed_at() < Some(read.invoked_at()))
                 .find(|(_, write)| {
                     quiet(
+                        node,
                         write.invoked_at(),
                         read.completed_at().unwrap_or(read.invoked_at()),
                     )
@@ -195,7 +196,7 @@ mod tests {
     #[track_caller]
     fn is_left_out(operations: &[Did], wanted: Option<(i64, i64)>) {
         let history = history(operations);
-        let found = left_out(&history, |_, _| true);
+        let found = left_out(&history, |_, _, _| true);
         let found = found.map(|found| (found.write.told_rev().expect("told"), found.shown.1));
         assert_eq!(found, wanted);
     }
@@ -216,7 +217,7 @@ mod tests {
         is_left_out(&apart("n2", get(20, "n2", "other", Value::Int(1))), None);
         // The node may have restarted in between.
         let history = history(&apart("n2", later()));
-        assert!(left_out(&history, |from, to| (from.0, to.0) != (2_000_000, 21_000_000)).is_none());
+        assert!(left_out(&history, |_, from, to| (from.0, to.0) != (2_000_000, 21_000_000)).is_none());
         // Revisions that are returned twice are only predictions.
         is_left_out(
             &[apart("n2", later()), vec![set(30, "more", 1, 3)]].concat(),

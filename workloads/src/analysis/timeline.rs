@@ -93,13 +93,6 @@ impl<'a> Timeline<'a> {
         }
     }
 
-    /// Whether any node ever reported that it leads.
-    pub(crate) fn has_leader(&self) -> bool {
-        self.standings
-            .iter()
-            .any(|(_, standing)| standing.role == Role::Leader)
-    }
-
     /// The leader at `at`. If several nodes claim the role, the highest term wins, and then the latest claim.
     pub(crate) fn leader_at(&self, at: Nanos) -> Option<&'a Standing> {
         let before = self.standings.iter().take_while(|(time, _)| *time <= at.0);

@@ -34,7 +34,7 @@ pub(super) struct Read<'a> {
     /// Whether the operation went on to replace that state, as a successful cas does.
     replaces: bool,
     /// The writes that it returned, as indexes into [`Key::writes`].
-    sources: HashSet<usize>,
+    pub(super) sources: HashSet<usize>,
     /// How recent the returned state is. For a register, the time by which the value had certainly been written. For a
     /// collection, the time at which the write of its newest element was invoked.
     as_of: Nanos,

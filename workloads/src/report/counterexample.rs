@@ -1,9 +1,11 @@
 //! The operations of a counterexample, in the form that the headline, the table and the drawing share.
 
-use checker::history::{Nanos, OpId, Outcome as Ending};
+use checker::history::{Nanos, OpId, Operation, Outcome as Ending};
 use checker::{CoreOperation, Counterexample, Verdict};
 
 use super::ReportInput;
+use super::details::Details;
+use super::escape::shortened;
 
 /// The counterexample, if the verdict has one.
 pub(super) fn counterexample<'a>(input: &ReportInput<'a>) -> Option<&'a Counterexample> {
@@ -50,13 +52,55 @@ pub(super) fn operations(found: &Counterexample) -> Vec<ProofOperation> {
     operations
 }
 
-fn of(core: &CoreOperation) -> ProofOperation {
-    let look = match core.outcome {
-        Ending::Info => Look::Unknown,
-        Ending::Fail => Look::Observation,
-        Ending::Ok if matches!(core.f.as_str(), "get" | "read") => Look::Observation,
-        Ending::Ok => Look::Effect,
+/// The operations that prove the headline: those of the counterexample, unless it is about another write.
+pub(super) fn shown(input: &ReportInput<'_>, details: &Details) -> Vec<ProofOperation> {
+    match details.diagnosis.as_ref().and_then(|it| it.example.as_ref()) {
+        Some(example) if !example.proof.is_empty() => (example.proof.iter())
+            .map(|id| recorded(input.history.operation(*id)))
+            .collect(),
+        _ => counterexample(input).map(operations).unwrap_or_default(),
+    }
+}
+
+fn recorded(operation: Operation<'_>) -> ProofOperation {
+    let (input, output) = (operation.input(), operation.output());
+    let mut said = operation.f().to_owned();
+    said.extend(
+        operation
+            .key()
+            .map(|key| format!(" {}", shortened(&key.to_string(), 40))),
+    );
+    said += &match operation.current() {
+        Some(current) => format!(" {input} found {current}"),
+        None if input.is_nil() => format!(" -> {output}"),
+        None if output.is_nil() => format!(" {input}"),
+        None => format!(" {output}"),
     };
+    let look = look(operation.outcome(), operation.f());
+    ProofOperation {
+        id: operation.id(),
+        index: operation.invoked_index(),
+        process: operation.process().0,
+        node: operation.node().map(str::to_owned),
+        said,
+        invoked: operation.invoked_at(),
+        completed: operation.completed_at().filter(|_| look != Look::Unknown),
+        look,
+        failed: operation.outcome() == Ending::Fail,
+        weakened: false,
+    }
+}
+
+fn look(outcome: Ending, f: &str) -> Look {
+    match outcome {
+        Ending::Info => Look::Unknown,
+        Ending::Ok if !matches!(f, "get" | "read") => Look::Effect,
+        Ending::Ok | Ending::Fail => Look::Observation,
+    }
+}
+
+fn of(core: &CoreOperation) -> ProofOperation {
+    let look = look(core.outcome, &core.f);
     ProofOperation {
         id: core.id,
         index: core.index,

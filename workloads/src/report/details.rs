@@ -11,6 +11,23 @@ pub(crate) struct Details {
     pub(crate) diagnosis: Option<Diagnosis>,
     /// The log digests, by node name.
     pub(crate) logs: BTreeMap<String, LogDigest>,
+    pub(crate) follow_up: FollowUp,
+}
+
+/// What is known of a run's main finding from outside the run, and what to do about it.
+#[derive(Debug, Default)]
+pub(crate) struct FollowUp {
+    pub(crate) signature: Option<String>,
+    /// The results of experiments, one sentence each.
+    pub(crate) needs: Vec<String>,
+    /// Why it is accepted, if all findings of the run are.
+    pub(crate) known: Option<String>,
+    /// Lines about other findings and known bugs, for any verdict.
+    pub(crate) notes: Vec<String>,
+    /// The command that repeats it.
+    pub(crate) replay: Option<String>,
+    /// The command that runs the experiments.
+    pub(crate) reduce: Option<String>,
 }
 
 impl Details {
@@ -21,7 +38,7 @@ impl Details {
         let diagnose = |analysis| diagnose(history, analysis, &Conduct::of(history), &run.anomalies, &[]);
         Self {
             diagnosis: analysis.and_then(diagnose),
-            logs: BTreeMap::new(),
+            ..Self::default()
         }
     }
 

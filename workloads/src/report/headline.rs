@@ -1,25 +1,26 @@
-//! The verdict at a glance: a one-line headline, numbered facts in time order, then the active faults.
+//! The verdict at a glance: what broke, the proof, the faults and log lines around it, the cause, and the next command.
 //!
 //! The page, the summary, `junit.xml` and the terminal all show one [`Brief`]. A headline names only what was
-//! observed; guesses at why belong to the likely cause.
+//! observed.
 
 use checker::broker::BrokerAnomaly;
 use checker::history::Nanos;
 use checker::transactions::{AnomalyKind, Evidence, Shape};
 use checker::{Analysis, Anomaly, Asked, Counterexample, Limit, Verdict};
 
-use super::counterexample::{Look, ProofOperation, counterexample, operations, reach};
-use super::details::Details;
+use super::counterexample::{Look, ProofOperation, counterexample, reach, shown};
 use super::escape::shortened;
 use super::promise::{kept, promise};
 use super::scale::{clock, duration, seconds};
-use super::{FaultSpan, Finding, ReportInput, RunOutcome, count};
+use super::{Details, FaultSpan, Finding, FollowUp, ReportInput, RunOutcome, count};
 use crate::analysis::{Conduct, Coverage, Diagnosis, Violated, incidents};
 
 /// The maximum number of operations listed. A longer counterexample shows its first and last ones.
 const MOST_FACTS: usize = 10;
 /// The maximum number of active faults listed. The latest are kept.
 const MOST_FAULTS: usize = 4;
+/// The number of log lines that the nodes involved share.
+const LOG_LINES: usize = 4;
 
 /// The opening summary of a report. All fields are plain text that may quote the system under test.
 #[derive(Debug)]
@@ -29,13 +30,13 @@ pub(crate) struct Brief {
     pub(super) headline: String,
     /// The model that held or was violated: `not linearizable`.
     pub(super) model: Option<String>,
-    /// The lines directly under the headline: the decisive files, and what happened to the writes.
-    pub(super) lead: Vec<String>,
     pub(super) facts: Vec<Fact>,
-    /// What follows the facts, in order: the faults, the explanation, other findings or reasons.
+    /// What follows the facts, in order: the explanation, the faults, the cause, other findings or reasons.
     pub(super) sections: Vec<Section>,
-    /// The likely cause. Unlike the other fields, it is a guess.
-    pub(super) cause: Option<String>,
+    /// The command that repeats the finding.
+    pub(super) replay: Option<String>,
+    /// Whether all findings are known bugs.
+    pub(super) is_known: bool,
 }
 
 /// One thing that was observed.
@@ -55,10 +56,6 @@ pub(super) struct Section {
 }
 
 const EXPLANATION: &str = "Explanation";
-const ACTIVE_FAULTS: &str = "Active faults";
-const FIRST_WRONG_READ: &str = "First wrong read";
-/// The label of the cause.
-pub(super) const LIKELY_CAUSE: &str = "Likely cause (not proved)";
 
 impl Brief {
     pub(crate) fn of(input: &ReportInput<'_>) -> Self {
@@ -71,44 +68,86 @@ impl Brief {
             outcome: input.outcome(),
             headline: String::new(),
             model: None,
-            lead: Vec::new(),
             facts: Vec::new(),
             sections: Vec::new(),
-            cause: run.cause.as_ref().map(|cause| cause.sentence.clone()),
+            replay: details.follow_up.replay.clone(),
+            is_known: details.follow_up.known.is_some(),
         };
         let mut findings = run.anomalies.iter();
-        if let Some(found) = counterexample(input) {
-            brief.violation(input, found);
+        let span = if let Some(found) = counterexample(input) {
+            brief.violation(input, details, found)
         } else if let Some(finding) = findings.next() {
-            brief.finding(input, details, finding);
+            brief.finding(input, details, finding)
         } else {
             brief.nothing_found(input);
+            None
+        };
+        match (&details.diagnosis, span) {
+            (Some(diagnosis), _) => brief.diagnosis(input, details, diagnosis),
+            (None, Some(span)) => brief.faults(&run.faults, span, |_| true),
+            (None, None) => {}
         }
+        brief.add("Cause", run.cause.iter().map(|cause| cause.sentence.clone()));
         if let Some(diagnosis) = &details.diagnosis {
-            brief.diagnosis(diagnosis);
+            let label = if diagnosis.has_cause() { "Because" } else { "Clues" };
+            brief.add(label, diagnosis.facts().iter().map(|fact| shortened(fact, 600)));
         }
+        brief.add("Experiments", details.follow_up.needs.clone());
         brief.add("Also found", findings.map(|finding| finding.sentence.clone()));
         // An invalid run stops early, so the reasons that would make it inconclusive are irrelevant.
         if brief.outcome == RunOutcome::Unknown {
             brief.add("Inconclusive because", run.doubts.iter().cloned());
         }
+        brief.follow_up(&details.follow_up);
         brief
     }
 
-    fn violation(&mut self, input: &ReportInput<'_>, found: &Counterexample) {
-        let on_key = found
-            .key
-            .as_ref()
-            .map(|key| format!(" on key {}", shortened(&key.to_string(), 40)));
-        let title = match input.analysis.map(|analysis| &*analysis.model) {
-            Some("program") => "A rule of the workload was broken".to_owned(),
-            Some("unique-ids") => "Duplicate id".to_owned(),
-            _ => title(found.anomaly),
+    fn follow_up(&mut self, follow_up: &FollowUp) {
+        self.add("Signature", follow_up.signature.clone());
+        self.add("Known bug", follow_up.known.clone());
+        self.add("Note", follow_up.notes.clone());
+        if follow_up.needs.is_empty() && !self.is_known {
+            self.add("Find out which faults it needs", follow_up.reduce.clone());
+        }
+    }
+
+    /// Describes a counterexample, and returns its interval.
+    fn violation(
+        &mut self,
+        input: &ReportInput<'_>,
+        details: &Details,
+        found: &Counterexample,
+    ) -> Option<(Nanos, Nanos)> {
+        let diagnosis = details.diagnosis.as_ref();
+        let example = diagnosis.and_then(|it| it.example.as_ref());
+        let key = example.map_or(found.key.clone(), |it| input.history.operation(it.write).key());
+        let on_key = key
+            .map(|key| format!(" on key {}", shortened(&key.to_string(), 40)))
+            .unwrap_or_default();
+        let model = input.analysis.map(|analysis| &*analysis.model);
+        let rule = own_words(found).filter(|_| model == Some("program"));
+        let class = diagnosis.map(|it| &*it.summary.class);
+        self.headline = match (&rule, model, class) {
+            (Some(rule), ..) => shortened(rule, 400),
+            (_, Some("program"), _) => format!("A rule of the workload was broken{on_key}"),
+            (_, Some("unique-ids"), _) => format!("Duplicate id{on_key}"),
+            (.., Some("stale-read")) => title(Anomaly::StaleRead) + &on_key,
+            _ => title(found.anomaly) + &on_key,
         };
-        self.headline = title + &on_key.unwrap_or_default();
         self.model = input.analysis.and_then(violated_model);
-        let operations = operations(found);
-        self.facts = facts(&operations, matches!(found.anomaly, Anomaly::Isolation(_)));
+        let operations = shown(input, details);
+        let are_transactions = matches!(found.anomaly, Anomaly::Isolation(_));
+        self.facts = facts(&operations, are_transactions);
+        if let Some(example) = example {
+            let number = 1 + operations.iter().take_while(|it| it.id != example.write).count();
+            for fact in &mut self.facts {
+                if fact.number == number {
+                    fact.text += &format!("  <- {}", example.fate);
+                } else if example.misses.contains(&operations[fact.number - 1].id) {
+                    fact.text += &format!("  <- misses the write in line {number}");
+                }
+            }
+        }
         if operations.len() > MOST_FACTS {
             let more = operations.len() - MOST_FACTS;
             self.add(
@@ -116,45 +155,49 @@ impl Brief {
                 [format!("{more} more operations, which report.html shows")],
             );
         }
-        self.faults(&input.run.faults, reach(&operations));
-        self.add(EXPLANATION, [found.sentence.clone()]);
+        // The user's words and the marks in the proof say the same as the checker's sentence.
+        if rule.is_none() && example.is_none() && diagnosis.is_none_or(|it| it.headline.is_none()) {
+            self.add(EXPLANATION, [found.sentence.clone()]);
+        }
+        reach(&operations)
     }
 
-    fn diagnosis(&mut self, diagnosis: &Diagnosis) {
+    fn diagnosis(&mut self, input: &ReportInput<'_>, details: &Details, diagnosis: &Diagnosis) {
         if let Some(headline) = &diagnosis.headline {
             self.headline.clone_from(headline);
-            // Drop the checker's explanation. It covers only one key, and may call a write hidden when the whole run
-            // shows that it was lost.
-            self.sections.retain(|section| section.label != EXPLANATION);
         }
-        self.lead = diagnosis
-            .files
-            .iter()
-            .map(|file| shortened(&file.sentence(), 300))
-            .collect();
-        self.lead.extend(diagnosis.extent.iter().cloned());
-        if let Some(fault) = &diagnosis.fault {
-            // The suspected fault replaces the list of faults that were merely active at the time.
-            self.sections.retain(|section| section.label != ACTIVE_FAULTS);
-            let span = FaultSpan {
-                description: fault.description.clone(),
-                from: Nanos(fault.from_ns),
-                to: fault.to_ns.map(Nanos),
-                bit: true,
-                ..FaultSpan::default()
-            };
-            self.add("Suspected fault", [described(&span)]);
+        self.add("Whole run", diagnosis.extent.clone());
+        let (mut from, to) = diagnosis.failure;
+        if let Some(example) = &diagnosis.example {
+            from = from.min(input.history.operation(example.write).invoked_at());
         }
-        if let Some(read) = &diagnosis.first_wrong_read {
-            self.add(FIRST_WRONG_READ, [read.sentence.clone()]);
-            self.add(
-                "Indeterminate writes near it",
-                read.indeterminate_lines.iter().cloned(),
+        self.faults(&input.run.faults, (from, to), |fault| {
+            diagnosis.fault_starts.contains(&fault.from)
+        });
+        let logs = (details.logs.iter())
+            .filter(|(node, _)| diagnosis.nodes.is_empty() || diagnosis.nodes.contains(*node));
+        let each = (LOG_LINES / logs.clone().count().max(1)).max(1);
+        let mut lines = Vec::new();
+        for (node, log) in logs {
+            let unquoted = log
+                .between(from, to, each)
+                .into_iter()
+                .filter(|(_, line)| !self.facts.iter().any(|it| it.text.contains(line)));
+            lines.extend(
+                unquoted.map(|(at, line)| (*at, format!("{node} at {at}: {}", shortened(line, 200)))),
             );
         }
+        lines.sort();
+        self.add("Logs", lines.into_iter().map(|(_, line)| line));
     }
 
-    fn finding(&mut self, input: &ReportInput<'_>, details: &Details, finding: &Finding) {
+    /// Describes a finding that has no counterexample, and returns its interval.
+    fn finding(
+        &mut self,
+        input: &ReportInput<'_>,
+        details: &Details,
+        finding: &Finding,
+    ) -> Option<(Nanos, Nanos)> {
         let history = input.history;
         let last_log_line = |name: &str| {
             let node = input.run.nodes.iter().find(|node| node.name == name)?;
@@ -167,18 +210,19 @@ impl Brief {
             // up.
             let on_key = conduct.violated.as_ref().map(Violated::on_key);
             self.headline = capital(&shortened(&finding.kind, 40)) + &on_key.unwrap_or_default();
-            self.faults(&input.run.faults, conduct.violated.map(|it| (it.at(), it.at())));
-            return self.add(EXPLANATION, [finding.sentence.clone()]);
+            self.add(EXPLANATION, [finding.sentence.clone()]);
+            return conduct.violated.map(|it| (it.at(), it.at()));
         };
         self.headline = incident.headline;
         let times = || incident.facts.iter().map(|(at, _)| *at);
-        self.faults(&input.run.faults, times().min().zip(times().max()));
+        let span = times().min().zip(times().max());
         let fact = |(number, (at, text)): (usize, (Nanos, String))| Fact {
             number,
             time: format!("{} s", seconds(at.0, 3)),
             text,
         };
         self.facts = (1..).zip(incident.facts).map(fact).collect();
+        span
     }
 
     fn nothing_found(&mut self, input: &ReportInput<'_>) {
@@ -215,14 +259,18 @@ impl Brief {
         }
     }
 
-    /// Adds the faults that were active between two moments or, if none was, the last one before.
-    fn faults(&mut self, faults: &[FaultSpan], between: Option<(Nanos, Nanos)>) {
-        let Some((from, to)) = between else { return };
+    /// Adds the relevant faults that were active between two moments or, if none was, the last one before.
+    fn faults(
+        &mut self,
+        faults: &[FaultSpan],
+        (from, to): (Nanos, Nanos),
+        is_relevant: impl Fn(&FaultSpan) -> bool,
+    ) {
         // A refused fault has no length, and had no effect.
         let injected = || {
             faults
                 .iter()
-                .filter(|fault| fault.bit || fault.to != Some(fault.from))
+                .filter(|fault| (fault.bit || fault.to != Some(fault.from)) && is_relevant(fault))
         };
         let active: Vec<_> = injected().filter(|fault| fault.touches(from, to)).collect();
         let (earlier, latest) = active.split_at(active.len().saturating_sub(MOST_FAULTS));
@@ -234,11 +282,17 @@ impl Brief {
             let before = injected()
                 .filter(|fault| fault.from < from)
                 .max_by_key(|fault| fault.to);
-            lines.push(before.map_or("none".to_owned(), |fault| {
-                format!("none; the last one was {}", described(fault))
+            let is_elsewhere = faults.iter().any(|fault| fault.bit && fault.touches(from, to));
+            let none = if is_elsewhere {
+                "none on the nodes involved"
+            } else {
+                "none"
+            };
+            lines.push(before.map_or(none.to_owned(), |fault| {
+                format!("{none}; the last one was {}", described(fault))
             }));
         }
-        self.add(ACTIVE_FAULTS, lines);
+        self.add("Active faults", lines);
     }
 
     fn add(&mut self, label: &'static str, lines: impl IntoIterator<Item = String>) {
@@ -246,15 +300,6 @@ impl Brief {
         if !lines.is_empty() {
             self.sections.push(Section { label, lines });
         }
-    }
-
-    /// The sections, without the checker's explanation if the first wrong read gives one.
-    pub(super) fn sections_without_repeats(&self) -> impl Iterator<Item = &Section> {
-        let is_explained = self
-            .sections
-            .iter()
-            .any(|section| section.label == FIRST_WRONG_READ);
-        (self.sections.iter()).filter(move |section| !is_explained || section.label != EXPLANATION)
     }
 
     /// The verdict, the headline and the model.
@@ -279,7 +324,6 @@ impl Brief {
     /// The whole brief as lines of plain text.
     pub(crate) fn lines(&self) -> Vec<String> {
         let mut lines = vec![self.first_line()];
-        lines.extend(self.lead.iter().map(|line| format!("  {line}")));
         let width = self.facts.iter().map(|fact| fact.time.len()).max().unwrap_or(0);
         let fact = |fact: &Fact| format!("{:>3}. {:width$}  {}", fact.number, fact.time, fact.text);
         lines.extend(self.facts.iter().map(fact));
@@ -291,13 +335,31 @@ impl Brief {
                 lines.extend(list.iter().map(|line| format!("  - {line}")));
             }
         }
-        lines.extend(self.cause.iter().map(|cause| format!("{LIKELY_CAUSE}: {cause}")));
+        lines.extend(
+            self.replay
+                .iter()
+                .map(|command| format!("reproduce with: {command}")),
+        );
         lines
     }
 }
 
 /// The headline of a run without an analysis.
 pub(super) const NOT_CHECKED: &str = "The history could not be checked";
+
+/// What a user's own workload said of a violation: the message of an invariant, or the reason of a model with the
+/// operation that it rejected. The checker puts the latter in a sentence that also repeats the counterexample.
+fn own_words(found: &Counterexample) -> Option<String> {
+    if found.anomaly == Anomaly::Invariant {
+        return Some(found.sentence.clone());
+    }
+    let (operation, rest) = found.sentence.split_once(") is impossible: ")?;
+    let reason = rest.rsplit_once("; given ").map_or(rest, |(reason, _)| reason);
+    Some(format!(
+        "{reason}, so {} is impossible",
+        operation.rsplit_once(" (process ")?.0
+    ))
+}
 
 /// What was observed, in a few words.
 fn title(anomaly: Anomaly) -> String {

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use super::charts::{self, Overview};
-use super::counterexample::{ProofOperation, counterexample, moments, operations};
+use super::counterexample::{ProofOperation, counterexample, moments, operations, shown};
 use super::details::Details;
 use super::escape::{Escaped, shortened};
 use super::headline::Brief;
@@ -26,7 +26,7 @@ pub fn html(input: &ReportInput<'_>) -> String {
 
 pub(crate) fn html_with(input: &ReportInput<'_>, details: &Details) -> String {
     let series = input.series();
-    let proof = counterexample(input).map(operations).unwrap_or_default();
+    let proof = shown(input, details);
     let overview = overview(input, &proof);
     let outcome = input.outcome();
     let mut page = String::with_capacity(256 * 1024);
@@ -36,7 +36,9 @@ pub(crate) fn html_with(input: &ReportInput<'_>, details: &Details) -> String {
     page.push_str(&verdict::verdict(input, &Brief::with(input, details)));
     page.push_str(&picture);
     page.push_str(&verdict::tiles(input, &series));
-    page.push_str(&verdict::again(input));
+    page.push_str(&verdict::again(
+        details.follow_up.replay.as_ref().unwrap_or(&input.run.command),
+    ));
     page.push_str("<section id=\"time\"><h2>The run over time</h2>\n");
     page.push_str("<div class=\"drawing\" tabindex=\"0\" aria-label=\"The run over time; arrow keys move the cursor\">\n");
     page.push_str(&charts::overview(&series, &overview));

@@ -46,7 +46,8 @@ pub(crate) fn junit_with(input: &ReportInput<'_>, brief: &Brief) -> String {
     });
     if input.outcome() == RunOutcome::Invalid {
         for problem in cases.iter_mut().filter_map(|case| case.problem.as_mut()) {
-            if problem.0 == "error" {
+            // After a known bug, the reasons for which the run is inconclusive still count.
+            if problem.0 == if brief.is_known { "failure" } else { "error" } {
                 problem.0 = "skipped";
             }
         }
@@ -58,7 +59,7 @@ pub(crate) fn junit_with(input: &ReportInput<'_>, brief: &Brief) -> String {
             .count()
     };
     let (failures, errors, skipped) = (number("failure"), number("error"), number("skipped"));
-    debug_assert_eq!(failures + errors == 0, input.outcome() == RunOutcome::Valid);
+    debug_assert!(brief.is_known || (failures + errors == 0) == (input.outcome() == RunOutcome::Valid));
     let length = run.length.as_seconds();
     let name = Escaped(&run.name);
     let mut xml = format!(

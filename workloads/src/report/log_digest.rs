@@ -1,6 +1,7 @@
 //! The lines of a node's log that explain a failure: its first errors, why it crashed, and its last rejoin.
 
-use std::collections::VecDeque;
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, VecDeque};
 use std::io::{self, Read, Seek};
 
 use checker::history::Nanos;
@@ -13,6 +14,8 @@ use super::logs::{lines, stamp_in};
 const FIRST_ERRORS: usize = 5;
 /// How many of its last warnings and errors are kept.
 const MOST_NOTABLE: usize = 2000;
+/// How many of its last lines with a timestamp are kept.
+const MOST_STAMPED: usize = 50_000;
 /// The number of lines kept from before a rejoin.
 const BEFORE_REJOIN: usize = 5;
 /// The total number of lines kept around a rejoin.
@@ -127,9 +130,27 @@ pub(crate) struct LogDigest {
     pub(crate) complaints: Vec<String>,
     /// Its errors that have a timestamp during the run.
     pub(crate) errors: Vec<(Nanos, String)>,
+    stamped: VecDeque<(Nanos, String)>,
 }
 
 impl LogDigest {
+    /// The most severe lines between two moments, at most `most` and the latest first. Lines that differ only in their
+    /// digits count once.
+    pub(super) fn between(&self, from: Nanos, to: Nanos, most: usize) -> Vec<&(Nanos, String)> {
+        let mut seen = BTreeSet::new();
+        let inside = self
+            .stamped
+            .iter()
+            .rev()
+            .filter(|(at, _)| (from..=to).contains(at));
+        let mut lines: Vec<_> = inside
+            .filter(|(_, line)| seen.insert(line.replace(char::is_numeric, "")))
+            .collect();
+        lines.sort_by_cached_key(|(_, line)| Reverse(severity(line)));
+        lines.truncate(most);
+        lines
+    }
+
     pub(crate) fn read(log: impl Read + Seek, moments: Moments) -> io::Result<Self> {
         let zone = TimeZone::system();
         let rejoined = moments.rejoined.map(|at| at.0 as i64);
@@ -142,6 +163,12 @@ impl LogDigest {
             at_ns = stamp
                 .map(|(zero, stamp)| stamp.duration_since(zero).as_nanos() as i64)
                 .or(at_ns);
+            if let Some(Ok(at)) = stamp.and(at_ns).map(u64::try_from) {
+                digest.stamped.push_back((Nanos(at), line.clone()));
+                digest
+                    .stamped
+                    .drain(..digest.stamped.len().saturating_sub(MOST_STAMPED));
+            }
             has_rejoined |= rejoined.is_some() && at_ns >= rejoined;
             if around.len() < AROUND_REJOIN {
                 around.push_back(line.clone());

@@ -48,7 +48,7 @@ use crate::analysis::{Availability, Cause};
 
 pub use crate::analysis::Finding;
 pub(crate) use crate::analysis::{count, percent};
-pub(crate) use details::Details;
+pub(crate) use details::{Details, FollowUp};
 pub(crate) use escape::{Escaped, markdown};
 pub use figures::{Figure, Figures, figures};
 pub(crate) use headline::Brief;
@@ -102,7 +102,7 @@ pub struct RunInfo {
     pub anomalies: Vec<Finding>,
     /// The availability at nodes in a connected majority, which should serve requests despite the faults.
     pub available: Availability,
-    /// The likely cause of the violation, if there is one.
+    /// The cause of the violation, if there is one.
     pub cause: Option<Cause>,
     /// The reasons that the run is inconclusive, one sentence each; empty if it is conclusive.
     pub doubts: Vec<String>,

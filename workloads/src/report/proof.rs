@@ -29,7 +29,12 @@ pub(super) fn section(input: &ReportInput<'_>, details: &Details, operations: &[
         return String::new();
     }
     let found = counterexample(input);
-    let edges = found.map_or(&[][..], |found| &found.cycle);
+    let checked = found.map(super::counterexample::operations).unwrap_or_default();
+    let is_drawn = checked
+        .iter()
+        .map(|it| it.id)
+        .eq(operations.iter().map(|it| it.id));
+    let edges = found.filter(|_| is_drawn).map_or(&[][..], |found| &found.cycle);
     let mut html =
         String::from("<section id=\"proof\"><h2>The failure</h2>\n<div class=\"drawing scroll\">\n");
     html.push_str(&lanes::draw(operations, edges, &nodes, (from, to)));
@@ -65,11 +70,11 @@ pub(super) fn section(input: &ReportInput<'_>, details: &Details, operations: &[
     if let Some(found) = found {
         let _ = writeln!(
             html,
-            "<details><summary>The counterexample in detail</summary>\n<p>{}.</p>\n<p>{}</p>\n{}{}</details>",
+            "<details><summary>The checker's counterexample in detail</summary>\n<p>{}.</p>\n<p>{}</p>\n{}{}</details>",
             Escaped(&found.sentence),
             Escaped(proof_text(found)),
-            proof_table(operations),
-            cycle(found, operations)
+            proof_table(&checked, is_drawn),
+            cycle(found, &checked)
         );
     }
     html.push_str("</section>\n");
@@ -98,7 +103,7 @@ fn proof_text(found: &Counterexample) -> String {
     text
 }
 
-fn proof_table(operations: &[ProofOperation]) -> String {
+fn proof_table(operations: &[ProofOperation], is_drawn: bool) -> String {
     let mut html = String::from(
         "<div class=\"scroll\"><table><thead><tr><th class=\"n\">#</th><th>process</th><th>node</th><th>operation</th>\
          <th class=\"n\">from</th><th class=\"n\">to</th><th class=\"n\">took</th><th>outcome</th><th class=\"n\">event</th></tr></thead><tbody>\n",
@@ -112,8 +117,13 @@ fn proof_table(operations: &[ProofOperation]) -> String {
             .map_or("–".to_owned(), |to| duration(to.0 - operation.invoked.0));
         let _ = writeln!(
             html,
-            "<tr data-op=\"{number}\"><td class=\"n\">{number}</td><td>{process}</td><td>{node}</td><td class=\"mono\">{said}</td>\
+            "<tr{link}><td class=\"n\">{number}</td><td>{process}</td><td>{node}</td><td class=\"mono\">{said}</td>\
              <td class=\"n\">{from} s</td><td class=\"n\">{to}</td><td class=\"n\">{took}</td><td>{ending}{weakened}</td><td class=\"n\">{index}</td></tr>",
+            link = if is_drawn {
+                format!(" data-op=\"{}\"", at + 1)
+            } else {
+                String::new()
+            },
             number = at + 1,
             process = operation.process,
             node = Escaped(operation.node.as_deref().unwrap_or("–")),

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use super::escape::{markdown, shortened};
-use super::headline::{Brief, LIKELY_CAUSE, Section};
+use super::headline::{Brief, Section};
 use super::scale::{duration, seconds};
 use super::verdict::where_from;
 use super::{ReportInput, RunOutcome, count, percent};
@@ -53,7 +53,7 @@ pub(crate) fn summary_with(input: &ReportInput<'_>, brief: &Brief) -> String {
         text,
         "\n{}\n\n{}",
         markdown(&where_from(input)),
-        code_block(&run.command)
+        code_block(brief.replay.as_ref().unwrap_or(&run.command))
     );
     text
 }
@@ -75,9 +75,6 @@ fn verdict(brief: &Brief, name: &str) -> String {
         markdown(&brief.headline),
         markdown(&model)
     );
-    for line in &brief.lead {
-        let _ = writeln!(text, "{}\n", markdown(line));
-    }
     if !brief.facts.is_empty() {
         // A table keeps the numbering when operations are omitted; Markdown would renumber a list.
         text.push_str("| # | time | what happened |\n|--:|---|---|\n");
@@ -96,9 +93,6 @@ fn verdict(brief: &Brief, name: &str) -> String {
         let before = if lines.len() == 1 { " " } else { "\n- " };
         let lines = lines.iter().map(|line| format!("{before}{}", markdown(line)));
         let _ = writeln!(text, "**{label}:**{}\n", String::from_iter(lines));
-    }
-    if let Some(cause) = &brief.cause {
-        let _ = writeln!(text, "> **{LIKELY_CAUSE}:** {}\n", markdown(cause));
     }
     text + "**Coverage:**\n"
 }

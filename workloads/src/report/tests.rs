@@ -146,6 +146,54 @@ fn a_violation_is_a_headline_then_facts_in_time_order_then_faults() {
 }
 
 #[test]
+fn own_rule_is_the_headline_and_is_said_once() {
+    let rejected =
+        "book 4 (process 6, at 1 s) is impossible: the show was full; given book 3 (process 0, at 0 s)";
+    for (anomaly, sentence, headline) in [
+        (
+            Anomaly::Invariant,
+            "a seat was sold twice",
+            "Invalid: a seat was sold twice",
+        ),
+        (
+            Anomaly::NoOrder,
+            rejected,
+            "Invalid: the show was full, so book 4 is impossible",
+        ),
+    ] {
+        let mut sample = samples::invalid(60);
+        sample.analysis.as_mut().expect("checked").model = "program".into();
+        (found(&mut sample).anomaly, found(&mut sample).sentence) = (anomaly, sentence.into());
+        assert_eq!(lines(&sample)[0], headline);
+        assert!(!lines(&sample).concat().contains("Explanation"));
+    }
+}
+
+#[test]
+fn verdict_ends_with_the_next_command_and_a_known_bug_is_skipped() {
+    let sample = samples::invalid(60);
+    let (input, mut details) = (sample.input(), super::Details::default());
+    (details.follow_up.reduce, details.follow_up.replay) = (Some("reduce".into()), Some("replay".into()));
+    assert_eq!(
+        Brief::with(&input, &details).lines()[7..],
+        ["Find out which faults it needs: reduce", "reproduce with: replay"]
+    );
+    details.follow_up.needs = vec!["Needs a kill".into()];
+    details.follow_up.known = Some("reported".into());
+    let brief = Brief::with(&input, &details);
+    assert_eq!(
+        brief.lines()[7..],
+        [
+            "Experiments: Needs a kill",
+            "Known bug: reported",
+            "reproduce with: replay"
+        ]
+    );
+    let xml = super::junit_with(&input, &brief);
+    assert!(xml.contains("<skipped") && !xml.contains("<failure"), "{xml}");
+}
+
+#[test]
 fn a_headline_claims_only_what_was_observed() {
     let cycle = |shape, evidence| Anomaly::Isolation(AnomalyKind::Cycle(shape, evidence));
     for (anomaly, headline) in [

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use super::escape::Escaped;
-use super::headline::{Brief, LIKELY_CAUSE, Section};
+use super::headline::{Brief, Section};
 use super::scale::duration;
 use super::series::{Counts, Series};
 use super::{ReportInput, count, percent};
@@ -18,9 +18,6 @@ pub(super) fn verdict(input: &ReportInput<'_>, brief: &Brief) -> String {
         model = Escaped(brief.model.as_deref().unwrap_or_default()),
         headline = Escaped(&brief.headline),
     );
-    for line in &brief.lead {
-        let _ = writeln!(html, "<p class=\"lead\">{}</p>", Escaped(line));
-    }
     if !brief.facts.is_empty() {
         html.push_str("<ol class=\"facts\">\n");
         for fact in &brief.facts {
@@ -33,21 +30,13 @@ pub(super) fn verdict(input: &ReportInput<'_>, brief: &Brief) -> String {
         html.push_str("</ol>\n");
     }
     html.push_str("<dl>\n");
-    // If the first wrong read explains the failure, the checker's explanation is collapsed under the picture instead.
-    for Section { label, lines } in brief.sections_without_repeats() {
+    for Section { label, lines } in &brief.sections {
         let _ = write!(html, "<dt>{label}</dt>");
         for line in lines {
             let _ = writeln!(html, "<dd>{}</dd>", Escaped(line));
         }
     }
     html.push_str("</dl>\n");
-    if let Some(cause) = &brief.cause {
-        let _ = writeln!(
-            html,
-            "<p class=\"cause\"><b>{LIKELY_CAUSE}:</b> {}</p>",
-            Escaped(cause)
-        );
-    }
     let _ = writeln!(
         html,
         "<p class=\"muted\">{}</p>\n</header>",
@@ -140,12 +129,12 @@ fn available(input: &ReportInput<'_>, counts: &Counts) -> (String, String) {
 }
 
 /// The command that repeats the run.
-pub(super) fn again(input: &ReportInput<'_>) -> String {
-    if input.run.command.is_empty() {
+pub(super) fn again(command: &str) -> String {
+    if command.is_empty() {
         return String::new();
     }
     format!(
         "<div class=\"again\"><span>reproduce with</span><code id=\"again\">{}</code><button id=\"copy\" type=\"button\">copy</button></div>\n",
-        Escaped(&input.run.command)
+        Escaped(command)
     )
 }

@@ -184,7 +184,7 @@ fn a_crash_after_a_power_failure_names_the_file_and_quotes_the_exception() {
     let page = read("report.html");
     let (verdict, rest) = page.split_once("</header>").expect("a verdict");
     assert!(verdict.contains(
-        "</h1>\n<p class=\"lead\">n2: `meta/epoch` was written 0.25 s before the load and never synced"
+        "<dt>Because</dt><dd>n2: `meta/epoch` was written 0.25 s before the load and never synced"
     ));
     assert!(verdict.contains("it logged: FileNotFoundError: meta/epoch") && !verdict.contains("banner"));
     for part in [
@@ -194,6 +194,78 @@ fn a_crash_after_a_power_failure_names_the_file_and_quotes_the_exception() {
         "Around its last rejoin",
     ] {
         assert!(rest.contains(part), "{part}");
+    }
+}
+
+#[test]
+fn verdict_proves_a_loss_with_a_lost_write_and_quotes_the_nodes_involved() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let operation = |f: &str, key: &str, value: Value| {
+        ["invoke", "ok"].map(|kind| {
+            let mut event = client(
+                kind,
+                f,
+                if (kind, f) == ("invoke", "get") {
+                    Value::Null
+                } else {
+                    value.clone()
+                },
+            );
+            event["key"] = key.into();
+            event
+        })
+    };
+    // The checker's counterexample is the stale read of `a`, whose write was not lost.
+    let events = [
+        &[nemesis(
+            "standing",
+            json!({"event": "standing", "node": "n1", "role": "leader", "term": 1}),
+        )][..],
+        &operation("set", "a", json!(1)),
+        &operation("get", "a", Value::Null),
+        &operation("get", "a", json!(1)),
+        &operation("set", "b", json!(1)),
+        &operation("set", "b", json!(2)),
+        &[nemesis(
+            "load-over",
+            json!({"event": "load-over", "cut_short": null}),
+        )],
+        &operation("get", "b", json!(1)),
+    ];
+    for node in ["n1", "n2"] {
+        let folder = dir.path().join("run").join(node);
+        fs::create_dir_all(&folder).expect("created");
+        let line = |(ms, text)| format!("2026-11-21T00:00:00.{ms:03}Z WARN {text} on {node}\n");
+        fs::write(
+            folder.join("node.log"),
+            [(2, "earlier"), (11, "evicting"), (900, "later")]
+                .map(line)
+                .concat(),
+        )
+        .expect("written");
+    }
+    let header =
+        json!({"ordeal": 1, "model": "kv", "nodes": ["n1", "n2"], "started": "2026-11-21T00:00:00Z"});
+    let (_, run) = judged(dir.path(), "run", &lines(header, &events.concat()), &[]);
+    let text = fs::read_to_string(run.join("summary.md")).expect("read");
+    let parts = [
+        "Lost 1 of 3",
+        "set b 1",
+        "set b 2",
+        "- lost",
+        "misses the write in line 2",
+        "evicting on n1",
+        "Cause:",
+        "Because:",
+    ];
+    assert!(
+        parts
+            .map(|part| text.find(part).unwrap_or_else(|| panic!("no {part} in {text}")))
+            .is_sorted(),
+        "{text}"
+    );
+    for part in ["earlier on", "later on", "on n2", "Explanation"] {
+        assert!(!text.contains(part), "{part} in {text}");
     }
 }
 

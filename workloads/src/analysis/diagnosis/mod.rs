@@ -1,22 +1,24 @@
 //! The diagnosis of an invalid run, from all of its operations, faults and lost files.
 //!
-//! The checker proves a violation on a few operations. Whether that was a lost write or a stale read, and which fault it
-//! followed, shows only in the rest of the history. Where that does not decide, the cause is `cannot-tell`.
+//! `symptom.rs` finds what broke, `scope.rs` the nodes and faults involved, and `predicates.rs` the causes that fit.
+//! A cause is stated only if a fact points to it and no other fits. Otherwise it is `cannot-tell`.
 
-mod decide;
-mod messages;
+mod predicates;
+mod scope;
+mod symptom;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeSet;
 
-use checker::history::{History, Nanos, Operation, Outcome};
+use checker::history::{History, Nanos, OpId, Operation, Outcome};
 use checker::transactions::AnomalyKind;
 use checker::{Analysis, Anomaly, Counterexample, Verdict};
 use serde::Serialize;
 
+use self::predicates::{Evidence, PREDICATES, Support};
+use self::symptom::Symptom;
 use super::balances::{Discrepancy, WrongBalance, wrong_balance};
-use super::blame::Blame;
 use super::cause::CauseKind;
 use super::consistency::Consistency;
 use super::coverage::mutates;
@@ -29,8 +31,6 @@ use crate::record::results::{Cause, Finding};
 
 /// How long before the first wrong read an indeterminate write counts as related to it, in nanoseconds.
 const NEAR_NS: u64 = 5_000_000_000;
-/// The most indeterminate writes that are listed.
-const MOST_LISTED: usize = 3;
 
 /// `diagnosis` in `results.json`; `docs/formats.md` describes the fields.
 #[derive(Debug, Clone, Serialize)]
@@ -39,15 +39,27 @@ pub(crate) struct Diagnosis {
     /// The violation's name and the cause in words, for `cause` in `results.json`.
     #[serde(skip)]
     pub(crate) summary: Cause,
+    /// The causes that the facts and experiments do not exclude.
+    candidates: Vec<Candidate>,
+    #[serde(skip)]
+    symptom: Symptom,
     /// A headline from the whole run, if that is more informative than the counterexample.
     #[serde(skip)]
     pub(crate) headline: Option<String>,
     /// What happened to the missed writes, one sentence per fate.
     #[serde(skip)]
     pub(crate) extent: Vec<String>,
-    /// The interval in which the failure arose. The report draws it if the run has no counterexample.
+    #[serde(skip)]
+    pub(crate) example: Option<Example>,
+    /// The interval in which the failure arose.
     #[serde(skip)]
     pub(crate) failure: (Nanos, Nanos),
+    /// The nodes involved. Empty stands for all.
+    #[serde(skip)]
+    pub(crate) nodes: BTreeSet<String>,
+    /// The start of each fault that can have affected them.
+    #[serde(skip)]
+    pub(crate) fault_starts: Vec<Nanos>,
     pub(crate) fault: Option<BlamedFault>,
     pub(crate) files: Vec<DecisiveFile>,
     acknowledged: u64,
@@ -55,14 +67,31 @@ pub(crate) struct Diagnosis {
     diverged: Option<Extent>,
     hidden: Option<Extent>,
     undecided: Option<Extent>,
-    pub(crate) first_wrong_read: Option<WrongRead>,
+    first_wrong_read: Option<WrongRead>,
+}
+
+#[derive(Debug, Clone, Serialize)]
+struct Candidate {
+    cause: CauseKind,
+    #[serde(flatten)]
+    support: Support,
+}
+
+/// A write with the fate that the headline names, and the operations that show it.
+#[derive(Debug, Clone)]
+pub(crate) struct Example {
+    pub(crate) write: OpId,
+    pub(crate) fate: &'static str,
+    pub(crate) misses: Vec<OpId>,
+    /// The operations to show instead of the counterexample, if that is about another write.
+    pub(crate) proof: Vec<OpId>,
 }
 
 #[derive(Debug, Clone, Serialize)]
 pub(crate) struct BlamedFault {
-    pub(crate) description: String,
+    description: String,
     pub(crate) from_ns: u64,
-    pub(crate) to_ns: Option<u64>,
+    to_ns: Option<u64>,
 }
 
 /// The acknowledged writes of one fate.
@@ -80,21 +109,16 @@ struct Extent {
 }
 
 #[derive(Debug, Clone, Serialize)]
-pub(crate) struct WrongRead {
+struct WrongRead {
     /// The index of its invocation in the history.
     index: u64,
     /// The leader when the read was invoked.
     leader: Option<String>,
     /// The invocations of the indeterminate writes near it.
     indeterminate: Vec<u64>,
-    /// The read, what it missed, and the leader.
-    #[serde(skip)]
-    pub(crate) sentence: String,
-    #[serde(skip)]
-    pub(crate) indeterminate_lines: Vec<String>,
 }
 
-/// The likely cause of a run's violation; `None` if there is no violation.
+/// The cause of a run's violation; `None` if there is no violation.
 #[must_use]
 pub fn cause(
     history: &History,
@@ -126,25 +150,27 @@ pub(crate) fn diagnose(
     let proof = counterexample.iter().flat_map(|found| &found.operations);
     let proof = proof.filter(|operation| !operation.weakened && (operation.id.0 as usize) < history.len());
     let proof: Vec<Operation<'_>> = proof.map(|operation| history.operation(operation.id)).collect();
-    let mut evidence = Evidence {
+    let mut run = Observations {
         history,
         conduct,
         counterexample,
         findings,
-        errors,
+        errors: (findings.iter().map(|it| &it.sentence).chain(errors))
+            .cloned()
+            .collect(),
         missed: Vec::new(),
         balance: wrong_balance(history, &proof),
         proof,
-        timeline,
+        timeline: &timeline,
     };
     // Skip the search for missed writes if the checker accepted the history: it would find none.
     if !matches!(analysis.verdict, Verdict::Linearizable(_))
-        && !evidence.is_workload("lease")
-        && evidence.is_about_values()
+        && !run.is_workload("lease")
+        && run.is_about_values()
     {
-        evidence.missed = missed_writes(history, &evidence.timeline, Nanos(conduct.load_end_ns), real_time);
+        run.missed = missed_writes(history, &timeline, Nanos(conduct.load_end_ns), real_time);
     }
-    Some(evidence.diagnosis(evidence.decide()))
+    Some(run.diagnosis())
 }
 
 /// The checker's name for an anomaly.
@@ -157,26 +183,26 @@ pub(crate) fn anomaly_name(anomaly: Anomaly) -> String {
 }
 
 /// Everything that a diagnosis rests on.
-struct Evidence<'a> {
+struct Observations<'a> {
     history: &'a History,
     conduct: &'a Conduct,
-    timeline: Timeline<'a>,
+    timeline: &'a Timeline<'a>,
     counterexample: Option<&'a Counterexample>,
     /// The operations that the counterexample needs, by invocation.
     proof: Vec<Operation<'a>>,
     findings: &'a [Finding],
-    errors: &'a [String],
+    errors: Vec<String>,
     missed: Vec<MissedWrite<'a>>,
     balance: Option<WrongBalance<'a>>,
 }
 
-impl<'a> Evidence<'a> {
+impl<'a> Observations<'a> {
     fn with_fate(&self, fate: Fate) -> impl Iterator<Item = &MissedWrite<'a>> + Clone {
         self.missed.iter().filter(move |missed| missed.fate == fate)
     }
 
-    fn has(&self, fate: Fate) -> bool {
-        self.with_fate(fate).next().is_some()
+    fn has_finding(&self, kind: &str) -> bool {
+        self.findings.iter().any(|finding| finding.kind == kind)
     }
 
     fn is_workload(&self, name: &str) -> bool {
@@ -205,166 +231,212 @@ impl<'a> Evidence<'a> {
         }
     }
 
-    fn diagnosis(&self, blame: Blame) -> Diagnosis {
-        use CauseKind as Kind;
+    fn diagnosis(&self) -> Diagnosis {
+        use Symptom::*;
+        let evidence = Evidence::of(self);
+        let (symptom, scope) = (evidence.symptom, &evidence.scope);
         // A dequeue changes its queue, but is never counted as lost.
-        let is_write = |operation: &Operation<'_>| mutates(*operation) && operation.f() != "dequeue";
-        let writes = self.history.operations().filter(is_write);
-        let acknowledged = writes.filter(|write| write.outcome() == Outcome::Ok).count() as u64;
-        // With the causes listed here, writes can look missing although they were applied, so their fates are omitted.
-        let is_about_writes = !matches!(
-            blame.cause,
-            Kind::DuplicateApply
-                | Kind::FailedWriteApplied
-                | Kind::NonAtomicCas
-                | Kind::WeakIsolation
-                | Kind::CorruptValue
-        );
+        let writes =
+            (self.history.operations()).filter(|it| is_acknowledged_write(it) && it.f() != "dequeue");
+        // With other symptoms, writes can look missing although they were applied.
+        let is_about_writes = matches!(symptom, Lost | Diverged | Stale | Missing | Watch);
         let extent = |fate| Extent::of(self.with_fate(fate)).filter(|_| is_about_writes);
-        let mut sentence = blame.cause.sentence(self.timeline.has_leader()).to_owned();
-        sentence.extend(blame.reason.as_ref().map(|reason| {
-            if blame.cause == Kind::CannotTell {
-                format!(": {reason}")
-            } else {
-                format!(" ({reason})")
-            }
-        }));
-        if blame.files.len() > 1 && blame.cause != Kind::CannotTell {
-            sentence += ". The evidence fits each of the files named";
-        }
+        let fitting = PREDICATES
+            .iter()
+            .filter_map(|&(cause, fits)| fits(&evidence).map(|support| Candidate { cause, support }));
         let mut diagnosis = Diagnosis {
-            cause: blame.cause,
+            cause: CauseKind::CannotTell,
             summary: Cause {
-                class: self.class(&blame),
-                sentence,
+                class: self.class(&evidence),
+                sentence: String::new(),
             },
+            candidates: fitting.collect(),
+            symptom,
             headline: None,
             extent: Vec::new(),
-            failure: self.failure().1,
-            fault: blame.fault.map(|fault| BlamedFault {
-                description: fault.description,
-                from_ns: fault.from_ns,
-                to_ns: fault.to_ns,
-            }),
-            files: blame.files,
-            acknowledged,
+            example: self.example(&evidence),
+            failure: (scope.from, scope.to),
+            nodes: scope.nodes.clone(),
+            fault_starts: scope.faults.iter().map(|it| Nanos(it.record.from_ns)).collect(),
+            fault: None,
+            files: evidence.files.clone(),
+            acknowledged: writes.count() as u64,
             lost: extent(Fate::Lost),
             diverged: extent(Fate::Diverged),
             hidden: extent(Fate::Hidden),
             undecided: extent(Fate::Undecided),
             first_wrong_read: self.first_wrong_read(is_about_writes),
         };
+        diagnosis.conclude();
         diagnosis.describe_writes(self.noun());
-        if let Some(balance) = &self.balance {
+        if let Some(balance) = self.balance.as_ref().filter(|_| symptom != Isolation) {
             diagnosis.describe_balance(balance, self.noun());
         }
         diagnosis
     }
 
     /// The violation's name: the checker's, unless the whole run shows it to be something else.
-    fn class(&self, blame: &Blame) -> String {
+    fn class(&self, evidence: &Evidence<'_>) -> String {
         let Some(found) = self.counterexample else {
             return self.findings[0].kind.clone();
         };
-        let lost_power = blame
-            .fault
-            .as_ref()
-            .is_some_and(|fault| fault.kind == "power-failure");
-        let name = match (blame.cause, found.anomaly) {
-            _ if !self.is_about_values() => "",
-            (CauseKind::DuplicateApply, Anomaly::Isolation(AnomalyKind::StaleRead)) => "duplicate",
-            (CauseKind::FailedWriteApplied, Anomaly::Isolation(AnomalyKind::StaleRead)) => {
-                "failed-write-visible"
+        let keeps_name = !self.is_about_values()
+            || found.anomaly == Anomaly::PhantomValue
+            || matches!(found.anomaly, Anomaly::Isolation(kind) if kind != AnomalyKind::StaleRead);
+        let name = match evidence.symptom {
+            _ if keeps_name => return anomaly_name(found.anomaly),
+            Symptom::AppliedTwice => "duplicate",
+            Symptom::FailedButApplied => "failed-write-visible",
+            Symptom::Diverged => "divergence",
+            Symptom::Stale => "stale-read",
+            Symptom::Lost | Symptom::Missing if !evidence.power_failures().is_empty() => {
+                "lost-after-power-failure"
             }
-            (_, Anomaly::Isolation(kind)) if kind != AnomalyKind::StaleRead => "",
-            (_, Anomaly::PhantomValue) => "",
-            (CauseKind::ReplicaDivergence, _) => "divergence",
-            (CauseKind::StaleRead | CauseKind::EarlyAcknowledgement, Anomaly::LostWrite) => "stale-read",
-            (cause, _) if cause.is_storage() && lost_power => "lost-after-power-failure",
-            (CauseKind::LostInFailover | CauseKind::DroppedWrite, _) => "lost-write",
-            (CauseKind::NonAtomicCas | CauseKind::DuplicateApply | CauseKind::FailedWriteApplied, _) => "",
-            _ if self.has(Fate::Lost) => "lost-write",
-            _ => "",
+            Symptom::Lost => "lost-write",
+            _ => return anomaly_name(found.anomaly),
         };
-        if name.is_empty() {
-            anomaly_name(found.anomaly)
-        } else {
-            name.to_owned()
-        }
+        name.to_owned()
+    }
+
+    fn example(&self, evidence: &Evidence<'_>) -> Option<Example> {
+        let (fate, word) = match evidence.symptom {
+            Symptom::Lost => (Fate::Lost, "lost"),
+            Symptom::Diverged => (Fate::Diverged, "only some nodes kept it"),
+            Symptom::Stale => (Fate::Hidden, "acknowledged"),
+            Symptom::Missing => (Fate::Undecided, "acknowledged"),
+            _ => return None,
+        };
+        let ids = |list: &[Operation<'_>]| BTreeSet::from_iter(list.iter().map(|it| it.id()));
+        let (proof, writes) = (ids(&self.proof), ids(&evidence.scope.writes));
+        let is_proved =
+            |it: &MissedWrite<'_>| proof.contains(&it.write.id()) && !proof.is_disjoint(&ids(&it.misses));
+        let fits =
+            |it: &&MissedWrite<'_>| writes.contains(&it.write.id()) || writes.is_empty() && is_proved(it);
+        let rank = |it: &&MissedWrite<'_>| (it.is_suspect, !is_proved(it), it.first_miss.completed_at());
+        let missed = self.with_fate(fate).filter(fits).min_by_key(rank)?;
+        Some(Example {
+            write: missed.write.id(),
+            fate: word,
+            misses: ids(&missed.misses).into_iter().collect(),
+            proof: ids(&missed.witnesses)
+                .into_iter()
+                .filter(|_| !is_proved(missed))
+                .collect(),
+        })
     }
 
     fn first_wrong_read(&self, is_about_writes: bool) -> Option<WrongRead> {
         let misses = self.missed.iter().filter(|_| is_about_writes);
-        let first = misses.min_by_key(|missed| missed.misses[0].completed_at());
-        let (read, mut sentence) = match (first, &self.balance) {
-            (Some(missed), _) => {
-                let read = missed.misses[0];
-                (
-                    read,
-                    format!("{} missed {}", describe(read), describe(missed.write)),
-                )
-            }
-            (None, Some(balance)) => (balance.read, describe(balance.read)),
-            (None, None) => return None,
-        };
-        let leader = self.timeline.leader_at(read.invoked_at());
-        if let Some(leader) = leader {
-            sentence += &format!("; {} reported being the leader", leader.node);
-            sentence.extend(leader.term.map(|term| format!(" (term {term})")));
-        } else if self.timeline.has_leader() {
-            sentence += "; no node reported being the leader";
-        }
-        let is_near = |write: &Operation<'_>| {
+        let first = misses
+            .map(|missed| missed.misses[0])
+            .min_by_key(|read| read.completed_at());
+        let read = first.or(self.balance.as_ref().map(|balance| balance.read))?;
+        let near = self.history.operations().filter(|write| {
             write.outcome() == Outcome::Info
                 && write.key() == read.key()
                 && write.invoked_at().0 + NEAR_NS >= read.invoked_at().0
                 && Some(write.invoked_at()) < read.completed_at()
                 && mutates(*write)
-        };
-        let near: Vec<Operation<'_>> = self.history.operations().filter(is_near).collect();
-        let (earlier, latest) = near.split_at(near.len().saturating_sub(MOST_LISTED));
-        let mut lines: Vec<String> = latest.iter().map(|write| describe(*write)).collect();
-        if !earlier.is_empty() {
-            lines.push(format!("and {} earlier", count(earlier.len() as u64)));
-        }
+        });
         Some(WrongRead {
             index: read.invoked_index(),
-            leader: leader.map(|leader| leader.node.clone()),
-            indeterminate: near.iter().map(|write| write.invoked_index()).collect(),
-            sentence,
-            indeterminate_lines: lines,
+            leader: self
+                .timeline
+                .leader_at(read.invoked_at())
+                .map(|it| it.node.clone()),
+            indeterminate: near.map(Operation::invoked_index).collect(),
         })
     }
 }
 
 impl Diagnosis {
+    /// Excludes causes by experiment. `needed` has the kinds of fault that the failure needs: it came back with only
+    /// these, and neither with weaker ones nor without faults. It is empty if the failure needs no fault.
+    pub(crate) fn narrow(&mut self, needed: &[String]) {
+        let needs = |kind: &str| needed.iter().any(|needed| needed == kind);
+        let needs_restart = ["kill", "restart", "crash-loop", "stop"].into_iter().any(needs);
+        let is_loss = self.symptom == Symptom::Lost;
+        self.candidates.retain_mut(|Candidate { cause, support }| {
+            let is_faultless = support.faults.is_empty();
+            let is_needed = support.faults.iter().any(|fault| needs(&fault.kind));
+            let (fits, is_shown) = match cause {
+                CauseKind::DroppedWrite => (needed.is_empty(), is_loss),
+                CauseKind::CorruptValue => (!needs("damage") && !needs("power-failure"), false),
+                _ if is_faultless => (true, false),
+                CauseKind::BadRecovery => (!needs("power-failure") && (is_needed || needs_restart), is_loss),
+                CauseKind::LostInFailover => (
+                    !needs("power-failure") && (is_needed || needs_restart || needs("pause")),
+                    false,
+                ),
+                _ => (is_needed, true),
+            };
+            if *cause == CauseKind::DroppedWrite {
+                support.fact = "it also happens without faults".to_owned();
+            }
+            support.is_decisive |= is_shown;
+            fits
+        });
+        self.conclude();
+    }
+
+    /// States the cause if a single one is left, and blames a fault if all that are left need it.
+    fn conclude(&mut self) {
+        self.cause = match &self.candidates[..] {
+            [only] if only.support.is_decisive => only.cause,
+            _ => CauseKind::CannotTell,
+        };
+        self.summary.sentence = self.cause.sentence().to_owned();
+        let mut faults = self.candidates.iter().map(|it| it.support.faults.first());
+        let fault = faults
+            .next()
+            .flatten()
+            .filter(|first| faults.all(|other| other == Some(first)));
+        self.fault = fault.map(|fault| BlamedFault {
+            description: fault.description.clone(),
+            from_ns: fault.from_ns,
+            to_ns: fault.to_ns,
+        });
+    }
+
+    pub(crate) fn has_cause(&self) -> bool {
+        self.cause != CauseKind::CannotTell
+    }
+
+    /// The facts that the cause rests on or, if there is none, those that any cause must explain.
+    pub(crate) fn facts(&self) -> Vec<String> {
+        let facts = self.candidates.iter().map(|it| it.support.fact.clone());
+        let mut seen = BTreeSet::new();
+        facts.filter(|fact| seen.insert(fact.clone())).collect()
+    }
+
     fn describe_writes(&mut self, noun: &str) {
         let of_all = format!("of {} acknowledged {noun}s", count(self.acknowledged));
         let fates = [
-            (&self.lost, "Lost for good"),
-            (&self.diverged, "On some nodes only"),
-            (&self.hidden, "Only hidden"),
-            (&self.undecided, "Lost or hidden (not read again in time)"),
+            (&self.lost, "never came back"),
+            (&self.diverged, "survived on some nodes only"),
+            (&self.hidden, "still existed, but reads returned older data"),
+            (
+                &self.undecided,
+                "went missing, and no later read shows whether for good",
+            ),
         ];
-        for (extent, label) in fates {
+        for (extent, fate) in fates {
             let Some(extent) = extent else { continue };
-            let whole = if self.extent.is_empty() {
-                format!(" {of_all}")
-            } else {
-                String::new()
-            };
+            let plural = if extent.count == 1 { "" } else { "s" };
             self.extent.push(format!(
-                "{label}: {}{whole}, acknowledged{} {}; missed{} {}",
+                "{} {noun}{plural} {fate} (acknowledged {}, missed{})",
                 count(extent.count),
-                via(&extent.acknowledged_by),
                 span(extent.from_ns, extent.to_ns),
                 via(&extent.missed_by),
-                span(extent.missed_from_ns, extent.missed_to_ns),
             ));
         }
         self.headline = match (&self.lost, &self.diverged) {
-            (Some(lost), _) => Some(format!("Lost {} {of_all}", count(lost.count))),
-            (_, Some(diverged)) => Some(format!("Nodes disagree on {} {of_all}", count(diverged.count))),
+            (Some(lost), _) if self.symptom == Symptom::Lost => {
+                Some(format!("Lost {} {of_all}", count(lost.count)))
+            }
+            (_, Some(diverged)) if self.symptom == Symptom::Diverged => {
+                Some(format!("Nodes disagree on {} {of_all}", count(diverged.count)))
+            }
             _ => None,
         };
     }
@@ -377,7 +449,6 @@ impl Diagnosis {
             format!("{number} acknowledged {noun}s")
         };
         let (headline, supposition) = match balance.discrepancy {
-            _ if self.cause == CauseKind::WeakIsolation => return,
             Discrepancy::AppliedTwice => (format!("One {noun} was applied twice"), "counts twice"),
             Discrepancy::FailedButApplied => (
                 format!("A failed {noun} was applied"),
@@ -390,16 +461,18 @@ impl Diagnosis {
         if let Some(first) = balance.changes.first() {
             let later = if number > 1 { ", with all later ones" } else { "" };
             self.extent.push(format!(
-                "The read adds up if {} {supposition}{later}",
+                "the read adds up if {} {supposition}{later}",
                 describe(*first)
             ));
         }
         if let Discrepancy::Missing { for_good } = balance.discrepancy {
             self.extent.push(match for_good {
-                Some(true) => format!("Lost for good: the last read does not match the {noun}s either"),
-                Some(false) => format!("Only hidden: the last read matches the {noun}s"),
+                Some(true) => {
+                    format!("the last read does not match the {noun}s either, so the loss is permanent")
+                }
+                Some(false) => format!("the last read matches the {noun}s, so nothing was lost"),
                 None => {
-                    format!("Lost or hidden: indeterminate {noun}s may explain why the last read matches")
+                    format!("the last read matches, but {noun}s with an unknown outcome may conceal a loss")
                 }
             });
         }
@@ -421,6 +494,10 @@ impl Extent {
             missed_to_ns: misses.map(|read| read.invoked_at()).max()?.0,
         })
     }
+}
+
+fn is_acknowledged_write(operation: &Operation<'_>) -> bool {
+    operation.outcome() == Outcome::Ok && mutates(*operation)
 }
 
 fn via(nodes: &BTreeSet<String>) -> String {

@@ -1,5 +1,7 @@
 //! Tests of the diagnosis, on small histories that the checker finds invalid.
 
+mod causes;
+
 use checker::CheckOptions;
 use serde_json::{Value, json};
 
@@ -9,6 +11,7 @@ use crate::analysis::{Coverage, incidents};
 const MS: i64 = 1_000_000;
 
 /// A history builder. Times are in milliseconds, and each operation takes one.
+#[derive(Clone)]
 struct Run {
     header: Value,
     events: Vec<(i64, Value)>,
@@ -146,6 +149,25 @@ impl Run {
         assert_eq!(diagnosis.cause, cause, "{diagnosis:#?}");
         diagnosis
     }
+
+    /// Expects that no cause is stated, and that exactly these fit.
+    #[track_caller]
+    fn expect_open(&mut self, causes: &[CauseKind]) -> Diagnosis {
+        let diagnosis = self.expect(CauseKind::CannotTell);
+        assert_eq!(candidates(&diagnosis), causes);
+        diagnosis
+    }
+}
+
+fn candidates(diagnosis: &Diagnosis) -> Vec<CauseKind> {
+    diagnosis.candidates.iter().map(|it| it.cause).collect()
+}
+
+/// The cause, once experiments have shown that the failure needs these kinds of fault.
+fn narrowed(diagnosis: &Diagnosis, needed: &[&str]) -> CauseKind {
+    let mut diagnosis = diagnosis.clone();
+    diagnosis.narrow(&Vec::from_iter(needed.iter().map(|&kind| kind.to_owned())));
+    diagnosis.cause
 }
 
 /// The numbers of lost, diverged, hidden and undecided writes.
@@ -208,9 +230,7 @@ fn lost_writes_are_counted_over_all_keys_and_blamed_on_the_fault_that_follows_th
     );
     assert_eq!(
         diagnosis.extent,
-        [
-            "Lost for good: 3 of 4 acknowledged writes, acknowledged via n1 from 5.001 to 5.901 s; missed via n1 from 20.000 to 20.010 s"
-        ]
+        ["3 writes never came back (acknowledged from 5.001 to 5.901 s, missed via n1)"]
     );
     assert_eq!(
         files(&diagnosis),
@@ -218,14 +238,11 @@ fn lost_writes_are_counted_over_all_keys_and_blamed_on_the_fault_that_follows_th
     );
     assert_eq!(diagnosis.fault.expect("blamed").from_ns, 6000 * MS as u64);
     let read = diagnosis.first_wrong_read.expect("a read");
-    assert!(
-        read.sentence
-            .starts_with("the get of key a via n1 at 20.000 s missed the append"),
-        "{}",
-        read.sentence
+    let time = |index: u64| run.events[index as usize].0;
+    assert_eq!(
+        (time(read.index), time(read.indeterminate[0]), read.leader),
+        (20_000, 18_000, None)
     );
-    assert!(!read.sentence.contains("leader"));
-    assert!(read.indeterminate_lines[0].contains("at 18.000 s"));
 }
 
 #[test]
@@ -263,12 +280,10 @@ fn the_nodes_that_a_fault_hit_decide_between_a_restart_and_a_failover() {
         run.stop(kind, &["n1"], (6000, 9000))
             .role(7000, "n2", "leader", 2);
         let diagnosis = run.expect(CauseKind::LostInFailover);
-        assert!(
-            diagnosis
-                .first_wrong_read
-                .expect("a read")
-                .sentence
-                .ends_with("n2 reported being the leader (term 2)")
+        assert!(diagnosis.facts()[0].ends_with("n2 took over from n1"));
+        assert_eq!(
+            diagnosis.first_wrong_read.expect("a read").leader.as_deref(),
+            Some("n2")
         );
     }
     led().expect(CauseKind::DroppedWrite);
@@ -280,14 +295,13 @@ fn the_nodes_that_a_fault_hit_decide_between_a_restart_and_a_failover() {
     led()
         .stop("kill", &["n1"], (21_000, 22_000))
         .expect(CauseKind::DroppedWrite);
-    // A follower's restart does not explain the loss, but a delayed effect of it cannot be ruled out.
     led()
         .stop("kill", &["n3"], (6000, 7000))
-        .expect(CauseKind::CannotTell);
-    let leaderless = three_lost(3)
+        .expect(CauseKind::DroppedWrite);
+    // Without a leader, n1 may have been a replica, or have had the only copy.
+    three_lost(3)
         .stop("kill", &["n1"], (6000, 7000))
-        .expect(CauseKind::LostInFailover);
-    assert!(!leaderless.summary.sentence.contains("leader"));
+        .expect_open(&[CauseKind::BadRecovery, CauseKind::LostInFailover]);
 }
 
 #[test]
@@ -341,7 +355,10 @@ fn a_write_that_is_overwritten_before_its_fate_shows_gets_no_guess() {
     run.set(40, "n1", "k", 3).get(50, "n2", "k", 3);
     let diagnosis = run.expect(CauseKind::CannotTell);
     assert_eq!(fates(&diagnosis), [0, 0, 0, 1]);
-    assert!(diagnosis.summary.sentence.contains("either lost or hidden"));
+    assert_eq!(
+        candidates(&diagnosis),
+        [CauseKind::DroppedWrite, CauseKind::StaleRead]
+    );
     let mut alone = Run::new("kv", 1);
     alone
         .set(10, "n1", "k", 1)
@@ -381,15 +398,12 @@ fn a_revision_that_is_returned_twice_across_a_failover_shows_a_loss() {
         run.set(at, node, key, 1);
         run.events.last_mut().expect("a completion").1["rev"] = revision.into();
     }
-    run.stop("kill", &["n1"], (100, 2000));
+    run.stop("kill", &["n1"], (100, 2000))
+        .role(0, "n1", "leader", 1)
+        .role(800, "n2", "leader", 2);
     let diagnosis = run.diagnose_with(Some("any")).expect("an invalid run");
     assert_eq!(diagnosis.cause, CauseKind::LostInFailover);
-    assert!(
-        diagnosis
-            .summary
-            .sentence
-            .contains("revision 2 was returned to both")
-    );
+    assert!(diagnosis.facts()[0].contains("revision 2 was returned twice"));
 }
 
 #[test]
@@ -417,7 +431,7 @@ fn a_single_node_has_no_replica_that_diverges() {
     }
     run.expect(CauseKind::CannotTell);
     run.stop("kill", &["n1"], (100, 200))
-        .expect(CauseKind::BadRecovery);
+        .expect_open(&[CauseKind::BadRecovery]);
 }
 
 #[test]
@@ -442,9 +456,9 @@ fn a_bank_is_diagnosed_in_transfers() {
     assert_eq!(twice.summary.class, "duplicate");
     bank("fail", [17, 23, 20], [17, 23, 20]).expect(CauseKind::FailedWriteApplied);
     let hidden = bank("ok", [20, 20, 20], [17, 23, 20]).expect(CauseKind::StaleRead);
-    assert!(hidden.extent[1].starts_with("Only hidden"), "{hidden:?}");
+    assert!(hidden.extent[1].ends_with("nothing was lost"), "{hidden:?}");
     let lost = bank("ok", [20, 20, 20], [20, 20, 20]).expect(CauseKind::DroppedWrite);
-    assert!(lost.extent[1].starts_with("Lost for good"), "{lost:?}");
+    assert!(lost.extent[1].ends_with("the loss is permanent"), "{lost:?}");
     bank("ok", [17, 20, 20], [17, 23, 20]).expect(CauseKind::WeakIsolation);
     bank("ok", [17, 22, 21], [17, 22, 21]).expect(CauseKind::CannotTell);
 }
@@ -520,8 +534,12 @@ fn a_crash_or_an_outage_after_a_power_failure_names_the_file() {
         .diagnose_with(Some("no-recovery"))
         .expect("an invalid run");
     assert_eq!(
-        (diagnosis.cause, &*diagnosis.summary.class),
-        (CauseKind::UnsyncedData, "no-recovery")
+        (
+            diagnosis.cause,
+            narrowed(&diagnosis, &["power-failure"]),
+            &*diagnosis.summary.class
+        ),
+        (CauseKind::CannotTell, CauseKind::UnsyncedData, "no-recovery")
     );
     assert_eq!(
         files(&diagnosis),
@@ -538,13 +556,18 @@ fn a_crash_or_an_outage_after_a_power_failure_names_the_file() {
         ["n2: `a/epoch` was renamed from `tmp` at 0.50 s, and its directory was not synced"]
     );
 
-    outage(&[("log", "torn", 990, 999)])
-        .crash(2100, "n1")
-        .expect(CauseKind::TornWrite);
-    for (since, cause) in [(990, CauseKind::CannotTell), (300, CauseKind::UnsyncedData)] {
-        outage(&[("log", "writes", since, 999)])
+    // Unless an error names the file, a kill might have had the same effect.
+    for (lost, since, cause) in [
+        ("torn", 990, CauseKind::TornWrite),
+        ("writes", 990, CauseKind::UnsyncedData),
+        ("writes", 300, CauseKind::UnsyncedData),
+    ] {
+        let open = outage(&[("log", lost, since, 999)])
             .crash(2100, "n1")
-            .expect(cause);
+            .expect_open(&[cause, CauseKind::BadRecovery]);
+        assert_eq!(narrowed(&open, &["power-failure"]), cause);
+        assert_eq!(narrowed(&open, &["kill"]), CauseKind::BadRecovery);
+        assert_eq!(narrowed(&open, &[]), CauseKind::CannotTell);
     }
     let mut run = outage(&[("log", "writes", 990, 999)]);
     run.errors.push("FATAL log is damaged".to_owned());
@@ -568,7 +591,10 @@ fn a_node_that_never_serves_again_is_blamed_on_the_fault_that_hit_it() {
     run.note(9500, json!({"event": "over", "unread": 1, "replicas": []}));
     let diagnosis = run.diagnose_with(Some("any")).expect("an invalid run");
     assert_eq!(
-        (diagnosis.cause, &*diagnosis.files[0].file.path),
+        (
+            narrowed(&diagnosis, &["power-failure"]),
+            &*diagnosis.files[0].file.path
+        ),
         (CauseKind::UnsyncedData, "identity")
     );
 }
@@ -606,7 +632,7 @@ fn a_kill_of_a_node_that_is_still_starting_is_counted_apart() {
     run.set(500, "n1", "k", 2).stop("kill", &["n1"], (600, 610));
     let summary = Coverage::of(&run.history()).summary()[1].clone();
     assert!(
-        summary.ends_with("node restarts: 2, and 2 more of nodes that were still starting"),
+        summary.ends_with("Node restarts: 2, and 2 more of nodes that were still starting"),
         "{summary}"
     );
 }
@@ -643,4 +669,19 @@ fn a_system_without_a_leader_gets_no_sentence_about_one() {
     };
     assert_eq!(mentions_leader(&mut run), [false; 2]);
     assert_eq!(mentions_leader(run.role(0, "n1", "leader", 1)), [true; 2]);
+}
+
+#[test]
+fn coverage_omits_what_cannot_apply_to_the_system() {
+    let mut run = Run::new("kv", 2);
+    let notes = [
+        "kill-leader (the file of system s has no [leader])",
+        "power-failure (excluded by [scope])",
+        "clock (libfaketime is missing)",
+    ];
+    run.header["notes"] = json!(notes.map(|note| format!("{}{note}", crate::analysis::SKIPPED)));
+    assert_eq!(
+        Coverage::of(&run.history()).summary()[..2],
+        ["Faults: 0 applied, 1 skipped (clock)", "Node restarts: 0"]
+    );
 }

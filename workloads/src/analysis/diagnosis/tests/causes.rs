@@ -1,0 +1,207 @@
+//! An example of every cause, and faults that must not change it.
+
+use super::CauseKind::*;
+use super::*;
+
+/// The start of every example, in milliseconds.
+const T: i64 = 100_000;
+const ALL: [&str; 5] = ["n1", "n2", "n3", "n4", "n5"];
+
+impl Run {
+    fn led(model: &str) -> Self {
+        let mut run = Self::new(model, ALL.len());
+        run.role(0, "n1", "leader", 1);
+        run
+    }
+
+    fn inject(&mut self, kind: &str, node: &str, span: (i64, i64)) -> &mut Self {
+        if matches!(kind, "kill" | "pause" | "power-failure") {
+            return self.stop(kind, &[node], span);
+        }
+        let fault = nemesis::plan::specs_named(kind)
+            .unwrap_or_else(|| panic!("no fault {kind}"))
+            .remove(0);
+        let mut fault = serde_json::to_value(fault).expect("JSON");
+        let effect = match kind {
+            "wipe" => json!({"processes": {node: {"process": "kill"}}}),
+            "disk-error" | "slow-disk" | "bit-flip" => json!({"disks": {node: fault["disk"]}}),
+            "clock" => json!({"clocks": {node: fault["clock"]}}),
+            _ => json!({}),
+        };
+        fault["target"] = node.into();
+        self.fault(span, fault, effect)
+    }
+
+    fn lost_appends(&mut self) -> &mut Self {
+        for value in 1..=4 {
+            self.append(T + 100 * value, "n1", "a", value);
+        }
+        self.load_over(T + 4000).get(T + 5000, "n2", "a", "1,")
+    }
+
+    fn stale_at(&mut self, node: &str) -> &mut Self {
+        self.set(T, "n1", "k", 1).set(T + 10, "n1", "k", 2);
+        self.get(T + 20, node, "k", 1).get(T + 30, node, "k", 2)
+    }
+
+    fn torn_start(&mut self) -> &mut Self {
+        self.stop("power-failure", &["n2"], (T, T + 1000));
+        self.lose(T + 1, "n2", &[("wal", "torn", T - 1000, T - 1000)])
+            .crash(T + 1100, "n2")
+    }
+}
+
+/// A run with this cause. No client uses n5.
+fn example(cause: CauseKind) -> Run {
+    let mut run = Run::led(match cause {
+        WeakIsolation => "bank",
+        WatchDelivery => "watch",
+        BrokenLease => "lock",
+        _ => "kv",
+    });
+    let (after, during) = ((T + 500, T + 1000), (T + 150, T + 1000));
+    match cause {
+        UnsyncedData | UnsyncedName => {
+            let lost = if cause == UnsyncedData { "writes" } else { "rename" };
+            run.lost_appends().stop("power-failure", &ALL, after).lose(
+                T + 501,
+                "n1",
+                &[("log", lost, T + 200, T + 400)],
+            )
+        }
+        TornWrite => {
+            run.errors.push("FATAL data/wal: bad checksum".to_owned());
+            run.torn_start()
+        }
+        IgnoredDiskError => run.lost_appends().inject("disk-error", "n1", during),
+        DamagedFile => run.inject("wipe", "n2", after).crash(T + 1100, "n2"),
+        BadRecovery => run.lost_appends().stop("kill", &ALL, after),
+        LostInFailover => run
+            .lost_appends()
+            .stop("kill", &["n1"], after)
+            .role(T + 900, "n2", "leader", 2),
+        AdminOperation => run.lost_appends().inject("membership", "n1", during),
+        ClockDependence => run.lost_appends().inject("clock", "n1", during),
+        DroppedWrite => run.lost_appends(),
+        EarlyAcknowledgement => run.stale_at("n1"),
+        StaleRead => run.stale_at("n2"),
+        ReplicaDivergence => run.lost_appends().get(T + 5010, "n1", "a", "1,2,3,4,"),
+        DuplicateApply => run.append(T, "n1", "a", 1).get(T + 10, "n1", "a", "1,1,"),
+        FailedWriteApplied => run
+            .operation(T, "n1", ("set", "k"), json!(1), ("fail", json!(1)))
+            .get(T + 10, "n1", "k", 1),
+        NonAtomicCas => run
+            .set(T, "n1", "k", 1)
+            .write(T + 10, "n1", "cas", "k", json!([1, 2]))
+            .write(T + 10, "n2", "cas", "k", json!([1, 3])),
+        WeakIsolation => run.operation(
+            T,
+            "n1",
+            ("read", ""),
+            Value::Null,
+            ("ok", json!({"0": 17, "1": 20, "2": 20})),
+        ),
+        WatchDelivery => {
+            for value in 1..=3 {
+                run.set(T + 10 * value, "n1", "k", value);
+                run.events.last_mut().expect("a completion").1["rev"] = value.into();
+            }
+            run.operation(
+                T + 50,
+                "n2",
+                ("watch", ""),
+                json!({"from": 0}),
+                ("ok", json!([[1, "k", 1], [3, "k", 3]])),
+            )
+        }
+        BrokenLease => {
+            run.header["settings"] = json!([["workload", "lease"]]);
+            run.write(T, "n1", "acquire", "k", Value::Null)
+                .write(T + 10, "n2", "acquire", "k", Value::Null)
+        }
+        CorruptValue => run.set(T, "n1", "k", 1).get(T + 10, "n1", "k", 77),
+        CannotTell => run.torn_start(),
+    }
+    .clone()
+}
+
+#[test]
+fn every_cause_is_stated_with_its_fact() {
+    for (cause, _) in PREDICATES {
+        let facts = example(cause).expect(cause).facts();
+        assert!(facts.len() == 1 && !facts[0].is_empty(), "{cause:?}: {facts:?}");
+    }
+}
+
+#[test]
+fn irrelevant_fault_never_changes_a_cause() {
+    let passing = [
+        "kill",
+        "pause",
+        "power-failure",
+        "wipe",
+        "disk-error",
+        "slow-disk",
+        "membership",
+    ];
+    let (early, late, meanwhile) = ((2000, 3000), (T + 9000, T + 9500), (T - 50, T + 1050));
+    let mut faults = vec![
+        ("clock", "n1", late),
+        ("bit-flip", "n2", late),
+        ("bit-flip", "n5", early),
+    ];
+    for kind in passing {
+        faults.extend(
+            ALL.iter()
+                .flat_map(|&node| [(kind, node, early), (kind, node, late)]),
+        );
+        faults.extend((kind != "membership").then_some((kind, "n5", meanwhile)));
+    }
+    for cause in PREDICATES.map(|(cause, _)| cause).into_iter().chain([CannotTell]) {
+        let outcome = |it: &Diagnosis| (it.cause, it.summary.clone(), candidates(it), it.facts());
+        let plain = example(cause).expect(cause);
+        for &(kind, node, span) in &faults {
+            // If all nodes restart, n5 is involved too.
+            if plain.nodes.is_empty() && (span == meanwhile || (kind, span) == ("bit-flip", early)) {
+                continue;
+            }
+            let disturbed = example(cause).inject(kind, node, span).diagnose_with(None);
+            assert_eq!(
+                outcome(&disturbed.expect("invalid")),
+                outcome(&plain),
+                "{kind} of {node} at {span:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn loss_during_a_fault_is_not_blamed_on_it_without_evidence() {
+    let mut run = Run::led("kv");
+    run.stop("pause", &["n1"], (T, T + 5000))
+        .role(T + 50, "n2", "leader", 2);
+    let mut kept = String::new();
+    for value in 1..=30 {
+        run.append(T + 100 * value, "n1", "a", value);
+        kept.extend((value != 20).then(|| format!("{value},")));
+    }
+    run.load_over(T + 7000).get(T + 8000, "n2", "a", kept);
+    let open = run.expect_open(&[LostInFailover, DroppedWrite]);
+    assert!(open.fault.is_none());
+    assert_eq!(narrowed(&open, &[]), DroppedWrite);
+}
+
+#[test]
+fn file_that_was_never_synced_does_not_explain_a_late_loss() {
+    let mut run = Run::led("kv");
+    let mut kept = String::new();
+    for value in 1..=30 {
+        run.append(100 * value, "n1", "a", value);
+        kept.extend((value < 29).then(|| format!("{value},")));
+    }
+    run.stop("power-failure", &ALL, (3050, 4000))
+        .lose(3051, "n1", &[("stats", "file", 0, 3000)]);
+    run.load_over(5000)
+        .get(5100, "n1", "a", kept)
+        .expect_open(&[UnsyncedData, BadRecovery]);
+}
