@@ -162,7 +162,7 @@ impl Coverage {
         coverage.never_failed_over = reached_limit && coverage.failover_ms.is_none();
         coverage.startup_ms = coverage.measured.map(|it| it.startup_ms);
         coverage.recovery_ms = coverage.measured.and_then(|it| it.recovery_ms);
-        coverage.summary = coverage.sentences();
+        coverage.summary = [coverage.sentences(), std::mem::take(&mut coverage.summary)].concat();
         let unmodelled = disk_losses(history)
             .into_iter()
             .flat_map(|(_, loss)| loss.unmodelled);
@@ -202,6 +202,7 @@ impl Coverage {
         (self.restarts, self.restarts_while_starting) =
             restarts(history, log.intervals(), &ready, &standings);
         self.pod_failovers_ms = pod_failovers(log.intervals(), &standings);
+        self.summary = log.stop_summary(&history.header().nodes);
         self.has_leader = !standings.is_empty();
         self.never_faulted = never_faulted(history, log.intervals());
         let mut faulty: Vec<(Nanos, Nanos)> = Vec::new();

@@ -15,6 +15,7 @@ mod disk_loss;
 mod events;
 mod fates;
 mod faults;
+pub(crate) mod findings;
 mod incident;
 mod liveness;
 mod lost_file;
