@@ -144,6 +144,8 @@ pub(in crate::system) struct RawSystem {
     #[serde(default)]
     revisions: Revisions,
     #[serde(default)]
+    retention: bool,
+    #[serde(default)]
     values: Values,
     #[serde(default)]
     operation: BTreeMap<String, Operation>,
@@ -229,6 +231,7 @@ impl From<RawSystem> for SystemSpec {
             replica: raw.replica,
             workloads: raw.workload,
             revisions: raw.revisions,
+            retention: raw.retention,
             is_piped: false,
             base: System {
                 name: raw.name,

@@ -49,6 +49,8 @@ pub(crate) struct SystemSpec {
     /// The `[workload.*]` tables.
     pub(crate) workloads: BTreeMap<String, WorkloadProgram>,
     pub(crate) revisions: Revisions,
+    /// Whether a log may delete its oldest messages.
+    pub(crate) retention: bool,
     /// Whether the text came from a pipe, which no other process can read again.
     pub(crate) is_piped: bool,
     /// The `defaults` and `scope` of each variant.
@@ -195,6 +197,7 @@ impl SystemSpec {
             replica: None,
             workloads: BTreeMap::new(),
             revisions: Revisions::default(),
+            retention: false,
             is_piped: false,
             variant_settings: BTreeMap::new(),
         }
