@@ -1,4 +1,4 @@
-//! The machinery for many runs, shared by `hunt`, `soak`, `matrix`, `reduce`, `scorecard` and `controls`.
+//! The machinery for many runs, shared by `hunt`, `soak`, `matrix`, `reduce`, `replay`, `scorecard` and `controls`.
 //!
 //! One loop (`execute.rs`) starts the runs that a command's strategy chooses. Each run is a child process
 //! ([`Attempts`]), which isolates it from the next. It is written to a [`Journal`] as soon as it ends, so that a killed
@@ -9,15 +9,18 @@
 //! - All runs in a journal have the same programs and settings. Opening it with others is an error.
 //! - A run that did not pass keeps all its files.
 
+mod bugs;
 mod child;
 pub(crate) mod controls;
 mod execute;
+mod experiment;
 pub(crate) mod hunt;
 pub(crate) mod journal;
 mod keep;
 pub(crate) mod kubernetes;
 pub(crate) mod matrix;
 pub(crate) mod reduce;
+pub(crate) mod replay;
 mod results;
 pub(crate) mod scorecard;
 mod series;

@@ -20,7 +20,7 @@ impl Verdict {
     /// The verdict in a few words, with the anomaly or the reason.
     pub(crate) fn describe(&self, anomaly: Option<&str>) -> String {
         match self {
-            Self::Valid => "valid".to_owned(),
+            Self::Valid => anomaly.map_or("valid".to_owned(), |known| format!("nothing new ({known})")),
             Self::Illegal => format!("invalid ({})", anomaly.unwrap_or("unclassified")),
             Self::Unknown(reasons) => format!("unknown: {}", reasons.join("; ")),
             Self::Broken(why) => format!("no verdict: {why}"),

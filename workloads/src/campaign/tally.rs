@@ -17,7 +17,7 @@ pub struct Trial {
     pub seed: u64,
     /// The run's verdict.
     pub verdict: Verdict,
-    /// The name of the violation, if any.
+    /// The name of the violation, if any. That of a known bug starts with `known`, and the verdict ignores it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub anomaly: Option<String>,
     /// The one-line explanation of the verdict.
@@ -39,10 +39,15 @@ impl Trial {
     /// The record of a finished run whose results directory is `store`.
     pub(crate) fn of(config: &Settings, ran: Ran, store: &Path) -> Self {
         let results = ran.results.as_ref();
+        let known = results
+            .filter(|it| it.has_only_known_bugs())
+            .and_then(|it| it.findings.first());
         Self {
             arguments: config.arguments(),
             seed: config.seed,
-            anomaly: ran.anomaly(),
+            anomaly: ran
+                .anomaly()
+                .or(known.map(|finding| format!("known {}", finding.signature.what))),
             verdict: ran.verdict(),
             sentence: results.map_or(ran.last_words, |results| results.sentence.clone()),
             load_s: results.map_or(0.0, Results::lasted),
@@ -51,6 +56,11 @@ impl Trial {
             again: config.again(),
             folder: (ran.folder).and_then(|folder| folder.strip_prefix(store).map(Path::to_owned).ok()),
         }
+    }
+
+    /// Whether the run found a bug, new or known.
+    pub(super) fn has_finding(&self) -> bool {
+        self.verdict == Verdict::Illegal || self.anomaly.is_some()
     }
 
     /// Whether this second result of a task replaces the `first`. It does only if it adds a violation, or the report of

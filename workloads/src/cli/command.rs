@@ -17,6 +17,7 @@ use super::up::UpArgs;
 use crate::campaign::controls::ControlsArgs;
 use crate::campaign::matrix::MatrixArgs;
 use crate::campaign::reduce::ReduceArgs;
+use crate::campaign::replay::ReplayArgs;
 use crate::campaign::scorecard::ScorecardArgs;
 use crate::campaign::soak::SoakArgs;
 use crate::client::embedded::HostArgs;
@@ -41,7 +42,8 @@ Start here:
   crash   Check a store after a power failure at each of its file-system calls
 
 More commands:
-  Many runs:       soak, matrix, reduce
+  Many runs:       soak, matrix
+  After a finding: reduce, replay
   Results:         serve, analyze, export, annotate, bundle
   Manual testing:  up, status, down
   Testing Ordeal:  scorecard, controls, bench
@@ -110,12 +112,25 @@ Examples:
   workloads matrix --nemeses none,partition,kill+pause --runs 3")]
     #[command(args = jobs::flags())]
     Matrix(Parsed<WithOptions<MatrixArgs>>),
-    /// Shrink an invalid run to fewer faults, keys, clients and seconds that still fail
+    /// Find out by experiment which faults and files a finding needs, and shrink its run
+    ///
+    /// Runs the programs that the folder names, and asks first on a terminal if it came from elsewhere.
     #[command(after_help = "\
 Examples:
   workloads reduce store/latest
   workloads reduce store/latest --tries 5 --reduce-budget 30m")]
     Reduce(ReduceArgs),
+    /// Repeat a finding until it comes back, or until enough runs have passed to show a fix
+    ///
+    /// Runs the programs that the folder names, and asks first on a terminal if it came from elsewhere.
+    #[command(after_help = "\
+Exit codes: 0 gone, 1 reproduced, 2 undecided or another bug, 254 bad arguments or input, 255 the harness failed.
+
+Examples:
+  workloads replay store/latest
+  workloads replay store/latest --system ./fixed.toml
+  workloads replay store/latest --bisect     under `git bisect run`")]
+    Replay(ReplayArgs),
     /// Browse the results directory: reports, files, comparisons and the run in progress
     #[command(after_help = "\
 Examples:

@@ -13,6 +13,7 @@ use super::{ci, completion, doctor, export, in_pod, init, list, one_line, up};
 use crate::campaign::kubernetes::serve_job_pod;
 use crate::campaign::matrix::Matrix;
 use crate::campaign::reduce::Failing;
+use crate::campaign::replay::Replay;
 use crate::campaign::{controls, scorecard, soak};
 use crate::client::embedded;
 use crate::cluster::kubernetes::Order;
@@ -104,6 +105,7 @@ fn execute(command: Command) -> Result<u8, Failure> {
             .map_err(Input)?
             .reduce(&args)
             .map_err(Harness),
+        Command::Replay(args) => Replay::open(&args).map_err(Input)?.run(&args).map_err(Harness),
         Command::Serve(args) => serve::run(&args).map_err(Input),
         Command::Analyze { args, run_program } => {
             runner::analyze_with(&args.path, args.check_limit, run_program).map_err(Input)

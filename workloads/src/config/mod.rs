@@ -34,7 +34,8 @@ pub(crate) use args::{duration, latest, positive, workload};
 pub(crate) use display::command_on;
 pub use faults::{DEFAULT_FAULTS, is_fault};
 pub(crate) use faults::{
-    LeftOut, is_excluded, is_fault_of, killed, of_a_dependency, promises_recovery, simulates_disk,
+    LeftOut, is_excluded, is_fault_of, is_in_scope, killed, of_a_dependency, promises_recovery,
+    simulates_disk,
 };
 use faults::{families, planned, usual};
 pub(crate) use jobs::{JobOptions, Privilege, require_lab};

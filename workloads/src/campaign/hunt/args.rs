@@ -7,7 +7,8 @@ use std::time::Duration;
 use anyhow::{Result, anyhow};
 use clap::Args;
 
-use crate::campaign::reduce::{self, ReductionArgs};
+use crate::campaign::experiment::parse;
+use crate::campaign::reduce::ReductionArgs;
 use crate::config::{Settings, duration};
 use crate::system::SystemSpec;
 
@@ -32,7 +33,7 @@ pub(crate) struct HuntArgs {
     /// Use only timed faults, none that wait for an event
     #[arg(long)]
     pub(crate) no_triggers: bool,
-    /// Do not reduce the finding
+    /// Do not reduce the findings, or look for their causes
     #[arg(long)]
     pub(crate) no_reduce: bool,
     #[command(flatten)]
@@ -61,6 +62,6 @@ pub(super) fn words(flags: &Flags) -> Vec<String> {
 pub(super) fn configure(system: &SystemSpec, flags: &Flags) -> Result<Settings> {
     let arguments = [vec!["run".to_owned()], words(flags)].concat();
     let (args, options) =
-        reduce::parse(&arguments).map_err(|error| anyhow!(nemesis::cli::one_line(&error, "workloads")))?;
+        parse(&arguments).map_err(|error| anyhow!(nemesis::cli::one_line(&error, "workloads")))?;
     Settings::for_system(system.clone(), &args, &options)
 }

@@ -23,14 +23,15 @@ const FOLDER: &str = "crash";
 pub(super) struct CrashStage {
     headline: String,
     states_checked: u64,
-    pub(super) findings: Vec<CrashFinding>,
+    findings: Vec<CrashFinding>,
     #[serde(default)]
     report: PathBuf,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct CrashFinding {
+struct CrashFinding {
     cause: String,
+    known: Option<String>,
     folder: PathBuf,
 }
 
@@ -62,6 +63,7 @@ pub(super) fn arguments(args: &HuntArgs, typed: &Flags, config: &Settings) -> Op
         flags
             .into_iter()
             .chain(config.bug.iter().map(|bug| format!("--bug={bug}")))
+            .chain(config.known_bug.iter().map(|bug| format!("--known-bug={bug}")))
             .collect(),
     )
 }
@@ -92,8 +94,12 @@ impl CrashStage {
 
     /// The hunt's verdict, if the stage has a finding.
     pub(super) fn sentence(&self) -> Option<String> {
-        let first = self.findings.first()?;
+        let first = self.findings.iter().find(|finding| finding.known.is_none())?;
         Some(format!("INVALID: {}; see {}", first.cause, self.report.display()))
+    }
+
+    pub(super) fn folder(&self) -> Option<PathBuf> {
+        self.report.parent().map(Path::to_owned)
     }
 
     pub(super) fn line(&self) -> String {

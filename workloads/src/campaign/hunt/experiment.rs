@@ -186,6 +186,7 @@ impl Entry {
     /// counts as a test of the faults that did.
     pub(super) fn has_passed(&self) -> bool {
         match &self.trial.verdict {
+            _ if self.is_finding() => false,
             Verdict::Unknown(reasons) => {
                 self.executed
                     .as_ref()
@@ -205,7 +206,12 @@ impl Entry {
         matches!(self.trial.verdict, Verdict::Broken(_))
     }
 
+    /// Whether the run found a bug. The search avoids a known one like any other.
     pub(super) fn is_finding(&self) -> bool {
+        self.trial.has_finding()
+    }
+
+    pub(super) fn is_new_finding(&self) -> bool {
         self.trial.verdict == Verdict::Illegal
     }
 }

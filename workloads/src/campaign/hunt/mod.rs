@@ -36,6 +36,7 @@ use anyhow::{Context, Result};
 pub(crate) use args::{Flags, HuntArgs};
 pub(crate) use pods::Pods;
 
+use super::experiment::Subject;
 use super::reduce::{self, Reduced};
 use super::{
     Attempts, Edition, Executor, Job, Journal, Ran, STOPPED, Strategy, Trial, Verdict, bound, keep, soak,
@@ -63,6 +64,9 @@ const EXTENSION: u32 = 6;
 /// Like [`EXTENSION`], for a default run. It matches the limit of such a run outside a hunt.
 const DEFAULT_EXTENSION: u32 = 10;
 
+/// The most findings that one invocation reduces.
+const MOST_REDUCED: u32 = 5;
+
 /// A hunt whose settings are valid.
 #[derive(Debug)]
 pub struct Hunt {
@@ -88,7 +92,7 @@ impl Hunt {
         })
     }
 
-    /// Searches, reduces the first finding and reports. Returns the exit code: 0 valid, 1 invalid, 2 unknown, 255 if the
+    /// Searches, reduces one finding of each bug and reports. Returns the exit code: 0 valid, 1 invalid, 2 unknown, 255 if the
     /// runs failed to reach verdicts.
     ///
     /// # Errors
@@ -322,34 +326,48 @@ impl<'a> Session<'a> {
             true => BROKEN_AT_FIRST,
             false => BROKEN_IN_A_ROW,
         };
-        let has_crashed = CrashStage::read(self.out).is_some_and(|stage| !stage.findings.is_empty());
-        let is_over = !args.keep_going && (has_crashed || past.iter().any(Entry::is_finding))
+        let has_crashed = CrashStage::read(self.out).is_some_and(|stage| stage.sentence().is_some());
+        let is_over = !args.keep_going && (has_crashed || past.iter().any(Entry::is_new_finding))
             || args.runs.is_some_and(|runs| past.len() >= runs as usize);
         (is_over.then_some(End::Finished)).or((self.broken >= limit).then_some(End::Broken))
     }
 
-    /// Reduces the first finding. The finding stands even if that fails.
+    /// Reduces one finding of each new bug. Its cause then decides which of the others are the same bug.
     fn reduce(&self, attempts: &Attempts) {
-        let first = self.journal.entries().iter().find(|entry| entry.is_finding());
-        let folder = first.and_then(|entry| entry.folder(self.out));
-        let Some(folder) = folder.filter(|it| Reduced::read(it).is_none() && !attempts.interrupted()) else {
-            return;
-        };
         let limits = &self.hunt.args.reduction;
-        nemesis::say!(
-            "reducing the finding for at most {} (Ctrl-C skips this)",
-            nemesis::Span(limits.reduce_budget)
-        );
-        let reduced = reduce::config_of(&folder)
-            .and_then(|config| reduce::reduce_with(&folder, &config, limits, attempts));
-        if let Err(error) = reduced {
-            nemesis::complain!("cannot reduce the finding: {error:#}");
+        let mut tried = BTreeSet::new();
+        while !attempts.interrupted() && tried.len() < MOST_REDUCED as usize {
+            let mut bugs = self
+                .summary()
+                .bugs
+                .bugs
+                .into_iter()
+                .filter(|bug| bug.known.is_none());
+            // The crash stage has made its own experiments.
+            let is_open = |folder: &PathBuf| {
+                folder.starts_with(self.out.join("runs")) && Reduced::read(folder).is_none()
+            };
+            let Some(bug) = bugs.find(|bug| is_open(&bug.folders[0]) && tried.insert(bug.folders[0].clone()))
+            else {
+                return;
+            };
+            nemesis::say!(
+                "reducing `{}` for at most {} (Ctrl-C skips this)",
+                bug.signature,
+                nemesis::Span(limits.reduce_budget)
+            );
+            let reduced = Subject::open(&bug.folders[0])
+                .and_then(|it| reduce::reduce_with(&it.folder, &it.settings()?, limits, attempts));
+            // The finding stands in any case.
+            if let Err(error) = reduced {
+                nemesis::complain!("cannot reduce the finding: {error:#}");
+            }
         }
     }
 
     /// Deletes the large files of a run that found no violation.
     fn tidy(&self, entry: &Entry) {
-        let Some(folder) = entry.folder(self.out) else {
+        let Some(folder) = entry.folder(self.out).filter(|_| !entry.is_finding()) else {
             return;
         };
         match entry.trial.verdict {
@@ -361,7 +379,7 @@ impl<'a> Session<'a> {
                     .journal
                     .entries()
                     .iter()
-                    .filter(|it| it.trial.verdict == Verdict::Valid);
+                    .filter(|it| it.trial.verdict == Verdict::Valid && !it.is_finding());
                 keep::thin_out(&valid.filter_map(|it| it.folder(self.out)).collect::<Vec<_>>());
             }
         }

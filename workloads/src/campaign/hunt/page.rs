@@ -1,13 +1,13 @@
 //! Writes the result of a hunt: `hunt.json`, `hunt.md`, and `hunt.html` with a plot of coverage over time.
 
 use std::fmt::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
 use super::experiment::Scenario;
 use super::observe::Kind;
-use super::summary::{Finding, Outcome, Summary, result};
+use super::summary::{Outcome, Summary, result};
 use crate::campaign::Verdict;
 use crate::record::folder::write_whole;
 use crate::report::{Escaped, STYLE, document, markdown};
@@ -27,26 +27,13 @@ pub(super) fn write(summary: &Summary<'_>, out: &Path) -> Result<()> {
     write_whole(&out.join(PAGE), html(summary, out).as_bytes())
 }
 
-/// The command that reproduces a finding. It is that of the reduced run, provided that this run failed too.
-fn command(finding: &Finding) -> &str {
-    let reduced = finding.reduced.as_ref().filter(|reduced| reduced.failed > 0);
-    reduced.map_or(&finding.reproduce, |reduced| &reduced.again)
-}
-
 fn text(summary: &Summary<'_>) -> String {
     let mut text = format!(
         "### Hunt in {}\n\n{}\n\n",
         summary.system,
         markdown(&summary.sentence)
     );
-    for finding in &summary.findings {
-        let _ = writeln!(
-            text,
-            "{}\n\n```sh\n{}\n```\n",
-            markdown(&finding.sentence),
-            command(finding)
-        );
-    }
+    text += &summary.bugs.markdown();
     for (topic, fact) in summary.facts() {
         let _ = writeln!(text, "- {topic}: {}", markdown(&fact));
     }
@@ -65,22 +52,7 @@ fn html(summary: &Summary<'_>, out: &Path) -> String {
         Escaped(&title),
         Escaped(&summary.sentence)
     );
-    for finding in &summary.findings {
-        let run = link(finding.run, finding.report.as_deref(), out);
-        let _ = writeln!(page, "<p>Run {run}: {}</p>", Escaped(&finding.sentence));
-        if let Some(reduced) = finding.reduced.as_ref().filter(|reduced| reduced.failed > 0) {
-            let (size, failed, tries) = (reduced.to, reduced.failed, reduced.tries);
-            let _ = writeln!(
-                page,
-                "<p>Reduced to {size}, which failed {failed} of {tries} times.</p>"
-            );
-        }
-        let _ = writeln!(
-            page,
-            "<p>Reproduce with: <code>{}</code></p>",
-            Escaped(command(finding))
-        );
-    }
+    page.push_str(&bugs(summary, out));
     page.push_str("</section>\n<h2>Coverage</h2>\n");
     page.push_str(&plot(summary));
     page.push_str("<table>\n");
@@ -93,14 +65,69 @@ fn html(summary: &Summary<'_>, out: &Path) -> String {
     document(&title, STYLE, "", &page)
 }
 
-/// The number of a run, linked to its report if that is still there.
-fn link(number: usize, report: Option<&Path>, out: &Path) -> String {
+/// One row for each bug.
+fn bugs(summary: &Summary<'_>, out: &Path) -> String {
+    let mut html = String::new();
+    for bug in &summary.bugs.bugs {
+        let report = |folder: &PathBuf| match summary
+            .past
+            .iter()
+            .position(|it| it.folder(out).as_ref() == Some(folder))
+        {
+            Some(place) => link(
+                format!("run {}", place + 1),
+                Some(&folder.join("report.html")),
+                out,
+            ),
+            None => link(
+                "crash states",
+                folder
+                    .ancestors()
+                    .nth(2)
+                    .map(|it| it.join("report.html"))
+                    .as_deref(),
+                out,
+            ),
+        };
+        let first = summary
+            .past
+            .iter()
+            .find(|it| it.folder(out).as_ref() == bug.folders.first());
+        let lines = first
+            .map(|it| &it.trial.sentence)
+            .into_iter()
+            .chain(&bug.evidence);
+        let _ = writeln!(
+            html,
+            "<tr><td><b>{}</b></td><td>{}Reproduce with: <code>{}</code></td><td>{}<br>{}</td></tr>",
+            Escaped(&bug.signature),
+            Vec::from_iter(lines.map(|line| format!("{}<br>", Escaped(line)))).concat(),
+            Escaped(&bug.replay),
+            Escaped(bug.status()),
+            Vec::from_iter(bug.folders.iter().map(report)).join(", ")
+        );
+    }
+    if !html.is_empty() {
+        html = format!("<table>\n<tr><th>bug</th><th>evidence</th><th>found</th></tr>\n{html}</table>\n");
+    }
+    html.extend(
+        summary
+            .bugs
+            .known_bugs_not_seen
+            .iter()
+            .map(|line| format!("<p>{}</p>\n", Escaped(line))),
+    );
+    html
+}
+
+/// The name of a run, linked to its report if that is still there.
+fn link(name: impl std::fmt::Display, report: Option<&Path>, out: &Path) -> String {
     match report
         .filter(|report| report.is_file())
         .and_then(|it| it.strip_prefix(out).ok())
     {
-        Some(path) => format!("<a href=\"{}\">{number}</a>", Escaped(path.display())),
-        None => number.to_string(),
+        Some(path) => format!("<a href=\"{}\">{name}</a>", Escaped(path.display())),
+        None => name.to_string(),
     }
 }
 

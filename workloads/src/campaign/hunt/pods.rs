@@ -120,12 +120,17 @@ impl Pods {
         let config = &hunt.space.config;
         // The last run of the search, and that of the reduction, may each exceed their budget.
         let margin = 2 * bound(config.longest_load(), config.check_limit);
+        let reductions = if hunt.args.keep_going {
+            super::MOST_REDUCED
+        } else {
+            1
+        };
         Order {
             key: remote.key(&arguments),
             name: format!("seed {seed}"),
             arguments: remote.inputs.relocate(arguments),
             estimate: Duration::ZERO,
-            timeout: hunt.args.budget + hunt.args.reduction.reduce_budget + margin,
+            timeout: hunt.args.budget + hunt.args.reduction.reduce_budget * reductions + margin,
             folder: Some(folder),
         }
     }

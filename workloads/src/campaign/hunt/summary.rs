@@ -15,6 +15,7 @@ use super::observe::{Behaviours, Kind};
 use super::search::Search;
 use super::space::Space;
 use crate::analysis::count;
+use crate::campaign::bugs::Bugs;
 use crate::campaign::reduce::Reduced;
 use crate::campaign::{Tally, Verdict};
 
@@ -57,8 +58,8 @@ pub(super) struct Finding {
     faults: Vec<String>,
     folder: Option<PathBuf>,
     pub(super) report: Option<PathBuf>,
-    pub(super) reproduce: String,
-    pub(super) reduced: Option<Reduced>,
+    reproduce: String,
+    reduced: Option<Reduced>,
 }
 
 /// The number of scenarios that were begun, by the result of their run.
@@ -101,6 +102,8 @@ pub(super) struct Summary<'a> {
     needed_s: Option<f64>,
     finding: Option<Finding>,
     pub(super) findings: Vec<Finding>,
+    #[serde(flatten)]
+    pub(super) bugs: Bugs,
     #[serde(skip_serializing_if = "Option::is_none")]
     crash: Option<CrashStage>,
     tally: Tally,
@@ -149,7 +152,7 @@ impl<'a> Summary<'a> {
         let seconds = past.last().map_or(0.0, |entry| entry.elapsed_s);
         let (rest, time) = Search::new(space, args, past, Duration::MAX).forecast();
         let is_known = judged().next().is_some() && !rest.is_empty();
-        let invalid = (1..).zip(past).filter(|(_, entry)| entry.is_finding());
+        let invalid = (1..).zip(past).filter(|(_, entry)| entry.is_new_finding());
         let findings: Vec<Finding> = invalid.map(|(run, entry)| Finding::of(run, entry, out)).collect();
         let (verdict, sentence) = verdict(past, !space.sizes[0].all().is_empty(), end);
         let crash = CrashStage::read(out);
@@ -157,7 +160,13 @@ impl<'a> Summary<'a> {
             Some(found) if findings.is_empty() => (Outcome::Invalid, found),
             _ => (verdict, sentence),
         };
+        let found = past
+            .iter()
+            .filter(|entry| entry.is_finding())
+            .filter_map(|entry| entry.folder(out));
+        let folders = crash.iter().filter_map(CrashStage::folder).chain(found);
         Self {
+            bugs: Bugs::read(folders, &space.config.known_bugs()),
             crash,
             system,
             seed: args.seed,
@@ -249,7 +258,7 @@ impl<'a> Summary<'a> {
                 finding.run,
                 nemesis::out::one_line(&finding.sentence)
             ));
-            lines.push(format!("{:11}reproduce with: {}", "", finding.reproduce));
+
             lines.extend(
                 (finding.report.iter()).map(|report| format!("{:11}its report: {}", "", report.display())),
             );
@@ -257,9 +266,10 @@ impl<'a> Summary<'a> {
                 finding
                     .reduced
                     .iter()
-                    .map(|reduced| format!("{:11}{reduced}", "")),
+                    .map(|reduced| format!("{:11}{}", "", reduced.sentence())),
             );
         }
+        lines.extend(self.bugs.to_string().lines().map(str::to_owned));
         lines.join("\n")
     }
 }
@@ -287,13 +297,16 @@ impl Finding {
 /// The verdict and its reason. Some plans are too harsh to give a conclusive run, so a few unknown runs still allow a
 /// pass.
 pub(super) fn verdict(past: &[Entry], has_faults: bool, end: End) -> (Outcome, String) {
+    // A run with a known bug counts neither for a pass nor against one.
+    let others = || past.iter().filter(|entry| !entry.is_finding());
+    let known = past.len() - others().count();
     let valid = || past.iter().filter(|entry| entry.has_passed());
     let last_failure = past.iter().rfind(|entry| !entry.has_passed());
     let why = last_failure.map_or_else(String::new, |entry| entry.trial.verdict.describe(None));
     let unknown = |reason: &str| (Outcome::Unknown, format!("UNKNOWN: {reason}"));
     let decided = families(valid());
-    let undecided = Vec::from_iter(&families(past.iter()) - &decided);
-    if let Some(first) = past.iter().find(|entry| entry.is_finding()) {
+    let undecided = Vec::from_iter(&families(others()) - &decided);
+    if let Some(first) = past.iter().find(|entry| entry.is_new_finding()) {
         let anomaly = first.trial.anomaly.as_deref().unwrap_or("a violation");
         (
             Outcome::Invalid,
@@ -307,13 +320,18 @@ pub(super) fn verdict(past: &[Entry], has_faults: bool, end: End) -> (Outcome, S
         (Outcome::Error, sentence)
     } else if end != End::Finished || past.is_empty() {
         unknown("nothing was found so far, but the hunt is not finished")
-    } else if let Some(number) = past.iter().position(|entry| entry.observation.unrecovered) {
+    } else if let Some(number) = past
+        .iter()
+        .position(|entry| entry.observation.unrecovered && !entry.is_finding())
+    {
         unknown(&format!(
             "run {} ended while the system had not recovered; repeat it with a longer --extend-to or --time-limit: {}",
             number + 1,
             past[number].trial.again
         ))
-    } else if valid().count() * VALID_OF < past.len() {
+    } else if known == past.len() {
+        unknown("every run met a known bug; leave out its fault or workload with --except")
+    } else if valid().count() * VALID_OF < others().count() {
         unknown(&format!(
             "only {} of {} runs were valid. The last of the others: {why}",
             valid().count(),
@@ -329,9 +347,12 @@ pub(super) fn verdict(past: &[Entry], has_faults: bool, end: End) -> (Outcome, S
     } else {
         let mut sentence = format!(
             "VALID: no violation in {} runs, of which {} were conclusive",
-            past.len(),
+            past.len() - known,
             valid().count()
         );
+        if known > 0 {
+            sentence += &format!(". {known} more met known bugs, and do not count as passes");
+        }
         if !undecided.is_empty() {
             sentence += &format!(". Every run with {} was inconclusive", undecided.join(" or "));
         }
@@ -426,6 +447,7 @@ pub(super) fn line(number: usize, entry: &Entry) -> String {
 /// The verdict of a run with the start of its reason; the report has all of it.
 pub(super) fn result(entry: &Entry) -> String {
     match &entry.trial.verdict {
+        Verdict::Unknown(_) if entry.is_finding() => entry.trial.anomaly.clone().unwrap_or_default(),
         Verdict::Unknown(reasons) => {
             let first = reasons
                 .first()

@@ -14,7 +14,7 @@ use clap::Args;
 use super::reduce;
 use super::reduce::{Reduced, ReductionArgs};
 use super::{Attempts, Edition, Ending, Executor, Job, Journal, Ran, Strategy, Trial, Verdict, bound, keep};
-use crate::config::{RunArgs, RunConfig, RunOptions, Settings, duration};
+use crate::config::{RunArgs, RunConfig, RunOptions, Settings, command_on, duration};
 pub(crate) use pods::Pods;
 
 /// The estimated time that a run takes in addition to its load, for budgeting.
@@ -224,11 +224,17 @@ impl<'a> Campaign<'a> {
         }
     }
 
+    /// The command that reproduces a trial: `replay` for a finding, and otherwise its own.
+    pub(super) fn command(&self, trial: &Trial) -> String {
+        let folder = self.folder(trial).filter(|_| trial.has_finding());
+        folder.map_or_else(|| trial.again.clone(), |folder| command_on("replay", &folder))
+    }
+
     /// Prints a run's line and writes it to the journal.
     fn keep(&mut self, label: &str, trial: &Trial) -> Result<()> {
         nemesis::say!("{label}  {}", trial.line());
         if trial.verdict != Verdict::Valid {
-            nemesis::say!("{:11}reproduce with: {}", "", trial.again);
+            nemesis::say!("{:11}reproduce with: {}", "", self.command(trial));
         }
         self.journal.keep(trial.clone())?;
         self.lighten(trial);
@@ -237,7 +243,7 @@ impl<'a> Campaign<'a> {
 
     /// Deletes the large files of a valid run, and the oldest valid runs entirely.
     fn lighten(&self, trial: &Trial) {
-        if self.args.keep_all || trial.verdict != Verdict::Valid {
+        if self.args.keep_all || trial.has_finding() || trial.verdict != Verdict::Valid {
             return;
         }
         if let Some(folder) = self.folder(trial) {
@@ -247,7 +253,7 @@ impl<'a> Campaign<'a> {
             .journal
             .entries()
             .iter()
-            .filter(|trial| trial.verdict == Verdict::Valid)
+            .filter(|trial| trial.verdict == Verdict::Valid && !trial.has_finding())
             .filter_map(|trial| self.folder(trial))
             .collect();
         keep::thin_out(&valid);
@@ -279,7 +285,7 @@ impl<'a> Campaign<'a> {
             return Ok(());
         };
         if let Some(reduced) = reduce::reduce_with(&folder, &task.config, &reduction, &self.attempts)? {
-            nemesis::say!("{:11}{reduced}", "");
+            nemesis::say!("{:11}{}", "", reduced.sentence());
         }
         Ok(())
     }

@@ -8,6 +8,7 @@ use clap::Args;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
+use super::bugs::Bugs;
 use super::reduce::Reduced;
 use super::series::Pods;
 use super::{Campaign, Edition, Ending, ManyArgs, NamedRun, STOPPED, Tally, Trial, Verdict};
@@ -74,12 +75,18 @@ pub(crate) fn repeat(config: Settings, args: &SoakArgs) -> Result<u8> {
     nemesis::say!("\n{}", tally.line());
     let failures = failures(&campaign, &trials);
     failures.iter().for_each(|failure| nemesis::say!("{failure}"));
-    nemesis::say!("{}", remainder(&ending, &out));
+    let found = trials.iter().filter(|trial| trial.has_finding());
+    let bugs = Bugs::read(
+        found.filter_map(|trial| campaign.folder(trial)),
+        &config.known_bugs(),
+    );
+    nemesis::say!("{bugs}{}", remainder(&ending, &out));
     let summary = Summary {
         test: config.test_name(),
         tally: &tally,
         left_out: tasks.len() - trials.len(),
         failures,
+        bugs,
     };
     let json = serde_json::to_vec_pretty(&summary).context("soak.json")?;
     write_whole(&out.join("soak.json"), &json)?;
@@ -137,6 +144,8 @@ pub(crate) struct Failure {
     sentence: String,
     folder: Option<PathBuf>,
     again: String,
+    #[serde(skip)]
+    command: String,
     reduced: Option<Reduced>,
 }
 
@@ -151,6 +160,7 @@ pub(crate) fn failures(campaign: &Campaign<'_>, trials: &[&Trial]) -> Vec<Failur
             sentence: trial.sentence.clone(),
             folder: campaign.folder(trial),
             again: trial.again.clone(),
+            command: campaign.command(trial),
             reduced: campaign.reduced(trial),
         })
         .collect()
@@ -161,13 +171,13 @@ impl std::fmt::Display for Failure {
         write!(
             f,
             "  {}: {}\n           reproduce with: {}",
-            self.name, self.sentence, self.again
+            self.name, self.sentence, self.command
         )?;
         if let Some(folder) = &self.folder {
             write!(f, "\n           directory: {}", folder.display())?;
         }
         if let Some(reduced) = &self.reduced {
-            write!(f, "\n           {reduced}")?;
+            write!(f, "\n           {}", reduced.sentence())?;
         }
         Ok(())
     }
@@ -181,6 +191,8 @@ struct Summary<'a> {
     /// The number of seeds that have not been run.
     left_out: usize,
     failures: Vec<Failure>,
+    #[serde(flatten)]
+    bugs: Bugs,
 }
 
 impl Summary<'_> {
@@ -189,20 +201,17 @@ impl Summary<'_> {
         if self.left_out > 0 {
             let _ = writeln!(text, "\nSeeds not run: {}.", self.left_out);
         }
+        text += &format!("\n{}", self.bugs.markdown());
         for failure in &self.failures {
             let _ = write!(
                 text,
                 "\n- **{}**: {}\n\n  ```sh\n  {}\n  ```\n",
                 failure.name,
                 crate::report::markdown(&failure.sentence),
-                failure.again
+                failure.command
             );
-            if let Some(reduced) = failure.reduced.as_ref().filter(|reduced| reduced.failed > 0) {
-                let _ = write!(
-                    text,
-                    "\n  Reduced to {}, which failed {} of {} times:\n\n  ```sh\n  {}\n  ```\n",
-                    reduced.to, reduced.failed, reduced.tries, reduced.again
-                );
+            if let Some(reduced) = &failure.reduced {
+                let _ = writeln!(text, "\n  It was {}.", reduced.sentence());
             }
         }
         text

@@ -1,0 +1,111 @@
+//! Runs recipes on real clusters.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::Result;
+
+use super::{Outcome, Recipe};
+use crate::campaign::{Executor, Job, Ran, Results, Verdict, bound, fits, forget};
+use crate::config::Settings;
+use crate::finding::Signature;
+use crate::record::folder::write_whole;
+
+/// The least time that a run takes in addition to its load.
+const OVERHEAD: Duration = Duration::from_secs(1);
+/// A slow system may extend a recipe's load to this multiple.
+const EXTENSION: u32 = 6;
+
+pub(crate) struct LiveRunner<'a> {
+    pub(crate) executor: Executor<'a>,
+    pub(crate) config: &'a Settings,
+    pub(crate) bug: &'a Signature,
+}
+
+impl LiveRunner<'_> {
+    /// The settings that run `recipe`, whose plan is written to `plan`.
+    pub(crate) fn configure(&self, recipe: &Recipe, plan: &Path) -> Result<Settings> {
+        write_whole(plan, recipe.plan.to_json().as_bytes())?;
+        let mut config = Settings {
+            nemesis: Vec::new(),
+            families: vec![recipe.faults().into_iter().cloned().collect()],
+            plan: Some((plan.to_owned(), recipe.plan.clone())),
+            spare: recipe
+                .spare
+                .as_deref()
+                .map(str::parse)
+                .transpose()
+                .map_err(anyhow::Error::msg)?,
+            nodes: recipe.nodes,
+            keys: recipe.keys,
+            concurrency: recipe.clients,
+            time_limit: recipe.length(),
+            open_ended: true,
+            extend_to: self
+                .config
+                .extend_to
+                .map(|limit| limit.max(recipe.length() * EXTENSION)),
+            ..self.config.clone()
+        };
+        if config
+            .reserve
+            .iter()
+            .map(|reserved| reserved.clients)
+            .sum::<usize>()
+            > recipe.clients
+        {
+            config.reserve.clear();
+        }
+        Ok(config)
+    }
+
+    /// Like [`Runner::run`](super::Runner::run), and prints a line that starts with `label`. Also returns the run's
+    /// folder, which is kept only if the run found a bug.
+    pub(in crate::campaign) fn run(
+        &self,
+        label: &str,
+        recipe: &Recipe,
+    ) -> Result<Option<(Outcome, Option<PathBuf>)>> {
+        let (store, estimate) = (self.executor.store, recipe.length() + OVERHEAD);
+        if !fits(estimate, self.executor.deadline) {
+            return Ok(None);
+        }
+        let config = self.configure(recipe, &store.join("candidate.json"))?;
+        let job = Job {
+            label: label.to_owned(),
+            arguments: config.arguments(),
+            estimate,
+            timeout: bound(config.longest_load(), config.check_limit),
+            log: None,
+        };
+        let Some(mut ran) = self.executor.run(&job)? else {
+            return Ok(None);
+        };
+        let outcome = outcome(&ran, self.bug);
+        nemesis::say!("  {}", nemesis::out::one_line(&format!("{label}: {outcome}")));
+        let is_kept = matches!(outcome, Outcome::Failed(_) | Outcome::AnotherBug(_));
+        if let Some(folder) = ran.folder.take_if(|_| !is_kept) {
+            forget(store, &folder);
+        }
+        Ok(Some((outcome, ran.folder)))
+    }
+}
+
+fn outcome(ran: &Ran, bug: &Signature) -> Outcome {
+    let findings = ran.results.as_ref().map(Results::findings).unwrap_or_default();
+    if let Some(same) = findings.iter().find(|finding| finding.fits(&bug.symptom())) {
+        return Outcome::Failed(same.circumstances.lost_files.clone());
+    }
+    match (
+        findings.into_iter().find(|finding| finding.known.is_none()),
+        ran.verdict(),
+    ) {
+        (Some(other), _) => Outcome::AnotherBug(other.signature),
+        (None, Verdict::Valid) => Outcome::Passed,
+        (None, Verdict::Illegal) => Outcome::AnotherBug(Signature::new("violation")),
+        (None, Verdict::Unknown(reasons)) => {
+            Outcome::Inconclusive(reasons.into_iter().next().unwrap_or_default())
+        }
+        (None, Verdict::Broken(why)) => Outcome::Broken(why),
+    }
+}

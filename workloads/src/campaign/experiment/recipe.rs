@@ -1,0 +1,256 @@
+//! The settings of a run that experiments vary, and the ways to vary them.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::time::Duration;
+
+use nemesis::plan::{FaultPlan, FaultStep};
+use nemesis::{FaultKind, FaultSpec, Span, Target};
+use serde::{Deserialize, Serialize};
+
+use crate::finding::{fault_kind, weaker};
+
+const SECOND: Duration = Duration::from_secs(1);
+/// The shortest load.
+const SHORTEST: Duration = Duration::from_secs(2);
+/// The load that follows a fault, in which its effect shows.
+const AFTERMATH: Duration = Duration::from_secs(2);
+/// Faults are not repeated beyond this length.
+const LONGEST_REPEATED: Duration = Duration::from_secs(60);
+/// Faults that outlast their step. Closer together or repeated, they would break a correct system too.
+const PERMANENT: [&str; 6] = ["wipe", "damage", "bit-flip", "membership", "upgrade", "downgrade"];
+
+/// A run, apart from the settings that stay those of the finding.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Recipe {
+    /// The faults, and the length of the load. A step's `recovery` is how long its trigger is expected to wait.
+    pub(crate) plan: FaultPlan,
+    pub(crate) nodes: usize,
+    pub(crate) clients: usize,
+    pub(crate) keys: usize,
+    /// The pattern of the files that survive power failures.
+    pub(crate) spare: Option<String>,
+}
+
+/// A difference between a recipe and its control. Faults are selected by their kind.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum Change {
+    Without(String),
+    Weaker(String),
+    /// The faults hit one node instead of most.
+    OneTarget(String),
+    /// The faults do not wait for their events.
+    Untriggered(String),
+    Spare(String),
+}
+
+fn kind_of(step: &FaultStep) -> String {
+    fault_kind(&step.fault.label()).to_owned()
+}
+
+fn end_of(step: &FaultStep) -> Duration {
+    step.at.0 + step.recovery.0 + step.lasting.0
+}
+
+impl Recipe {
+    pub(crate) fn length(&self) -> Duration {
+        self.plan.length.0
+    }
+
+    pub(crate) fn kinds(&self) -> BTreeSet<String> {
+        self.plan.steps.iter().map(kind_of).collect()
+    }
+
+    /// The distinct faults, in order.
+    pub(crate) fn faults(&self) -> Vec<&FaultSpec> {
+        let mut seen = BTreeSet::new();
+        let all = self.plan.steps.iter().map(|step| &step.fault);
+        all.filter(|fault| seen.insert(fault.to_string())).collect()
+    }
+
+    /// The part of an executed plan that can have caused a violation at `at`.
+    pub(crate) fn until(&self, at: Duration) -> Self {
+        let mut part = self.clone();
+        part.plan.steps.retain_mut(|step| {
+            let outcome = step
+                .fault
+                .trigger
+                .as_mut()
+                .and_then(|trigger| trigger.outcome.take());
+            let injected = outcome.map_or(Some(step.at), |outcome| outcome.at);
+            step.recovery.0 = injected.unwrap_or_default().0.saturating_sub(step.at.0);
+            injected.is_some_and(|injected| injected.0 <= at)
+        });
+        let healed = part.plan.steps.iter().map(end_of).max().unwrap_or_default();
+        let length = at.min(self.length()).mul_f64(1.25).max(healed) + SECOND;
+        part.lasting(Duration::from_secs_f64(length.as_secs_f64().ceil()).min(self.length()))
+    }
+
+    /// The recipe with a load of this length, and the faults that fit into it.
+    pub(crate) fn lasting(&self, length: Duration) -> Self {
+        let length = Duration::from_millis(length.max(SHORTEST).as_millis() as u64);
+        let mut recipe = self.keeping(|_, step| step.at.0 + step.lasting.0 <= length);
+        recipe.plan.length = Span(length);
+        recipe
+    }
+
+    /// The recipe with only some of its steps, at their old times.
+    pub(crate) fn keeping(&self, keep: impl Fn(usize, &FaultStep) -> bool) -> Self {
+        let mut recipe = self.clone();
+        let kept = self
+            .plan
+            .steps
+            .iter()
+            .enumerate()
+            .filter(|(place, step)| keep(*place, step));
+        recipe.plan.steps = kept.map(|(_, step)| step.clone()).collect();
+        recipe
+    }
+
+    pub(crate) fn only(&self, kind: &str) -> Self {
+        self.keeping(|_, step| kind_of(step) == kind)
+    }
+
+    pub(crate) fn without_faults(&self, length: Duration) -> Self {
+        self.keeping(|_, _| false).lasting(length)
+    }
+
+    fn has_permanent_faults(&self) -> bool {
+        self.kinds().iter().any(|kind| PERMANENT.contains(&kind.as_str()))
+    }
+
+    /// The recipe without its idle time, except for `lead` before the first fault.
+    pub(crate) fn compact(&self, lead: Duration) -> Self {
+        let mut recipe = self.clone();
+        let (mut busy_until, mut saved) = (lead, Duration::ZERO);
+        for (place, step) in recipe.plan.steps.iter_mut().enumerate() {
+            if place == 0 || !self.has_permanent_faults() {
+                saved += (step.at.0 - saved).saturating_sub(busy_until);
+            }
+            step.at.0 -= saved;
+            busy_until = busy_until.max(end_of(step) + AFTERMATH);
+        }
+        recipe.lasting(busy_until.min(self.length()))
+    }
+
+    /// The recipe three times in a row, so that a run has more chances to fail.
+    pub(crate) fn repeated(&self) -> Option<Self> {
+        let mut recipe = self.lasting(self.length() * 3);
+        for shift in [self.length(), self.length() * 2] {
+            recipe
+                .plan
+                .steps
+                .extend(self.plan.steps.iter().cloned().map(|mut step| {
+                    step.at.0 += shift;
+                    step
+                }));
+        }
+        (recipe.length() <= LONGEST_REPEATED && !self.has_permanent_faults()).then_some(recipe)
+    }
+
+    /// The recipe on one node, unless a fault of some nodes would then become one of all.
+    pub(crate) fn on_one_node(&self) -> Option<Self> {
+        let hits_all = |fault: &&FaultSpec| fault.kind.target() == Some(&Target::All);
+        self.faults().iter().all(hits_all).then(|| Self {
+            nodes: 1,
+            ..self.clone()
+        })
+    }
+
+    /// `None` if the change does not apply.
+    pub(crate) fn with(&self, change: &Change) -> Option<Self> {
+        let edit = |kind: &str, edit: &dyn Fn(&mut FaultStep)| {
+            let mut recipe = self.clone();
+            recipe
+                .plan
+                .steps
+                .iter_mut()
+                .filter(|step| kind_of(step) == kind)
+                .for_each(edit);
+            recipe.plan.length = recipe.plan.length.max(recipe.plan.calm_from());
+            recipe
+        };
+        let changed = match change {
+            Change::Without(kind) => self.keeping(|_, step| kind_of(step) != *kind),
+            Change::Weaker(kind) => edit(kind, &weaken),
+            Change::OneTarget(kind) => edit(kind, &|step| {
+                if let (2.., Some(target @ (Target::All | Target::Majority))) =
+                    (self.nodes, step.fault.kind.target_mut())
+                {
+                    *target = Target::One;
+                }
+            }),
+            Change::Untriggered(kind) => edit(kind, &|step| {
+                let nodes = Vec::from_iter((1..=self.nodes).map(nemesis::NodeId::numbered));
+                step.fault = step.fault.caused_by(&nemesis::NodeId::numbered(1), &nodes);
+            }),
+            Change::Spare(files) => Self {
+                spare: Some(files.clone()),
+                ..self.clone()
+            },
+        };
+        (changed != *self).then_some(changed)
+    }
+}
+
+fn weaken(step: &mut FaultStep) {
+    let target = step.fault.kind.target().cloned().unwrap_or(Target::Leader);
+    step.fault.kind = match weaker(&kind_of(step)) {
+        Some("power-failure") => FaultKind::PowerFailure { target, torn: false },
+        Some("stop") => FaultKind::Stop { target },
+        Some("kill") => FaultKind::Kill { target },
+        Some("pause") => FaultKind::Pause { target },
+        _ => return,
+    };
+    if step.lasting.0.is_zero() {
+        step.lasting = Span(SECOND);
+    }
+}
+
+impl fmt::Display for Recipe {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let many = |count: usize, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
+        let (faults, steps) = (self.faults(), self.plan.steps.len());
+        let names = match faults.len() {
+            0 => vec!["no faults".to_owned()],
+            1..=3 => faults.iter().map(ToString::to_string).collect(),
+            _ => Vec::from_iter(self.kinds()),
+        };
+        f.write_str(&names.join(" + "))?;
+        if steps > names.len() {
+            write!(f, " ({steps} faults)")?;
+        }
+        self.spare
+            .iter()
+            .try_for_each(|files| write!(f, ", sparing {files}"))?;
+        let sizes = [
+            many(self.nodes, "node"),
+            many(self.clients, "client"),
+            many(self.keys, "key"),
+        ];
+        write!(f, "; {}, {:.1} s", sizes.join(", "), self.length().as_secs_f64())
+    }
+}
+
+#[cfg(test)]
+impl Recipe {
+    /// A fault of all nodes every 5 seconds, for each of these kinds.
+    pub(crate) fn example(kinds: &[&str]) -> Self {
+        let mut plan = FaultPlan::calm(1, SECOND * 5 * (kinds.len() as u32 + 1));
+        for (place, kind) in (0..).zip(kinds) {
+            let mut fault = nemesis::plan::specs_named(kind).expect(kind)[0].clone();
+            if let Some(target) = fault.kind.target_mut() {
+                *target = Target::All;
+            }
+            plan.steps
+                .push(FaultStep::new(SECOND * (2 + 5 * place), fault, SECOND));
+        }
+        Self {
+            plan,
+            nodes: 3,
+            clients: 8,
+            keys: 4,
+            spare: None,
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! A recorded finding as the subject of experiments: what its folder says, and how often it has come back.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use clap::parser::ValueSource;
+use clap::{Args, FromArgMatches};
+use nemesis::FaultPlan;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use super::{Rate, Recipe};
+use crate::campaign::{Edition, Results};
+use crate::config::{RunArgs, RunOptions, Settings};
+use crate::finding::{Finding, principal};
+use crate::record::folder::write_whole;
+use crate::record::origin;
+
+/// The file of a run's [`Baseline`].
+const BASELINE: &str = "replay.json";
+
+/// An invalid run.
+#[derive(Debug)]
+pub(crate) struct Subject {
+    pub(crate) folder: PathBuf,
+    pub(crate) finding: Finding,
+    /// The whole run, with its faults as they were injected.
+    pub(crate) executed: Recipe,
+    /// Its flags, with the plan and the system file that belong to the folder.
+    pub(crate) args: RunArgs,
+    pub(crate) options: RunOptions,
+}
+
+impl Subject {
+    /// Reads the folder, and runs none of its programs.
+    pub(crate) fn open(folder: &Path) -> Result<Self> {
+        #[derive(Deserialize)]
+        struct TestFile {
+            arguments: Vec<String>,
+        }
+        let shown = folder.display();
+        let folder = folder
+            .canonicalize()
+            .with_context(|| format!("no run found at {shown}"))?;
+        let read = |name: &str| {
+            fs::read_to_string(folder.join(name))
+                .with_context(|| format!("no run found: cannot read {shown}/{name}"))
+        };
+        let file: TestFile = toml::from_str(&read("test.toml")?).with_context(|| {
+            format!("{shown}/test.toml is damaged, or was written by an incompatible version")
+        })?;
+        let (mut args, mut options) = parse(&file.arguments)
+            .with_context(|| format!("{shown}/test.toml: `arguments` is not a `run` command"))?;
+        let findings = findings_of(&folder).context("the run has no verdict yet")?;
+        let finding = principal(&findings).with_context(|| {
+            format!("{shown}: only an invalid run can be reduced or replayed, and this one is not invalid")
+        })?;
+        args.system = origin::system(&folder, &args.system);
+        args.plan = Some(folder.join("plan.json"));
+        options.open_ended = true;
+        let executed = Recipe {
+            plan: FaultPlan::from_json(&read("plan.json")?).with_context(|| format!("{shown}/plan.json"))?,
+            nodes: args.nodes.into(),
+            clients: args.concurrency.into(),
+            keys: args.keys.into(),
+            spare: options.spare.as_ref().map(ToString::to_string),
+        };
+        Ok(Self {
+            finding: finding.clone(),
+            folder,
+            executed,
+            args,
+            options,
+        })
+    }
+
+    pub(crate) fn settings(&self) -> Result<Settings> {
+        Settings::new(&self.args, &self.options)
+    }
+
+    /// When the finding's proof begins and ends.
+    pub(crate) fn proof(&self) -> [Duration; 2] {
+        let times = self
+            .finding
+            .circumstances
+            .between_s
+            .unwrap_or((0.0, f64::INFINITY));
+        <[f64; 2]>::from(times).map(|at| Duration::try_from_secs_f64(at).unwrap_or(self.executed.length()))
+    }
+
+    /// The run up to its finding.
+    pub(crate) fn recipe(&self) -> Recipe {
+        self.executed.until(self.proof()[1])
+    }
+
+    pub(crate) fn baseline(&self) -> Result<Baseline> {
+        let path = self.folder.join(BASELINE);
+        if !path.exists() {
+            return Ok(Baseline {
+                recipe: self.recipe(),
+                rates: BTreeMap::new(),
+            });
+        }
+        let damaged = || {
+            format!(
+                "{} is damaged; delete it to measure the rate again",
+                path.display()
+            )
+        };
+        let baseline: Baseline =
+            serde_json::from_slice(&fs::read(&path).with_context(damaged)?).with_context(damaged)?;
+        let is_count = |rate: &Rate| rate.failed <= rate.runs && rate.runs <= 1_000_000;
+        ensure!(baseline.rates.values().all(is_count), damaged());
+        Ok(baseline)
+    }
+}
+
+/// The findings of the run in `folder`, with the results of experiments.
+pub(crate) fn findings_of(folder: &Path) -> Result<Vec<Finding>> {
+    let mut findings = Results::read(folder)?.findings();
+    let principal = findings.iter_mut().min_by_key(|finding| finding.known.is_some());
+    if let (Some(finding), Some(explained)) = (principal, Finding::explained(folder)) {
+        *finding = explained;
+    }
+    Ok(findings)
+}
+
+/// The recipe that `replay` repeats, and its measured rates.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Baseline {
+    pub(crate) recipe: Recipe,
+    /// By the [`fingerprint`] of the system. The finding's own run is left out, since it was picked for having failed.
+    pub(crate) rates: BTreeMap<String, Rate>,
+}
+
+impl Baseline {
+    /// The rate on the systems that are known to have the bug.
+    pub(crate) fn rate(&self) -> Rate {
+        let affected = self.rates.values().copied().filter(|rate| rate.failed > 0);
+        affected.fold(Rate::default(), Rate::plus)
+    }
+
+    pub(crate) fn add(&mut self, system: &str, more: Rate) {
+        let rate = self.rates.entry(system.to_owned()).or_default();
+        *rate = rate.plus(more);
+    }
+
+    pub(crate) fn write(&self, run: &Path) -> Result<()> {
+        write_whole(&run.join(BASELINE), &serde_json::to_vec_pretty(self)?)
+    }
+}
+
+/// A digest of the system's programs, files and variant. Under cargo, this builds the nodes' program.
+pub(crate) fn fingerprint(config: &Settings) -> Result<String> {
+    let mut programs = Edition::of_runs(Vec::new(), std::slice::from_ref(config))?.programs;
+    programs.remove("workloads");
+    let mut parts = Vec::from_iter(programs.into_values());
+    parts.sort();
+    parts.extend(
+        config
+            .system_name
+            .rsplit_once(':')
+            .map(|(_, variant)| variant.to_owned()),
+    );
+    parts.extend(config.bug.clone());
+    let digest = Sha256::digest(parts.join("\0"));
+    Ok(digest[..8].iter().map(|byte| format!("{byte:02x}")).collect())
+}
+
+/// Parses the recorded arguments of a run. The first, `run`, takes the place of the program's name.
+pub(crate) fn parse(arguments: &[String]) -> Result<(RunArgs, RunOptions), clap::Error> {
+    let command = RunOptions::augment_args(RunArgs::augment_args(clap::Command::new("run")));
+    let matches = command.try_get_matches_from(arguments)?;
+    let options = RunOptions {
+        open_ended: matches.value_source("time_limit") == Some(ValueSource::DefaultValue),
+        picks_nodes: matches.value_source("nodes") == Some(ValueSource::DefaultValue),
+        ..RunOptions::from_arg_matches(&matches)?
+    };
+    Ok((RunArgs::from_arg_matches(&matches)?, options))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn recorded_arguments_are_parsed_as_the_command_line_is() {
+        for line in [
+            "run --seed 4 --recovery 2s",
+            "run --time-limit 30s --discard-data",
+        ] {
+            let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
+            let (args, options) = super::parse(&words).expect(line);
+            let (cli, expected) = crate::cli::parse(&words).expect(line);
+            assert_eq!(
+                format!("{args:?} {options:?}"),
+                format!("{:?} {expected:?}", cli.run)
+            );
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! The runs of a reduction, and what they prove about the finding's cause.
+
+use std::collections::BTreeSet;
+
+use crate::campaign::experiment::{Change, Outcome, Rate, Recipe};
+use crate::finding::{Finding, includes, weaker};
+
+/// The most files that are spared, one at a time.
+const MOST_FILES: usize = 6;
+
+#[derive(Debug)]
+pub(super) struct Ledger {
+    pub(super) runs: Vec<(Recipe, Outcome)>,
+    /// The finding's own recipe, then each failing recipe that replaced the one before.
+    pub(super) adopted: Vec<Recipe>,
+}
+
+impl Ledger {
+    pub(super) fn new(original: Recipe) -> Self {
+        Self {
+            runs: Vec::new(),
+            adopted: vec![original],
+        }
+    }
+
+    pub(super) fn best(&self) -> &Recipe {
+        self.adopted.last().expect("the original stays")
+    }
+
+    fn outcomes<'a>(&'a self, recipe: &'a Recipe) -> impl Iterator<Item = &'a Outcome> {
+        let runs = self.runs.iter().filter(move |(other, _)| other == recipe);
+        runs.map(|(_, outcome)| outcome)
+    }
+
+    pub(super) fn rate(&self, recipe: &Recipe) -> Rate {
+        Rate::of(self.outcomes(recipe))
+    }
+
+    /// Whether most runs of a recipe say nothing about the finding, so that more would be wasted.
+    pub(super) fn is_futile(&self, recipe: &Recipe) -> bool {
+        let (rate, all) = (self.rate(recipe), self.outcomes(recipe).count());
+        // The original has failed before.
+        let credit = rate.runs + 2 * (rate.failed + usize::from(*recipe == self.adopted[0]));
+        all - rate.runs >= credit + 2
+    }
+
+    /// The recipes that have shown the bug.
+    fn failing(&self) -> impl Iterator<Item = &Recipe> {
+        let failed = self
+            .runs
+            .iter()
+            .filter(|(_, outcome)| matches!(outcome, Outcome::Failed(_)));
+        failed.map(|(recipe, _)| recipe).chain(&self.adopted[..1])
+    }
+
+    /// The control that shows whether the best recipe needs its faults of this kind.
+    fn control_of(&self, kind: &str) -> Change {
+        let change = Change::Weaker(kind.to_owned());
+        match self.best().with(&change) {
+            // Where a pause is not possible, no fault is the next weaker thing to a kill.
+            Some(control) if kind != "kill" || !self.is_futile(&control) => change,
+            _ => Change::Without(kind.to_owned()),
+        }
+    }
+
+    /// The controls that explain the best recipe, the most telling first.
+    pub(super) fn controls(&self) -> Vec<Change> {
+        let kinds = self.best().kinds();
+        let mut seen = BTreeSet::new();
+        let lost = self
+            .alike()
+            .flat_map(|recipe| self.outcomes(recipe))
+            .flat_map(|outcome| match outcome {
+                Outcome::Failed(files) => &files[..],
+                _ => &[],
+            });
+        let files = lost.filter(|file| seen.insert(*file)).take(MOST_FILES);
+        let mut files = Vec::from_iter(files.cloned().map(Change::Spare));
+        if let Some(decisive) = files.iter().find(|file| self.cure(file).is_some()) {
+            files = vec![decisive.clone()];
+        }
+        let details = [Change::OneTarget, Change::Untriggered].into_iter();
+        let details = details.flat_map(|change| kinds.iter().cloned().map(change));
+        kinds
+            .iter()
+            .map(|kind| self.control_of(kind))
+            .chain(files)
+            .chain(details)
+            .collect()
+    }
+
+    /// The adopted recipes with the same kinds of fault as the best. Their controls count for it too.
+    fn alike(&self) -> impl Iterator<Item = &Recipe> {
+        let kinds = self.best().kinds();
+        self.adopted.iter().filter(move |recipe| recipe.kinds() == kinds)
+    }
+
+    /// Whether the bug has appeared in spite of this change.
+    pub(super) fn survives(&self, change: &Change) -> bool {
+        match change {
+            Change::Without(kind) | Change::Weaker(kind) => {
+                let lacks_it = |recipe: &Recipe| !recipe.kinds().iter().any(|fault| includes(fault, kind));
+                if self.failing().any(lacks_it) {
+                    return true;
+                }
+            }
+            Change::OneTarget(_) | Change::Untriggered(_) | Change::Spare(_) => {}
+        }
+        self.alike()
+            .filter_map(|recipe| recipe.with(change))
+            .any(|control| self.rate(&control).failed > 0)
+    }
+
+    /// The rates without and with the change, if they show that it makes the bug go away.
+    pub(super) fn cure(&self, change: &Change) -> Option<(Rate, Rate)> {
+        let rates = |recipe: &Recipe| {
+            let control = recipe.with(change)?;
+            let (bug, cured) = (self.rate(recipe), self.rate(&control));
+            // Another symptom may be the same bug, so it cancels a pass.
+            let others = self
+                .outcomes(&control)
+                .filter(|it| matches!(it, Outcome::AnotherBug(_)))
+                .count();
+            let runs = cured.runs.checked_sub(others)?;
+            bug.rules_out(Rate { runs, ..cured }).then_some((bug, cured))
+        };
+        self.alike().find_map(rates).filter(|_| !self.survives(change))
+    }
+
+    /// The finding with the signature and the evidence that the runs support.
+    pub(super) fn explain(&self, mut finding: Finding) -> Finding {
+        (finding.signature, finding.evidence) = (finding.signature.symptom(), Vec::new());
+        let calm = self
+            .runs
+            .iter()
+            .filter(|(recipe, _)| recipe.plan.steps.is_empty());
+        let calm = Rate::of(calm.map(|(_, outcome)| outcome));
+        if self.failing().any(|recipe| recipe.plan.steps.is_empty()) {
+            finding.signature = finding.signature.needing([]);
+            finding
+                .evidence
+                .extend((calm.failed > 0).then(|| format!("Needs no fault ({calm}).")));
+        } else if self.rate(self.best()).failed > 0 {
+            self.controls()
+                .iter()
+                .for_each(|change| self.add_evidence(change, &mut finding));
+            finding
+                .evidence
+                .extend((calm.runs > 0).then(|| format!("Not seen without faults ({calm}).")));
+        }
+        let (best, original) = (self.best(), &self.adopted[0]);
+        for (noun, now, before) in [
+            ("node", best.nodes, original.nodes),
+            ("client", best.clients, original.clients),
+        ] {
+            if now == 1 && before > 1 {
+                finding
+                    .evidence
+                    .push(format!("One {noun} is enough ({}).", self.rate(best)));
+            }
+        }
+        finding
+    }
+
+    fn add_evidence(&self, change: &Change, finding: &mut Finding) {
+        let sentence = match (change, self.cure(change)) {
+            (Change::Without(kind) | Change::Weaker(kind), Some((bug, cured))) => {
+                finding
+                    .signature
+                    .needs
+                    .get_or_insert_default()
+                    .insert(kind.clone());
+                match weaker(kind).filter(|_| matches!(change, Change::Weaker(_))) {
+                    Some(weaker) => format!(
+                        "Needs {} ({bug}). A {} is not enough ({cured}).",
+                        named(kind),
+                        weaker.replace('-', " ")
+                    ),
+                    None => format!("Needs {} ({bug}). Gone without it ({cured}).", named(kind)),
+                }
+            }
+            (Change::Without(kind) | Change::Weaker(kind), None) => {
+                let doubt = match self.survives(change) {
+                    true => "also without it",
+                    false => "too few runs show whether it is needed",
+                };
+                format!(
+                    "Fails with {} ({}), but {doubt}.",
+                    named(kind),
+                    self.rate(self.best())
+                )
+            }
+            (Change::Spare(files), Some((_, cured))) => {
+                finding.signature.file = Some(files.clone());
+                format!("Gone when `{files}` survives ({cured}).")
+            }
+            (Change::OneTarget(kind), Some((_, cured))) => {
+                format!("Gone when {} hits only one node ({cured}).", named(kind))
+            }
+            (Change::Untriggered(kind), Some((_, cured))) => {
+                format!("Gone when {} does not wait for its event ({cured}).", named(kind))
+            }
+            (_, None) => return,
+        };
+        finding.evidence.push(sentence);
+    }
+}
+
+/// A kind of fault as a noun.
+fn named(kind: &str) -> String {
+    match kind {
+        "kill" | "pause" | "partition" | "power-failure" | "torn-write" | "wipe" => {
+            format!("a {}", kind.replace('-', " "))
+        }
+        _ => format!("the fault `{kind}`"),
+    }
+}

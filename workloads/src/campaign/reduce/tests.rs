@@ -1,0 +1,176 @@
+//! The search and its evidence, against simulated bugs.
+
+use rand::rngs::ChaCha12Rng;
+use rand::{RngExt, SeedableRng};
+
+use super::*;
+use crate::finding::{Signature, includes};
+
+const FAULTS: [&str; 8] = [
+    "pause",
+    "clock",
+    "kill",
+    "partition",
+    "pause",
+    "torn-write",
+    "partition",
+    "clock",
+];
+
+/// How many faults of a recipe include this kind.
+fn count(recipe: &Recipe, kind: &str) -> i32 {
+    recipe
+        .plan
+        .steps
+        .iter()
+        .filter(|step| includes(&step.fault.label(), kind))
+        .count() as i32
+}
+
+fn ledger() -> Ledger {
+    Ledger::new(Recipe::example(&FAULTS))
+}
+
+/// Searches for `budget` simulated seconds. Returns the finding, and the seconds left.
+fn search(
+    ledger: &mut Ledger,
+    mut budget: f64,
+    mut outcome: impl FnMut(&Recipe) -> Outcome,
+) -> (Finding, f64) {
+    let mut runner = |recipe: &Recipe| {
+        nemesis::FaultPlan::from_json(&recipe.plan.to_json()).expect("every plan can be run");
+        let cost = recipe.length().as_secs_f64() + 1.0;
+        Ok((cost <= budget).then(|| {
+            budget -= cost;
+            outcome(recipe)
+        }))
+    };
+    let proof_start = Duration::from_secs(26);
+    let search = Search {
+        runner: &mut runner,
+        ledger,
+        proof_start,
+        tries: 3,
+        is_cut_short: false,
+    };
+    search.run().expect("no errors");
+    (ledger.explain(Signature::new("lost-write").into()), budget)
+}
+
+/// A bug with this chance in each run.
+fn bug(seed: u64, chance: impl Fn(&Recipe) -> f64) -> impl FnMut(&Recipe) -> Outcome {
+    let mut rng = ChaCha12Rng::seed_from_u64(seed);
+    move |recipe| match rng.random_bool(chance(recipe)) {
+        true if count(recipe, "power-failure") > 0 => Outcome::Failed(vec!["stats".into(), "wal".into()]),
+        true => Outcome::Failed(Vec::new()),
+        false => Outcome::Passed,
+    }
+}
+
+fn unsynced_log(recipe: &Recipe) -> f64 {
+    let hits_all = recipe
+        .faults()
+        .iter()
+        .all(|it| it.kind.target() != Some(&nemesis::Target::One));
+    f64::from(count(recipe, "power-failure") > 0 && hits_all && recipe.spare.as_deref() != Some("wal"))
+}
+
+#[test]
+fn certain_bug_gets_its_weakest_fault_and_its_file_within_three_minutes() {
+    let (finding, _) = search(&mut ledger(), 180.0, bug(1, unsynced_log));
+    assert_eq!(
+        finding.signature.to_string(),
+        "lost-write needs power-failure in wal"
+    );
+    assert_eq!(
+        finding.evidence[..3],
+        [
+            "Needs a power failure (5 of 5). A kill is not enough (0 of 3).",
+            "Gone when `wal` survives (0 of 3).",
+            "Gone when a power failure hits only one node (0 of 3).",
+        ]
+    );
+}
+
+#[test]
+fn resumed_search_ends_like_an_uninterrupted_one() {
+    let (mut whole, mut resumed) = (ledger(), ledger());
+    let (expected, _) = search(&mut whole, 1e4, bug(1, unsynced_log));
+    assert_eq!(
+        (
+            whole.best().plan.steps.len(),
+            whole.best().nodes,
+            whole.best().clients
+        ),
+        (1, 1, 1)
+    );
+    let mut resume = |budget| {
+        resumed.adopted.truncate(1);
+        search(&mut resumed, budget, bug(1, unsynced_log))
+    };
+    assert_eq!(resume(60.0).0.signature.needs, None);
+    assert_eq!(resume(1e4).0.signature, expected.signature);
+    assert_eq!(resume(1e4).1, 1e4, "nothing is left to run");
+}
+
+#[test]
+fn two_faults_that_fail_only_together_are_both_needed() {
+    let both = |recipe: &Recipe| f64::from(count(recipe, "kill") > 0 && count(recipe, "partition") > 0);
+    let (finding, _) = search(&mut ledger(), 600.0, bug(1, both));
+    assert_eq!(finding.signature.to_string(), "lost-write needs kill+partition");
+}
+
+#[test]
+fn fault_that_only_hastens_a_bug_is_not_blamed() {
+    let slow = |recipe: &Recipe| f64::from(count(recipe, "partition") > 0 || recipe.length().as_secs() >= 14);
+    for budget in (20..300).step_by(20) {
+        let needs = search(&mut ledger(), budget.into(), bug(1, slow))
+            .0
+            .signature
+            .needs;
+        assert!(needs.map_or(budget < 180, |needs| needs.is_empty()), "{budget} s");
+    }
+}
+
+#[test]
+fn rare_bug_has_its_fault_repeated_and_no_other_is_blamed() {
+    let rare = |recipe: &Recipe| 1.0 - 0.75_f64.powi(count(recipe, "partition"));
+    let (mut explained, mut raised) = (0, 0);
+    for seed in 0..40 {
+        let mut ledger = ledger();
+        let signature = search(&mut ledger, 900.0, bug(seed, rare))
+            .0
+            .signature
+            .to_string();
+        assert!(
+            "lost-write needs partition".starts_with(&signature),
+            "seed {seed}: {signature}"
+        );
+        explained += usize::from(signature.contains("needs"));
+        raised += usize::from(rare(ledger.best()) > 0.5);
+    }
+    assert!(
+        explained >= 30 && raised >= 30,
+        "{explained} explained, {raised} raised"
+    );
+}
+
+#[test]
+fn another_bug_is_neither_followed_nor_counted_as_a_pass() {
+    let mut ledger = ledger();
+    let (finding, _) = search(&mut ledger, 900.0, |recipe| {
+        match count(recipe, "power-failure") {
+            0 => Outcome::AnotherBug(Signature::new("crash")),
+            _ => Outcome::Failed(Vec::new()),
+        }
+    });
+    assert_eq!(Vec::from_iter(ledger.best().kinds()), ["power-failure"]);
+    assert_eq!(finding.signature.needs, None);
+}
+
+#[test]
+fn bug_that_never_returns_uses_the_budget_and_has_no_evidence() {
+    let (finding, left) = search(&mut ledger(), 2000.0, |_| Outcome::Passed);
+    assert!(left < 46.0, "{left}");
+    assert_eq!(finding, Signature::new("lost-write").into());
+}
