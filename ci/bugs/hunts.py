@@ -68,6 +68,8 @@ class Hunt:
 
     def command(self, settings: Settings) -> list[str | Path]:
         flags = ["--seed", str(self.seed), "--budget", f"{settings.budget_s}s", "--no-reduce", "--keep-going"]
+        if self.side == "control":
+            flags += [f"--known-bug={bug}" for bug in self.subject.known_bugs]
         program = settings.baseline if settings.baseline and self.side == "baseline" else settings.workloads
         return [program, "hunt", *self.subject.flags(), *flags, "--out", self.folder(settings) / "hunt"]
 

@@ -21,11 +21,13 @@ class Subject:
     nodes: int
     # The Java archives to use. Each must precede those that refer to it, since they name the machine's copy.
     jars: tuple[str, ...]
+    # The values of `--known-bug`, for a control that has another bug than its row.
+    known_bugs: tuple[str, ...] = ()
 
     @staticmethod
     def parse(fields: dict[str, Any]) -> "Subject":
-        jars = tuple(fields.get("jars", ()))
-        return Subject(Build.parse(fields["install"]), fields["system"], fields["nodes"], jars)
+        jars, known_bugs = (tuple(fields.get(key, ())) for key in ("jars", "known_bugs"))
+        return Subject(Build.parse(fields["install"]), fields["system"], fields["nodes"], jars, known_bugs)
 
     def flags(self) -> list[str]:
         return ["--system", self.system, "--nodes", str(self.nodes)]
