@@ -100,26 +100,10 @@ pub(super) fn below(folder: &Path, relative: &Path) -> Result<PathBuf> {
     Ok(folder.join(relative))
 }
 
-/// The files in a folder and those below it, sorted. Links to folders are not followed.
-pub(super) fn files_in(folder: &Path) -> Result<Vec<PathBuf>> {
-    let (mut files, mut folders) = (Vec::new(), vec![folder.to_owned()]);
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(&folder).with_context(|| format!("cannot read {}", folder.display()))? {
-            let entry = entry?;
-            if entry.file_type()?.is_dir() {
-                folders.push(entry.path());
-            } else if entry.path().is_file() {
-                files.push(entry.path());
-            }
-        }
-    }
-    files.sort();
-    Ok(files)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::record::system_files::files_in;
 
     fn archive_of(name: &str) -> Vec<u8> {
         let mut packer = Packer::new(Vec::new());

@@ -2,37 +2,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use nemesis::backend::kubernetes::PodsError;
 use toml::Value;
 
-use super::archive::{Packer, files_in};
+use super::archive::Packer;
 use super::protocol::{SPEC, Spec, in_pod};
 use crate::cluster::binary::sha256;
-use crate::record::folder::is_run;
-use crate::record::program_copy::with_its_kind;
+use crate::record::system_files::{SystemFiles, files_in, normalized, replace_word};
 use crate::system::System;
 
 /// The maximum size of the archive. It is stored in Secrets, and so in the cluster's etcd.
 const MOST_BYTES: usize = 16_000_000;
 /// If the files total more bytes than this, they are refused without an attempt to compress them.
 const MOST_UNPACKED: u64 = 20 * MOST_BYTES as u64;
-/// Keys of a system file, at any depth, that never name a file needed by a lab. `params` and `variant` are resolved
-/// first.
-const NO_FILES: [&str; 10] = [
-    "about",
-    "external",
-    "faults",
-    "name",
-    "operation",
-    "operations",
-    "packages",
-    "params",
-    "rules",
-    "variant",
-];
 
 #[derive(Debug, Default)]
 pub(crate) struct Inputs {
@@ -149,124 +134,18 @@ impl Inputs {
         self.relocated.insert(typed.to_owned(), in_pod(&here.join(name)));
         let (name, variant) = name.rsplit_once(':').unwrap_or((name, ""));
         let mut text = fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
-        let document = Value::Table(toml::from_str(&text)?);
-        let mut strings: Vec<&str> = system.params.values().map(String::as_str).collect();
-        let variant = document.get("variant").and_then(|all| all.get(variant));
-        for table in [Some(&document), variant].into_iter().flatten() {
-            self.scan(table, &mut strings);
+        let mut document: toml::Table = toml::from_str(&text)?;
+        document.remove("external");
+        let found = SystemFiles::find(&Value::Table(document), variant, here, &self.directory)?;
+        for word in found.unportable.keys().filter(|word| word.starts_with('/')) {
+            text = replace_word(&text, word, &in_pod(Path::new(word)));
         }
-        let mut absolute = BTreeSet::new();
-        for string in strings {
-            let params = system.params.iter();
-            let filled = params.fold(string.to_owned(), |it, (name, value)| {
-                it.replace(&format!("{{{name}}}"), value)
-            });
-            // A whole string may be a path with spaces.
-            for word in filled.split(is_separator).chain([filled.as_str()]) {
-                if self.add_named(word, here)? && word.starts_with('/') {
-                    absolute.insert(word.to_owned());
-                }
-            }
-        }
-        for word in absolute {
-            text = relocate_word(&text, &word);
-        }
+        self.files.extend(found.files);
+        self.env.extend(found.env);
         self.files.insert(here.join(name));
         self.systems.insert(here.join(name), text);
         Ok(())
     }
-
-    /// Collects the strings that may name files, and the variables that hold passwords.
-    fn scan<'a>(&mut self, value: &'a Value, strings: &mut Vec<&'a str>) {
-        match value {
-            Value::String(string) => strings.push(string),
-            Value::Array(items) => items.iter().for_each(|item| self.scan(item, strings)),
-            Value::Table(table) => {
-                for (key, value) in table.iter().filter(|(key, _)| !NO_FILES.contains(&key.as_str())) {
-                    match (key.as_str(), value.as_str()) {
-                        ("password_env", Some(name)) => {
-                            self.env
-                                .extend(std::env::var(name).map(|it| (name.to_owned(), it)));
-                        }
-                        _ => self.scan(value, strings),
-                    }
-                }
-            }
-            _ => {}
-        }
-    }
-
-    /// Adds the file or folder that `word` names, and returns whether it names one. `word` comes from a system file in
-    /// the directory `here`.
-    fn add_named(&mut self, word: &str, here: &Path) -> Result<bool> {
-        let relative = word.strip_prefix("{here}/").unwrap_or(word);
-        let mut path = normalized(&here.join(relative));
-        // An absolute path outside `here` and the working directory refers to a file in the image.
-        let is_near = |folder: &Path| folder.parent().is_some() && path.starts_with(folder);
-        if relative.starts_with('/') && !is_near(here) && !is_near(&self.directory) {
-            return Ok(false);
-        }
-        // A program is also looked for from the working directory.
-        if !path.exists() && word.contains('/') && self.directory.join(word).is_file() {
-            path = normalized(&self.directory.join(word));
-        }
-        if path.is_file() {
-            self.files.extend(with_its_kind(&path));
-            self.add_imports(&path)?;
-        } else if path.is_dir() && !here.starts_with(&path) && !self.directory.starts_with(&path) {
-            let files = files_in(&path)?;
-            // Do not send a results directory, which a common word such as `store` may name by accident.
-            if !files.iter().filter_map(|file| file.parent()).any(is_run) {
-                self.files.extend(files);
-            }
-        }
-        Ok(path.exists())
-    }
-
-    /// Adds the packages beside a Python script, and the other .proto files beside one.
-    fn add_imports(&mut self, file: &Path) -> Result<()> {
-        let has_ending = |path: &Path, ending: &str| path.extension().is_some_and(|it| it == ending);
-        let beside = file.parent().and_then(|folder| fs::read_dir(folder).ok());
-        for other in beside.into_iter().flatten().flatten().map(|entry| entry.path()) {
-            if has_ending(file, "py") && other.join("__init__.py").is_file() {
-                self.files
-                    .extend(files_in(&other)?.into_iter().filter(|it| !has_ending(it, "pyc")));
-            } else if has_ending(file, "proto") && has_ending(&other, "proto") {
-                self.files.insert(other);
-            }
-        }
-        Ok(())
-    }
-}
-
-fn is_separator(c: char) -> bool {
-    c.is_whitespace() || "=:;,'\"()<>|&".contains(c)
-}
-
-/// Changes an absolute path to the one in a pod, wherever it is a whole word.
-fn relocate_word(text: &str, word: &str) -> String {
-    let (mut changed, mut copied) = (String::new(), 0);
-    for (at, _) in text.match_indices(word) {
-        let end = at + word.len();
-        if text[..at].ends_with(is_separator) && text[end..].starts_with(is_separator) {
-            changed += &text[copied..at];
-            changed += &in_pod(Path::new(word));
-            copied = end;
-        }
-    }
-    changed + &text[copied..]
-}
-
-/// Resolves `.` and `..` without following links, which become plain files and folders in a pod.
-fn normalized(path: &Path) -> PathBuf {
-    let mut plain = PathBuf::new();
-    for part in path.components() {
-        match part {
-            Component::ParentDir => drop(plain.pop()),
-            part => plain.push(part),
-        }
-    }
-    plain
 }
 
 fn size(path: &Path) -> u64 {

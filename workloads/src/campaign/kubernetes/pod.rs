@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::archive::{Packer, files_in, unpack};
+use super::archive::{Packer, unpack};
 use super::protocol::{
     FILES, Message, Order, Outcome, PARTS, Reply, SPEC, SUBCOMMAND, Spec, VERSION, receive, send, share,
 };
@@ -21,6 +21,7 @@ use crate::campaign::execute::fits;
 use crate::campaign::keep::lighten;
 use crate::campaign::results::Verdict;
 use crate::record::folder::write_whole;
+use crate::record::system_files::files_in;
 
 /// The exit code after SIGTERM, which makes the Job replace the pod.
 pub(super) const TERMINATED: u8 = 143;
