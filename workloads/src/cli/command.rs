@@ -153,7 +153,7 @@ Examples:
     Bench(BenchArgs),
     /// Print the results of runs as CI annotations, and add their summaries to the job's page
     Annotate(AnnotateArgs),
-    /// Copy the files of runs into a size-limited directory, most useful first
+    /// Copy runs, with what `replay` needs and without credentials, into a size-limited directory
     ///
     /// The order is results and settings, reports, histories, node logs, starting with the worst run. Files that do not
     /// fit are printed and listed in bundle.txt.
@@ -181,6 +181,7 @@ Examples:
   workloads crash --system ./mine.toml
   workloads crash --bug no-fsync             find a planted bug
   workloads crash --system etcd --nodes 3 --budget 10m
+  workloads crash --setup 'git init' --run 'git commit --allow-empty -m x' --check 'git fsck'
   workloads crash --replay store/latest/findings/1")]
     Crash(CrashArgs),
     /// Write a working system file to adapt to your store
@@ -320,7 +321,9 @@ mod tests {
             assert!(command.get_name() != "run" || examples.len() >= 3);
             for example in examples {
                 let typed = example.split("   ").next().expect("a command");
-                if let Err(error) = interface().try_get_matches_from(typed.split_whitespace()) {
+                let parts = typed.split('\'').zip([false, true].into_iter().cycle());
+                let words = parts.flat_map(|(part, is_quoted)| part.split(move |c| c == ' ' && !is_quoted));
+                if let Err(error) = interface().try_get_matches_from(words.filter(|word| !word.is_empty())) {
                     panic!("{typed}: {error}");
                 }
             }

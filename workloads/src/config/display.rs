@@ -138,7 +138,10 @@ impl Settings {
     pub(super) fn options(&self) -> impl Iterator<Item = (&'static str, String)> {
         let values = [
             ("consistency", self.consistency.clone()),
-            ("spare", self.spare.as_ref().map(ToString::to_string)),
+            (
+                "spare",
+                self.system.defaults.spare.as_ref().map(ToString::to_string),
+            ),
             (
                 "fault-duration",
                 self.fault_duration.map(|range| range.to_string()),

@@ -77,8 +77,6 @@ pub(crate) struct Settings {
     pub(crate) at_once: usize,
     pub(crate) fault_duration: Option<DurationRange>,
     pub(crate) recovery: Option<DurationRange>,
-    /// The files that survive power failures.
-    pub(crate) spare: Option<nemesis::fault::FilePattern>,
 
     pub(crate) cluster: ClusterKind,
     /// The user's own cluster, if the run uses one.
@@ -136,6 +134,7 @@ impl Settings {
         if options.jobs.is_some() {
             require_lab(args.cluster)?;
         }
+        system.defaults.spare.clone_from(&options.spare);
         if let Some(model) = &options.consistency {
             system.params.insert(CONSISTENCY_MODEL.to_owned(), model.clone());
         }
@@ -262,7 +261,6 @@ impl Settings {
             fault_duration: options.fault_duration.or(system.defaults.fault_duration),
             recovery: options.recovery.or(system.defaults.recovery),
             known_bug: options.known_bug.clone(),
-            spare: options.spare.clone(),
             placement: options.placement.clone(),
             jobs: options.jobs.clone(),
             open_ended: options.open_ended,

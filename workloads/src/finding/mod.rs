@@ -80,7 +80,7 @@ impl Finding {
             None => around.lost_files.contains(file),
         });
         let has_line = (bug.line.iter()).all(|line| own.line.as_ref().is_some_and(|own| own.contains(line)));
-        own.what == bug.what && has_line && has_faults && has_file
+        bug.what.split('|').any(|what| what == own.what) && has_line && has_faults && has_file
     }
 
     /// Its signature, and where the history shows it.

@@ -16,7 +16,7 @@ const NOISE: &str = "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec Mon Tue Wed
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub(crate) struct Signature {
-    /// What broke, such as `lost-write` or `crash`.
+    /// What broke, such as `lost-write` or `crash`. A known bug may list alternatives: `lost-write|crash`.
     pub(crate) what: String,
     /// The [kinds of fault](fault_kind) that it needs; `None` if that is not known.
     pub(crate) needs: Option<BTreeSet<String>>,

@@ -81,6 +81,7 @@ fn known_bug_accepts_only_findings_with_its_faults_file_and_line() {
     };
     for (bug, fits) in [
         ("crash", true),
+        ("lost-write|crash", true),
         ("crash needs no fault", true),
         ("crash needs clock+power-failure in wal.7: read the log", true),
         ("crash needs clock", false),

@@ -1,9 +1,11 @@
-//! Bugs that a linearizable history hides, and loads that would otherwise test too little.
+//! Bugs that a linearizable history or a known bug hides, and loads that would otherwise test too little.
 
 use std::fs;
 
+use serde_json::json;
+
 use crate::pacing::{FRAGILE, fragile_with, run};
-use crate::program::folder;
+use crate::program::{folder, said, workloads};
 
 const BRIEF: &str = "--recovery 200ms..2s --rate 100 --seed 1";
 
@@ -68,4 +70,102 @@ fn clients_follow_the_leader_and_some_stay_behind() {
     let of_first = history.lines().filter(|line| line.contains(r#""process":0,"#));
     let nodes: Vec<bool> = of_first.map(|line| line.contains(r#""node":"n1""#)).collect();
     assert!(nodes.len() > 4 && !nodes.contains(&false), "{nodes:?}");
+}
+
+/// Analyzes a recorded run with these known bugs. In it, 1 is written to each key, and the given value is then read.
+fn analyze_reads(reads: &[Option<u64>], known: &[&str], cut_short: Option<&str>) -> (Option<i32>, String) {
+    let known = Vec::from_iter(
+        known
+            .iter()
+            .map(|it| json!({"signature": it, "reason": "reported"})),
+    );
+    let mut events = Vec::new();
+    for (key, read) in reads.iter().enumerate() {
+        for (kind, f, value) in [
+            ("invoke", "set", Some(1)),
+            ("ok", "set", Some(1)),
+            ("invoke", "get", None),
+            ("ok", "get", *read),
+        ] {
+            events
+                .push(json!({"process": 0, "type": kind, "f": f, "key": format!("k{key}"), "value": value}));
+        }
+    }
+    for note in [
+        json!({"event": "load-over", "cut_short": cut_short}),
+        json!({"event": "over", "unread": 0, "replicas": []}),
+    ] {
+        events.push(json!({"process": "nemesis", "type": "info", "f": note["event"], "value": note}));
+    }
+    let mut history = format!(
+        "{}\n",
+        json!({"ordeal": 1, "model": "kv", "init": null, "known_bugs": known})
+    );
+    for (index, mut event) in events.into_iter().enumerate() {
+        (event["index"], event["time"]) = (index.into(), index.into());
+        history += &format!("{event}\n");
+    }
+    let dir = folder();
+    fs::write(dir.path().join("history.jsonl"), history).expect("written");
+    let (code, out, errors) = said(
+        &workloads(dir.path())
+            .arg("analyze")
+            .arg(dir.path())
+            .output()
+            .expect("starts"),
+    );
+    (code, out + &errors)
+}
+
+#[test]
+fn known_bug_is_shown_and_hides_neither_another_bug_nor_an_early_end() {
+    let (right, phantom, missing) = (Some(1), Some(9), None);
+    let (lost, unwritten) = ("lost-write|stale-read", "phantom-value");
+    for (reads, known, cut_short, code, text) in [
+        (&[phantom, right][..], &[][..], None, 1, unwritten),
+        (&[phantom, right], &[unwritten], None, 0, "reported"),
+        (
+            &[phantom, right],
+            &["phantom-value needs kill"],
+            None,
+            1,
+            "not seen",
+        ),
+        (&[phantom, right], &[unwritten], Some("n1 died"), 2, "Not a pass"),
+        (
+            &[phantom],
+            &[unwritten],
+            None,
+            2,
+            "the check ended at a known bug",
+        ),
+        (&[phantom, missing], &[unwritten], None, 1, "The new finding is"),
+        (
+            &[missing, phantom],
+            &[lost],
+            None,
+            1,
+            "The new finding is phantom-value",
+        ),
+        (
+            &[missing, phantom],
+            &[lost, unwritten],
+            None,
+            0,
+            "Also found, and known",
+        ),
+        (
+            &[right, right],
+            &[unwritten],
+            None,
+            0,
+            "Known bug not seen: phantom-value",
+        ),
+    ] {
+        let (exit, out) = analyze_reads(reads, known, cut_short);
+        assert!(
+            exit == Some(code) && out.contains(text),
+            "{reads:?}, {known:?}: {exit:?} {out}"
+        );
+    }
 }

@@ -72,7 +72,14 @@ fn a_bug_that_needs_a_fault_is_found_reduced_and_reproduced() {
         .and_then(|it| it.split_once(" run --system"))
         .expect("a command");
     exits(dir.path(), &format!("run --system{command}"), 1);
+    let replay = format!("replay {}", out.display());
+    assert!(exits(dir.path(), &replay, 1).contains("REPRODUCED"));
+    let fixed = format!("{replay} --system {FRAGILE}");
+    assert!(exits(dir.path(), &fixed, 0).contains("Now: 0 of "));
+    exits(dir.path(), &format!("{fixed} --budget 1s"), 2);
+    exits(dir.path(), &format!("{fixed} --budget 1s --bisect"), 125);
     let page = fs::read_to_string(out.join("hunt.html")).expect("a report");
+    assert_eq!(page.matches("<tr><td><b>data-lost").count(), 1);
     assert_eq!(
         Some(page.matches("<circle").count() as u64),
         result["runs"].as_u64()

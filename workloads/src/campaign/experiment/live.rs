@@ -30,12 +30,6 @@ impl LiveRunner<'_> {
             nemesis: Vec::new(),
             families: vec![recipe.faults().into_iter().cloned().collect()],
             plan: Some((plan.to_owned(), recipe.plan.clone())),
-            spare: recipe
-                .spare
-                .as_deref()
-                .map(str::parse)
-                .transpose()
-                .map_err(anyhow::Error::msg)?,
             nodes: recipe.nodes,
             keys: recipe.keys,
             concurrency: recipe.clients,
@@ -47,6 +41,8 @@ impl LiveRunner<'_> {
                 .map(|limit| limit.max(recipe.length() * EXTENSION)),
             ..self.config.clone()
         };
+        let spare = recipe.spare.as_deref().map(str::parse).transpose();
+        config.system.defaults.spare = spare.map_err(anyhow::Error::msg)?;
         if config
             .reserve
             .iter()

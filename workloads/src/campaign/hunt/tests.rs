@@ -735,6 +735,19 @@ fn a_trigger_needs_a_sign_that_it_can_fire() {
 }
 
 #[test]
+fn runs_with_known_bugs_neither_fail_a_hunt_nor_pass_it() {
+    let mut past = simulate(&hunt("").expect("valid"), 5, |it| {
+        it.trial.anomaly = Some("known crash".to_owned())
+    });
+    let verdict = |past: &[Entry]| verdict(past, false, End::Finished).0;
+    assert_eq!(verdict(&past), Outcome::Unknown);
+    past[0].trial.anomaly = None;
+    assert_eq!(verdict(&past), Outcome::Valid);
+    past[1].trial.verdict = Verdict::Illegal;
+    assert_eq!(verdict(&past), Outcome::Invalid);
+}
+
+#[test]
 fn keep_going_works_around_the_fault_of_a_finding() {
     let hunt = hunt("--system zookeeper --keep-going").expect("valid");
     let past = simulate(&hunt, 40, |entry| {
