@@ -127,7 +127,11 @@ impl Observation {
         let conduct = Conduct::of(&history);
         let liveness = Liveness::of(&history, &conduct, &Coverage::of(&history));
         let plan = (history.header().other.get("plan")).and_then(|plan| Plan::deserialize(plan).ok());
+        let had_effect = conduct.faults.iter().any(|fault| fault.bit);
         observation.missing_faults = missing_faults(conduct, plan.unwrap_or_default());
+        observation
+            .missing_faults
+            .extend(Note::incomplete_faults(&history).filter(|_| had_effect));
         observation.unrecovered = matches!(
             liveness,
             Liveness::Doubtful {
@@ -222,7 +226,11 @@ impl Observation {
         let templates = lines.map(|line| {
             let line = String::from_utf8_lossy(&line);
             self.logs_snapshots |= line.contains("snapshot") || line.contains("Snapshot");
-            template(&line)
+            if line.contains(nemesis::internal::RESTART_LINE) {
+                String::new()
+            } else {
+                template(&line)
+            }
         });
         let mut pairs = BTreeSet::new();
         let mut last = String::new();
