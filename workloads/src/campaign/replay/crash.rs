@@ -12,6 +12,7 @@ use crate::campaign::{Attempts, bound};
 use crate::crash::RESULTS;
 use crate::finding::{Signature, principal};
 use crate::record::origin::{self, Consent};
+use crate::record::system_files::with_packed_scripts;
 
 pub(crate) struct CrashReplay {
     folder: PathBuf,
@@ -61,9 +62,12 @@ impl CrashReplay {
             arguments.drain(place..place + 2).next_back()
         };
         let recorded = take("--system").map(|system| origin::system(folder, &system));
+        let commands = ["--setup", "--run", "--check"]
+            .map(|flag| Some(format!("{flag}={}", with_packed_scripts(folder, &take(flag)?))));
         if args.system.is_some() {
             take("--bug");
         }
+        arguments.extend(commands.into_iter().flatten());
         arguments.extend(
             args.system
                 .clone()
