@@ -265,7 +265,7 @@ impl<'a> Driver<'a> {
         let suspect = (self.waiting.is_empty())
             .then(|| self.pacing.next_suspect(&turn.fault, now))
             .flatten();
-        let fault = suspect.as_ref().unwrap_or(&turn.fault);
+        let fault = &suspect.clone().unwrap_or_else(|| turn.fault.clone());
         let deadline = now + turn.lasting + LEADERLESS;
         let Some(applied) = self.apply(fault, self.number, deadline).await else {
             self.number += u64::from(!self.pacing.is_paced());
