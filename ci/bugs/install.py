@@ -1,4 +1,4 @@
-"""Installs versions of stores side by side, from Debian, conda-forge or PyPI. Needs no root."""
+"""Installs versions of stores side by side, from Debian, conda-forge, PyPI or crates.io. Needs no root."""
 
 import fcntl
 import os
@@ -38,8 +38,8 @@ class Build:
     @staticmethod
     def parse(text: str) -> "Build":
         source, *packages = text.split() or [""]
-        if source not in ("conda", "pypi", *SUITES) or not packages:
-            raise InstallError(f"`{text}` must be one of conda, pypi, {', '.join(SUITES)}, followed by packages")
+        if source not in ("conda", "pypi", "cargo", *SUITES) or not packages:
+            raise InstallError(f"`{text}` must be one of conda, pypi, cargo, {', '.join(SUITES)}, followed by packages")
         return Build(source, tuple(packages))
 
     def __str__(self) -> str:
@@ -90,6 +90,21 @@ def from_conda(build: Build, folder: Path) -> list[str]:
 def from_pypi(build: Build, folder: Path) -> list[str]:
     output_of("python3", "-m", "pip", "install", "--only-binary=:all:", "--target", folder / MODULES, *build.packages)
     return [package.replace("==", " ") for package in build.packages]
+
+
+def from_cargo(build: Build, folder: Path) -> list[str]:
+    """Builds crash/NAME_client.rs against the library NAME=VERSION, as the program NAME-client."""
+    name, _, version = build.packages[0].partition("=")
+    with tempfile.TemporaryDirectory() as project:
+        shutil.copy(Path(__file__).parent / f"crash/{name}_client.rs", f"{project}/main.rs")
+        Path(project, "Cargo.toml").write_text(
+            f'package = {{ name = "{name}-client", edition = "2024" }}\n'
+            f'bin = [{{ name = "{name}-client", path = "main.rs" }}]\n'
+            f'dependencies = {{ {name} = "={version}", serde_json = "1" }}\n'
+            "profile.dev = { debug = false, debug-assertions = false }\n"
+        )
+        output_of("cargo", "install", "--debug", "--path", project, "--root", folder)
+    return [f"{name} {version}"]
 
 
 def from_debian(build: Build, folder: Path) -> list[str]:
@@ -154,6 +169,7 @@ def install(build: Build, cache: Path) -> Installed:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not (folder / VERSIONS).exists():
             shutil.rmtree(folder, ignore_errors=True)
-            versions = {"conda": from_conda, "pypi": from_pypi}.get(build.source, from_debian)(build, folder)
+            sources = {"conda": from_conda, "pypi": from_pypi, "cargo": from_cargo}
+            versions = sources.get(build.source, from_debian)(build, folder)
             (folder / VERSIONS).write_text("\n".join(versions) + "\n")
     return Installed(folder)

@@ -42,12 +42,21 @@ impl CheckedRun<'_> {
         }
         let (incidents, _) = incidents(self.history, self.conduct, self.coverage, |_| None);
         for (place, anomaly) in self.anomalies.iter().enumerate() {
-            let facts = incidents.get(place).into_iter().flat_map(|incident| &incident.facts);
+            let facts = incidents
+                .get(place)
+                .into_iter()
+                .flat_map(|incident| &incident.facts);
             let signature = Signature::new(&anomaly.kind).with_line(quoted_line(anomaly).unwrap_or_default());
             all.push(self.finding(signature, facts.map(|(at, _)| *at).collect()));
         }
         let mut seen = BTreeSet::new();
-        all.retain(|it| seen.insert((it.signature.what.clone(), it.signature.line.clone(), it.known.clone())));
+        all.retain(|it| {
+            seen.insert((
+                it.signature.what.clone(),
+                it.signature.line.clone(),
+                it.known.clone(),
+            ))
+        });
         let is_hiding = !is_complete && all.iter().all(|finding| finding.known.is_some());
         (all, is_hiding.then(|| UNCHECKED.to_owned()))
     }
@@ -66,7 +75,9 @@ impl CheckedRun<'_> {
     /// covers the whole history.
     fn add_hidden(&self, first: &Counterexample, all: &mut Vec<Finding>) -> Option<()> {
         let model: ModelName = self.history.header().model.as_ref()?.parse().ok()?;
-        let mut options = Consistency::of(self.history.header()).ok()?.options(self.options.clone());
+        let mut options = Consistency::of(self.history.header())
+            .ok()?
+            .options(self.options.clone());
         let named = |anomaly| match anomaly == first.anomaly {
             true => Signature::new(&self.diagnosis.summary.class),
             false => Signature::new(&anomaly_name(anomaly)),
@@ -83,7 +94,9 @@ impl CheckedRun<'_> {
         } else if model.is_broker() {
             let found = checker::broker::check(self.history, &options).ok()?.findings;
             let forbidden = found.iter().filter(|found| found.forbidden);
-            all.extend(forbidden.map(|found| self.finding(named(Anomaly::Broker(found.anomaly)), Vec::new())));
+            all.extend(
+                forbidden.map(|found| self.finding(named(Anomaly::Broker(found.anomaly)), Vec::new())),
+            );
             Some(())
         } else if model == ModelName::Program || self.analysis.subhistories < 2 {
             None
@@ -95,7 +108,10 @@ impl CheckedRun<'_> {
     /// Checks each key alone, until one has a new finding.
     fn add_each_key(&self, all: &mut Vec<Finding>) -> Option<()> {
         let (started, mut seen) = (Instant::now(), BTreeSet::new());
-        let keys = self.history.operations().filter_map(checker::history::Operation::key);
+        let keys = self
+            .history
+            .operations()
+            .filter_map(checker::history::Operation::key);
         for key in keys.filter(|key| seen.insert(key.json_text())) {
             let options = CheckOptions {
                 time_limit: Some(self.options.time_limit?.checked_sub(started.elapsed())?),
@@ -125,8 +141,14 @@ impl CheckedRun<'_> {
         let from = times.iter().copied().min().unwrap_or(Nanos(0));
         let to = times.into_iter().max().unwrap_or(Nanos(self.conduct.end_ns));
         let earlier = (self.conduct.faults.iter()).filter(|fault| fault.applied && fault.from_ns <= to.0);
-        let active = earlier.clone().filter(|fault| fault.to_ns.is_none_or(|end| end >= from.0));
-        let nearest = active.chain(earlier.clone().max_by_key(|fault| fault.to_ns.unwrap_or(u64::MAX)));
+        let active = earlier
+            .clone()
+            .filter(|fault| fault.to_ns.is_none_or(|end| end >= from.0));
+        let nearest = active.chain(
+            earlier
+                .clone()
+                .max_by_key(|fault| fault.to_ns.unwrap_or(u64::MAX)),
+        );
         let losses = disk_losses(self.history);
         let losses = losses.iter().rev().filter(|(at, _)| *at <= to);
         let suspects = self.diagnosis.files.iter().map(|suspect| &suspect.file);
@@ -135,8 +157,12 @@ impl CheckedRun<'_> {
         let patterns = files.map(|file| file_pattern(&file.path));
         let circumstances = Circumstances {
             between_s: Some((from.as_seconds(), to.as_seconds())),
-            faults: earlier.map(|fault| fault_kind(&fault.family).to_owned()).collect(),
-            nearest_faults: nearest.map(|fault| fault_kind(&fault.family).to_owned()).collect(),
+            faults: earlier
+                .map(|fault| fault_kind(&fault.family).to_owned())
+                .collect(),
+            nearest_faults: nearest
+                .map(|fault| fault_kind(&fault.family).to_owned())
+                .collect(),
             lost_files: patterns.filter(|pattern| seen.insert(pattern.clone())).collect(),
         };
         let mut finding = Finding::from(match circumstances.faults.is_empty() {

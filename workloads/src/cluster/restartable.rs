@@ -1,6 +1,6 @@
 //! A cluster in the lab that has no nemesis, and is started again and again on other data. Each thread can have one.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -8,10 +8,11 @@ use anyhow::{Context, Result, bail};
 use nemesis::disk::{Image, Trace};
 use nemesis::lab::{self, Lab, LabHandle, LabOptions, NodeExtras, NodeSpec};
 use nemesis::{Backend, NodeId, NodeState};
+use nix::mount::{MntFlags, umount2};
 
 use super::lab::{DATA, LabSpec, port, roles, spec, stops};
 use super::shell::Script;
-use super::{LOG_LINES, Member, READY_EVERY, STOPPING, ask_to_stop, binary, programs};
+use super::{Member, READY_EVERY, STOPPING, ask_to_stop, binary, programs};
 use crate::client::Client;
 use crate::client::embedded::{FORKS, python_script};
 use crate::client::grpc::Grpc;
@@ -30,7 +31,6 @@ pub(crate) struct Restartable {
     after_start: Vec<(NodeId, Script)>,
     stops: Vec<Vec<String>>,
     programs: Option<Arc<Programs>>,
-    handle: Option<LabHandle>,
     lab: Option<Lab>,
 }
 
@@ -43,6 +43,14 @@ impl Restartable {
             .map(|place| spec(plan, deployment, place))
             .collect::<Result<Vec<_>>>()?;
         specs.iter_mut().for_each(|(spec, _)| spec.forward.clear());
+        if system.is_embedded() {
+            // Regular maintenance by the host would keep the store from ever starting its own.
+            let (args, mut is_the_hosts) = (&mut specs[0].0.args, true);
+            args.retain(|word| {
+                is_the_hosts &= word != "--";
+                !(is_the_hosts && word == "--maintain")
+            });
+        }
         let member = |place| Member {
             id: NodeId::numbered(place + 1),
             address: lab::address_of(place).to_string(),
@@ -61,8 +69,9 @@ impl Restartable {
             .map(|_| Grpc::new(binary::drivers()?, system))
             .transpose()?;
         let client = match &programs {
-            Some(programs) => Client::of_programs(programs.clone(), system, timeout)?,
-            None => Client::speaking(system.driver, system.login.clone(), timeout)?.with_grpc(grpc.as_ref()),
+            Some(programs) => Client::of_programs(programs.clone(), system, timeout)?.of_worker(0),
+            None => Client::with_tls(system.driver, system.login.clone(), &system.tls, timeout)?
+                .with_grpc(grpc.as_ref()),
         };
         Ok(Self {
             specs,
@@ -71,7 +80,6 @@ impl Restartable {
             after_start: roles(plan, deployment)?.after_start.into_inner(),
             stops: stops(plan, deployment)?,
             programs,
-            handle: None,
             lab: None,
         })
     }
@@ -80,17 +88,26 @@ impl Restartable {
     /// belongs to the calling thread. Returns what each node's directory holds besides its data and its log.
     pub(crate) fn start_recording(&mut self, handle: &LabHandle, limit: u64) -> Result<Vec<Image>> {
         let handle = handle.isolate_thread(&[]).context("cannot create namespaces")?;
-        self.specs
-            .iter_mut()
-            .for_each(|(_, extras)| extras.record_limit = Some(limit));
-        let options = LabOptions {
-            simulated_disks: true,
-            ..LabOptions::default()
-        };
-        self.lab = Some(Lab::start_with(handle, &options, self.specs.clone())?);
+        self.start_lab(handle, Some(limit))?;
         // Try twice, because a node that is starting may remove a file while its directory is being read.
         let load = |dir: &PathBuf| Image::load(dir, &[DATA, LOG]).or_else(|_| Image::load(dir, &[DATA, LOG]));
         Ok(self.dirs().iter().map(load).collect::<Result<_, _>>()?)
+    }
+
+    fn start_lab(&mut self, handle: LabHandle, record_limit: Option<u64>) -> Result<()> {
+        for (_, extras) in &mut self.specs {
+            extras.record_limit = record_limit;
+        }
+        let options = LabOptions {
+            simulated_disks: record_limit.is_some(),
+            ..LabOptions::default()
+        };
+        self.lab = Some(Lab::start_with(handle, &options, self.specs.clone())?);
+        Ok(())
+    }
+
+    pub(crate) fn lab(&self) -> Result<&Lab> {
+        self.lab.as_ref().context("the nodes have not been started")
     }
 
     /// Runs the `after_start` commands, each until it succeeds.
@@ -114,16 +131,16 @@ impl Restartable {
             .collect()
     }
 
-    /// Gives the calling thread its own copy of the nodes' directories, in memory, for [`Self::start_on`].
-    pub(crate) fn isolate(&mut self, handle: &LabHandle) -> Result<()> {
-        self.handle = Some(
-            handle
-                .isolate_thread(&self.dirs())
-                .context("cannot create namespaces")?,
-        );
-        self.specs
-            .iter_mut()
-            .for_each(|(_, extras)| extras.prepare.clear());
+    /// Removes the lab of [`Self::start_on`], with its directories and the client's connections to it.
+    pub(crate) fn discard_lab(&mut self) -> Result<()> {
+        if let Some(lab) = self.lab.take() {
+            lab.stop();
+            self.client.restart_workers();
+            self.client = self.client.afresh()?;
+            self.dirs()
+                .iter()
+                .try_for_each(|dir| umount2(dir, MntFlags::MNT_DETACH))?;
+        }
         Ok(())
     }
 
@@ -146,8 +163,23 @@ impl Restartable {
 
     /// Starts each node with its entry of `dirs` as its directory and its entry of `data` as its data. If `forks` is
     /// set, the program runs under a fork server.
-    pub(crate) fn start_on(&mut self, dirs: &[Image], data: &[Image], forks: bool) -> Result<()> {
+    ///
+    /// If there is no lab, the calling thread gets one whose directories are in memory. With `record_limit`, that lab's
+    /// disks record their calls.
+    pub(crate) fn start_on(
+        &mut self,
+        handle: &LabHandle,
+        dirs: &[Image],
+        data: &[Image],
+        forks: bool,
+        record_limit: Option<u64>,
+    ) -> Result<()> {
         self.kill()?;
+        let handle = self.lab.is_none().then(|| handle.isolate_thread(&self.dirs()));
+        let handle = handle.transpose().context("cannot create namespaces")?;
+        self.specs
+            .iter_mut()
+            .for_each(|(_, extras)| extras.prepare.clear());
         for ((spec, _), dir) in self.specs.iter().zip(dirs) {
             dir.save(&spec.dir)?;
             if forks {
@@ -155,17 +187,10 @@ impl Restartable {
             }
         }
         self.replace_data(data)?;
-        match self.handle.take() {
-            Some(handle) => {
-                self.lab = Some(Lab::start_with(
-                    handle,
-                    &LabOptions::default(),
-                    self.specs.clone(),
-                )?);
-            }
-            None => self.start()?,
+        match handle {
+            Some(handle) => self.start_lab(handle, record_limit),
+            None => self.start(),
         }
-        Ok(())
     }
 
     /// Starts the nodes again. The client gets new connections.
@@ -191,8 +216,8 @@ impl Restartable {
         self.kill()
     }
 
-    /// How the first node that has exited did so, with the last line of its log.
-    pub(crate) fn exit(&self) -> Option<String> {
+    /// How the first node that has exited did so, and the path of its log.
+    pub(crate) fn exit(&self) -> Option<(String, &Path)> {
         let lab = self.lab.as_ref()?;
         lab.nodes().iter().find_map(|node| {
             let Ok(NodeState::Dead { status, .. }) = lab.state(node) else {
@@ -204,14 +229,7 @@ impl Restartable {
                 format!("node {node}")
             };
             let how = status.map(|status| format!(" with {status}")).unwrap_or_default();
-            let last = lab
-                .log_tail(node, LOG_LINES)
-                .into_iter()
-                .rfind(|line| !line.trim().is_empty());
-            let last = last
-                .map(|line| format!("; its last log line: {:.300}", line.trim()))
-                .unwrap_or_default();
-            Some(format!("{who} exited{how}{last}"))
+            Some((format!("{who} exited{how}"), lab.log(node)?))
         })
     }
 

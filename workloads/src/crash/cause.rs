@@ -2,13 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use nemesis::disk::{Deviation, TracedCall};
+use nemesis::disk::TracedCall;
+use nemesis::disk::internal::tear;
 use serde::Serialize;
 
 use super::timeline::{Disks, Loss, Timeline};
-
-/// The size of the disk's pages, in bytes.
-pub(super) const PAGE: usize = 4096;
+use crate::finding::file_pattern;
 
 /// The event that makes a loss harmful.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,12 +81,11 @@ impl Cause {
         state: Vec<Loss>,
         trigger: Option<Trigger>,
     ) -> Self {
-        let is_early = |point| timeline.past(point).acknowledged == 0;
         let harmful_from = match trigger {
             Some(Trigger::Acknowledgement(call) | Trigger::Call(call)) => call,
             None => disks.point,
         };
-        let point = if is_early(harmful_from) == is_early(disks.point) {
+        let point = if timeline.is_early(harmful_from) == timeline.is_early(disks.point) {
             harmful_from
         } else {
             disks.point
@@ -116,15 +114,17 @@ impl Cause {
             Some(trigger) if state.is_empty() => kill_sentence(timeline, trigger, mapped),
             Some(trigger) => unsynced_sentence(timeline, &files, trigger),
         };
+        let context = (timeline.first_failure)
+            .map(|point| format!("while the store recovers from a power failure at call {point}: "));
         Self {
             is_before_acknowledgement: matches!(trigger, Some(Trigger::Acknowledgement(_))),
-            kill_is_enough: state.is_empty() && mapped.is_none(),
-            is_early: is_early(point),
+            kill_is_enough: state.is_empty() && mapped.is_none() && timeline.first_failure.is_none(),
+            is_early: timeline.is_early(point),
             durable_at: durable_at(timeline, &state, &files, disks.point),
             state,
             point,
             files,
-            sentence,
+            sentence: context.unwrap_or_default() + &sentence,
             harmful_from,
             is_reduced: true,
         }
@@ -207,25 +207,29 @@ fn lost_file(timeline: &Timeline<'_>, disks: &Disks<'_>, loss: Loss, point: usiz
     let syncs_it = |call: &&TracedCall| call.is_sync && (call.inode == first.inode || call.verb == "syncfs");
     LostFile {
         node: loss.node + 1,
-        path: named.unwrap_or(first).path.clone(),
+        path: (timeline.at(point).path(loss)).unwrap_or_else(|| named.unwrap_or(first).path.clone()),
         lost,
         first_call,
-        never_synced: lost != Lost::Metadata && !on_node(timeline.calls.len()).iter().any(syncs_it),
+        never_synced: lost != Lost::Metadata
+            && timeline.first_failure.is_none()
+            && !on_node(timeline.calls.len()).iter().any(syncs_it),
     }
 }
 
 /// The first sync after `point` that makes one of the losses impossible.
 fn durable_at(timeline: &Timeline<'_>, state: &[Loss], files: &[LostFile], point: usize) -> Option<usize> {
-    let mut syncs = (point + 1..=timeline.calls.len())
+    let syncs = (point + 1..=timeline.calls.len())
         .filter(|number| timeline.call(*number).is_sync && !state.is_empty());
-    syncs.find(|number| {
+    let syncs = Vec::from_iter(syncs);
+    let ineffective = syncs.partition_point(|number| {
         let disks = timeline.at(*number);
         let choices = disks.choices().concat();
         let remains = |(loss, file): (&Loss, &LostFile)| {
             choices.contains(loss) && timeline.first_lost_call(&disks, *loss) == file.first_call
         };
-        !state.iter().zip(files).all(remains)
-    })
+        state.iter().zip(files).all(remains)
+    });
+    syncs.get(ineffective).copied()
 }
 
 /// A call without its number, such as "rename `db` from tmp".
@@ -263,11 +267,20 @@ fn subject(timeline: &Timeline<'_>, file: &LostFile) -> String {
     }
 }
 
+/// The acknowledgement of `write` at `point`, as a clause.
+fn acknowledgement(timeline: &Timeline<'_>, point: usize, write: &str) -> String {
+    match timeline.printed(point) {
+        Some(line) => format!("the command prints {line}"),
+        None => format!("{write} is acknowledged"),
+    }
+}
+
 fn unsynced_sentence(timeline: &Timeline<'_>, files: &[LostFile], trigger: Trigger) -> String {
     let subjects = Vec::from_iter(files.iter().map(|file| subject(timeline, file))).join(" or ");
     match trigger {
         Trigger::Acknowledgement(call) => {
-            format!("{subjects} must be durable before the write is acknowledged (call {call})")
+            let event = acknowledgement(timeline, call, "the write");
+            format!("{subjects} must be durable before {event} (call {call})")
         }
         Trigger::Call(call) => format!(
             "{subjects} must be durable before call {call} ({})",
@@ -277,18 +290,9 @@ fn unsynced_sentence(timeline: &Timeline<'_>, files: &[LostFile], trigger: Trigg
 }
 
 fn torn_sentence(timeline: &Timeline<'_>, state: &[Loss], files: &[LostFile], point: usize) -> String {
-    let clause = |(loss, file): (&Loss, &LostFile)| match loss.deviation {
-        Deviation::Tail { page, .. } => format!(
-            "{} keeps its unsynced writes only up to byte {}",
-            name(timeline, file),
-            page * PAGE as u64
-        ),
-        Deviation::Page { page, .. } => format!(
-            "{} keeps its old page at byte {} among newer ones",
-            name(timeline, file),
-            page * PAGE as u64
-        ),
-        _ => format!("{} is not durable", subject(timeline, file)),
+    let clause = |(loss, file): (&Loss, &LostFile)| match tear(loss.deviation) {
+        Some(tear) => format!("{} {tear}", name(timeline, file)),
+        None => format!("{} is not durable", subject(timeline, file)),
     };
     let clauses = Vec::from_iter(state.iter().zip(files).map(clause)).join(", and ");
     format!("recovery must cope with a torn write: {clauses} (call {point})")
@@ -300,7 +304,8 @@ fn kill_sentence(timeline: &Timeline<'_>, trigger: Trigger, mapped: Option<&Trac
         .unwrap_or_default();
     match trigger {
         Trigger::Acknowledgement(call) => {
-            format!("a write must reach a file before it is acknowledged (call {call}){unless}")
+            let event = acknowledgement(timeline, call, "it");
+            format!("a write must reach a file before {event} (call {call}){unless}")
         }
         Trigger::Call(call) => format!(
             "recovery must cope with a crash right after call {call} ({}){unless}",
@@ -309,22 +314,26 @@ fn kill_sentence(timeline: &Timeline<'_>, trigger: Trigger, mapped: Option<&Trac
     }
 }
 
-/// A path in which `*` replaces each number, hash or id.
+/// A path in which `*` replaces each number, hash, id or random name.
 pub(super) fn pattern(path: &str) -> String {
-    let words = path.split_inclusive(|letter: char| !letter.is_ascii_alphanumeric());
-    let general = |word: &str| {
-        let stem = word.trim_end_matches(|letter: char| !letter.is_ascii_alphanumeric());
-        let is_id = stem.contains(|letter: char| letter.is_ascii_digit());
-        let prefix = stem.trim_end_matches(|letter: char| letter.is_ascii_digit());
-        let is_numbered = prefix.chars().all(|letter| letter.is_ascii_alphabetic())
-            && !stem.chars().all(|letter| letter.is_ascii_hexdigit());
-        match (is_id, is_numbered) {
-            (false, _) => word.to_owned(),
-            (true, true) => format!("{prefix}*{}", &word[stem.len()..]),
-            (true, false) => format!("*{}", &word[stem.len()..]),
-        }
+    let general = |name: &str| {
+        let (stem, slash) = name.split_at(name.trim_end_matches('/').len());
+        let is_fan_out =
+            !slash.is_empty() && stem.len() == 2 && stem.bytes().all(|byte| byte.is_ascii_hexdigit());
+        // mkstemp(3) and its relatives end a name with at least six random letters and digits.
+        let suffix = stem.rsplit(['.', '-', '_']).next().unwrap_or_default();
+        let has = |class: fn(&u8) -> bool| suffix.as_bytes()[1..].iter().any(class);
+        let kept = match stem.find("tmp") {
+            _ if is_fan_out => 0,
+            Some(at) if stem.len() >= at + 9 => at + 3,
+            _ if suffix.len() >= 6 && has(u8::is_ascii_uppercase) && has(u8::is_ascii_lowercase) => {
+                stem.len() - suffix.len()
+            }
+            _ => return name.to_owned(),
+        };
+        format!("{}*{slash}", &stem[..kept])
     };
-    words.map(general).collect()
+    file_pattern(&String::from_iter(path.split_inclusive('/').map(general)))
 }
 
 #[cfg(test)]
@@ -333,5 +342,17 @@ mod tests {
     fn numbers_and_ids_do_not_distinguish_files() {
         let patterns = ["wal/000012.log", "seg7.dat", "snap-00a3f1.db", "db-wal"].map(super::pattern);
         assert_eq!(patterns, ["wal/*.log", "seg*.dat", "snap-*.db", "db-wal"]);
+    }
+
+    #[test]
+    fn random_names_do_not_distinguish_files() {
+        let patterns = [
+            "objects/ab/tmp_obj_qwerty",
+            "conf.aXbYcz",
+            "snapshot.tmp",
+            "CURRENT",
+        ]
+        .map(super::pattern);
+        assert_eq!(patterns, ["objects/*/tmp*", "conf.*", "snapshot.tmp", "CURRENT"]);
     }
 }

@@ -1,11 +1,12 @@
 //! The built-in load: sets, appends, deletes and transactions on a few keys, with values that cross pages.
 
+use anyhow::Result;
 use checker::history::Value;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 use serde_json::json;
 
-use super::workload::{Past, Step, Symptom, Violation, Workload};
+use super::workload::{Observed, Past, Read, Step, Symptom, Violation, Workload};
 use crate::generator::Invocation;
 use crate::system::{Durability, Encoding, Pointer, System};
 
@@ -17,6 +18,10 @@ const REGISTERS: usize = 6;
 /// values, `a` appends, `d` deletes, `m` runs maintenance, `r` reopens and `k` kills. Each kind of write follows each
 /// kind of maintenance or restart, and writes go to both a new and a reused log.
 const SCRIPT: &str = "sSsaTdt m sSaT r sSta m Tsd m sS k saT m s r";
+/// The writes of the growth, repeated. `N` gives a new key a large value. Most bytes become garbage, which stores compact.
+const GROWTH: &[u8] = b"NSTNSd";
+/// Of the keys other than [`KEYS`], this many of the newest are read, and as many of the older ones.
+const SAMPLE: usize = 6;
 /// The lengths of large values: between one page and three.
 const LARGE: std::ops::Range<usize> = 4200..9000;
 
@@ -53,41 +58,54 @@ impl KeyValue {
         let letters = (0..rng.random_range(LARGE)).map(|_| char::from(rng.sample(rand::distr::Alphanumeric)));
         Value::from(format!("v{number}-{}", String::from_iter(letters)))
     }
+
+    /// The write for a `letter` of the load. `number` makes its values unique, and `turn` chooses its keys.
+    fn write(&self, letter: char, number: usize, turn: usize, rng: &mut ChaCha8Rng) -> Invocation {
+        let (is_large, key) = (letter.is_uppercase(), |offset: usize| {
+            KEYS[(turn + offset) % REGISTERS]
+        });
+        match letter {
+            'n' | 'N' => Invocation::new("set", format!("k{number}"), self.value(number, is_large, rng)),
+            'a' if self.has("append") && self.has_strings => {
+                Invocation::new("append", "list", Value::from(format!("{number},")))
+            }
+            'd' if self.has("delete") => Invocation::new("delete", key(REGISTERS - 1), Value::Nil),
+            't' | 'T' if self.has("txn") && self.has_strings => {
+                let set = |part: usize| {
+                    let value = self.value(number + part, is_large && part > 0, rng).to_json();
+                    let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+                    json!({"op": "set", "key": key(part * 2), "value": text})
+                };
+                Invocation::new(
+                    "txn",
+                    "",
+                    Value::from(json!({"compare": [], "then": Vec::from_iter((0..3).map(set))})),
+                )
+            }
+            _ => Invocation::new("set", key(0), self.value(number, is_large, rng)),
+        }
+    }
+
+    fn rng(&self, stream: usize) -> ChaCha8Rng {
+        let mut rng = ChaCha8Rng::seed_from_u64(self.seed);
+        rng.set_stream(stream as u64);
+        rng
+    }
 }
 
 impl Workload for KeyValue {
     fn steps(&self) -> Vec<Step> {
-        let mut rng = ChaCha8Rng::seed_from_u64(self.seed);
-        let mut written = 0;
-        let step = |(place, letter): (usize, char)| {
-            let (number, is_large) = (place * 10 + 1, letter.is_uppercase());
-            let key = |offset: usize| KEYS[(written + offset) % REGISTERS];
-            let write = match letter {
-                'm' => return self.has("maintain").then_some(Step::Maintain),
-                'r' => return Some(Step::Reopen),
-                'k' => return Some(Step::Kill),
-                'a' if self.has("append") && self.has_strings => {
-                    Invocation::new("append", "list", Value::from(format!("{number},")))
-                }
-                'd' if self.has("delete") => Invocation::new("delete", key(REGISTERS - 1), Value::Nil),
-                't' | 'T' if self.has("txn") && self.has_strings => {
-                    let set = |part: usize| {
-                        let value = self
-                            .value(number + part, is_large && part > 0, &mut rng)
-                            .to_json();
-                        let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-                        json!({"op": "set", "key": key(part * 2), "value": text})
-                    };
-                    Invocation::new(
-                        "txn",
-                        "",
-                        Value::from(json!({"compare": [], "then": Vec::from_iter((0..3).map(set))})),
-                    )
-                }
-                _ => Invocation::new("set", key(0), self.value(number, is_large, &mut rng)),
-            };
-            written += 1;
-            Some(Step::Write(write))
+        let (mut rng, mut turns) = (self.rng(0), 0..);
+        let step = |(place, letter): (usize, char)| match letter {
+            'm' => self.has("maintain").then_some(Step::Maintain),
+            'r' => Some(Step::Reopen),
+            'k' => Some(Step::Kill),
+            _ => Some(Step::Write(self.write(
+                letter,
+                place * 10 + 1,
+                turns.next()?,
+                &mut rng,
+            ))),
         };
         SCRIPT
             .replace(' ', "")
@@ -97,10 +115,28 @@ impl Workload for KeyValue {
             .collect()
     }
 
-    fn reads(&self) -> Vec<Invocation> {
-        KEYS.iter()
-            .map(|key| Invocation::new("get", *key, Value::Nil))
-            .collect()
+    fn independent_write(&self, number: usize) -> Option<Invocation> {
+        let (letter, unique) = (['n', 'n', 'N'][number % 3], 1000 + number);
+        Some(self.write(letter, unique, 0, &mut self.rng(unique)))
+    }
+
+    fn growth(&self, number: usize) -> Option<Invocation> {
+        let (letter, unique) = (GROWTH[number % GROWTH.len()], 10_000 + number * 10);
+        Some(self.write(
+            letter.into(),
+            unique,
+            number + number / GROWTH.len(),
+            &mut self.rng(unique),
+        ))
+    }
+
+    fn reads(&self, past: Past<'_>) -> Result<Vec<Read>> {
+        let keys = past.writes.iter().map(|write| write.key.as_str());
+        let added = Vec::from_iter(keys.filter(|key| !key.is_empty() && !KEYS.contains(key)));
+        let (older, newest) = added.split_at(added.len().saturating_sub(SAMPLE));
+        let older = older.iter().step_by(older.len().div_ceil(SAMPLE).max(1));
+        let keys = KEYS.iter().chain(older).chain(newest);
+        Ok(keys.map(|key| ("get", (*key).to_owned(), Value::Nil)).collect())
     }
 
     fn further_writes(&self) -> Vec<Invocation> {
@@ -110,53 +146,54 @@ impl Workload for KeyValue {
         ]
     }
 
-    fn check(&self, past: Past<'_>, recovered: &[Value], promise: Durability) -> Option<Violation> {
-        check_from(vec![Value::Nil; KEYS.len()], past, recovered, promise)
+    fn check(&self, past: Past<'_>, recovered: &Observed, promise: Durability) -> Result<Option<Violation>> {
+        let empty = recovered.iter().map(|(read, _)| (read.clone(), Value::Nil));
+        Ok(check_from(empty.collect(), past, recovered, promise))
     }
 
-    fn check_again(&self, recovered: &[Value], again: &[Value], promise: Durability) -> Option<Violation> {
+    fn check_again(&self, recovered: &Observed, again: &Observed, promise: Durability) -> Option<Violation> {
         let writes = &self.further_writes();
-        check_from(
-            recovered.to_vec(),
-            Past {
-                results: &[],
-                writes,
-                acknowledged: writes.len(),
-            },
-            again,
-            promise,
-        )
+        let past = Past {
+            writes,
+            acknowledged: writes.len(),
+            ..Past::default()
+        };
+        check_from(recovered.clone(), past, again, promise)
     }
 }
 
 /// Checks that `found` results from applying a prefix of the writes to `state`, and that `promise` allows that prefix.
 fn check_from(
-    mut state: Vec<Value>,
+    mut state: Observed,
     past: Past<'_>,
-    found: &[Value],
+    found: &Observed,
     promise: Durability,
 ) -> Option<Violation> {
-    let (mut matched, mut expected) = (None, Vec::new());
-    for done in 0..=past.writes.len() {
-        if state == found {
-            matched = Some(done);
-        }
-        if done == past.acknowledged {
-            expected.clone_from(&state);
-        }
-        past.writes
-            .get(done)
-            .into_iter()
-            .for_each(|write| apply(&mut state, write));
+    // Concurrent writes each set a key of their own. If any order of them explains `found`, then so does the one in
+    // which those that are missing come last.
+    let mut order = Vec::from_iter(past.writes.iter().enumerate());
+    for batch in past.batches {
+        order[batch.clone()].sort_by_key(|(_, write)| {
+            found
+                .iter()
+                .any(|((_, key, _), value)| *key == write.key && *value != write.value)
+        });
     }
-    let (symptom, summary) = match (matched, promise) {
-        (_, Durability::Opens) | (Some(_), Durability::Prefix) => return None,
-        (Some(done), _) if done >= past.acknowledged => return None,
-        (Some(done), _) => (
+    let (mut expected, mut lost) = (state.clone(), past.acknowledged);
+    let mut fewest_lost = (state == *found).then_some(lost);
+    for (place, write) in order {
+        apply(&mut state, write);
+        lost -= usize::from(place < past.acknowledged);
+        if state == *found {
+            fewest_lost = Some(lost);
+        }
+    }
+    let (symptom, summary) = match (fewest_lost, promise) {
+        (_, Durability::Opens) | (Some(_), Durability::Prefix) | (Some(0), _) => return None,
+        (Some(lost), _) => (
             Symptom::LostWrite,
             format!(
-                "the store has lost the last {} of {} acknowledged writes",
-                past.acknowledged - done,
+                "the store has lost the last {lost} of {} acknowledged writes",
                 past.acknowledged
             ),
         ),
@@ -165,12 +202,16 @@ fn check_from(
             "the store holds data that no prefix of the writes explains".to_owned(),
         ),
     };
-    let differing = KEYS
+    for write in &past.writes[..past.acknowledged] {
+        apply(&mut expected, write);
+    }
+    let differing = found
         .iter()
-        .zip(found.iter().zip(&expected))
-        .filter(|(_, (found, expected))| found != expected);
-    let differing = differing
-        .map(|(key, (found, expected))| format!("{key} is {} instead of {}", show(found), show(expected)));
+        .zip(&expected)
+        .filter(|(found, expected)| found != expected);
+    let differing = differing.map(|(((_, key, _), found), (_, expected))| {
+        format!("{key} is {} instead of {}", show(found), show(expected))
+    });
     Some(Violation {
         is_delayed: false,
         symptom,
@@ -178,10 +219,10 @@ fn check_from(
     })
 }
 
-fn apply(state: &mut [Value], write: &Invocation) {
+fn apply(state: &mut Observed, write: &Invocation) {
     let mut change = |key: &str, new: &dyn Fn(&Value) -> Value| {
-        if let Some(place) = KEYS.iter().position(|known| *known == key) {
-            state[place] = new(&state[place]);
+        if let Some((_, value)) = state.iter_mut().find(|((_, read, _), _)| read == key) {
+            *value = new(value);
         }
     };
     match write.f {
@@ -219,6 +260,66 @@ fn show(value: &Value) -> String {
 mod tests {
     use super::*;
 
+    /// What a store returns if it has only the writes at these places.
+    fn observe(load: &KeyValue, past: Past<'_>, kept: impl IntoIterator<Item = usize>) -> Observed {
+        let reads = load.reads(past).expect("infallible");
+        let mut state = reads.into_iter().map(|read| (read, Value::Nil)).collect();
+        kept.into_iter()
+            .for_each(|place| apply(&mut state, &past.writes[place]));
+        state
+    }
+
+    fn symptom(load: &KeyValue, past: Past<'_>, state: &Observed, promise: Durability) -> Option<Symptom> {
+        let violation = load.check(past, state, promise).expect("infallible");
+        violation.map(|violation| violation.symptom)
+    }
+
+    #[test]
+    fn concurrent_writes_may_survive_in_any_subset_that_has_the_acknowledged_ones() {
+        let load = KeyValue::new(&System::find("kvnode").expect("shipped"), 1);
+        let writes = Vec::from_iter((0..6).filter_map(|number| load.independent_write(number)));
+        let past = Past {
+            writes: &writes,
+            acknowledged: 4,
+            batches: &[0..3, 3..6],
+            ..Past::default()
+        };
+        for kept in 0..64 {
+            let state = observe(&load, past, (0..6).filter(|place| (kept >> place) & 1 == 1));
+            let passes = |promise| symptom(&load, past, &state, promise).is_none();
+            assert_eq!(
+                passes(Durability::Acknowledged),
+                kept & 0b1111 == 0b1111,
+                "{kept:b}"
+            );
+            assert_eq!(
+                passes(Durability::Prefix),
+                kept < 0b1000 || kept & 0b111 == 0b111,
+                "{kept:b}"
+            );
+        }
+    }
+
+    #[test]
+    fn sample_of_a_grown_store_shows_the_loss_of_its_first_or_last_key() {
+        let load = KeyValue::new(&System::find("kvnode").expect("shipped"), 1);
+        let writes = Vec::from_iter((0..100).filter_map(|number| load.growth(number)));
+        let past = Past {
+            writes: &writes,
+            acknowledged: 100,
+            ..Past::default()
+        };
+        for (kept, expected) in [
+            (0..100, None),
+            (0..99, Some(Symptom::LostWrite)),
+            (1..100, Some(Symptom::WrongData)),
+        ] {
+            let state = observe(&load, past, kept);
+            assert!(state.len() <= KEYS.len() + 2 * SAMPLE);
+            assert_eq!(symptom(&load, past, &state, Durability::Acknowledged), expected);
+        }
+    }
+
     #[test]
     fn a_recovered_state_must_be_a_prefix_that_the_promise_permits() {
         let load = KeyValue::new(&System::find("kvnode").expect("shipped"), 1);
@@ -234,23 +335,13 @@ mod tests {
             Vec::from_iter(writes.iter().map(|write| write.f)),
             ["set", "set", "set", "append", "txn"]
         );
-        let after = |count: usize| {
-            let mut state = vec![Value::Nil; KEYS.len()];
-            writes[..count].iter().for_each(|write| apply(&mut state, write));
-            state
+        let past = Past {
+            writes: &writes,
+            acknowledged: 4,
+            ..Past::default()
         };
-        let symptom = |state: &[Value], promise| {
-            load.check(
-                Past {
-                    results: &[],
-                    writes: &writes,
-                    acknowledged: 4,
-                },
-                state,
-                promise,
-            )
-            .map(|violation| violation.symptom)
-        };
+        let after = |count: usize| observe(&load, past, 0..count);
+        let symptom = |state: &Observed, promise| symptom(&load, past, state, promise);
         let mut half_a_transaction = after(4);
         half_a_transaction[0] = after(5)[0].clone();
         for (state, acknowledged, prefix) in [

@@ -1,15 +1,15 @@
 //! The load of a user's own workload: its first writes, judged by its program together with its final operations.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use anyhow::{Result, bail, ensure};
 use checker::history::{Event, EventKind, Header, History, Nanos, ProcessId, Value};
-use checker::program::{Generated, Program};
+use checker::program::{Generated, Program, ProgramError};
 use checker::{CheckOptions, ModelName, Verdict};
 use parking_lot::Mutex;
 
-use super::workload::{Past, Step, Symptom, Violation, Workload};
+use super::workload::{Observed, Past, Read, Step, Symptom, Violation, Workload};
 use crate::generator::Invocation;
 use crate::record::notation::IS_FINAL;
 use crate::system::{Durability, SystemSpec};
@@ -17,27 +17,40 @@ use crate::workload::{OwnWorkload, invocation_of};
 
 /// The steps, one letter each: `w` writes, `m` runs maintenance, `r` reopens and `k` kills.
 const SCRIPT: &str = "wwwwwwwmwwwwrwwwwmwwwmwwkwwwmwr";
-/// How many operations are generated to find those writes.
+/// How many operations are generated at a time.
 const GENERATED: usize = 1000;
+/// The most writes of the load, unless the user sets its size. The program checks all of them for each state.
+const WRITES: usize = 250;
 
 pub(super) struct Own {
     workload: Arc<OwnWorkload>,
     steps: Vec<Step>,
-    reads: Vec<Invocation>,
+    /// The keys of the steps.
+    keys: BTreeSet<String>,
+    growth: Vec<Invocation>,
     /// The workload's program. It is started at the first check, in the lab.
     program: Mutex<Option<Program>>,
-    failure: OnceLock<String>,
 }
 
 impl Own {
-    pub(super) fn new(workload: Arc<OwnWorkload>, system: &SystemSpec, seed: u64) -> Result<Self> {
+    pub(super) fn new(
+        workload: Arc<OwnWorkload>,
+        system: &SystemSpec,
+        seed: u64,
+        size: Option<usize>,
+    ) -> Result<Self> {
         let mut program = workload.command.start()?;
         let is_write = |operation: &Generated| !workload.reads.contains(&operation.f.as_str());
-        let mut writes = program
-            .generate(seed, 0, GENERATED)?
-            .into_iter()
-            .filter(is_write)
-            .map(invocation_of);
+        let (mut writes, size) = (Vec::new(), size.unwrap_or(WRITES).max(SCRIPT.len()));
+        for from in (0..).step_by(GENERATED) {
+            let (before, operations) = (writes.len(), program.generate(seed, from, GENERATED)?);
+            let is_last = operations.len() < GENERATED;
+            writes.extend(operations.into_iter().filter(is_write).map(invocation_of));
+            if is_last || writes.len() == before || writes.len() >= size {
+                break;
+            }
+        }
+        let mut writes = writes.into_iter().take(size);
         let mut keys = BTreeSet::new();
         let step = |letter| match letter {
             'm' => system
@@ -53,17 +66,24 @@ impl Own {
         };
         let steps = SCRIPT.chars().filter_map(step).collect();
         keys.remove("");
-        let reads = program.final_operations(&Vec::from_iter(keys))?;
+        let reads = program.final_operations(&Vec::from_iter(keys.clone()))?;
         ensure!(
             !reads.is_empty() && !reads.iter().any(is_write),
             "`crash` observes the store through the workload's `final` operations: return some, and only from `reads`"
         );
         Ok(Self {
             steps,
-            reads: reads.into_iter().map(invocation_of).collect(),
+            keys,
+            growth: writes.collect(),
             workload,
             program: Mutex::default(),
-            failure: OnceLock::new(),
+        })
+    }
+
+    fn with_program<T>(&self, request: impl FnOnce(&mut Program) -> Result<T, ProgramError>) -> Result<T> {
+        Ok(match &mut *self.program.lock() {
+            Some(program) => request(program)?,
+            none => request(none.insert(self.workload.command.start()?))?,
         })
     }
 
@@ -73,15 +93,19 @@ impl Own {
         &self,
         past: Past<'_>,
         (done, sent): (usize, usize),
-        recovered: &[Value],
+        recovered: &Observed,
     ) -> Result<Option<String>> {
         let writes = (past.writes[..sent].iter().enumerate())
             .map(|(place, write)| (write, past.results.get(place).filter(|_| place < done), false));
-        let reads = self
-            .reads
+        let reads = Vec::from_iter(
+            recovered
+                .iter()
+                .map(|((f, key, value), _)| Invocation::new(f, key, value.clone())),
+        );
+        let reads = reads
             .iter()
             .zip(recovered)
-            .map(|(read, value)| (read, Some(value), true));
+            .map(|(read, (_, value))| (read, Some(value), true));
         let mut events = Vec::new();
         for (process, (invocation, result, is_final)) in (0..).zip(writes.chain(reads)) {
             let completion = match result {
@@ -106,12 +130,10 @@ impl Own {
             }
         }
         let history = History::from_events(Header::for_model(ModelName::Program.as_str()), events)?;
-        let program = &mut *self.program.lock();
-        let program = match program {
-            Some(program) => program,
-            none => none.insert(self.workload.command.start()?),
-        };
-        match program.check(&history, &CheckOptions::default())?.verdict {
+        match self
+            .with_program(|program| program.check(&history, &CheckOptions::default()))?
+            .verdict
+        {
             Verdict::Illegal(found) => Ok(Some(found.sentence)),
             Verdict::Unknown(limit) => bail!("the workload program reached no verdict: {limit}"),
             Verdict::Linearizable(_) => Ok(None),
@@ -121,7 +143,7 @@ impl Own {
     fn violation(
         &self,
         past: Past<'_>,
-        recovered: &[Value],
+        recovered: &Observed,
         promise: Durability,
     ) -> Result<Option<Violation>> {
         let Some(objection) = self.objection(past, (past.acknowledged, past.writes.len()), recovered)? else {
@@ -156,8 +178,20 @@ impl Workload for Own {
         self.steps.clone()
     }
 
-    fn reads(&self) -> Vec<Invocation> {
-        self.reads.clone()
+    fn growth(&self, number: usize) -> Option<Invocation> {
+        self.growth.get(number).cloned()
+    }
+
+    fn reads(&self, past: Past<'_>) -> Result<Vec<Read>> {
+        let mut keys = self.keys.clone();
+        keys.extend(past.writes.iter().map(|write| write.key.clone()));
+        keys.remove("");
+        let reads = self.with_program(|program| program.final_operations(&Vec::from_iter(keys)))?;
+        Ok(reads
+            .into_iter()
+            .map(invocation_of)
+            .map(|read| (read.f, read.key, read.value))
+            .collect())
     }
 
     /// There are no further writes, because a user's writes need not be safe to repeat.
@@ -165,27 +199,25 @@ impl Workload for Own {
         Vec::new()
     }
 
-    fn check(&self, past: Past<'_>, recovered: &[Value], promise: Durability) -> Option<Violation> {
-        if promise == Durability::Opens || self.failure.get().is_some() {
-            return None;
+    fn check(&self, past: Past<'_>, recovered: &Observed, promise: Durability) -> Result<Option<Violation>> {
+        if promise == Durability::Opens {
+            return Ok(None);
         }
-        let violation = self.violation(past, recovered, promise);
-        violation
-            .map_err(|error| self.failure.set(format!("{error:#}")))
-            .ok()?
+        self.violation(past, recovered, promise)
     }
 
     /// Accepts any results, because two results of a user's workload may differ and still mean the same. The store only
     /// has to open again.
-    fn check_again(&self, _recovered: &[Value], _again: &[Value], _promise: Durability) -> Option<Violation> {
+    fn check_again(
+        &self,
+        _recovered: &Observed,
+        _again: &Observed,
+        _promise: Durability,
+    ) -> Option<Violation> {
         None
     }
 
     fn own_reads(&self) -> Option<Arc<[&'static str]>> {
         Some(self.workload.reads.clone())
-    }
-
-    fn require_success(&self) -> Result<()> {
-        self.failure.get().map_or(Ok(()), |error| bail!("{error}"))
     }
 }

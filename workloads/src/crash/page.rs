@@ -4,6 +4,7 @@ use std::fmt::Write;
 use std::ops::RangeInclusive;
 
 use super::cause::{Lost, LostFile, describe};
+use super::explore::Explored;
 use super::results::{FindingResult, Results};
 use super::timeline::Timeline;
 use crate::report::{Escaped, STYLE, document};
@@ -38,8 +39,15 @@ fn lines(timeline: &Timeline<'_>, point: usize) -> String {
     if let Some((node, call)) = point.checked_sub(1).map(|place| &timeline.calls[place]) {
         let _ = writeln!(text, "{point:>5}  n{}  {}", node + 1, describe(call));
     }
-    let writes = timeline.acknowledged.iter().zip(&timeline.recording.load.writes);
-    for (_, write) in writes.filter(|(at, _)| **at == point) {
+    if let Some(line) = timeline.printed(point) {
+        let _ = writeln!(text, "           printed: {line}");
+    }
+    let writes = timeline
+        .recording
+        .load
+        .writes
+        .get(timeline.acknowledgements(point));
+    for write in writes.unwrap_or_default() {
         let _ = writeln!(
             text,
             "           acknowledged: {}",
@@ -49,7 +57,7 @@ fn lines(timeline: &Timeline<'_>, point: usize) -> String {
     text
 }
 
-pub(super) fn html(results: &Results, timeline: &Timeline<'_>) -> String {
+pub(super) fn html(results: &Results, explored: &Explored, timeline: &Timeline<'_>) -> String {
     let mut body = format!(
         "<main>\n<p>Power failures of {}</p>\n<h1>{}</h1>\n",
         Escaped(&results.system),
@@ -63,7 +71,12 @@ pub(super) fn html(results: &Results, timeline: &Timeline<'_>) -> String {
     for note in &results.notes {
         let _ = writeln!(body, "<p>Note: {}.</p>", prose(note));
     }
-    for (number, finding) in (1..).zip(&results.findings) {
+    for ((number, finding), group) in (1..).zip(&results.findings).zip(&explored.findings) {
+        let recovery = group
+            .recovery
+            .as_ref()
+            .map(|(point, traces)| timeline.of_recovery(*point, traces));
+        let timeline = recovery.as_ref().unwrap_or(timeline);
         let _ = writeln!(body, "<section><h2>{number}. {}</h2>", prose(&finding.cause));
         let _ = writeln!(body, "<p>{}</p>", prose(&finding.facts().join(" ")));
         let shown = shown(timeline, finding);
@@ -197,7 +210,7 @@ fn drawing(timeline: &Timeline<'_>, finding: &FindingResult, shown: &[usize]) ->
         } else {
             format!("<circle class=\"{class}\" cx=\"{x}\" cy=\"{y}\" r=\"4\">{title}</circle>")
         };
-        if timeline.acknowledged.contains(&number) {
+        if timeline.is_acknowledged(number) {
             let _ = write!(
                 marks,
                 "<path class=\"ack\" d=\"M{} 8l5 10h-10z\"><title>acknowledged</title></path>",

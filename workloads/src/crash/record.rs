@@ -1,156 +1,285 @@
-//! Runs the load once, on disks that record every call.
+//! Runs a store's load once, on disks that record every call: its script, concurrent writes, and growth.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Result, anyhow, bail};
 use checker::history::Value;
-use nemesis::disk::{Image, Trace};
-use nemesis::lab::LabHandle;
+use nemesis::lab::internal::{CallKind, before_each_call, observe_maps};
+use tokio::sync::Notify;
 
-use super::store::{Store, Unusable};
-use super::workload::{Past, Step, Workload};
+use super::barrier::Barrier;
+use super::recording::{LIMIT, Load, Recording};
+use super::store::{CLIENTS, Store, Unusable};
+use super::workload::{Observed, Past, Step};
 use crate::generator::Invocation;
-use crate::system::{Durability, Outcome, SystemSpec};
+use crate::system::{Durability, Outcome};
 
-/// The most that one node may write during the load, in MiB. All of it is kept in memory.
-const LIMIT_MIB: u64 = 1024;
 /// How long a server gets to finish maintenance that it runs in the background.
 const BACKGROUND: Duration = Duration::from_millis(300);
+/// The number of times that all clients write at once.
+const BATCHES: usize = 6;
+/// How long a sync takes while several clients write, so that their requests arrive during it.
+const SLOW_SYNC: Duration = Duration::from_millis(5);
+/// Growth ends once the store has reorganised its files this often, but not before the first of [`GROWTH_WRITES`].
+const REORGANISATIONS: usize = 3;
+/// The fewest and the most writes of the growth, if there is time. The most exceed a segment of 64 MiB.
+const GROWTH_WRITES: (usize, usize) = (400, 12_000);
+/// Refused writes are noted until there are this many notes.
+const REFUSALS: usize = 5;
 
-/// What the load did.
-pub(super) struct Recording {
-    /// The calls of each node's disk.
-    pub(super) traces: Vec<Trace>,
-    /// Each node's files outside its data directory.
-    pub(super) dirs: Vec<Image>,
-    pub(super) load: Load,
+/// When a load ends.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Size {
+    Writes(usize),
+    /// When the store has reorganised its files, or after growing for this long.
+    GrowFor(Duration),
 }
 
-/// The client's side of a recording.
+/// Sees each call before it takes effect.
 #[derive(Default)]
-pub(super) struct Load {
-    /// The writes that were not refused, in order.
-    pub(super) writes: Vec<Invocation>,
-    /// When each was sent.
-    pub(super) sent: Vec<Instant>,
-    /// When each was acknowledged. The last may not have been.
-    pub(super) acknowledged: Vec<Instant>,
-    /// What each acknowledged write returned.
-    pub(super) results: Vec<Value>,
-    /// The longest that the store took to start and be read.
-    pub(super) startup: Duration,
-    /// Why it ended before its last step, if the store failed.
-    pub(super) failure: Option<String>,
-    /// What else was not tested.
-    pub(super) notes: Vec<String>,
+struct Monitor {
+    barrier: Barrier,
+    bytes: AtomicU64,
+    /// The number of calls that create, rename, remove or resize a file.
+    layout_calls: AtomicU64,
+    slows_syncs: AtomicBool,
+    sync_began: Notify,
 }
 
-/// Starts the store and performs the steps of `workload`. Call it on a thread of its own.
-pub(super) fn record(
-    mut store: Store<'_>,
-    system: &SystemSpec,
-    workload: &dyn Workload,
-    handle: &LabHandle,
-) -> Result<Recording> {
-    let within = system.ready_within();
-    let dirs = store.cluster.start_recording(handle, LIMIT_MIB << 20)?;
-    let started = Instant::now();
-    store.runtime.block_on(store.cluster.run_after_start(within))?;
-    let opened = store.set_up(within).and_then(|()| store.open(within));
-    let empty = opened.map_err(|Unusable { why, .. }| {
-        let is_alone = store.cluster.members.len() == 1 && system.is_clustered();
-        let advice = if is_alone {
-            "\nIt has one node; if it needs a cluster, add --nodes 3"
-        } else {
-            ""
-        };
-        anyhow!(
-            "the store does not start: {why}{advice}\n{}",
-            store.cluster.logs(10).trim_end()
-        )
-    })?;
-    let mut load = Load {
-        startup: started.elapsed(),
-        ..Load::default()
-    };
-    if let Some(violation) = workload.check(load.past(), &empty, Durability::Acknowledged) {
-        return Err(anyhow!(
-            "the store is not empty at its first start, so it may keep its files outside {{data}}: {}",
-            violation.text
-        ));
-    }
-    for step in workload.steps() {
-        if !load.perform(step, &mut store, system, workload)? {
-            break;
+impl Monitor {
+    fn before(&self, call: CallKind) {
+        match call {
+            CallKind::Write { bytes } => _ = self.bytes.fetch_add(bytes as u64, Relaxed),
+            CallKind::Layout => _ = self.layout_calls.fetch_add(1, Relaxed),
+            CallKind::Sync if self.slows_syncs.load(Relaxed) => {
+                self.sync_began.notify_waiters();
+                self.barrier.wait();
+                std::thread::sleep(SLOW_SYNC);
+            }
+            _ => {}
         }
+        self.barrier.wait();
+    }
+}
+
+struct Recorder<'a, 'b> {
+    store: &'a mut Store<'b>,
+    monitor: Arc<Monitor>,
+    load: Load,
+    /// How many more writes may be sent.
+    remaining: usize,
+}
+
+/// Starts the store and performs its load.
+pub(super) fn record(store: &mut Store<'_>, size: Size) -> Result<Recording> {
+    let dirs = store.cluster.start_recording(store.handle, LIMIT)?;
+    let monitor = Arc::new(Monitor::default());
+    let hook = monitor.clone();
+    before_each_call(store.cluster.lab()?, Arc::new(move |call| hook.before(call)));
+    let mut recorder = Recorder {
+        store,
+        monitor,
+        load: Load::default(),
+        remaining: if let Size::Writes(writes) = size {
+            writes
+        } else {
+            usize::MAX
+        },
+    };
+    recorder.create()?;
+    if recorder.follow_script()? {
+        recorder.write_concurrently()?;
+        recorder.grow(size)?;
+    }
+    let Recorder {
+        monitor, mut load, ..
+    } = recorder;
+    if !monitor.barrier.was_exact() {
+        let note = "a response just before a sync may have been missed, because the client or the machine was too busy";
+        load.notes.push(note.to_owned());
+    }
+    if load.batches.is_empty() {
+        load.notes
+            .push("not tested, because the load had one client: group commit".to_owned());
+    }
+    if load.acknowledged.is_empty() {
+        let failure = "the store acknowledged no write; check the system file with `workloads doctor`";
+        load.failure.get_or_insert(failure.to_owned());
     }
     store.cluster.kill()?;
-    let traces = store.cluster.take_traces();
-    ensure!(
-        traces.iter().all(Trace::is_complete),
-        "a node wrote more than {LIMIT_MIB} MiB during the load, which is the most that can be recorded; configure \
-         the store with smaller or sparse files"
-    );
-    Ok(Recording { traces, dirs, load })
+    Recording::new(store.cluster.take_traces(), dirs, load)
 }
 
-impl Load {
+impl Recorder<'_, '_> {
     fn past(&self) -> Past<'_> {
-        Past {
-            writes: &self.writes,
-            acknowledged: self.acknowledged.len(),
-            results: &self.results,
-        }
+        self.load
+            .past(self.load.writes.len(), self.load.acknowledged.len())
     }
 
-    /// Performs one step. Returns whether the load can continue.
-    fn perform(
-        &mut self,
-        step: Step,
-        store: &mut Store<'_>,
-        system: &SystemSpec,
-        workload: &dyn Workload,
-    ) -> Result<bool> {
-        if matches!(step, Step::Reopen | Step::Kill) && workload.own_reads().is_none() {
-            self.require_readable(store, system, workload)?;
+    fn read(&mut self) -> Result<Result<Observed, Unusable>> {
+        let reads = self.store.workload.reads(self.past())?;
+        Ok(self.store.open(&reads, self.store.system.ready_within()))
+    }
+
+    /// How `state` breaks `promise` after the writes so far, if it does.
+    fn objection(&self, state: &Observed, promise: Durability) -> Result<Option<String>> {
+        let violation = self.store.workload.check(self.past(), state, promise)?;
+        Ok(violation.map(|violation| violation.text))
+    }
+
+    fn create(&mut self) -> Result<()> {
+        let (store, started) = (&mut *self.store, Instant::now());
+        let (within, reads) = (
+            store.system.ready_within(),
+            store.workload.reads(Past::default())?,
+        );
+        store.runtime.block_on(store.cluster.run_after_start(within))?;
+        let opened = store.set_up(within).and_then(|()| store.open(&reads, within));
+        let empty = opened.map_err(|Unusable { why, .. }| {
+            let is_alone = store.cluster.members.len() == 1 && store.system.is_clustered();
+            let advice = if is_alone {
+                "\nIt has one node; if it needs a cluster, add --nodes 3"
+            } else {
+                ""
+            };
+            anyhow!(
+                "the store does not start: {why}{advice}\n{}",
+                store.cluster.logs(10).trim_end()
+            )
+        })?;
+        self.load.startup = started.elapsed();
+        if let Some(text) = self.objection(&empty, Durability::Acknowledged)? {
+            bail!(
+                "the store is not empty at its first start, so it may keep its files outside {{data}}: {text}"
+            );
         }
-        match step {
-            Step::Write(write) => self.write(write, store),
-            Step::Maintain => {
-                if let Outcome::Fail { error } | Outcome::Info { error } =
-                    store.write(&Invocation::new("maintain", "", Value::Nil))
-                {
-                    self.failure = Some(format!("`maintain` failed: {error}"));
-                } else if !system.is_embedded() {
-                    std::thread::sleep(BACKGROUND);
+        Ok(())
+    }
+
+    /// Returns whether the load can continue.
+    fn follow_script(&mut self) -> Result<bool> {
+        for step in self.store.workload.steps() {
+            self.monitor.barrier.find_carriers();
+            match step {
+                Step::Write(_) if self.remaining == 0 => {}
+                Step::Write(write) => self.write(write)?,
+                Step::Maintain => match self.store.write(&Invocation::new("maintain", "", Value::Nil)) {
+                    Outcome::Fail { error } | Outcome::Info { error } => {
+                        self.load.failure = Some(format!("`maintain` failed: {error}"));
+                    }
+                    _ if self.store.system.is_embedded() => {}
+                    _ => std::thread::sleep(BACKGROUND),
+                },
+                Step::Reopen | Step::Kill => {
+                    self.require_readable()?;
+                    if !self.restart(matches!(step, Step::Reopen))? {
+                        return Ok(false);
+                    }
                 }
             }
-            Step::Reopen => {
-                return store
-                    .cluster
-                    .shut_down()
-                    .and_then(|()| self.restart(store, system, workload));
-            }
-            Step::Kill => {
-                return store
-                    .cluster
-                    .kill()
-                    .and_then(|()| self.restart(store, system, workload));
+            if self.load.failure.is_some() {
+                return Ok(false);
             }
         }
-        Ok(self.failure.is_none())
+        Ok(true)
+    }
+
+    /// Lets several clients write at once, unless the store serves only one.
+    fn write_concurrently(&mut self) -> Result<()> {
+        let workload = self.store.workload;
+        let batches = (0..BATCHES.min(self.remaining / CLIENTS)).map_while(|number| {
+            let writes = (0..CLIENTS).map(|client| workload.independent_write(number * CLIENTS + client));
+            writes.collect::<Option<Vec<_>>>()
+        });
+        let batches = Vec::from_iter(batches);
+        if batches.is_empty() || self.store.system.is_embedded() {
+            return Ok(());
+        }
+        let Some(clients) = self.store.connect_clients()? else {
+            return Ok(());
+        };
+        let monitor = self.monitor.clone();
+        monitor.barrier.find_carriers();
+        monitor.slows_syncs.store(true, Relaxed);
+        for (number, writes) in batches.into_iter().enumerate() {
+            let (first, sent) = (self.load.writes.len(), Instant::now());
+            let send = || {
+                self.store
+                    .send_together(&clients, &writes, 1 + number % 2, &monitor.sync_began)
+            };
+            let mut responses = Vec::from_iter(monitor.barrier.during(send).into_iter().zip(writes));
+            responses.sort_by_key(|((outcome, at), _)| (!matches!(outcome, Outcome::Ok { .. }), *at));
+            for ((outcome, at), write) in responses {
+                self.complete(write, outcome, sent..at)?;
+            }
+            self.load.batches.push(first..self.load.writes.len());
+            if self.load.failure.is_some() {
+                break;
+            }
+        }
+        monitor.slows_syncs.store(false, Relaxed);
+        self.require_readable()
+    }
+
+    /// Writes until the load has its `size`. A write counts as a reorganisation if it brings more changes of names and
+    /// lengths than the write before it.
+    fn grow(&mut self, size: Size) -> Result<()> {
+        if self.load.failure.is_some() {
+            return Ok(());
+        }
+        let (workload, started) = (self.store.workload, Instant::now());
+        let (mut reorganisations, mut previous) = (0, u64::MAX);
+        for (number, write) in (0..self.remaining)
+            .map_while(|number| workload.growth(number))
+            .enumerate()
+        {
+            let has_grown = number >= GROWTH_WRITES.0 && reorganisations >= REORGANISATIONS;
+            let is_large = number >= GROWTH_WRITES.1 || self.monitor.bytes.load(Relaxed) > LIMIT / 4;
+            let is_done =
+                matches!(size, Size::GrowFor(time) if has_grown || is_large || started.elapsed() > time);
+            if is_done || self.load.failure.is_some() {
+                break;
+            }
+            if number == 0 || number.is_power_of_two() {
+                self.monitor.barrier.find_carriers();
+            }
+            self.write(write)?;
+            let calls = self.monitor.layout_calls.swap(0, Relaxed);
+            reorganisations += usize::from(calls > previous);
+            previous = calls;
+        }
+        std::thread::sleep(BACKGROUND);
+        let writes = self.load.acknowledged.len();
+        if matches!(size, Size::GrowFor(_)) {
+            let mut end = Instant::now();
+            // The store may simply be full. Its last states are left out, since they may have no room for further writes.
+            if let Some(failure) = self.load.failure.take() {
+                let sent = &self.load.sent;
+                end = sent[sent.partition_point(|sent| *sent < started).midpoint(writes)];
+                self.load.notes.push(format!(
+                    "the load stopped growing after {writes} writes, because {failure}"
+                ));
+            }
+            self.load.growth = Some(started..end);
+        }
+        if reorganisations == 0 {
+            self.load.notes.push(format!(
+                "the store was not seen to rotate, resize or compact a file as it grew to {writes} writes; if it does so \
+                 later, increase --writes or lower its thresholds"
+            ));
+        }
+        Ok(())
     }
 
     /// Reads the running store. If it fails before any crash, every later failure would be blamed on the wrong cause.
-    fn require_readable(
-        &self,
-        store: &mut Store<'_>,
-        system: &SystemSpec,
-        workload: &dyn Workload,
-    ) -> Result<()> {
-        let problem = match store.open(system.ready_within()) {
-            Ok(state) => (workload.check(self.past(), &state, Durability::Acknowledged))
-                .map(|violation| violation.text),
+    fn require_readable(&mut self) -> Result<()> {
+        if self.store.workload.own_reads().is_some() || self.load.failure.is_some() {
+            return Ok(());
+        }
+        let problem = match self.read()? {
+            Ok(state) => self.objection(&state, Durability::Acknowledged)?,
             Err(Unusable { why, .. }) => Some(why),
         };
         problem.map_or(Ok(()), |problem| {
@@ -161,66 +290,85 @@ impl Load {
         })
     }
 
-    fn write(&mut self, write: Invocation, store: &mut Store<'_>) {
-        let (sent, f) = (Instant::now(), write.f);
-        match store.write(&write) {
+    fn write(&mut self, write: Invocation) -> Result<()> {
+        let sent = Instant::now();
+        let (outcome, at) = self
+            .monitor
+            .barrier
+            .during(|| (self.store.write(&write), Instant::now()));
+        self.complete(write, outcome, sent..at)
+    }
+
+    fn complete(
+        &mut self,
+        write: Invocation,
+        outcome: Outcome,
+        time: std::ops::Range<Instant>,
+    ) -> Result<()> {
+        observe_maps(self.store.cluster.lab()?);
+        let (load, f) = (&mut self.load, write.f);
+        self.remaining -= 1;
+        match outcome {
             Outcome::Ok { value, .. } => {
-                self.acknowledged.push(Instant::now());
-                self.results.push(value.unwrap_or_default());
+                load.acknowledged.push(time.end);
+                load.results.push(value.unwrap_or_default());
             }
             Outcome::Info { error } => {
-                self.failure = Some(format!("the outcome of a `{f}` is unknown: {error}"));
+                load.failure = Some(format!("the outcome of a `{f}` is unknown: {error}"))
             }
-            Outcome::Fail { error } => {
-                return self.note(format!("the store refused a `{f}` of the load: {error}"));
-            }
-            Outcome::Mismatch { .. } => {
-                return self.note(format!("the store refused a `{f}` of the load: mismatch"));
+            refusal => {
+                let error = if let Outcome::Fail { error } = &refusal {
+                    error
+                } else {
+                    "mismatch"
+                };
+                let note = format!("the store refused a `{f}` of the load: {error}");
+                if load.notes.len() < REFUSALS && !load.notes.contains(&note) {
+                    load.notes.push(note);
+                }
+                return Ok(());
             }
         }
-        self.writes.push(write);
-        self.sent.push(sent);
+        load.writes.push(write);
+        load.sent.push(time.start);
+        Ok(())
     }
 
-    fn note(&mut self, note: String) {
-        if !self.notes.contains(&note) {
-            self.notes.push(note);
+    /// Stops the store and starts it again. Later writes can be checked only if it has kept all earlier ones.
+    fn restart(&mut self, is_graceful: bool) -> Result<bool> {
+        if is_graceful {
+            self.store.cluster.shut_down()?;
         }
-    }
-
-    /// Starts the store again. Later writes can be checked only if it has kept all earlier ones.
-    fn restart(
-        &mut self,
-        store: &mut Store<'_>,
-        system: &SystemSpec,
-        workload: &dyn Workload,
-    ) -> Result<bool> {
+        self.store.cluster.kill()?;
         let started = Instant::now();
-        store.cluster.start()?;
-        let state = match store.open(system.ready_within()) {
+        self.store.cluster.start()?;
+        let state = match self.read()? {
             Ok(state) => state,
             Err(Unusable { why, .. }) => {
-                self.failure = Some(format!("the store did not start again: {why}"));
+                self.load.failure = Some(format!("the store did not start again: {why}"));
                 return Ok(false);
             }
         };
-        self.startup = self.startup.max(started.elapsed());
-        let promise = system.defaults.durability;
-        if let Some(violation) = workload.check(self.past(), &state, promise) {
-            self.failure = Some(format!("after a restart, {}", violation.text));
-            return Ok(false);
+        self.load.startup = self.load.startup.max(started.elapsed());
+        let (workload, promise) = (self.store.workload, self.store.system.defaults.durability);
+        if self.objection(&state, Durability::Acknowledged)?.is_none() {
+            self.load.restarts.push(started);
+            return Ok(true);
         }
-        if promise == Durability::Prefix
+        if let Some(text) = self.objection(&state, promise)? {
+            self.load.failure = Some(format!("after a restart, {text}"));
+        } else if self.load.restarts.is_empty()
             && workload
-                .check(self.past(), &state, Durability::Acknowledged)
-                .is_some()
+                .check(Past::default(), &state, Durability::Acknowledged)?
+                .is_none()
         {
-            self.note(format!(
-                "the load ended after {} writes, because a restart lost some of them",
-                self.writes.len()
+            self.load.failure = Some("the store kept no write in {data}, even after a shutdown".to_owned());
+        } else {
+            let writes = self.load.writes.len();
+            (self.load.notes).push(format!(
+                "the load ended after {writes} writes, because a restart lost some of them"
             ));
-            return Ok(false);
         }
-        Ok(true)
+        Ok(false)
     }
 }

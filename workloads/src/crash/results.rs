@@ -1,19 +1,22 @@
 //! The verdict of an exploration: `crash.json`, and the text for the terminal.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering::Relaxed;
 
 use nemesis::disk::{Rules, Trace};
 use serde::Serialize;
 
-use super::cause::LostFile;
-use super::explore::{Explored, Finding};
+use super::cause::{LostFile, pattern};
+use super::explore::{Explored, FailureGroup, Plan};
+use super::points::kind;
 use super::rounds::COUNTLESS;
-use super::timeline::Timeline;
+use super::subject::Subject;
 use super::workload::Symptom;
+use crate::finding::{Signature, unseen};
 use crate::report::count;
-use crate::system::{Durability, SystemSpec, quoted};
+use crate::system::{Durability, quoted};
 
 /// A pass needs this many distinct states, unless every state was checked.
 const FEWEST_STATES: usize = 20;
@@ -30,9 +33,14 @@ pub(super) enum Verdict {
 #[derive(Debug, Serialize)]
 pub(super) struct Results {
     ordeal: u32,
-    pub(super) verdict: Verdict,
+    verdict: Verdict,
+    /// That of the verdict, unless all findings are known.
+    #[serde(skip)]
+    pub(super) exit_code: u8,
+    arguments: Vec<String>,
     pub(super) headline: String,
     pub(super) system: String,
+    versions: BTreeMap<&'static str, String>,
     nodes: usize,
     seed: u64,
     durability: Durability,
@@ -41,6 +49,11 @@ pub(super) struct Results {
     writes: usize,
     points: usize,
     points_checked: usize,
+    points_skipped: usize,
+    kinds: usize,
+    kinds_unchecked: Vec<String>,
+    recoveries: usize,
+    recovery_states_checked: u64,
     states_checked: u64,
     states_left: u64,
     images_opened: usize,
@@ -54,6 +67,10 @@ pub(super) struct FindingResult {
     pub(super) cause: String,
     pub(super) effect: String,
     symptoms: BTreeSet<Symptom>,
+    signature: Signature,
+    known: Option<String>,
+    /// The call of an earlier power failure. If there is one, the other numbers count the calls of the recovery from it.
+    first_failure: Option<usize>,
     pub(super) files: Vec<LostFile>,
     /// The power fails after this call.
     pub(super) call: usize,
@@ -67,12 +84,11 @@ pub(super) struct FindingResult {
 
 /// The circumstances of an exploration, which its results report along with the findings.
 pub(super) struct Context<'a> {
-    pub(super) system: &'a SystemSpec,
-    pub(super) timeline: &'a Timeline<'a>,
+    pub(super) plan: Plan<'a>,
     pub(super) dir: &'a Path,
-    pub(super) seed: u64,
-    pub(super) seconds: f64,
-    pub(super) is_interrupted: bool,
+    pub(super) arguments: Vec<String>,
+    pub(super) calls: usize,
+    pub(super) subject: &'a dyn Subject,
 }
 
 /// The folder of the finding at `place`.
@@ -82,33 +98,46 @@ pub(super) fn folder_of(dir: &Path, place: usize) -> PathBuf {
 
 impl Results {
     pub(super) fn new(context: &Context<'_>, explored: &Explored) -> Self {
-        let Context { system, timeline, .. } = context;
-        let (load, durability) = (&timeline.recording.load, system.defaults.durability);
-        let (verdict, headline) = match (explored.findings.len(), doubt(context, explored)) {
-            (0, None) => (
+        let Plan {
+            profile,
+            timeline,
+            points,
+            ..
+        } = context.plan;
+        let (promise, known) = (&profile.promise, &profile.known_bugs);
+        let unchecked = points
+            .representatives
+            .iter()
+            .filter(|point| !explored.points.contains(point));
+        let kinds_unchecked = Vec::from_iter(unchecked.map(|point| kind(timeline, *point)));
+        let (rest, reason) = match doubt(context, explored, &kinds_unchecked) {
+            None => (
                 Verdict::Valid,
-                format!(
-                    "valid: in every state that was checked, the store {}",
-                    durability.promise()
-                ),
+                format!("valid: in every state that was checked, {promise}"),
             ),
-            (0, Some(doubt)) => (Verdict::Unknown, format!("unknown: {doubt}")),
-            (1, _) => (
+            Some(doubt) => (Verdict::Unknown, format!("unknown: {doubt}")),
+        };
+        let (verdict, headline) = match explored.findings.len() {
+            0 => (rest, reason.clone()),
+            1 => (
                 Verdict::Invalid,
-                format!(
-                    "invalid: 1 finding against the promise that the store {}",
-                    durability.promise()
-                ),
+                format!("invalid: 1 finding against the promise that {promise}"),
             ),
-            (count, _) => (
+            count => (
                 Verdict::Invalid,
-                format!(
-                    "invalid: {count} findings against the promise that the store {}",
-                    durability.promise()
-                ),
+                format!("invalid: {count} findings against the promise that {promise}"),
             ),
         };
-        let finding = |(place, finding): (usize, &Finding)| FindingResult {
+        let identities = Vec::from_iter(explored.findings.iter().map(|group| group.finding(known)));
+        let has_new = identities.iter().any(|finding| finding.known.is_none());
+        let mut notes = [notes(context.plan, explored, verdict), unseen(known, &identities)].concat();
+        if !has_new && (verdict, rest) == (Verdict::Invalid, Verdict::Unknown) {
+            notes.push(format!("apart from the known bugs, the result is {reason}"));
+        }
+        let finding = |(place, finding): (usize, &FailureGroup)| FindingResult {
+            signature: identities[place].signature.clone(),
+            known: identities[place].known.clone(),
+            first_failure: finding.recovery.as_ref().map(|(point, _)| *point),
             cause: finding.cause.sentence.clone(),
             effect: finding.violation.text.clone(),
             symptoms: finding.symptoms.clone(),
@@ -125,25 +154,35 @@ impl Results {
             ordeal: 1,
             verdict,
             headline,
-            system: system.name.clone(),
+            exit_code: if has_new { verdict } else { rest } as u8,
+            arguments: context.arguments.clone(),
+            system: profile.name.clone(),
+            versions: (context.subject.versions().into_iter())
+                .chain([("ordeal", env!("CARGO_PKG_VERSION").to_owned())])
+                .collect(),
             nodes: timeline.nodes(),
-            seed: context.seed,
-            durability,
-            disk: system.defaults.disk,
-            calls: timeline.calls.len(),
-            writes: load.acknowledged.len(),
-            points: explored.points.1,
-            points_checked: explored.points.0,
+            seed: context.plan.seed,
+            durability: profile.durability,
+            disk: profile.disk,
+            calls: context.calls,
+            writes: timeline.recording.load.results.len(),
+            points: points.order.len(),
+            points_checked: explored.points.len(),
+            points_skipped: points.skipped,
+            kinds: points.representatives.len(),
+            kinds_unchecked,
+            recoveries: explored.recoveries.0,
+            recovery_states_checked: explored.recoveries.1,
             states_checked: explored.checked,
             states_left: if explored.total == COUNTLESS {
                 COUNTLESS
             } else {
                 explored.total - explored.checked
             },
-            images_opened: explored.opened,
-            seconds: context.seconds,
+            images_opened: context.subject.distinct_states(),
+            seconds: context.plan.started.elapsed().as_secs_f64(),
             findings: explored.findings.iter().enumerate().map(finding).collect(),
-            notes: notes(context, explored, verdict),
+            notes,
         }
     }
 
@@ -154,15 +193,26 @@ impl Results {
             COUNTLESS => "more than 10^18 are left".to_owned(),
             left => format!("{} are left", count(left)),
         };
-        format!(
-            "Checked {} states ({} distinct) at {} of {} crash points in {:.1} s; {left}.",
+        let mut text = format!(
+            "Checked {} states ({} distinct) at {} of {} crash points ({} of {} kinds) in {:.1} s; {left}.",
             count(self.states_checked),
             // Reductions open further images.
             count(self.states_checked.min(self.images_opened as u64)),
             count(self.points_checked as u64),
             count(self.points as u64),
+            self.kinds - self.kinds_unchecked.len(),
+            self.kinds,
             self.seconds
-        )
+        );
+        if self.recoveries > 0 {
+            let states = count(self.recovery_states_checked);
+            let _ = write!(
+                text,
+                " Checked {states} more during {} recoveries.",
+                self.recoveries
+            );
+        }
+        text
     }
 
     pub(super) fn text(&self) -> String {
@@ -173,6 +223,8 @@ impl Results {
                 let _ = writeln!(text, "   {line}");
             }
             let _ = writeln!(text, "   reproduce with: {}", finding.command());
+            let folder = finding.folder.to_string_lossy();
+            let _ = writeln!(text, "   check a fix with: workloads replay {}", quoted(&folder));
         }
         let _ = writeln!(text, "\n{}", self.coverage());
         self.notes
@@ -186,6 +238,8 @@ impl FindingResult {
     pub(super) fn facts(&self) -> Vec<String> {
         let fault = if self.kill_is_enough {
             "a kill"
+        } else if self.first_failure.is_some() {
+            "a second power failure, in the recovery"
         } else {
             "a power failure"
         };
@@ -219,6 +273,8 @@ impl FindingResult {
             "Failing states with this cause: {} ({symptoms}).",
             count(self.states)
         ));
+        facts.push(format!("Signature: `{}`.", self.signature));
+        facts.extend(self.known.iter().map(|reason| format!("Known bug: {reason}")));
         facts
     }
 
@@ -231,17 +287,23 @@ impl FindingResult {
 }
 
 /// Why the absence of findings is not a pass.
-fn doubt(context: &Context<'_>, explored: &Explored) -> Option<String> {
-    let (load, opened) = (&context.timeline.recording.load, explored.opened);
+fn doubt(context: &Context<'_>, explored: &Explored, unchecked: &[String]) -> Option<String> {
+    let (load, opened) = (
+        &context.plan.timeline.recording.load,
+        context.subject.distinct_states(),
+    );
     let mut unconfirmed = explored.unconfirmed.iter();
     Some(if let Some(failure) = &load.failure {
         format!("the load ended early: {failure}")
-    } else if load.acknowledged.is_empty() {
-        "the store acknowledged no write; check the system file with `workloads doctor`".to_owned()
     } else if let Some(violation) = unconfirmed.find(|violation| violation.symptom != Symptom::DoesNotOpen) {
         format!("once, but not again on the same state, {}", violation.text)
-    } else if context.is_interrupted {
+    } else if context.plan.interrupted.load(Relaxed) {
         "the exploration was interrupted".to_owned()
+    } else if let [first, ..] = unchecked {
+        let (left, all) = (unchecked.len(), context.plan.points.representatives.len());
+        format!(
+            "{left} of {all} kinds of crash point were not checked, such as after {first}; increase --budget"
+        )
     } else if opened < FEWEST_STATES && explored.checked < explored.total {
         format!("only {opened} distinct states were checked; increase --budget")
     } else {
@@ -249,8 +311,8 @@ fn doubt(context: &Context<'_>, explored: &Explored) -> Option<String> {
     })
 }
 
-fn notes(context: &Context<'_>, explored: &Explored, verdict: Verdict) -> Vec<String> {
-    let (system, recording) = (context.system, context.timeline.recording);
+fn notes(plan: Plan<'_>, explored: &Explored, verdict: Verdict) -> Vec<String> {
+    let (profile, recording) = (plan.profile, plan.timeline.recording);
     let unmodelled = BTreeSet::from_iter(recording.traces.iter().flat_map(Trace::unmodelled));
     let mut notes: Vec<String> = unmodelled
         .into_iter()
@@ -263,19 +325,23 @@ fn notes(context: &Context<'_>, explored: &Explored, verdict: Verdict) -> Vec<St
         .as_ref()
         .filter(|_| verdict == Verdict::Invalid);
     notes.extend(failure.map(|failure| format!("the load ended early: {failure}")));
-    let missing = Vec::from_iter(
-        ["txn", "maintain"]
-            .into_iter()
-            .filter(|f| !system.operation.contains_key(*f)),
+    let mapped = plan.timeline.calls.iter().filter(|(_, call)| call.is_mapped);
+    let mapped = BTreeSet::from_iter(mapped.map(|(_, call)| pattern(&call.path)));
+    notes.extend(
+        mapped
+            .iter()
+            .map(|path| format!("not tested: the order of changes within the memory map of `{path}`")),
     );
-    if !missing.is_empty() {
+    if explored.recoveries.0 == 0 && !recording.load.writes.is_empty() && verdict == Verdict::Valid {
+        notes.push("not tested: a power failure during a recovery; increase --budget".to_owned());
+    }
+    if plan.points.skipped > 0 {
         notes.push(format!(
-            "not tested, because the system file lacks the operation: {}",
-            missing.join(", ")
+            "{} further crash points repeat earlier calls and were skipped; with --writes, none is",
+            count(plan.points.skipped as u64)
         ));
     }
-    let excluded = system
-        .scope
+    let excluded = profile
         .except
         .iter()
         .filter(|fault| ["power-failure", "torn-write"].contains(&fault.as_str()));
@@ -287,7 +353,7 @@ fn notes(context: &Context<'_>, explored: &Explored, verdict: Verdict) -> Vec<St
             first.text
         ));
     }
-    if system.defaults.disk == Rules::Posix {
+    if profile.disk == Rules::Posix {
         notes.push("the POSIX rules allow states that ext4 and xfs do not leave".to_owned());
     }
     notes

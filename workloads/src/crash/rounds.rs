@@ -1,13 +1,8 @@
-//! The order in which the points, and the states of each, are checked. Each state belongs to exactly one round.
+//! The order in which the states of a point are checked. Each state belongs to exactly one round.
 
-use std::collections::HashMap;
+use std::mem::discriminant;
 
-use rand::SeedableRng;
-use rand::rngs::ChaCha8Rng;
-use rand::seq::SliceRandom;
-
-use super::cause::{PAGE, pattern};
-use super::timeline::{Loss, Timeline};
+use super::timeline::Loss;
 
 /// How many states with several losses are sampled at every point, before the remaining ones at any point.
 const SAMPLE: u64 = 8;
@@ -25,7 +20,7 @@ pub(super) enum Round {
     Extremes,
     /// One file loses all of its unsynced data, or the journal its end.
     Whole,
-    /// One file is torn near its start, its middle or its end.
+    /// One file is torn in each possible way, at its start, its middle or its end.
     SomeTears,
     /// The remaining states with one loss.
     OtherSingles,
@@ -54,9 +49,14 @@ impl Round {
             Self::Whole | Self::SomeTears | Self::OtherSingles => {
                 let singles = choices.iter().enumerate().flat_map(move |(number, list)| {
                     let is_first = number == 0 || number + FIRST_FILES >= choices.len();
-                    let places =
-                        (0..list.len()).filter(move |place| round_of(list, *place, is_first) == self);
-                    places.map(|place| vec![list[place]])
+                    let groups = list.chunk_by(|one, other| {
+                        discriminant(&one.deviation) == discriminant(&other.deviation)
+                    });
+                    groups.flat_map(move |group| {
+                        let places =
+                            (0..group.len()).filter(move |place| round_of(group, *place, is_first) == self);
+                        places.map(|place| vec![group[place]])
+                    })
                 });
                 return Box::new(singles.filter(move |state| *state != everything));
             }
@@ -71,44 +71,12 @@ impl Round {
     }
 }
 
-/// The points from `first` on, in an order that alternates between situations, so that even a short budget reaches the
-/// rare ones.
-///
-/// Two points are in the same situation if they have the same kinds of call before and after them, and agree on whether
-/// a write is acknowledged there and whether a file can tear. A situation in which a write is acknowledged, or the next
-/// call is a sync, comes up three times as often as the others.
-pub(super) fn points(timeline: &Timeline<'_>, first: usize, seed: u64) -> Vec<usize> {
-    let call = |number: usize| timeline.calls.get(number.checked_sub(1)?).map(|(_, call)| call);
-    let all = first..=timeline.calls.len();
-    let mut points: Vec<usize> = all.filter(|point| !timeline.is_within_a_write(*point)).collect();
-    points.shuffle(&mut ChaCha8Rng::seed_from_u64(seed));
-    let mut met: HashMap<_, usize> = HashMap::new();
-    points.sort_by_cached_key(|point| {
-        let around =
-            [*point, point + 1].map(|number| call(number).map(|call| (call.verb, pattern(&call.path))));
-        let is_acknowledged = timeline.acknowledged.contains(point);
-        let latest = (point.saturating_sub(1)..=*point).filter_map(call);
-        let can_tear = latest
-            .filter(|call| call.bytes > 0)
-            .map(|call| call.bytes.div_ceil(PAGE))
-            .sum::<usize>()
-            > 1;
-        let count = met.entry((around, is_acknowledged, can_tear)).or_default();
-        *count += 1;
-        let is_decisive = is_acknowledged || call(point + 1).is_some_and(|next| next.is_sync);
-        (
-            *count * if is_decisive { 1 } else { 3 },
-            timeline.past(*point).acknowledged == 0,
-            !can_tear,
-        )
-    });
-    points
-}
-
 /// The round of the state whose only loss is `list[place]`. `is_first` is whether the first pass covers `list`.
 fn round_of(list: &[Loss], place: usize, is_first: bool) -> Round {
     let last = list.len() - 1;
-    if !is_first || ![0, 1, last / 4, last / 2, last / 2 + 1, last].contains(&place) {
+    let is_sampled = [0, last / 2, last].contains(&place)
+        || !list[place].is_torn() && [1, last / 4, last / 2 + 1].contains(&place);
+    if !is_first || !is_sampled {
         Round::OtherSingles
     } else if list[place].is_torn() {
         Round::SomeTears

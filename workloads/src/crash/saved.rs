@@ -1,5 +1,6 @@
 //! The folder of a finding: the state of each node's disk, and what is needed to check it again.
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
@@ -8,32 +9,64 @@ use nemesis::disk::Image;
 use nemesis::{NodeId, Span};
 use serde::{Deserialize, Serialize};
 
-use super::explore::Finding;
+use super::command::{self, Commands};
+use super::explore::FailureGroup;
+use super::page;
+use super::recording::CrashState;
+use super::subject::{Attempt, Tester};
+use super::timeline::Timeline;
+use super::workload::{Past, Violation};
 use crate::generator::Invocation;
 use crate::record::folder::write_whole;
 
 const FILE: &str = "finding.json";
+/// The file with what a command had printed.
+const OUTPUT: &str = "stdin";
 /// The version of the folder's format.
 const FORMAT: u32 = 1;
 /// The folders, below a node's, of its data and of its other files.
 const PARTS: [&str; 2] = ["data", "files"];
 
-/// The contents of `finding.json`.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Saved {
-    ordeal: u32,
+/// What was tested.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Source {
     /// The value of `--system`, with an absolute path.
     pub(super) system: String,
     pub(super) bug: Option<String>,
     pub(super) nodes: usize,
-    pub(super) cause: String,
-    /// How long a healthy start took.
-    pub(super) startup: Span,
-    writes: Vec<SavedWrite>,
-    pub(super) acknowledged: usize,
     /// The user's own workload, if that was the load.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) workload: Option<SavedWorkload>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) commands: Option<Commands>,
+}
+
+impl From<Commands> for Source {
+    fn from(commands: Commands) -> Self {
+        Self {
+            system: command::NAME.to_owned(),
+            bug: None,
+            nodes: 1,
+            workload: None,
+            commands: Some(commands),
+        }
+    }
+}
+
+/// The contents of `finding.json`.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Saved {
+    ordeal: u32,
+    #[serde(flatten)]
+    pub(super) source: Source,
+    pub(super) cause: String,
+    /// How long a healthy start took.
+    startup: Span,
+    writes: Vec<SavedWrite>,
+    acknowledged: usize,
+    /// The ranges of `writes` that were concurrent.
+    #[serde(default)]
+    batches: Vec<Range<usize>>,
     /// What the acknowledged writes returned.
     #[serde(default)]
     results: Vec<serde_json::Value>,
@@ -56,12 +89,15 @@ impl Saved {
     /// Writes the folder of `finding`.
     pub(super) fn write(
         folder: &Path,
-        finding: &Finding,
-        timeline: &super::timeline::Timeline<'_>,
-        system: &str,
-        bug: Option<&str>,
-        workload: Option<SavedWorkload>,
+        finding: &FailureGroup,
+        timeline: &Timeline<'_>,
+        source: &Source,
     ) -> Result<()> {
+        let recovery = finding
+            .recovery
+            .as_ref()
+            .map(|(point, traces)| timeline.of_recovery(*point, traces));
+        let timeline = recovery.as_ref().unwrap_or(timeline);
         let (past, recording) = (timeline.past(finding.cause.point), timeline.recording);
         let write = |write: &Invocation| SavedWrite {
             f: write.f.to_owned(),
@@ -70,14 +106,12 @@ impl Saved {
         };
         let saved = Self {
             ordeal: FORMAT,
-            system: system.to_owned(),
-            bug: bug.map(str::to_owned),
-            nodes: timeline.nodes(),
+            source: source.clone(),
             cause: finding.cause.sentence.clone(),
             startup: Span::from_millis(recording.load.startup.as_millis() as u64),
             writes: past.writes.iter().map(write).collect(),
-            acknowledged: past.acknowledged,
-            workload,
+            acknowledged: past.acknowledged.min(past.writes.len()),
+            batches: past.batches.to_vec(),
             results: past
                 .results
                 .iter()
@@ -92,6 +126,12 @@ impl Saved {
                     .save(&path)
                     .with_context(|| format!("cannot write {}", path.display()))?;
             }
+        }
+        if source.commands.is_some() {
+            write_whole(&folder.join(OUTPUT), &past.output.concat())?;
+        }
+        if recovery.is_some() {
+            write_whole(&folder.join("calls.txt"), page::calls(timeline).as_bytes())?;
         }
         write_whole(&folder.join("store.log"), finding.log.as_bytes())?;
         write_whole(&folder.join(FILE), &serde_json::to_vec_pretty(&saved)?)
@@ -113,39 +153,54 @@ impl Saved {
             path.display()
         );
         ensure!(
-            saved.acknowledged <= saved.writes.len() && saved.nodes > 0,
+            saved.acknowledged <= saved.writes.len()
+                && saved.source.nodes > 0
+                && saved
+                    .batches
+                    .iter()
+                    .all(|batch| saved.writes.get(batch.clone()).is_some()),
             "{} is damaged",
             path.display()
         );
         Ok(saved)
     }
 
-    pub(super) fn writes(&self) -> Vec<Invocation> {
-        let write = |write: &SavedWrite| {
-            Invocation::new(
-                write.f.clone().leak(),
-                &write.key,
-                Value::from(write.value.clone()),
-            )
-        };
-        self.writes.iter().map(write).collect()
-    }
-
-    pub(super) fn results(&self) -> Vec<Value> {
-        self.results.iter().cloned().map(Value::from).collect()
-    }
-
-    /// The nodes' data, and their other files.
-    pub(super) fn images(&self, folder: &Path) -> Result<[Vec<Image>; 2]> {
-        let load = |path: PathBuf| {
-            Image::load(&path, &[]).with_context(|| format!("cannot read {}", path.display()))
-        };
-        let [data, files] = PARTS.map(|part| {
-            (0..self.nodes)
-                .map(|place| load(part_of(folder, place, part)))
-                .collect::<Result<_>>()
+    /// Tests the state in `folder` again.
+    pub(super) fn test(&self, folder: &Path, tester: &mut dyn Tester) -> Result<Option<Violation>> {
+        let unreadable = |path: &Path| format!("cannot read {}", path.display());
+        let [data, dirs] = PARTS.map(|part| -> Result<Vec<Image>> {
+            let paths = (0..self.source.nodes).map(|place| part_of(folder, place, part));
+            paths
+                .map(|path| Image::load(&path, &[]).with_context(|| unreadable(&path)))
+                .collect()
         });
-        Ok([data?, files?])
+        let path = folder.join(OUTPUT);
+        let (dirs, output) = match self.source.commands {
+            Some(_) => (
+                Vec::new(),
+                std::fs::read(&path).with_context(|| unreadable(&path))?,
+            ),
+            None => (dirs?, Vec::new()),
+        };
+        let write = |write: &SavedWrite| {
+            Invocation::new(write.f.clone().leak(), &write.key, write.value.clone().into())
+        };
+        let past = Past {
+            writes: &Vec::from_iter(self.writes.iter().map(write)),
+            acknowledged: self.acknowledged,
+            results: &Vec::from_iter(self.results.iter().cloned().map(Value::from)),
+            batches: &self.batches,
+            output: &[output],
+        };
+        tester.test(
+            &CrashState {
+                data: data?,
+                dirs: &dirs,
+                past,
+                startup: self.startup.0,
+            },
+            Attempt::Fresh,
+        )
     }
 }
 

@@ -4,10 +4,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use checker::history::Value;
-use nemesis::disk::Image;
+use nemesis::disk::Trace;
+use nemesis::lab::LabHandle;
 use tokio::runtime::Runtime;
+use tokio::sync::Notify;
 
-use super::workload::{Past, Symptom, Violation, Workload};
+use super::recording::{CrashState, LIMIT};
+use super::subject::with_quote;
+use super::workload::{Observed, Past, Read, Symptom, Violation, Workload};
+use crate::client::Client;
 use crate::client::embedded::{NOT_RUNNING, RESET};
 use crate::cluster::Restartable;
 use crate::generator::Invocation;
@@ -15,6 +20,11 @@ use crate::system::{Clients, Durability, Outcome, SystemSpec};
 
 /// The shortest and the longest pause between two attempts.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(50));
+
+/// The number of clients that write concurrently.
+pub(super) const CLIENTS: usize = 4;
+/// The longest that a client waits for its cue. The store may never sync.
+const CUE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Why a store could not be used.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -28,9 +38,9 @@ pub(super) struct Unusable {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Recovery {
     /// The results of the reads after the first start.
-    pub(super) first: Result<Vec<Value>, Unusable>,
+    pub(super) first: Result<Observed, Unusable>,
     /// The results of the reads after further writes, a kill and another start.
-    pub(super) again: Result<Vec<Value>, Unusable>,
+    pub(super) again: Result<Observed, Unusable>,
 }
 
 impl Recovery {
@@ -43,7 +53,7 @@ impl Recovery {
         workload: &dyn Workload,
         past: Past<'_>,
         promise: Durability,
-    ) -> Option<Violation> {
+    ) -> Result<Option<Violation>> {
         let unusable = |what: &str, unusable: &Unusable| Violation {
             symptom: Symptom::DoesNotOpen,
             is_delayed: self.first.is_ok(),
@@ -51,34 +61,34 @@ impl Recovery {
         };
         let first = match &self.first {
             Ok(first) => first,
-            Err(why) => return Some(unusable("does not open", why)),
+            Err(why) => return Ok(Some(unusable("does not open", why))),
         };
-        workload
-            .check(past, first, promise)
-            .or_else(|| match &self.again {
-                Err(why) => Some(unusable(
-                    "opens, but not for further writes, a kill and another start",
-                    why,
-                )),
-                Ok(again) => workload
-                    .check_again(first, again, promise)
-                    .map(|violation| Violation {
-                        text: format!(
-                            "the store recovers, but after further writes and a kill, {}",
-                            violation.text
-                        ),
-                        is_delayed: true,
-                        ..violation
-                    }),
-            })
+        let violation = workload.check(past, first, promise)?;
+        Ok(violation.or_else(|| match &self.again {
+            Err(why) => Some(unusable(
+                "opens, but not for further writes, a kill and another start",
+                why,
+            )),
+            Ok(again) => workload
+                .check_again(first, again, promise)
+                .map(|violation| Violation {
+                    text: format!(
+                        "the store recovers, but after further writes and a kill, {}",
+                        violation.text
+                    ),
+                    is_delayed: true,
+                    ..violation
+                }),
+        }))
     }
 }
 
 /// One thread's copy of the system under test.
 pub(super) struct Store<'a> {
     pub(super) cluster: Restartable,
-    system: &'a SystemSpec,
-    workload: &'a dyn Workload,
+    pub(super) handle: &'a LabHandle,
+    pub(super) system: &'a SystemSpec,
+    pub(super) workload: &'a dyn Workload,
     pub(super) runtime: Runtime,
     /// The member that gets the next request.
     place: usize,
@@ -107,6 +117,7 @@ enum Request<'a> {
 impl<'a> Store<'a> {
     pub(super) fn new(
         cluster: Restartable,
+        handle: &'a LabHandle,
         system: &'a SystemSpec,
         workload: &'a dyn Workload,
     ) -> Result<Self> {
@@ -115,6 +126,7 @@ impl<'a> Store<'a> {
             .build()?;
         Ok(Self {
             cluster,
+            handle,
             system,
             workload,
             runtime,
@@ -123,21 +135,22 @@ impl<'a> Store<'a> {
         })
     }
 
-    /// Starts the store on `data` and reads it; then writes, kills it, starts it and reads it again. Each start may take
-    /// `limit`. `dirs` are the nodes' other files.
+    /// Starts the store on `state` and reads it; then writes, kills it, starts it and reads it again. Each start may take
+    /// `limit`.
     pub(super) fn recover(
         &mut self,
-        dirs: &[Image],
-        data: &[Image],
+        state: &CrashState<'_>,
+        reads: &[Read],
         limit: Duration,
         start: Start,
     ) -> Result<Recovery> {
         if self.is_parked && start == Start::Forked {
-            self.cluster.replace_data(data)?;
+            self.cluster.replace_data(&state.data)?;
         } else {
-            self.cluster.start_on(dirs, data, start == Start::Forked)?;
+            self.cluster
+                .start_on(self.handle, state.dirs, &state.data, start == Start::Forked, None)?;
         }
-        let first = self.open(limit);
+        let first = self.open(reads, limit);
         let deadline = Instant::now() + limit;
         let writes = self.workload.further_writes();
         let written = first.clone().and_then(|_| {
@@ -147,11 +160,25 @@ impl<'a> Store<'a> {
         });
         self.kill(start, written.as_ref().err(), limit)?;
         let again = match written {
-            Ok(()) => self.cluster.start().map(|()| self.open(limit))?,
+            Ok(()) => self.cluster.start().map(|()| self.open(reads, limit))?,
             Err(unusable) => Err(unusable),
         };
         self.kill(start, again.as_ref().err(), limit)?;
         Ok(Recovery { first, again })
+    }
+
+    /// Starts the store on `state` and returns its calls until it has been read. `None` if it does not open.
+    pub(super) fn record_recovery(&mut self, state: &CrashState<'_>) -> Result<Option<Vec<Trace>>> {
+        let reads = self.workload.reads(state.past)?;
+        self.is_parked = false;
+        self.cluster.discard_lab()?;
+        self.cluster
+            .start_on(self.handle, state.dirs, &state.data, false, Some(LIMIT))?;
+        let has_opened = self.open(&reads, state.generous_limit()).is_ok();
+        self.cluster.kill()?;
+        let traces = self.cluster.take_traces();
+        self.cluster.discard_lab()?;
+        Ok((has_opened && traces.iter().all(Trace::is_complete)).then_some(traces))
     }
 
     /// Kills the store, but keeps a fork server that still responds.
@@ -177,7 +204,7 @@ impl<'a> Store<'a> {
     }
 
     /// Waits until the store serves, and reads it.
-    pub(super) fn open(&mut self, limit: Duration) -> Result<Vec<Value>, Unusable> {
+    pub(super) fn open(&mut self, reads: &[Read], limit: Duration) -> Result<Observed, Unusable> {
         let deadline = Instant::now() + limit;
         self.await_ready(deadline)?;
         if self.cluster.members.len() > 1 && self.workload.own_reads().is_none() {
@@ -187,11 +214,14 @@ impl<'a> Store<'a> {
                 deadline,
             )?;
         }
-        let reads = self.workload.reads();
-        reads
-            .iter()
-            .map(|read| self.send(Request::Idempotent(read), deadline))
-            .collect()
+        let observe = |read: &Read| {
+            let operation = Invocation::new(read.0, &read.1, read.2.clone());
+            Ok((
+                read.clone(),
+                self.send(Request::Idempotent(&operation), deadline)?,
+            ))
+        };
+        reads.iter().map(observe).collect()
     }
 
     fn await_ready(&mut self, deadline: Instant) -> Result<(), Unusable> {
@@ -219,6 +249,46 @@ impl<'a> Store<'a> {
         }
     }
 
+    /// [`CLIENTS`] further clients, each with its own connection. `None` if the store does not serve them all at once.
+    pub(super) fn connect_clients(&self) -> Result<Option<Vec<Client>>> {
+        let clients = (1..=CLIENTS).map(|number| self.cluster.client.of_worker(number).afresh());
+        let clients = clients.collect::<Result<Vec<_>, _>>()?;
+        let reads = vec![Invocation::new("get", "probe", Value::Nil); CLIENTS];
+        let responses = self.send_together(&clients, &reads, CLIENTS, &Notify::new());
+        Ok(responses
+            .iter()
+            .all(|(outcome, _)| matches!(outcome, Outcome::Ok { .. }))
+            .then_some(clients))
+    }
+
+    /// Sends one operation from each client: the first `leaders` at once, and the others on `cue`. Returns each outcome
+    /// with the time of its arrival.
+    pub(super) fn send_together(
+        &self,
+        clients: &[Client],
+        operations: &[Invocation],
+        leaders: usize,
+        cue: &Notify,
+    ) -> [(Outcome, Instant); CLIENTS] {
+        let address = self.cluster.members[self.place].client;
+        let send = |number: usize| {
+            let cue = cue.notified();
+            async move {
+                if number >= leaders {
+                    let _ = tokio::time::timeout(CUE_TIMEOUT, cue).await;
+                }
+                (
+                    clients[number]
+                        .invoke(self.system, address, &operations[number])
+                        .await,
+                    Instant::now(),
+                )
+            }
+        };
+        self.runtime
+            .block_on(async { tokio::join!(send(0), send(1), send(2), send(3)).into() })
+    }
+
     fn next_node(&mut self) {
         if self.system.clients == Clients::All {
             self.place = (self.place + 1) % self.cluster.members.len();
@@ -234,9 +304,9 @@ impl<'a> Store<'a> {
                 Some(Err(error)) => Some(error),
                 None => None,
             };
-            if let Some(why) = self.cluster.exit() {
+            if let Some((how, log)) = self.cluster.exit() {
                 return Err(Unusable {
-                    why,
+                    why: with_quote(how, log),
                     timed_out: false,
                 });
             }

@@ -2,13 +2,19 @@
 //!
 //! Point `p` is the time after call `p` and before the next. Calls are numbered from 1 across all nodes.
 
-use nemesis::disk::{Deviation, Image, Replay, TracedCall};
+use std::ops::Range;
+use std::time::Instant;
 
-use super::record::Recording;
+use nemesis::disk::internal::path_of;
+use nemesis::disk::{Deviation, Image, Replay, Trace, TracedCall};
+
+use super::recording::{CrashState, Recording};
 use super::workload::Past;
 
 /// The number of evenly spaced points at which the disks are cached, so that reaching any point replays few calls.
-const CHECKPOINTS: usize = 16;
+const CHECKPOINTS: usize = 32;
+/// The calls that are kept after the last point of interest, to find the sync that ends a window.
+const LATER_CALLS: usize = 200;
 
 /// One way in which a node's disk lacks what was written to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,7 +26,7 @@ pub(super) struct Loss {
 impl Loss {
     /// Whether it keeps a part of a file's unsynced data.
     pub(super) fn is_torn(self) -> bool {
-        matches!(self.deviation, Deviation::Tail { .. } | Deviation::Page { .. })
+        self.deviation.inode().is_some() && !matches!(self.deviation, Deviation::Data { .. })
     }
 }
 
@@ -34,6 +40,8 @@ pub(super) struct Timeline<'a> {
     sent: Vec<usize>,
     /// The point at which each write was acknowledged.
     pub(super) acknowledged: Vec<usize>,
+    /// If these are the calls of a recovery: the point of the load at which the power had failed.
+    pub(super) first_failure: Option<usize>,
     checkpoints: Vec<Disks<'a>>,
 }
 
@@ -46,32 +54,67 @@ pub(super) struct Disks<'a> {
 
 impl<'a> Timeline<'a> {
     pub(super) fn new(recording: &'a Recording) -> Self {
-        let traces = recording.traces.iter().enumerate();
-        let mut calls: Vec<_> = traces
+        let (mut timeline, load) = (Self::of_calls(recording, &recording.traces), &recording.load);
+        timeline.sent = load.sent.iter().map(|at| timeline.point_of(*at)).collect();
+        // Changes in a memory map reach the disk after they were made, so those right after a response precede it.
+        let acknowledged = load.acknowledged.iter().map(|at| {
+            let (point, next) = (
+                timeline.point_of(*at),
+                load.sent.get(load.sent.partition_point(|sent| sent < at)),
+            );
+            let later = timeline.calls[point..].iter();
+            point
+                + later
+                    .take_while(|(_, call)| call.is_mapped && next.is_none_or(|next| call.at < *next))
+                    .count()
+        });
+        timeline.acknowledged = acknowledged.collect();
+        timeline
+    }
+
+    /// The timeline of a recovery from a power failure at `point`. No write is sent or acknowledged during it.
+    pub(super) fn of_recovery(&self, point: usize, traces: &'a [Trace]) -> Self {
+        let past = self.past(point);
+        Self {
+            sent: vec![0; past.writes.len()],
+            acknowledged: vec![0; past.acknowledged],
+            first_failure: Some(point),
+            ..Self::of_calls(self.recording, traces)
+        }
+    }
+
+    fn of_calls(recording: &'a Recording, traces: &'a [Trace]) -> Self {
+        let mut calls: Vec<_> = (traces.iter().enumerate())
             .flat_map(|(node, trace)| trace.describe().into_iter().map(move |call| (node, call)))
             .collect();
         calls.sort_by_key(|(_, call)| call.at);
-        let mut numbers = vec![Vec::new(); recording.traces.len()];
+        let mut numbers = vec![Vec::new(); traces.len()];
         (1..)
             .zip(&calls)
             .for_each(|(number, (node, _))| numbers[*node].push(number));
-        let point_of = |at: &std::time::Instant| calls.partition_point(|(_, call)| call.at <= *at);
-        let mut timeline = Self {
+        let replays = traces.iter().map(Trace::replay).collect();
+        Self {
             recording,
             numbers,
-            sent: recording.load.sent.iter().map(point_of).collect(),
-            acknowledged: recording.load.acknowledged.iter().map(point_of).collect(),
-            checkpoints: vec![Disks {
-                point: 0,
-                replays: recording.traces.iter().map(|trace| trace.replay()).collect(),
-            }],
+            sent: Vec::new(),
+            acknowledged: Vec::new(),
+            first_failure: None,
+            checkpoints: vec![Disks { point: 0, replays }],
             calls,
-        };
-        for part in 1..CHECKPOINTS {
-            let disks = timeline.at(timeline.calls.len() * part / CHECKPOINTS);
-            timeline.checkpoints.push(disks);
         }
-        timeline
+    }
+
+    /// Prepares for visits to `points`, and forgets the calls long after them.
+    pub(super) fn focus(&mut self, points: &[usize]) {
+        let last = points.iter().max().map_or(0, |last| *last);
+        self.calls.truncate(last + LATER_CALLS);
+        for point in (1..last).step_by(last / CHECKPOINTS + 1) {
+            self.checkpoints.push(self.at(point));
+        }
+    }
+
+    pub(super) fn point_of(&self, at: Instant) -> usize {
+        self.calls.partition_point(|(_, call)| call.at <= at)
     }
 
     pub(super) fn at(&self, point: usize) -> Disks<'a> {
@@ -91,19 +134,52 @@ impl<'a> Timeline<'a> {
 
     /// The writes that were sent, and those that were acknowledged, before the call that ends `point`.
     pub(super) fn past(&self, point: usize) -> Past<'a> {
-        Past {
-            results: &self.recording.load.results,
-            writes: &self.recording.load.writes[..self.sent.partition_point(|sent| *sent <= point)],
-            acknowledged: self
-                .acknowledged
-                .partition_point(|acknowledged| *acknowledged <= point),
+        let sent = self.sent.partition_point(|sent| *sent <= point);
+        self.recording.load.past(sent, self.acknowledgements(point).end)
+    }
+
+    /// `disks` with `losses`, to be checked against the writes up to `point`.
+    pub(super) fn state(&self, disks: &Disks<'_>, losses: &[Loss], point: usize) -> CrashState<'a> {
+        CrashState {
+            data: disks.images(losses),
+            dirs: &self.recording.dirs,
+            past: self.past(point),
+            startup: self.recording.load.startup,
         }
+    }
+
+    /// The places of the acknowledgements at `point`, among all of the load.
+    pub(super) fn acknowledgements(&self, point: usize) -> Range<usize> {
+        let before = |point| self.acknowledged.partition_point(|at| *at < point);
+        before(point)..before(point + 1)
+    }
+
+    pub(super) fn is_acknowledged(&self, point: usize) -> bool {
+        !self.acknowledgements(point).is_empty()
+    }
+
+    /// Whether a store has yet to acknowledge its first write.
+    pub(super) fn is_early(&self, point: usize) -> bool {
+        !self.sent.is_empty() && self.acknowledgements(point).end == 0
+    }
+
+    /// The start of the last line that a command printed at `point`.
+    pub(super) fn printed(&self, point: usize) -> Option<String> {
+        let bytes = self
+            .recording
+            .load
+            .output
+            .get(self.acknowledgements(point))?
+            .concat();
+        let text = String::from_utf8_lossy(&bytes);
+        let line = text.trim_end().lines().next_back().unwrap_or_default();
+        (!text.is_empty()).then(|| format!("{:?}", String::from_iter(line.chars().take(60))))
     }
 
     /// Whether `point` is between two parts of a write that the kernel has split. Such a point needs no check: its
     /// states also occur at the next point, as torn files.
     pub(super) fn is_within_a_write(&self, point: usize) -> bool {
-        point > 0 && self.call(point).is_split && !self.acknowledged.contains(&point)
+        point > 0 && self.call(point).is_split && !self.is_acknowledged(point)
     }
 
     /// The number of the first call whose effect `loss` loses.
@@ -147,7 +223,12 @@ impl Disks<'_> {
         self.replays.iter().enumerate().flat_map(of_node).collect()
     }
 
-    pub(super) fn images(&self, state: &[Loss]) -> Vec<Image> {
+    /// A name that the file whose data is lost has at this point.
+    pub(super) fn path(&self, loss: Loss) -> Option<String> {
+        path_of(&self.replays[loss.node], loss.deviation.inode()?)
+    }
+
+    fn images(&self, state: &[Loss]) -> Vec<Image> {
         self.replays
             .iter()
             .enumerate()

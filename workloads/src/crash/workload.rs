@@ -1,7 +1,9 @@
-//! What an exploration needs from a workload: a short load, and a judgement of what a store recovered.
+//! What an exploration needs from a workload: a load, and a judgement of what a store recovered.
 
+use std::ops::Range;
 use std::sync::Arc;
 
+use anyhow::Result;
 use checker::history::Value;
 use serde::Serialize;
 
@@ -22,7 +24,7 @@ pub(super) enum Step {
 }
 
 /// The writes until a crash.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Past<'a> {
     /// Those that were sent and not refused, in order.
     pub(super) writes: &'a [Invocation],
@@ -30,7 +32,16 @@ pub(super) struct Past<'a> {
     pub(super) acknowledged: usize,
     /// The results of the acknowledged writes, in order. The results of later writes may follow.
     pub(super) results: &'a [Value],
+    /// The ranges of `writes` that were concurrent, and so may have taken effect in any order.
+    pub(super) batches: &'a [Range<usize>],
+    /// What a command had printed, in pieces.
+    pub(super) output: &'a [Vec<u8>],
 }
+
+/// The function, key and argument of a read-only operation.
+pub(super) type Read = (&'static str, String, Value);
+/// Reads with their results.
+pub(super) type Observed = Vec<(Read, Value)>;
 
 /// How a store broke its promise.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -42,6 +53,8 @@ pub(super) enum Symptom {
     LostWrite,
     /// It is in a state that it was never in.
     WrongData,
+    /// The command of `--check` fails.
+    CheckFailed,
 }
 
 impl Symptom {
@@ -50,6 +63,7 @@ impl Symptom {
             Self::DoesNotOpen => "does not open",
             Self::LostWrite => "lost write",
             Self::WrongData => "wrong data",
+            Self::CheckFailed => "check failed",
         }
     }
 }
@@ -63,30 +77,34 @@ pub(super) struct Violation {
     pub(super) is_delayed: bool,
 }
 
-/// A load and its oracle. The values that it is given are the results of its `reads`, in their order.
+/// A load and its oracle.
 pub(super) trait Workload: Sync {
+    /// The script with which the load begins.
     fn steps(&self) -> Vec<Step>;
 
-    /// The operations that observe the whole state.
-    fn reads(&self) -> Vec<Invocation>;
+    /// One of the writes that clients send concurrently after the script. It commutes with all others.
+    fn independent_write(&self, _number: usize) -> Option<Invocation> {
+        None
+    }
+
+    /// One of the writes that then make the store grow.
+    fn growth(&self, number: usize) -> Option<Invocation>;
+
+    /// The operations that observe the state after `past`.
+    fn reads(&self, past: Past<'_>) -> Result<Vec<Read>>;
 
     /// The operations that follow a recovery. Each may be sent more than once.
     fn further_writes(&self) -> Vec<Invocation>;
 
     /// Checks what a store recovered after `past`.
-    fn check(&self, past: Past<'_>, recovered: &[Value], promise: Durability) -> Option<Violation>;
+    fn check(&self, past: Past<'_>, recovered: &Observed, promise: Durability) -> Result<Option<Violation>>;
 
     /// Checks the second recovery. The store first held `recovered`, then acknowledged the further writes, was killed,
     /// and now holds `again`.
-    fn check_again(&self, recovered: &[Value], again: &[Value], promise: Durability) -> Option<Violation>;
+    fn check_again(&self, recovered: &Observed, again: &Observed, promise: Durability) -> Option<Violation>;
 
     /// The read-only functions, if the operations are a user's own.
     fn own_reads(&self) -> Option<Arc<[&'static str]>> {
         None
-    }
-
-    /// Fails if any check could not be made. Such a check returned `None`, which must not be taken for a pass.
-    fn require_success(&self) -> anyhow::Result<()> {
-        Ok(())
     }
 }

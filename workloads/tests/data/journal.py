@@ -9,6 +9,9 @@ from ordeal_client import Client, serve
 
 os.chdir(sys.argv[1])
 bug = sys.argv[2]
+if bug == "outside":
+    os.makedirs("lock", exist_ok=True)
+    os.chdir("..")
 state = {}
 if os.path.exists("snapshot"):
     with open("snapshot") as snapshot:
@@ -19,6 +22,9 @@ whole = text[: text.rfind(b"\n") + 1]
 for line in whole.splitlines():
     state.update(json.loads(line))
 if whole != text and bug != "torn-tail":
+    if bug == "unsafe-repair":
+        os.ftruncate(log, 0)
+        os.write(log, whole)
     os.ftruncate(log, len(whole))
 
 
@@ -37,6 +43,10 @@ class Journal(Client):
         os.write(log, json.dumps({key: value}).encode() + b"\n")
         if bug != "no-sync":
             ctypes.CDLL(None).syncfs(log)
+        if bug == "late-compaction" and os.fstat(log).st_size > 100_000:
+            os.ftruncate(log, 0)
+            os.write(log, json.dumps(state).encode() + b"\n")
+            os.fsync(log)
 
     def other(self, request):
         print("maintained")

@@ -28,9 +28,17 @@ fn expect(dir: &Path, words: &str, code: i32) -> String {
     out + &errors
 }
 
-/// Explores every state, and returns `crash.json`.
+/// Explores every state of a short load, and returns `crash.json`.
 fn explore(dir: &Path, system: &str, code: i32) -> Json {
-    expect(dir, &format!("crash --system {system} --budget 10m"), code);
+    expect(
+        dir,
+        &format!("crash --system {system} --budget 10m --writes 24"),
+        code,
+    );
+    results(dir)
+}
+
+fn results(dir: &Path) -> Json {
     serde_json::from_slice(&fs::read(dir.join("store/latest/crash.json")).expect("written")).expect("JSON")
 }
 
@@ -50,11 +58,15 @@ fn cause(finding: &Json) -> &str {
 }
 
 #[test]
-#[ignore = "needs /dev/fuse"]
+#[ignore = "needs FUSE"]
 fn a_store_that_relies_on_syncfs_is_valid_in_all_its_states() {
     let dir = folder();
     let results = explore(dir.path(), &journal(dir.path(), "none", ""), 0);
     assert_eq!(results["states_left"], 0, "{results:#}");
+    assert!(
+        results["recovery_states_checked"].as_u64() > Some(0),
+        "{results:#}"
+    );
     assert!(
         results["states_checked"].as_u64() > results["calls"].as_u64(),
         "{results:#}"
@@ -62,7 +74,7 @@ fn a_store_that_relies_on_syncfs_is_valid_in_all_its_states() {
 }
 
 #[test]
-#[ignore = "needs /dev/fuse"]
+#[ignore = "needs FUSE"]
 fn a_rename_without_a_sync_is_one_finding_that_names_the_file_and_replays() {
     let dir = folder();
     let finding = finding(dir.path(), "unsynced-snapshot");
@@ -87,7 +99,7 @@ fn a_rename_without_a_sync_is_one_finding_that_names_the_file_and_replays() {
 }
 
 #[test]
-#[ignore = "needs /dev/fuse"]
+#[ignore = "needs FUSE"]
 fn a_torn_tail_that_shows_only_after_further_writes_is_found() {
     let finding = finding(folder().path(), "torn-tail");
     assert!(
@@ -101,13 +113,13 @@ fn a_torn_tail_that_shows_only_after_further_writes_is_found() {
 }
 
 #[test]
-#[ignore = "needs /dev/fuse"]
+#[ignore = "needs FUSE"]
 fn a_write_that_stays_in_memory_needs_only_a_kill() {
     assert_eq!(finding(folder().path(), "buffered")["kill_is_enough"], true);
 }
 
 #[test]
-#[ignore = "needs /dev/fuse"]
+#[ignore = "needs FUSE"]
 fn a_gap_between_two_renames_is_blamed_on_the_first() {
     let finding = finding(folder().path(), "two-renames");
     let cause = cause(&finding);
@@ -118,7 +130,7 @@ fn a_gap_between_two_renames_is_blamed_on_the_first() {
 }
 
 #[test]
-#[ignore = "needs /dev/fuse"]
+#[ignore = "needs FUSE"]
 fn a_store_that_is_wrong_before_any_crash_gets_no_finding() {
     let dir = folder();
     let words = format!("crash --system {}", journal(dir.path(), "truncates", ""));
@@ -130,7 +142,7 @@ fn a_store_that_is_wrong_before_any_crash_gets_no_finding() {
 }
 
 #[test]
-#[ignore = "needs /dev/fuse"]
+#[ignore = "needs FUSE"]
 fn a_run_asks_an_embedded_store_for_maintenance_and_its_faults_strike_the_program() {
     let dir = folder();
     let flags = "--workload register --nemesis power-failure --recovery 200ms..2s --time-limit 4s --rate 300 --seed 1";
@@ -150,7 +162,7 @@ fn a_run_asks_an_embedded_store_for_maintenance_and_its_faults_strike_the_progra
 }
 
 #[test]
-#[ignore = "needs /dev/fuse"]
+#[ignore = "needs FUSE"]
 fn the_embedded_template_loses_its_last_commit_with_a_rollback_journal_and_a_hunt_finds_that() {
     let dir = folder();
     let path = dir.path().display();
@@ -164,11 +176,162 @@ fn the_embedded_template_loses_its_last_commit_with_a_rollback_journal_and_a_hun
 }
 
 #[test]
+#[ignore = "needs FUSE"]
+fn unsafe_repair_is_found_by_a_second_power_failure() {
+    let dir = folder();
+    let system = journal(dir.path(), "unsafe-repair", "");
+    expect(
+        dir.path(),
+        &format!("crash --system {system} --writes 2 --budget 10m"),
+        1,
+    );
+    let finding = &results(dir.path())["findings"][0];
+    assert!(
+        finding["first_failure"].is_u64() && cause(finding).contains("truncate `log` to 0"),
+        "{finding}"
+    );
+    expect(
+        dir.path(),
+        &format!("crash --replay {}", finding["folder"].as_str().expect("a path")),
+        1,
+    );
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn load_grows_until_the_store_compacts() {
+    let dir = folder();
+    let system = journal(
+        dir.path(),
+        "late-compaction",
+        "scope.except = [\"power-failure\"]",
+    );
+    let out = expect(dir.path(), &format!("crash --system {system} --budget 30s"), 1);
+    assert!(out.contains("(truncate `log` to 0 bytes)"), "{out}");
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn data_outside_the_disk_gives_no_verdict_under_a_weak_promise() {
+    let dir = folder();
+    let system = journal(dir.path(), "outside", "durability = \"prefix\"");
+    let out = expect(dir.path(), &format!("crash --system {system} --writes 2"), 255);
+    assert!(out.contains("outside {data}"), "{out}");
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn server_is_invalid_after_one_early_response_or_a_wrong_group_commit() {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/log_server.py");
+    for (bug, writes) in [("early", 4), ("group", 32)] {
+        let dir = folder();
+        let (file, rules) = (
+            dir.path().join("server.toml"),
+            "rules = [{ outcome = 'ok', status = '200'",
+        );
+        let text = format!(
+            "name = 'server'\ndriver = 'redis'\nscope.except = ['torn-write']\nready.command = ['PING']\n\
+             node = {{ command = ['python3', '-S', '{script}', '{{data}}', '{bug}'], port = 6379 }}\n\
+             operation.get = {{ command = ['GET', '{{key}}'], {rules}, value = '' }}] }}\n\
+             operation.set = {{ command = ['SET', '{{key}}', '{{value}}'], {rules} }}] }}\n"
+        );
+        fs::write(&file, text).expect("writable");
+        let out = expect(
+            dir.path(),
+            &format!("crash --system {} --writes {writes}", file.display()),
+            1,
+        );
+        assert!(
+            out.contains("`log` must be durable before the write is acknowledged"),
+            "{out}"
+        );
+    }
+}
+
+/// Replaces the file `f` safely.
+const REPLACE: &str = "echo new >t; sync t; mv t f; sync .; echo saved";
+/// Requires `f` to be whole, and to be new once the command has printed a line.
+const IS_WHOLE: &str = "if read -r _; then grep -q new f; else grep -q . f; fi";
+
+/// Explores `run` in a folder that has the file `f`. It must exit with `code`.
+fn command(dir: &Path, run: &str, check: &str, flags: &[&str], code: i32) -> String {
+    let words = ["crash", "--setup", "echo old >f", "--run", run, "--check", check];
+    let (exit, out, errors) = said(&workloads(dir).args(words).args(flags).output().expect("it runs"));
+    assert_eq!(exit, Some(code), "{run}\n{out}{errors}");
+    out + &errors
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn command_is_checked_against_what_it_had_printed() {
+    let dir = folder();
+    command(dir.path(), REPLACE, IS_WHOLE, &[], 0);
+    let early = "echo new >t; sync t; mv t f; echo saved; sync .";
+    let out = command(dir.path(), early, IS_WHOLE, &[], 1);
+    assert!(
+        out.contains("must be durable before the command prints \"saved\""),
+        "{out}"
+    );
+    let finding = &results(dir.path())["findings"][0];
+    expect(
+        dir.path(),
+        &format!("crash --replay {}", finding["folder"].as_str().expect("a path")),
+        1,
+    );
+    let known = ["--known-bug", "check-failed needs power-failure in f=reported"];
+    assert!(command(dir.path(), early, IS_WHOLE, &known, 0).contains("Known bug: reported"));
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn finding_names_the_file_that_remains_and_quotes_a_panic() {
+    let dir = folder();
+    let run = "t=$(mktemp -p .); echo new >$t; ln $t object; rm $t; ln -sf object f";
+    let check = "grep -q . f || ! printf '%s\\n' \"thread 'main' panicked at a.rs:1:1:\" 'f is empty' 'note: run with'";
+    command(dir.path(), run, check, &[], 1);
+    let finding = &results(dir.path())["findings"][0];
+    assert_eq!(finding["files"][0]["path"], "object", "{finding}");
+    assert!(finding["effect"].to_string().contains("f is empty"), "{finding}");
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn pass_names_a_memory_map_and_requires_every_kind_of_point() {
+    let dir = folder();
+    let run =
+        "python3 -S -c 'import mmap, os; m = mmap.mmap(os.open(\"f\", 2), 0); m[:3] = b\"new\"; m.flush()'";
+    assert!(command(dir.path(), run, IS_WHOLE, &[], 0).contains("within the memory map of `f`"));
+    let slow = format!("sleep 0.1; {IS_WHOLE}");
+    let out = command(dir.path(), REPLACE, &slow, &["--budget=50ms", "--jobs=1"], 2);
+    assert!(out.contains("kinds of crash point were not checked"), "{out}");
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn command_that_fails_without_a_crash_is_an_error() {
+    for (run, check, expected) in [
+        (REPLACE, "grep old f", "after --run, --check fails"),
+        (REPLACE, "grep new f", "before --run, --check fails"),
+        ("rm missing", IS_WHOLE, "--run fails"),
+        ("cat f", "true", "--run changed nothing"),
+    ] {
+        let out = command(folder().path(), run, check, &[], 255);
+        assert!(out.contains(expected), "{out}");
+    }
+}
+
+#[test]
 fn bad_input_is_refused() {
     let dir = folder();
     let system = journal(dir.path(), "none", "");
     for (words, expected) in [
         (format!("crash --system {system} --nodes 3"), "remove --nodes"),
+        ("crash --run true".to_owned(), "--check"),
+        ("crash --run true --check=".to_owned(), "the command is empty"),
+        (
+            format!("crash --system {system} --check true"),
+            "cannot be used with",
+        ),
         (
             format!("run --system {system} --nodes 3"),
             "an embedded store is one process",

@@ -1,0 +1,133 @@
+//! Chooses the crash points of a timeline, and the order in which they are checked.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::RangeInclusive;
+use std::rc::Rc;
+
+use rand::SeedableRng;
+use rand::rngs::ChaCha8Rng;
+use rand::seq::SliceRandom;
+
+use super::cause::pattern;
+use super::timeline::Timeline;
+
+/// How many points of the growth are kept for each pattern of calls.
+const REPEATS: usize = 3;
+/// The size of the disk's pages, in bytes.
+const PAGE: usize = 4096;
+
+pub(super) struct Points {
+    /// The points, in an order that alternates between situations, so that even a short budget reaches the rare ones.
+    pub(super) order: Vec<usize>,
+    /// The first point of each [`kind`], in the same order.
+    pub(super) representatives: Vec<usize>,
+    /// The number of points that were left out because they repeat the calls of earlier ones.
+    pub(super) skipped: usize,
+}
+
+/// The verb and the file pattern of a call.
+type Shape = (&'static str, Rc<str>);
+
+/// What the points that are likely to behave alike have in common.
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Situation {
+    /// The calls before and after the point.
+    around: [Option<Shape>; 2],
+    is_acknowledged: bool,
+    can_tear: bool,
+    /// The changes of names and lengths since the previous acknowledgement.
+    layout: BTreeSet<Shape>,
+}
+
+/// The kind of a point, in words. A pass must cover every kind.
+pub(super) fn kind(timeline: &Timeline<'_>, point: usize) -> String {
+    if point == 0 {
+        return "the start".to_owned();
+    }
+    let call = timeline.call(point);
+    let response = if timeline.is_acknowledged(point) {
+        " and a response"
+    } else {
+        ""
+    };
+    format!("{} `{}`{response}", call.verb, pattern(&call.path)).replace(" ``", "")
+}
+
+impl Points {
+    /// The points in `range`. Those after `growth` are kept only while their calls are new.
+    pub(super) fn new(
+        timeline: &Timeline<'_>,
+        range: RangeInclusive<usize>,
+        growth: usize,
+        seed: u64,
+    ) -> Self {
+        let (mut points, skipped) = situations(timeline, range, growth);
+        points.shuffle(&mut ChaCha8Rng::seed_from_u64(seed));
+        let mut met: HashMap<Situation, usize> = HashMap::new();
+        points.sort_by_cached_key(|(point, situation)| {
+            let count = met.entry(situation.clone()).or_default();
+            *count += 1;
+            // The most is at stake at an acknowledgement and before a sync, so those come up three times as often.
+            let is_decisive =
+                situation.is_acknowledged || timeline.calls.get(*point).is_some_and(|(_, next)| next.is_sync);
+            (
+                *count * if is_decisive { 1 } else { 3 },
+                timeline.is_early(*point),
+                !situation.can_tear,
+            )
+        });
+        let order = Vec::from_iter(points.into_iter().map(|(point, _)| point));
+        let (mut representatives, mut kinds) = (order.clone(), BTreeSet::new());
+        representatives.retain(|point| kinds.insert(kind(timeline, *point)));
+        Self {
+            order,
+            representatives,
+            skipped,
+        }
+    }
+}
+
+/// The points that are kept, each with its situation, and the number of the others.
+fn situations(
+    timeline: &Timeline<'_>,
+    range: RangeInclusive<usize>,
+    growth: usize,
+) -> (Vec<(usize, Situation)>, usize) {
+    let mut patterns: BTreeMap<&str, Rc<str>> = BTreeMap::new();
+    let shapes = Vec::from_iter(timeline.calls.iter().map(|(_, call)| {
+        let path = patterns
+            .entry(&call.path)
+            .or_insert_with(|| pattern(&call.path).into());
+        (call.verb, path.clone())
+    }));
+    let call = |number: usize| timeline.calls.get(number.checked_sub(1)?).map(|(_, call)| call);
+    let (mut kept, mut skipped, mut met) = (Vec::new(), 0, HashMap::new());
+    // The request that is being served: its number of calls, its changes of layout, and those of the one before it.
+    let (mut length, mut layout, mut earlier) = (0usize, BTreeSet::new(), BTreeSet::new());
+    for point in range.filter(|point| !timeline.is_within_a_write(*point)) {
+        let changes_layout = call(point).is_some_and(|call| !call.is_sync && call.bytes == 0);
+        layout.extend(changes_layout.then(|| shapes[point - 1].clone()));
+        length += 1;
+        let latest = (point.saturating_sub(1)..=point).filter_map(call);
+        let situation = Situation {
+            around: [point, point + 1].map(|number| shapes.get(number.checked_sub(1)?).cloned()),
+            is_acknowledged: timeline.is_acknowledged(point),
+            can_tear: latest.map(|call| call.bytes.div_ceil(PAGE)).sum::<usize>() > 1,
+            layout: layout.clone(),
+        };
+        let count = met
+            .entry((situation.clone(), earlier.clone(), length.ilog(4)))
+            .or_insert(0);
+        *count += usize::from(point > growth);
+        if situation.is_acknowledged {
+            (length, earlier) = (0, std::mem::take(&mut layout));
+        }
+        // The end of the growth is not a new situation, although no call follows it.
+        if *count > REPEATS || point > growth && point == shapes.len() {
+            skipped += 1;
+        } else {
+            kept.push((point, situation));
+        }
+    }
+    (kept, skipped)
+}

@@ -1,0 +1,340 @@
+//! A store as the subject: it is started on each state, and its workload checks what it has recovered.
+
+use std::collections::HashSet;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use nemesis::disk::Trace;
+use nemesis::lab::{LabHandle, Net};
+use parking_lot::Mutex;
+
+use super::args::CrashArgs;
+use super::key_value::KeyValue;
+use super::own::Own;
+use super::record::{Size, record};
+use super::recording::{CrashState, Recording};
+use super::saved::{SavedWorkload, Source};
+use super::store::{Recovery, Start, Store};
+use super::subject::{Attempt, Cache, Profile, Subject, Tester};
+use super::timeline::Timeline;
+use super::workload::{Past, Violation, Workload};
+use crate::cluster::binary::Binary;
+use crate::cluster::{LabSpec, Restartable, StartPlan};
+use crate::record::folder::RunDir;
+use crate::system::{DriverKind, Durability, SystemSpec};
+use crate::workload::OwnWorkload;
+
+/// The timeout of a request.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// The load may grow for the budget divided by this.
+const GROWTH_SHARE: u32 = 6;
+
+pub(super) struct SystemSubject {
+    pub(super) source: Source,
+    system: SystemSpec,
+    workload: Box<dyn Workload>,
+    seed: u64,
+    writes: Option<usize>,
+    binary: OnceLock<Binary>,
+    /// Verdicts are not cached, because the same images can be valid at one point and invalid at the next.
+    cache: Cache<Arc<Recovery>>,
+    /// The distinct recoveries. Most recoveries are equal and each holds large values, so equal ones share memory.
+    distinct: Mutex<HashSet<Arc<Recovery>>>,
+    /// How the store is started, except to confirm a failure.
+    start: OnceLock<Start>,
+    hangs: AtomicBool,
+}
+
+/// Why the states of `system` cannot be explored, if they cannot.
+pub(crate) fn unsupported(system: &SystemSpec) -> Option<String> {
+    let name = &system.name;
+    if system.driver == DriverKind::StdinJson || !system.uses_disk() {
+        return Some(format!(
+            "system {name} keeps no files in {{data}}, so a power failure has nothing to lose"
+        ));
+    }
+    lacks_key_values(system).filter(|_| system.workloads.is_empty())
+}
+
+/// Why `system` cannot run the built-in load, if it cannot.
+fn lacks_key_values(system: &SystemSpec) -> Option<String> {
+    let name = &system.name;
+    let missing = ["get", "set"]
+        .into_iter()
+        .find(|f| !system.operation.contains_key(*f));
+    missing.map(|f| format!("`crash` needs the operation `{f}`, which the file of system {name} lacks"))
+}
+
+impl SystemSubject {
+    /// `typed` is the value of `--system`, and `replayed` the source of the finding to replay.
+    pub(super) fn new(args: &CrashArgs, typed: &str, replayed: Option<&Source>) -> Result<Self> {
+        let writes = args.writes.map(|writes| writes as usize);
+        let mut system = SystemSpec::find(typed)?;
+        system.require_command()?;
+        if let Some(why) = unsupported(&system) {
+            bail!(why);
+        }
+        system.defaults.disk = args.disk.unwrap_or(system.defaults.disk);
+        let variant = typed
+            .rsplit_once(':')
+            .map(|(_, variant)| variant)
+            .filter(|variant| !variant.contains('/'));
+        let system_name = match (&system.file, variant) {
+            (Some(file), Some(variant)) => format!("{}:{variant}", file.display()),
+            (Some(file), None) => file.display().to_string(),
+            (None, _) => typed.to_owned(),
+        };
+        let fits = |nodes: usize| system.deployment.require_fit(&system.node, nodes);
+        let fewest = system
+            .sizes()
+            .into_iter()
+            .map(usize::from)
+            .filter(|nodes| fits(*nodes).is_ok())
+            .min();
+        let nodes = replayed
+            .map(|saved| saved.nodes)
+            .or(args.nodes.map(usize::from))
+            .or(fewest)
+            .unwrap_or(1);
+        fits(nodes).map_err(anyhow::Error::msg)?;
+        ensure!(
+            nodes == 1 || system.is_clustered(),
+            "the nodes of system {} do not know of each other: remove --nodes",
+            system.name
+        );
+        let saved_bug = replayed
+            .filter(|_| args.system.is_none())
+            .and_then(|saved| saved.bug.clone());
+        let bug = args.bug.map(|bug| bug.name.to_owned()).or(saved_bug);
+        ensure!(
+            bug.is_none() || system.node.cargo.is_some(),
+            "--bug works only with kvnode, not with {}",
+            system.name
+        );
+        let first_own = || lacks_key_values(&system).and(system.workloads.keys().next().cloned());
+        let own = match replayed {
+            Some(saved) => saved.workload.clone(),
+            None => (args.workload.clone().or_else(first_own)).map(|name| SavedWorkload {
+                name,
+                seed: args.seed,
+            }),
+        };
+        let workload: Box<dyn Workload> = match &own {
+            Some(SavedWorkload { name, seed }) => {
+                let program = OwnWorkload::examine(crate::workload::Workload::own(name), &system, *seed)?;
+                let missing = || format!("the file of system {} has no [workload.{name}]", system.name);
+                Box::new(Own::new(program.with_context(missing)?, &system, *seed, writes)?)
+            }
+            None => Box::new(KeyValue::new(&system, args.seed)),
+        };
+        Ok(Self {
+            source: Source {
+                system: system_name,
+                bug,
+                nodes,
+                workload: own,
+                commands: None,
+            },
+            system,
+            workload,
+            seed: args.seed,
+            writes,
+            binary: OnceLock::new(),
+            cache: Cache::new(),
+            distinct: Mutex::default(),
+            start: OnceLock::new(),
+            hangs: AtomicBool::new(false),
+        })
+    }
+}
+
+impl Subject for SystemSubject {
+    fn profile(&self) -> Profile {
+        let system = &self.system;
+        Profile {
+            name: system.name.clone(),
+            promise: format!("the store {}", system.defaults.durability.promise()),
+            durability: system.defaults.durability,
+            disk: system.defaults.disk,
+            except: system.scope.except.clone(),
+            no_recovery: system.scope.no_recovery.clone(),
+            known_bugs: system.known_bugs.clone(),
+            is_server: !system.is_embedded(),
+        }
+    }
+
+    fn prepare(&self) -> Result<()> {
+        let binary = Binary::of(&self.system, self.source.bug.as_deref())?;
+        self.binary.get_or_init(|| binary);
+        Ok(())
+    }
+
+    fn versions(&self) -> Vec<(&'static str, String)> {
+        let Binary {
+            path,
+            version,
+            sha256,
+            ..
+        } = self.binary.get().expect("prepared");
+        let program = if version.is_empty() {
+            path.display().to_string()
+        } else {
+            version.clone()
+        };
+        vec![("node program", program), ("its SHA-256", sha256.clone())]
+    }
+
+    fn tester<'a>(&'a self, dir: &RunDir, handle: &'a LabHandle) -> Result<Box<dyn Tester + 'a>> {
+        let start = StartPlan {
+            system: &self.system,
+            nodes: self.source.nodes,
+            dir,
+            seed: self.seed,
+            faults: &[],
+            owner: std::process::id(),
+        };
+        let plan = LabSpec {
+            start,
+            binary: self.binary.get().expect("prepared"),
+            bug: self.source.bug.as_deref(),
+            net: Net::Auto,
+            host_port: None,
+        };
+        let mut cluster = Restartable::new(&plan, TIMEOUT)?;
+        if let Some(reads) = self.workload.own_reads() {
+            cluster.client = cluster.client.clone().verbatim(Some(reads));
+        }
+        let store = Store::new(cluster, handle, &self.system, &*self.workload)?;
+        Ok(Box::new(StoreTester { subject: self, store }))
+    }
+
+    fn distinct_states(&self) -> usize {
+        self.cache.count()
+    }
+}
+
+struct StoreTester<'a> {
+    subject: &'a SystemSubject,
+    store: Store<'a>,
+}
+
+impl StoreTester<'_> {
+    fn recover(&mut self, state: &CrashState<'_>, attempt: Attempt) -> Result<Arc<Recovery>> {
+        let (subject, store) = (self.subject, &mut self.store);
+        let reads = &subject.workload.reads(state.past)?;
+        subject.cache.get(&state.data, reads, attempt, || {
+            let start = subject.start.get().filter(|_| attempt == Attempt::Cached);
+            let quick = start.map(|start| store.recover(state, reads, state.limit(), *start));
+            let recovery = Arc::new(match quick.transpose()? {
+                Some(recovery) if !recovery.timed_out() || subject.hangs.load(Relaxed) => recovery,
+                _ => store.recover(state, reads, state.generous_limit(), Start::Fresh)?,
+            });
+            subject.hangs.fetch_or(recovery.timed_out(), Relaxed);
+            let mut distinct = subject.distinct.lock();
+            distinct.insert(recovery.clone());
+            Ok(distinct.get(&recovery).cloned().unwrap_or(recovery))
+        })
+    }
+
+    /// Whether forking gives the same recovery from `state` as a fresh process.
+    fn forks_faithfully(&mut self, state: &CrashState<'_>) -> Result<bool> {
+        let (fresh, reads) = (
+            self.recover(state, Attempt::Cached)?,
+            self.subject.workload.reads(state.past)?,
+        );
+        Ok(self.store.recover(state, &reads, state.limit(), Start::Forked)? == *fresh)
+    }
+
+    /// How the store differs on a copy of `state` from what it was on the original.
+    fn difference(&mut self, state: &CrashState<'_>, attempt: Attempt) -> Result<Option<String>> {
+        Ok(match &self.recover(state, attempt)?.first {
+            Ok(found) => (self
+                .subject
+                .workload
+                .check(state.past, found, Durability::Acknowledged)?)
+            .map(|violation| violation.text),
+            // A new store may need `after_start`, which is not run on a copy.
+            Err(_) if state.past.writes.is_empty() => None,
+            Err(unusable) => Some(format!("the store does not open: {}", unusable.why)),
+        })
+    }
+}
+
+impl Tester for StoreTester<'_> {
+    fn record(&mut self, budget: Duration) -> Result<Recording> {
+        let SystemSubject { system, writes, .. } = self.subject;
+        let mut recording = record(
+            &mut self.store,
+            writes.map_or(Size::GrowFor(budget / GROWTH_SHARE), Size::Writes),
+        )?;
+        let missing = Vec::from_iter(
+            ["txn", "maintain"]
+                .into_iter()
+                .filter(|f| !system.operation.contains_key(*f)),
+        );
+        if !missing.is_empty() {
+            let note = format!(
+                "not tested, because the system file lacks the operation: {}",
+                missing.join(", ")
+            );
+            recording.load.notes.push(note);
+        }
+        Ok(recording)
+    }
+
+    /// Repeats each start of the recording on a copy of `{data}`.
+    fn calibrate(&mut self, timeline: &Timeline<'_>, worker: usize) -> Result<()> {
+        let load = &timeline.recording.load;
+        let mut states = Vec::from_iter(load.restarts.iter().map(|at| {
+            let writes = load.sent.partition_point(|sent| sent < at);
+            let state = timeline.state(&timeline.at(timeline.point_of(*at)), &[], 0);
+            CrashState {
+                past: load.past(writes, writes),
+                ..state
+            }
+        }));
+        states.push(CrashState {
+            past: Past::default(),
+            ..timeline.state(&timeline.at(0), &[], 0)
+        });
+        for state in states.iter().cycle().skip(worker).take(states.len()) {
+            if self.difference(state, Attempt::Cached)?.is_some()
+                && let Some(difference) = self.difference(state, Attempt::Fresh)?
+            {
+                bail!(
+                    "the store depends on something outside {{data}}; make it keep all of its files there. Without any \
+                     crash, on an exact copy of {{data}} after {} writes, {difference}",
+                    state.past.acknowledged
+                );
+            }
+        }
+        let subject = self.subject;
+        subject.start.get_or_init(|| {
+            let mut ends = states.iter().rev().take(2);
+            if self.store.cluster.can_fork()
+                && ends.all(|state| self.forks_faithfully(state).unwrap_or(false))
+            {
+                Start::Forked
+            } else {
+                Start::Fresh
+            }
+        });
+        Ok(())
+    }
+
+    fn test(&mut self, state: &CrashState<'_>, attempt: Attempt) -> Result<Option<Violation>> {
+        let SystemSubject { system, workload, .. } = self.subject;
+        self.recover(state, attempt)?
+            .check(&**workload, state.past, system.defaults.durability)
+    }
+
+    fn record_recovery(&mut self, state: &CrashState<'_>) -> Result<Option<Vec<Trace>>> {
+        self.store.record_recovery(state)
+    }
+
+    fn log(&self, lines: usize) -> String {
+        self.store.cluster.logs(lines)
+    }
+}

@@ -1,0 +1,49 @@
+"""A log behind the Redis protocol: `log_server.py DIR BUG`."""
+
+import json
+import os
+import socketserver
+import sys
+import threading
+
+bug = sys.argv[2]
+log = os.open(f"{sys.argv[1]}/log", os.O_RDWR | os.O_CREAT | os.O_APPEND)
+text = os.read(log, 1 << 24)
+whole = text[: text.rfind(b"\n") + 1]
+if whole != text:
+    os.ftruncate(log, len(whole))
+state: dict[str, str] = dict(map(json.loads, whole.splitlines()))
+committing = threading.Lock()
+
+
+class Handler(socketserver.StreamRequestHandler):
+    def word(self) -> str:
+        return self.rfile.read(int(self.rfile.readline()[1:]) + 2)[:-2].decode()
+
+    def set(self, key: str, value: str) -> None:
+        # With "group", a writer relies on a sync that began before its write.
+        skips_sync = bug == "group" and committing.locked()
+        is_early = bug == "early" and key == "k3" and key not in state
+        with committing:
+            state[key] = value
+            os.write(log, json.dumps([key, value]).encode() + b"\n")
+            if is_early:
+                self.wfile.write(b"+OK\r\n")
+            if not skips_sync:
+                os.fsync(log)
+        if not is_early:
+            self.wfile.write(b"+OK\r\n")
+
+    def handle(self) -> None:
+        while head := self.rfile.readline():
+            match [self.word() for _ in range(int(head[1:]))]:
+                case ["SET", key, value]:
+                    self.set(key, value)
+                case ["GET", key]:
+                    self.wfile.write(f"+{state[key]}\r\n".encode() if key in state else b"$-1\r\n")
+                case _:
+                    self.wfile.write(b"+OK\r\n")
+
+
+socketserver.ThreadingTCPServer.allow_reuse_address = True
+socketserver.ThreadingTCPServer(("", 6379), Handler).serve_forever()
