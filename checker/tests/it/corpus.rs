@@ -44,11 +44,16 @@ fn check_folder(folder: &Path) -> usize {
     checked
 }
 
+/// The folder of other tools' test histories.
+pub(crate) fn folder() -> PathBuf {
+    let folder = std::env::var_os("ORDEAL_CORPUS");
+    folder.expect("set ORDEAL_CORPUS to the absolute path of the corpus").into()
+}
+
 #[test]
 #[ignore = "needs the corpus"]
 fn shared_corpus() {
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../shared/corpus");
-    let checked = check_folder(&folder);
+    let checked = check_folder(&folder());
     assert!(checked > 100, "only {checked} histories were judged");
 }
 

@@ -348,6 +348,5 @@ fn the_corpus_keeps_its_verdicts() {
 #[test]
 #[ignore = "needs the corpus"]
 fn the_shared_corpus_keeps_its_verdicts() {
-    let here = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
-    assert!(keeps_verdicts(&here.join("../../shared/corpus")) > 100);
+    assert!(keeps_verdicts(&crate::corpus::folder()) > 100);
 }

@@ -1,7 +1,5 @@
 //! The test histories of other tools, if they are available.
 
-use std::path::Path;
-
 use checker::history::{History, HistoryError};
 use checker::transactions::{self, TransactionAnalysis, TransactionOptions};
 use checker::{ReadOptions, Validity};
@@ -20,7 +18,7 @@ fn analyze(model: &str, history: &History) -> Option<Result<TransactionAnalysis,
 #[test]
 #[ignore = "needs the corpus"]
 fn verdicts_are_those_of_the_corpus() {
-    let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/corpus");
+    let corpus = crate::corpus::folder();
     let expected = std::fs::read_to_string(corpus.join("expected.tsv")).expect("the corpus is there");
     let mut checked = 0;
     for line in expected.lines() {
