@@ -101,6 +101,7 @@ mod reference;
 pub mod render;
 mod search;
 mod sequential;
+mod sort;
 pub mod transactions;
 mod verdict;
 

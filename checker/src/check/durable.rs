@@ -7,7 +7,7 @@ use rustc_hash::FxHashSet;
 
 use super::check_key_first;
 use crate::history::{EventKind, History, HistoryError, Operation, Outcome, Value};
-use crate::model::{CheckError, Domain, Set, model_of, returned};
+use crate::model::{Builtin, CheckError, Domain, Set, model_of, returned};
 use crate::verdict::{Analysis, Asked, CheckOptions, Limit, ModelName, Verdict, Witness};
 
 /// The successful adds and final reads of one set.
@@ -45,6 +45,7 @@ pub fn durable(history: &History, options: &CheckOptions) -> Result<Analysis, Ch
         return Err(CheckError::NoMeasure(problem));
     }
     let domain = Set::domain(&Value::Nil).map_err(|problem| CheckError::Init { model, problem })?;
+    let domain = domain.map(Builtin::Set);
     domain
         .validate(history)
         .map_err(|(op, flaw)| history.malformed(op, flaw))?;

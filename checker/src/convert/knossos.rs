@@ -14,6 +14,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use super::{ConvertError, Explicit, without_instants};
 use crate::history::{Event, EventKind, Header, Nanos, Process, ProcessId, Value};
 use crate::model::Function;
+use crate::sort::ColdSort;
 use crate::verdict::ModelName;
 use appends::Appends;
 
@@ -244,7 +245,7 @@ impl Register {
                 None => event(call.invocation, EventKind::Info, value),
             });
         }
-        events.sort_by_key(|event| event.index);
+        events.cold_sort_by_key(|event| event.index);
         events.into_iter().for_each(|event| self.push(event));
         Ok(())
     }

@@ -21,6 +21,7 @@ use crate::history::{
 };
 use crate::model::{CheckError, Function, RegisterRules, choose_init, is_mismatch, model_of};
 use crate::read::KEYS_IN_VALUES;
+use crate::sort::ColdSort;
 use crate::verdict::{CasFail, CheckOptions, Explain, ModelName, Unwritten};
 
 pub use edn::edn_string;
@@ -101,7 +102,7 @@ impl Explicit {
             .filter(|operation| Function::named(operation.f()) == Some(Function::Cas))
             .filter(|operation| is_mismatch(*operation, &rules));
         let mut mismatches: Vec<u64> = failed.filter_map(Operation::completed_index).collect();
-        mismatches.sort_unstable();
+        mismatches.cold_sort();
         for event in &mut events {
             if mismatches.binary_search(&event.index).is_ok() {
                 event.error = Some("mismatch".to_owned());

@@ -8,6 +8,7 @@ use super::{Story, brief};
 use crate::history::{History, NEVER, OpId, Operation, Value};
 use crate::model::{Collection, Domain, Role, returned};
 use crate::reference::{LostElements, lost_elements, out_of_bounds};
+use crate::sort::ColdSort;
 use crate::verdict::Anomaly;
 
 /// Explains a counterexample of a collection, if it has one of the usual shapes.
@@ -130,8 +131,8 @@ impl<'h, D: Domain> Explainer<'_, 'h, D> {
             .filter(|value| !value.is_nil())
             .collect();
         let mut requested = self.requested_by(last.record().completed);
-        values.sort();
-        requested.sort();
+        values.cold_sort();
+        requested.cold_sort();
         let (value, times) = values.chunk_by(Value::eq).find_map(|same| {
             let from = requested.partition_point(|other| *other < same[0]);
             let times = requested[from..].partition_point(|other| *other == same[0]);

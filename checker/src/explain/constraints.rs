@@ -14,6 +14,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use super::words::Words;
 use crate::history::{History, Moments, OpId, Operation, Value};
 use crate::model::{Collection, Domain, Effect, Model, appended};
+use crate::sort::ColdSort;
 use crate::verdict::CycleEdge;
 
 /// The maximum number of operations in the graph. A larger cycle would be unreadable.
@@ -254,7 +255,7 @@ impl<'a> Constraints<'a> {
             }
         }
         // Sort, so that the result does not depend on hash map order.
-        new.sort_by_key(|&(from, to, _)| (from, to));
+        new.cold_sort_by_key(|&(from, to, _)| (from, to));
         let mut grew = false;
         for (from, to, why) in new {
             grew |= self.link(from, to, why);

@@ -20,6 +20,7 @@ use crate::history::{self, Fault, History, Moments, NEVER, Nanos, OpId, Operatio
 use crate::model::{Domain, Invocation, Model, ModelFailure, Observed, caught};
 use crate::search::precheck::{self, texts};
 use crate::search::{Budget, Compile, Lead, is_illegal};
+use crate::sort::ColdSort;
 use crate::verdict::{Anomaly, CoreOperation, Counterexample, CycleEdge, Explain, Prefix};
 use reduce::{Core, reduce, reduce_violation};
 use window::Window;
@@ -198,7 +199,7 @@ pub(crate) fn describe<D: Domain>(
     minimal: bool,
 ) -> Counterexample {
     let mut core = core.to_vec();
-    core.sort_by_key(|&op| history.operation(op).record().invoked);
+    core.cold_sort_by_key(|&op| history.operation(op).record().invoked);
     let core = &core;
     let last = core
         .iter()
@@ -238,7 +239,7 @@ pub(crate) fn describe<D: Domain>(
     let mut listed: Vec<OpId> = core.to_vec();
     let concerned = explanation.concerned.iter().copied();
     listed.extend(concerned.chain(cycle.iter().map(|edge| edge.from)));
-    listed.sort_by_key(|op| history.operation(*op).record().invoked);
+    listed.cold_sort_by_key(|op| history.operation(*op).record().invoked);
     listed.dedup();
     Counterexample {
         sentence: explanation.sentence,

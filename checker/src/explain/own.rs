@@ -6,6 +6,7 @@ use super::{Story, faults};
 use crate::history::{History, OpId, Operation, Value};
 use crate::model::{Domain, Model};
 use crate::reference::{Ruling, reference_search};
+use crate::sort::ColdSort;
 use crate::verdict::{Anomaly, CoreOperation, Counterexample, Prefix};
 
 /// The step budget for finding the states in which an operation was rejected.
@@ -85,7 +86,7 @@ pub(crate) fn reported(
     describe: impl Fn(Operation<'_>) -> String,
 ) -> Counterexample {
     let mut involved = involved.to_vec();
-    involved.sort_unstable();
+    involved.cold_sort();
     involved.dedup();
     let operations = || involved.iter().map(|&op| history.operation(op));
     let end = |op: &Operation<'_>| op.completed_index().unwrap_or(op.invoked_index());

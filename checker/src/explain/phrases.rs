@@ -5,6 +5,7 @@ use super::words::Words;
 use super::{Story, phrase};
 use crate::history::{History, OpId, Operation, Value};
 use crate::model::{Domain, Invocation};
+use crate::sort::ColdSort;
 use crate::verdict::Anomaly;
 
 /// An explanation, and the operations that it involves besides the counterexample.
@@ -34,7 +35,7 @@ impl<'a> Explainer<'a> {
             .iter()
             .filter_map(|&op| Fact::of(history, domain, op))
             .collect();
-        core.sort_by_key(|fact| fact.operation.record().invoked);
+        core.cold_sort_by_key(|fact| fact.operation.record().invoked);
         Explainer {
             core,
             facts: Facts::of(history, domain, story.moments),

@@ -11,6 +11,7 @@ use super::window::Window;
 use crate::history::{History, Moments, OpId};
 use crate::search::collections::Violation;
 use crate::search::{Budget, Compile, is_illegal};
+use crate::sort::ColdSort;
 
 /// The operations whose completions a violation needs.
 #[derive(Clone, Debug)]
@@ -91,7 +92,7 @@ const MOST_REDUCED: usize = 1 << 25;
 /// Sorts by completion, latest first. A counterexample is clearest near the point where it was detected.
 fn latest_first(history: &History, operations: &[OpId]) -> Vec<OpId> {
     let mut order = operations.to_vec();
-    order.sort_by_key(|op| std::cmp::Reverse(history.operation(*op).record().completed));
+    order.cold_sort_by_key(|op| std::cmp::Reverse(history.operation(*op).record().completed));
     order
 }
 

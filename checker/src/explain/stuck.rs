@@ -4,6 +4,7 @@ use super::words::Words;
 use crate::history::{History, Moments, OpId};
 use crate::model::{Domain, Model, Role};
 use crate::reference::{Ruling, Standstill, UNSEEN, reference_search};
+use crate::sort::ColdSort;
 
 /// The step budget. A counterexample that needs more is too complex to explain step by step.
 const STEPS: u64 = 20_000;
@@ -30,7 +31,7 @@ pub(super) fn reasons<D: Domain>(
         Ruling::Legal => panic!("the engines call operations illegal that the plain search explains"),
     };
     let mut open = standstill.open.clone();
-    open.sort_by_key(|&op| (op != standstill.demanded, history.operation(op).record().invoked));
+    open.cold_sort_by_key(|&op| (op != standstill.demanded, history.operation(op).record().invoked));
     let lines = open
         .into_iter()
         .filter_map(|op| reason(history, domain, op, &standstill, words));

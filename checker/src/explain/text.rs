@@ -6,6 +6,7 @@ use super::cause::{Fate, Sight};
 use super::facts::Fact;
 use super::phrases::{Explainer, Explanation, named};
 use crate::history::{NEVER, Value};
+use crate::sort::ColdSort;
 use crate::verdict::Anomaly;
 
 /// The pieces that clients tried to append to a key, with their operations.
@@ -100,7 +101,7 @@ impl<'f, 'a> Pieces<'f, 'a> {
     /// The number of ways to split a string into appended pieces, capped at two.
     fn ways(&self, text: &str) -> u8 {
         let mut lengths: Vec<usize> = self.by.keys().map(|piece| piece.len()).collect();
-        lengths.sort_unstable();
+        lengths.cold_sort();
         lengths.dedup();
         let mut ways = vec![0u8; text.len() + 1];
         ways[0] = 1;

@@ -1,6 +1,7 @@
 //! A text timeline of a counterexample.
 
 use crate::history::{History, Outcome};
+use crate::sort::ColdSort;
 use crate::verdict::{CoreOperation, Counterexample};
 
 /// The maximum width of the bars, in characters.
@@ -22,7 +23,7 @@ pub fn timeline(history: &History, found: &Counterexample) -> String {
         ends.push(start(operation));
         ends.extend(end(operation));
     }
-    ends.sort_unstable();
+    ends.cold_sort();
     ends.dedup();
     let step = (WIDTH / ends.len().max(1)).clamp(1, 8);
     let column = |moment: u32| ends.partition_point(|&end| end < moment) * step;

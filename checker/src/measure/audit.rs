@@ -4,6 +4,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use serde::Serialize;
 
 use crate::history::{Flaw, History, HistoryError, Operation, Outcome, Value, Word};
+use crate::sort::ColdSort;
 use crate::verdict::Validity;
 
 /// At most this many violations are described.
@@ -127,9 +128,7 @@ pub fn comments(history: &History) -> Result<Audit, HistoryError> {
                 .push((record.completed, write.input()));
         }
     }
-    acknowledged
-        .values_mut()
-        .for_each(|writes| writes.sort_unstable());
+    acknowledged.values_mut().for_each(|writes| writes.cold_sort());
     audit(history, "comments", &["read", "write"], |read| {
         let (key, output) = (read.key_word(), read.output());
         let values = match &output {

@@ -4,6 +4,7 @@ use rustc_hash::FxHashMap;
 
 use super::audit::{Audit, audit_some};
 use crate::history::{Flaw, History, HistoryError, OpId, Operation, Outcome, ProcessId, Value, Word};
+use crate::sort::ColdSort;
 use crate::verdict::Validity;
 
 /// The work limit for listing the possible sums of one counter's indeterminate adds, in ranges visited.
@@ -117,7 +118,7 @@ impl Sums {
             is_complete: true,
         };
         // Take small amounts first: the sums that they produce merge into ranges, which keeps the list short.
-        amounts.sort_unstable_by_key(|amount| amount.abs());
+        amounts.cold_sort_by_key(|amount| amount.abs());
         let mut effort = 0;
         for amount in amounts {
             effort += sums.ranges.len();

@@ -20,6 +20,7 @@ use serde::Serialize;
 
 use super::quantiles::Quantiles;
 use crate::history::{Flaw, History, HistoryError, Nanos, OpId, Operation, Outcome, Value, Word};
+use crate::sort::ColdSort;
 use crate::verdict::{Asked, Validity};
 
 /// How stale elements affect the verdict.
@@ -119,7 +120,7 @@ pub fn set_full(history: &History, stale: Stale) -> Result<SetFull, HistoryError
     let mut sets: FxHashMap<Word, Set> = FxHashMap::default();
     // Within one instant, the file order may differ from the checked event order.
     let mut operations: Vec<Operation<'_>> = history.operations().collect();
-    operations.sort_by_key(|operation| operation.record().invoked);
+    operations.cold_sort_by_key(|operation| operation.record().invoked);
     for operation in operations {
         let set = sets.entry(operation.key_word()).or_default();
         match operation.f() {
@@ -136,7 +137,7 @@ pub fn set_full(history: &History, stale: Stale) -> Result<SetFull, HistoryError
         }
     }
     let mut sets: Vec<(Word, Set)> = sets.into_iter().collect();
-    sets.sort_unstable_by_key(|(key, _)| *key);
+    sets.cold_sort_by_key(|(key, _)| *key);
     let init = history.header().init.clone().unwrap_or_default();
     let init = init.as_list().unwrap_or_default().iter().cloned().collect();
     let mut tally = Tally::default();
@@ -407,7 +408,7 @@ impl Tally {
         let latencies =
             |elements: &[Element]| Quantiles::of(elements.iter().map(|element| element.latency_ms).collect());
         for listed in [&mut self.stale, &mut self.recovered] {
-            listed.sort_by(|one, other| other.latency_ms.total_cmp(&one.latency_ms));
+            listed.cold_sort_by(|one, other| other.latency_ms.total_cmp(&one.latency_ms));
         }
         let some = |elements: &[Element]| elements.iter().take(LISTED).cloned().collect();
         SetFull {

@@ -22,6 +22,7 @@ use super::quantiles::Quantiles;
 use crate::explain;
 use crate::history::{History, NEVER, Nanos, OpId, Operation, Value, Word};
 use crate::model::{CheckError, Domain, Observed, Registers, registers};
+use crate::sort::ColdSort;
 use crate::verdict::{Asked, CheckOptions, ModelName, Validity};
 
 /// Limits on the staleness of reads. Without limits, staleness is only reported.
@@ -103,13 +104,13 @@ pub fn stale_bound(
     let mut keys: FxHashMap<Word, Key> = FxHashMap::default();
     // Within one instant, the file order may differ from the checked event order.
     let mut operations: Vec<Operation<'_>> = history.operations().collect();
-    operations.sort_by_key(|operation| operation.record().invoked);
+    operations.cold_sort_by_key(|operation| operation.record().invoked);
     for operation in operations {
         let key = keys.entry(operation.key_word()).or_default();
         key.take(&domain, operation).map_err(CheckError::NoMeasure)?;
     }
     let mut keys: Vec<(Word, Key)> = keys.into_iter().collect();
-    keys.sort_unstable_by_key(|(key, _)| *key);
+    keys.cold_sort_by_key(|(key, _)| *key);
     let mut tally = Tally::default();
     for (_, key) in keys {
         key.check(history, &domain, &mut tally);
@@ -400,7 +401,7 @@ impl Tally {
         let stale_versions = Quantiles::of(stale().map(|read| read.versions).collect());
         let stale = stale().count();
         self.measured.retain(|read| read.versions > 0);
-        self.measured.sort_by(|one, other| {
+        self.measured.cold_sort_by(|one, other| {
             (other.versions, other.ms)
                 .partial_cmp(&(one.versions, one.ms))
                 .expect("numbers")

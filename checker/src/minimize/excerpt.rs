@@ -9,6 +9,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::{Kept, events};
 use crate::history::{Header, History, NEVER, OpId, Operation, Outcome, Value};
+use crate::sort::ColdSort;
 use crate::transactions::check;
 use crate::verdict::{Anomaly, AnomalyKind, Counterexample, ModelName, TransactionOptions};
 
@@ -96,7 +97,7 @@ impl Excerpt<'_> {
             .map(|&op| Kept { op, known: true })
             .chain(wrote.difference(whole).map(|&op| Kept { op, known: false }))
             .collect();
-        kept.sort_unstable_by_key(|kept| kept.op);
+        kept.cold_sort_by_key(|kept| kept.op);
         kept
     }
 

@@ -8,6 +8,7 @@ use crate::history::{
     Event, EventKind, Form, Header, History, Nanos, OpId, Operation, Outcome, ProcessId, Value,
 };
 use crate::model::Function;
+use crate::sort::ColdSort;
 use crate::verdict::{Analysis, Asked, CheckOptions, Counterexample, ModelName, Unwritten, Verdict};
 use excerpt::Excerpt;
 
@@ -161,7 +162,7 @@ pub(super) fn events(history: &History, kept: &[Kept]) -> Vec<Event> {
         let completed = operation.completed_index().filter(|_| known);
         moments.extend(completed.map(|at| (at, operation, true, known)));
     }
-    moments.sort_by_key(|&(at, ..)| at);
+    moments.cold_sort_by_key(|&(at, ..)| at);
     let most = history
         .operations()
         .map(|operation| operation.process().0)

@@ -1,7 +1,7 @@
 //! Maps a model's name to its domain.
 
 use super::{
-    Bag, Counter, Fifo, General, Guarded, Lock, Model, MultiRegister, RegisterRules, Registers, Set,
+    Bag, Builtin, Counter, Fifo, General, Guarded, Lock, Model, MultiRegister, RegisterRules, Registers, Set,
 };
 use crate::history::{History, Value};
 use crate::verdict::{CasFail, ModelName};
@@ -54,12 +54,14 @@ pub(crate) fn with_domain<W: WithDomain>(
 ) -> Result<W::Output, String> {
     Ok(match by.model {
         ModelName::Register | ModelName::CasRegister | ModelName::Kv => what.registers(&by.registers()),
-        ModelName::Set => what.general(&Set::domain(&by.init)?, false),
-        ModelName::Counter => what.general(&Counter::domain(&by.init)?, false),
-        ModelName::Lock => what.general(&Lock::domain(&by.init), false),
-        ModelName::Queue if is_bag(history) => what.general(&Bag::domain(&by.init)?, false),
-        ModelName::Queue => what.general(&Fifo::domain(&by.init)?, false),
-        ModelName::MultiRegister => what.general(&MultiRegister::domain(&by.init), true),
+        ModelName::Set => what.general(&Set::domain(&by.init)?.map(Builtin::Set), false),
+        ModelName::Counter => what.general(&Counter::domain(&by.init)?.map(Builtin::Counter), false),
+        ModelName::Lock => what.general(&Lock::domain(&by.init).map(Builtin::Lock), false),
+        ModelName::Queue if is_bag(history) => what.general(&Bag::domain(&by.init)?.map(Builtin::Bag), false),
+        ModelName::Queue => what.general(&Fifo::domain(&by.init)?.map(Builtin::Fifo), false),
+        ModelName::MultiRegister => {
+            what.general(&MultiRegister::domain(&by.init).map(Builtin::MultiRegister), true)
+        }
         ModelName::BrokerQueue | ModelName::KafkaLog | ModelName::UniqueIds => {
             return Err("it has no order of operations to search; use `checker check` without -c".to_owned());
         }

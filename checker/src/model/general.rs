@@ -16,6 +16,20 @@ pub(crate) struct General<M> {
     pub(crate) collection: Option<Collection>,
 }
 
+impl<M> General<M> {
+    /// The same domain, with its model wrapped.
+    pub(crate) fn map<N>(self, wrap: fn(M) -> N) -> General<N> {
+        General {
+            name: self.name,
+            model: Guarded::new(wrap(self.model.into_inner())),
+            functions: self.functions,
+            flaw: self.flaw,
+            init: self.init,
+            collection: self.collection,
+        }
+    }
+}
+
 impl<M: Model> Domain for General<M> {
     type Rules = Guarded<M>;
 

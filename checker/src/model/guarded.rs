@@ -65,6 +65,10 @@ impl<M> Guarded<M> {
     pub(crate) fn new(model: M) -> Guarded<M> {
         Guarded(model)
     }
+
+    pub(super) fn into_inner(self) -> M {
+        self.0
+    }
 }
 
 impl<M> Deref for Guarded<M> {

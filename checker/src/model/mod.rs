@@ -1,5 +1,6 @@
 //! Models: sequential specifications of the system under test.
 
+mod builtin;
 mod collection;
 mod contents;
 mod counter;
@@ -26,6 +27,7 @@ use serde::Serialize;
 
 use crate::history::{Name, Value};
 
+pub(crate) use builtin::Builtin;
 pub(crate) use collection::{Collection, Numbering, Role, amount, dequeue, returned, slot};
 pub(crate) use contents::Contents;
 pub(crate) use counter::Counter;

@@ -11,6 +11,7 @@ use crate::history::{
 use crate::model::{CheckError, Registers, choose_init, registers};
 use crate::read::Sink;
 use crate::search::{Budget, Lead, is_illegal};
+use crate::sort::ColdSort;
 use crate::verdict::{
     Analysis, Anomaly, Asked, CheckOptions, Counterexample, Limit, ModelName, Prefix, Stand, Verdict, Witness,
 };
@@ -213,7 +214,7 @@ impl Online {
         if count > self.window / 2 {
             // Shrink the largest lanes first, and stop as soon as enough is freed.
             let mut order: Vec<usize> = (0..self.lanes.len()).collect();
-            order.sort_by_key(|&at| std::cmp::Reverse(self.lanes[at].len()));
+            order.cold_sort_by_key(|&at| std::cmp::Reverse(self.lanes[at].len()));
             let mut surplus = count - self.window / 2;
             for at in order {
                 if surplus == 0 {
@@ -264,7 +265,7 @@ impl Online {
     /// stays open for long, because all later events wait behind it.
     fn lose(&mut self, mut surplus: usize) {
         let mut order: Vec<usize> = (0..self.lanes.len()).collect();
-        order.sort_by_key(|&at| std::cmp::Reverse(self.lanes[at].len()));
+        order.cold_sort_by_key(|&at| std::cmp::Reverse(self.lanes[at].len()));
         for at in order {
             if surplus == 0 {
                 break;

@@ -12,6 +12,7 @@ use super::{Offer, Program, ProgramError};
 use crate::history::{Flaw, History, Moments, OpId, Operation, Outcome, Value};
 use crate::model::{Domain, General, Guarded, Invocation, Model, ModelFailure, Observed};
 use crate::search::{Compile, DynMachine, Problem, compile_general};
+use crate::sort::ColdSort;
 use crate::verdict::ModelName;
 
 /// The approximate size of an entry of a table, in bytes.
@@ -190,7 +191,7 @@ impl<'p> Cache<'p> {
     /// The cached steps, the newest operations first.
     fn cached(&self) -> Vec<(u32, u32)> {
         let mut steps: Vec<(u32, u32)> = self.steps.keys().copied().collect();
-        steps.sort_unstable_by_key(|&(state, operation)| std::cmp::Reverse((operation, state)));
+        steps.cold_sort_by_key(|&(state, operation)| std::cmp::Reverse((operation, state)));
         steps
     }
 
@@ -328,7 +329,7 @@ impl Model for Remote<'_, '_> {
         const SHOWN: usize = 3;
         let mut shown = self.with(|cache| {
             let mut states = states.clone();
-            states.sort_by_key(|&state| cache.states.text(state));
+            states.cold_sort_by_key(|&state| cache.states.text(state));
             let shown = states.iter().take(SHOWN).map(|&state| cache.describe(state));
             shown.collect::<Result<Vec<_>, _>>().map_err(Interruption::Failed)
         });

@@ -7,6 +7,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::history::{Moments, NEVER, OpId, Operation, Outcome, Value};
 use crate::model::{Collection, Domain, Numbering, Role, amount, returned, slot};
+use crate::sort::ColdSort;
 
 /// Maximum number of reads, since they are compared pairwise.
 const MOST_READS: usize = 64;
@@ -57,7 +58,7 @@ fn inserts<'h>(moments: &Moments<'h>) -> impl Iterator<Item = Timed<'h>> {
 fn reads<'h>(moments: &Moments<'h>) -> Vec<Timed<'h>> {
     let reads = timed(moments).filter(|one| one.role == Role::Query && one.completed != NEVER);
     let mut reads: Vec<Timed<'h>> = reads.collect();
-    reads.sort_by_key(|read| read.completed);
+    reads.cold_sort_by_key(|read| read.completed);
     if reads.len() > MOST_READS {
         Vec::new()
     } else {
@@ -178,7 +179,7 @@ fn dequeues_are_refuted<D: Domain>(domain: &D, moments: &Moments<'_>) -> bool {
     }
     let dequeues = timed(moments).filter(|one| one.role != Role::Insert && one.completed != NEVER);
     let mut dequeues: Vec<Timed<'_>> = dequeues.collect();
-    dequeues.sort_by_key(|one| one.completed);
+    dequeues.cold_sort_by_key(|one| one.completed);
     let is_fifo = domain.collection() == Some(Collection::Fifo);
     let mut counts: FxHashMap<Value, usize> = FxHashMap::default();
     for one in &dequeues {
@@ -239,7 +240,7 @@ pub(crate) fn lost_elements<D: Domain>(domain: &D, moments: &Moments<'_>) -> Opt
             kept.push((enqueue.completed, enqueue.operation.id()));
         }
     }
-    kept.sort_unstable();
+    kept.cold_sort();
     let is_fifo = domain.collection() == Some(Collection::Fifo);
     dequeues()
         .filter(|one| one.completed < unlimited)

@@ -11,6 +11,7 @@ use crate::explain::{self, EXPLAINING};
 use crate::history::{History, OpId, Operation, ProcessId, Value};
 use crate::model::Domain;
 use crate::search::MOMENTS_PER_MOVE;
+use crate::sort::ColdSort;
 use crate::verdict::{Anomaly, CoreOperation, Counterexample, Explain, Prefix};
 
 /// Move budget of each search during minimization. Optional operations multiply the configurations.
@@ -27,13 +28,13 @@ pub(super) fn counterexample<D: Domain>(
 ) -> Counterexample {
     let history = question.history;
     let mut ops: Vec<OpId> = program.processes.iter().flatten().map(|piece| piece.op).collect();
-    ops.sort_unstable();
+    ops.cold_sort();
     let pieces = program.processes.iter().flatten();
     let mut required: Vec<OpId> = pieces
         .filter(|piece| piece.need == Need::Required)
         .map(|piece| piece.op)
         .collect();
-    required.sort_unstable();
+    required.cold_sort();
     let reduces = question.options.explain == Explain::Minimal && required.len() <= MOST_REDUCED;
     let mut gave_up = !reduces;
     let budget = question.budget.at_most(EXPLAINING);
@@ -62,7 +63,7 @@ pub(super) fn counterexample<D: Domain>(
     } else {
         required.clone()
     };
-    core.sort_unstable();
+    core.cold_sort();
     let left: FxHashSet<OpId> = core.iter().copied().collect();
     let pieces = program.processes.iter().flatten().copied();
     let left_out = pieces.filter(|piece| piece.need == Need::Required && !left.contains(&piece.op));
@@ -153,7 +154,7 @@ fn concerned(history: &History, candidates: &[OpId], core: &[OpId]) -> Vec<OpId>
 fn by_process<D: Domain>(history: &History, domain: &D, ops: &[OpId]) -> String {
     let of = |&op: &OpId| (history.operation(op).process(), op);
     let mut ops: Vec<(ProcessId, OpId)> = ops.iter().map(of).collect();
-    ops.sort_unstable();
+    ops.cold_sort();
     let mut text = String::new();
     // Long explanations are truncated; the list of operations is complete.
     let mut processes = ops.chunk_by(|(one, _), (other, _)| one == other);
@@ -196,7 +197,7 @@ fn tell<D: Domain>(history: &History, domain: &D, story: &Story) -> Counterexamp
     }
     let mut listed: Vec<(OpId, bool)> = story.core.iter().map(|&op| (op, false)).collect();
     listed.extend(story.concerned.iter().map(|&op| (op, true)));
-    listed.sort_unstable();
+    listed.cold_sort();
     let operations = listed.into_iter().map(|(op, weakened)| {
         let operation = history.operation(op);
         CoreOperation::of(

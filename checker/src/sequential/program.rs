@@ -5,6 +5,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use crate::history::{History, NEVER, OpId, ProcessId, Word};
 use crate::model::{Domain, Invocation, Model, Observed};
 use crate::search::{Catalogue, Exhausted};
+use crate::sort::ColdSort;
 
 /// Whether an operation must take effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,7 +75,7 @@ impl<'d, D: Domain> Program<'d, D> {
             components.entry(parts.of(process)).or_default().push(op);
         }
         let mut components: Vec<Vec<OpId>> = components.into_values().collect();
-        components.sort_unstable();
+        components.cold_sort();
         let programs = components
             .iter()
             .map(|ops| Program::new(history, domain, ops, None));

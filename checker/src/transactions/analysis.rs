@@ -8,6 +8,7 @@ use super::budget::WorkBudget;
 use super::finding::{CaseEdge, Finding, Findings};
 use super::order::TransactionOrder;
 use crate::history::{History, OpId, Outcome, Value};
+use crate::sort::ColdSort;
 use crate::verdict::{
     AnomalyKind, Asked, ConsistencyModel, CoreOperation, TransactionOptions, Validity, boundary, seconds,
 };
@@ -160,7 +161,7 @@ impl TransactionAnalysis {
                     .collect(),
             })
             .collect();
-        anomalies.sort_by_key(|found| !found.forbidden);
+        anomalies.cold_sort_by_key(|found| !found.forbidden);
         let bad = anomalies.first().filter(|found| found.forbidden);
         let sentence = bad.map(|found| format!("{}: {}", found.kind, found.cases[0].sentence));
         let unknown = frame

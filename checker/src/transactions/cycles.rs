@@ -15,6 +15,7 @@ use super::digraph::{self, Digraph, Link};
 use super::explain::Edge;
 use super::graph::Dependencies;
 use crate::history::OpId;
+use crate::sort::ColdSort;
 use crate::verdict::{AnomalyKind, Evidence, Relation, Shape};
 
 /// A cycle and what kind it is.
@@ -67,7 +68,7 @@ impl Dependencies {
             all.given_up.extend(more.given_up);
             all
         });
-        cycles.found.sort_by_key(|cycle| cycle.edges.len());
+        cycles.found.cold_sort_by_key(|cycle| cycle.edges.len());
         cycles
     }
 

@@ -24,6 +24,7 @@ use super::tables::push_under;
 use super::transaction::{Step, Transactions, WriteId};
 use super::version_order::{Because, Order, Orders, Touch, Version, forgotten};
 use crate::history::{OpId, Outcome, Packed};
+use crate::sort::ColdSort;
 use crate::verdict::{AnomalyKind, Criteria, Evidence, Relation, Shape};
 
 /// What the reads and writes say about the registers.
@@ -333,7 +334,7 @@ impl<'a> Registers<'a> {
             .iter()
             .flat_map(|order| [order.shown_by.0, order.shown_by.1])
             .collect();
-        named.sort_unstable();
+        named.cold_sort();
         named.dedup();
         Finding::new(Some(name.clone()), sentence, named)
     }

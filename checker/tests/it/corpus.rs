@@ -47,7 +47,9 @@ fn check_folder(folder: &Path) -> usize {
 /// The folder of other tools' test histories.
 pub(crate) fn folder() -> PathBuf {
     let folder = std::env::var_os("ORDEAL_CORPUS");
-    folder.expect("set ORDEAL_CORPUS to the absolute path of the corpus").into()
+    folder
+        .expect("set ORDEAL_CORPUS to the absolute path of the corpus")
+        .into()
 }
 
 #[test]

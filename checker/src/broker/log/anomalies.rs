@@ -4,6 +4,7 @@ use rustc_hash::FxHashMap;
 
 use super::read::{KeyId, Log, Message, MessageId, Placement};
 use crate::history::{OpId, Operation, Outcome, ProcessId, Value};
+use crate::sort::ColdSort;
 
 /// A message, and an operation that sent or polled it.
 #[derive(Clone, Copy)]
@@ -62,7 +63,7 @@ pub(super) fn duplicate(log: &Log<'_>) -> Vec<Case> {
         .copied()
         .filter(is_duplicate)
         .collect();
-    placements.sort_by_key(|placement| placement.message);
+    placements.cold_sort_by_key(|placement| placement.message);
     let messages = placements.chunk_by(|one, other| one.message == other.message);
     messages
         .map(|placements| Case::Conflict(placements[0], placements[1]))

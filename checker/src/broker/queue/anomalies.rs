@@ -2,6 +2,7 @@
 
 use super::messages::{Message, Queue, Queues, end, start};
 use crate::history::{NEVER, Operation, Outcome};
+use crate::sort::ColdSort;
 
 /// One message's anomaly.
 pub(super) struct Case<'a> {
@@ -166,7 +167,7 @@ pub(super) fn out_of_order<'a>(queues: &'a Queues<'a>) -> Vec<Case<'a>> {
             .collect();
         // A receive excuses a message only if it was invoked before the overtaking delivery completed. Taking the
         // messages in order of that deadline excuses as many as possible.
-        overtaken.sort_by_key(|&(_, (_, delivery))| end(delivery));
+        overtaken.cold_sort_by_key(|&(_, (_, delivery))| end(delivery));
         let mut excuses = queue.blind_receives.iter().peekable();
         for (message, (by, delivery)) in overtaken {
             let is_in_time = |invoked: u32| invoked < end(delivery);

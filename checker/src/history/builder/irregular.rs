@@ -11,6 +11,7 @@ use crate::history::repeats::{recover_request, writes};
 use crate::history::{
     Event, EventKind, Flaw, History, HistoryError, Nanos, OpId, Operation, Outcome, Process, ProcessId,
 };
+use crate::sort::ColdSort;
 
 /// The deviations from Ordeal's format that a builder accepts, and those that it has encountered.
 #[derive(Debug, Default)]
@@ -354,7 +355,7 @@ fn with_invocations(history: &History, completions: &[Entry]) -> Vec<Entry> {
         entries.push(*entry);
     }
     let mut firsts: Vec<OpId> = next.into_values().collect();
-    firsts.sort_unstable();
+    firsts.cold_sort();
     entries.extend(firsts.into_iter().rev().map(|op| invocation(op, &completions[0])));
     entries.reverse();
     entries

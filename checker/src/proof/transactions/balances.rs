@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use crate::history::{Amount, History, OpId, Operation, Outcome, Value, by_name};
+use crate::sort::ColdSort;
 
 /// Whether some initial balance of `account`, at least `lowest`, explains every `balance` that reads
 /// returned, within `tolerance`.
@@ -29,7 +30,7 @@ pub(super) fn agree(
             moments.push((operation.record().completed, operation.id()));
         }
     }
-    moments.sort_unstable();
+    moments.cold_sort();
     // The `[outgoing, incoming]` amounts that may have moved by now, and those that certainly have.
     let (mut may, mut surely) = ([Amount::ZERO; 2], [Amount::ZERO; 2]);
     let mut at_first: BTreeMap<OpId, [Amount; 2]> = BTreeMap::new();

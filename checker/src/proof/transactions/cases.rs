@@ -8,6 +8,7 @@ use super::facts::Facts;
 use crate::history::{OpId, Outcome, Value};
 use crate::proof::counterexample::compare;
 use crate::proof::outcome::Fault;
+use crate::sort::ColdSort;
 use crate::verdict::{AnomalyKind, Evidence, Relation, Shape, Unwritten};
 
 /// One case of an anomaly, as reported in the results.
@@ -206,7 +207,7 @@ fn garbage(facts: &Facts<'_>, id: OpId, key: &Value) -> bool {
 
 fn twice(elements: &[Value]) -> bool {
     let mut sorted: Vec<&Value> = elements.iter().collect();
-    sorted.sort_unstable();
+    sorted.cold_sort();
     sorted.windows(2).any(|pair| pair[0] == pair[1])
 }
 
@@ -319,7 +320,7 @@ fn reversed(facts: &Facts<'_>, reader: OpId, key: &Value, named: &[OpId]) -> boo
 /// it.
 fn lost_update(facts: &Facts<'_>, named: &[OpId], key: &Value) -> bool {
     let mut ids = named.to_vec();
-    ids.sort_unstable();
+    ids.cold_sort();
     ids.dedup();
     let read: Vec<Option<&Value>> = ids.iter().map(|&id| facts.updated(id, key)).collect();
     ids.len() > 1

@@ -4,6 +4,7 @@ use rustc_hash::FxHashMap;
 
 use crate::history::{History, NEVER, OpId, Outcome, Value};
 use crate::proof::outcome::Fault;
+use crate::sort::ColdSort;
 use crate::verdict::{AnomalyKind, Criteria, ModelName, Unwritten};
 
 /// All transactions of a history, indexed by their reads and writes.
@@ -180,7 +181,7 @@ impl<'a> Facts<'a> {
     /// The distinct keys that the transaction read or wrote.
     pub(super) fn keys(&self, id: OpId) -> Vec<&Value> {
         let mut keys: Vec<&Value> = self.of_id(id).steps.iter().map(|step| &step.key).collect();
-        keys.sort_unstable();
+        keys.cold_sort();
         keys.dedup();
         keys
     }

@@ -30,6 +30,7 @@ use super::counterexample::check_ending;
 use super::outcome::{Fault, Proof, UNKNOWN};
 use crate::history::{History, HistoryError, Outcome};
 use crate::model::CheckError;
+use crate::sort::ColdSort;
 use crate::verdict::{
     AnomalyKind, Asked, CheckOptions, ConsistencyModel, Criteria, Evidence, ModelName, OwnAppends,
     TransactionOptions, boundary,
@@ -164,7 +165,7 @@ impl Question<'_> {
                 proven += 1;
             }
         }
-        kinds.sort_unstable();
+        kinds.cold_sort();
         kinds.dedup();
         let (not, also_not) = boundary(&kinds);
         for (field, truth) in [

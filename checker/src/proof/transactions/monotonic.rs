@@ -10,6 +10,7 @@ use rustc_hash::FxHashMap;
 use super::cases::ClaimedCase;
 use crate::history::{History, NEVER, OpId, Outcome, ProcessId, Value, by_name};
 use crate::proof::outcome::Fault;
+use crate::sort::ColdSort;
 use crate::verdict::{AnomalyKind, Evidence};
 
 /// Placeholder for an observed value that is not a number.
@@ -98,11 +99,11 @@ impl Numbers {
             });
         }
         for asked in numbers.asked.values_mut() {
-            asked.sort_unstable();
+            asked.cold_sort();
         }
         for (known, unknown) in numbers.makers.values_mut() {
-            known.sort_unstable();
-            unknown.sort_unstable();
+            known.cold_sort();
+            unknown.cold_sort();
         }
         let made: Vec<(&Value, i64, i64)> = (numbers.shown.iter())
             .filter_map(|shown| {
@@ -335,7 +336,7 @@ impl Numbers {
             moments.push((shown.invoked, false, shown));
             moments.push((shown.completed, true, shown));
         }
-        moments.sort_unstable_by_key(|&(at, completes, _)| (at, completes));
+        moments.cold_sort_by_key(|&(at, completes, _)| (at, completes));
         let mut seen: FxHashMap<&Value, i64> = FxHashMap::default();
         let mut made: FxHashMap<(&Value, i64), OpId> = FxHashMap::default();
         for (_, completes, shown) in moments {
@@ -393,7 +394,7 @@ impl Numbers {
         }
         for reads in groups.values_mut() {
             // A read that is behind another on every key sorts before it.
-            reads.sort_by(|one, other| one.numbers.values().cmp(other.numbers.values()));
+            reads.cold_sort_by(|one, other| one.numbers.values().cmp(other.numbers.values()));
             for pair in reads.windows(2) {
                 let later = pair[0].numbers.values().zip(pair[1].numbers.values());
                 if later.into_iter().any(|(one, other)| one > other) {
@@ -444,7 +445,7 @@ impl Numbers {
                 moments.push((shown.completed, true, rev, shown.by));
             }
         }
-        moments.sort_unstable();
+        moments.cold_sort();
         let mut newest = None;
         for (_, completes, rev, by) in moments {
             if completes {

@@ -6,6 +6,7 @@ use super::cases::ClaimedCase;
 use super::facts::{Facts, Step};
 use crate::history::{OpId, Outcome, Value};
 use crate::proof::outcome::Fault;
+use crate::sort::ColdSort;
 use crate::verdict::Evidence;
 
 /// Maximum number of states that one search may visit.
@@ -21,7 +22,7 @@ pub(super) fn check(
     snapshots: bool,
 ) -> Result<(), Fault> {
     let mut named = claimed.named.clone();
-    named.sort_unstable();
+    named.cold_sort();
     named.dedup();
     for &id in &named {
         let fault = |problem: String| Fault::at(facts.history, id, claimed.place.clone(), problem);
@@ -88,7 +89,7 @@ impl Orders<'_, '_> {
             return Some(true);
         }
         let mut sorted: Vec<(Value, Value)> = state.clone().into_iter().collect();
-        sorted.sort_unstable();
+        sorted.cold_sort();
         let here = (stages.clone(), sorted);
         if self.dead.contains(&here) {
             return Some(false);

@@ -6,6 +6,7 @@ use super::balances;
 use super::cases::ClaimedCase;
 use crate::history::{Amount, Form, History, OpId, Outcome, Value, by_name};
 use crate::proof::outcome::Fault;
+use crate::sort::ColdSort;
 use crate::verdict::{AnomalyKind, ModelName, TransactionOptions};
 
 /// What one read showed of each key.
@@ -221,7 +222,7 @@ pub(super) fn long_fork(history: &History) -> Result<usize, (OpId, String)> {
             .push((id, written));
     }
     for reads in groups.values_mut() {
-        reads.sort_by_key(|(_, written)| written.iter().filter(|&&written| written).count());
+        reads.cold_sort_by_key(|(_, written)| written.iter().filter(|&&written| written).count());
         for pair in reads.windows(2) {
             if pair[0]
                 .1
@@ -292,7 +293,7 @@ fn keeps_time(history: &History) -> Result<(), (OpId, String)> {
             (record.completed, true, operation.id()),
         ]);
     }
-    moments.sort_unstable();
+    moments.cold_sort();
     let mut known: BTreeSet<Value> = BTreeSet::new();
     for (_, completes, id) in moments {
         let read = read(history, id).unwrap_or_default();

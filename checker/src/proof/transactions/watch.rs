@@ -15,6 +15,7 @@ use super::cases::ClaimedCase;
 use crate::history::{History, NEVER, OpId, Operation, Outcome, Value};
 use crate::model::Function;
 use crate::proof::outcome::Fault;
+use crate::sort::ColdSort;
 use crate::verdict::{AnomalyKind, Evidence};
 use implied::Silence;
 
@@ -502,7 +503,7 @@ impl<'a> Streams<'a> {
                 ));
             }
         }
-        moments.sort_unstable();
+        moments.cold_sort();
         let mut seen: FxHashMap<Value, i64> = FxHashMap::default();
         let mut newest = UNWRITTEN;
         for (_, completes, by) in moments {

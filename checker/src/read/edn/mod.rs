@@ -17,6 +17,7 @@ use crate::history::{
     Builder, Event, EventKind, Flaw, Form, History, HistoryError, Name, Nanos, Place, Process, ProcessId,
     RawEvent, Value, Word, weight_of_fields, writes,
 };
+use crate::sort::ColdSort;
 use parser::{ODD_MAP, Parser, Spot, Stop};
 
 /// The prefix of the comment that holds the header of a history converted from Ordeal's format.
@@ -380,7 +381,7 @@ impl Line<'_> {
             return Err(self.no_value(spot));
         }
         if let Order::Waiting(mut waiting) = std::mem::replace(&mut self.order, Order::Same) {
-            waiting.sort_by_key(|event| event.index);
+            waiting.cold_sort_by_key(|event| event.index);
             let twice = waiting.iter().find(|event| event.index < self.same);
             let pairs = waiting.windows(2);
             let twice = twice.or_else(|| {

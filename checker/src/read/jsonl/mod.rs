@@ -22,6 +22,7 @@ use crate::history::{
     Builder, Event, FORM_VERSION, Flaw, Form, Header, History, HistoryError, Nanos, OrderBy, Pool, Process,
     ProcessId, RawEvent, Value, Word,
 };
+use crate::sort::ColdSort;
 use blocks::{Block, Blocks};
 pub(crate) use clock::Clock;
 use fast::{Cell, PlainLine};
@@ -304,7 +305,7 @@ fn next_batch(blocks: &mut Blocks<'_>, mut rooms: Vec<Parsed>) -> io::Result<Vec
     };
     let parsed: io::Result<Vec<Option<(usize, Parsed)>>> = rooms.into_par_iter().map(next).collect();
     let mut parsed: Vec<(usize, Parsed)> = parsed?.into_iter().flatten().collect();
-    parsed.sort_unstable_by_key(|&(number, _)| number);
+    parsed.cold_sort_by_key(|&(number, _)| number);
     Ok(parsed.into_iter().map(|(_, parsed)| parsed).collect())
 }
 

@@ -14,6 +14,7 @@ use super::budget::{Exhausted, Meter};
 use crate::history::{Moments, OpId};
 use crate::model::{Collection, Domain};
 use crate::reference::replay;
+use crate::sort::ColdSort;
 use timeline::Timeline;
 
 /// What a decision procedure found.
@@ -46,7 +47,7 @@ impl Violation {
 
     fn minimal(operations: impl IntoIterator<Item = OpId>) -> Violation {
         let mut operations: Vec<OpId> = operations.into_iter().collect();
-        operations.sort();
+        operations.cold_sort();
         operations.dedup();
         Violation {
             operations,

@@ -8,6 +8,7 @@ use crate::history::{History, Moments, OpId, Operation, Outcome, Value, Word};
 use crate::model::{Function, RegisterRules, appended, gone_at, is_mismatch};
 use crate::search::numbering::Numbering;
 use crate::search::problem::{Call, CallId, ClassId, Moment, Need, Packed, Problem, StateId};
+use crate::sort::ColdSort;
 
 /// Assigns numbers to values and classes while a subhistory is compiled.
 struct Compiler<'h> {
@@ -455,7 +456,7 @@ impl<'h> Compiler<'h> {
                 .filter(|(_, value)| seen.contains(value))
                 .filter_map(|(text, _)| text.as_str()),
         );
-        texts.sort_by_key(|text| std::cmp::Reverse(text.len()));
+        texts.cold_sort_by_key(|text| std::cmp::Reverse(text.len()));
         let texts: Vec<(&str, TextHash)> = texts
             .into_iter()
             .map(|text| (text, self.spine.hash(text)))

@@ -37,6 +37,7 @@ use rustc_hash::FxHashMap;
 use super::passed::{Passed, Seen};
 use crate::history::{Flaw, History, HistoryError, OpId, Operation, Outcome, Value};
 use crate::model::Function;
+use crate::sort::ColdSort;
 use crate::transactions::analysis::{Frame, TransactionAnalysis};
 use crate::transactions::budget::{Bounds, WorkBudget};
 use crate::transactions::finding::{Finding, Findings};
@@ -490,7 +491,7 @@ impl Case<'_> {
                     ),
                 };
                 let mut involved = vec![operation.id(), reporter, also, by];
-                involved.sort_unstable();
+                involved.cold_sort();
                 involved.dedup();
                 Finding::new(Some(key.clone()), format!("{what} {why}"), involved)
             });

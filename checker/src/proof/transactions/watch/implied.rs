@@ -8,6 +8,7 @@ use super::{Streams, expected, saw, written};
 use crate::history::{Moments, OpId, Operation, Outcome, Subhistories, Value};
 use crate::model::Registers;
 use crate::reference::{Ruling, reference_search};
+use crate::sort::ColdSort;
 use crate::verdict::AnomalyKind;
 
 /// Step budget for one key.
@@ -162,7 +163,7 @@ impl<'s> Implied<'s> {
             .values()
             .filter(|watch| silence == Silence::Counts && counts(watch.by));
         implied.watched = watches.map(|watch| (watch.from, watch.until())).collect();
-        implied.watched.sort_unstable();
+        implied.watched.cold_sort();
         implied
     }
 

@@ -8,6 +8,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::{Streams, expected, found, saw, written};
 use crate::history::{OpId, Operation, Outcome, Subhistories, Value};
+use crate::sort::ColdSort;
 
 /// Maximum number of configurations to visit, in addition to two per event.
 const TRIES: usize = 500_000;
@@ -69,7 +70,7 @@ impl Streams<'_> {
                 };
                 trial.revision.get(op).map_or(has_room, its_turn) && trial.finds(&store, *op) && !too_soon()
             });
-            writes.sort_by_key(|op| {
+            writes.cold_sort_by_key(|op| {
                 let completed = self.history.operation(*op).record().completed;
                 (Reverse(completed), trial.revision.contains_key(op))
             });
@@ -109,7 +110,7 @@ impl<'s> Trial<'s> {
             );
         }
         let mut revisions: Vec<i64> = revision.values().copied().collect();
-        revisions.sort_unstable();
+        revisions.cold_sort();
         let watches = streams
             .watches
             .values()

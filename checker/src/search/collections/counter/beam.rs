@@ -16,6 +16,7 @@ use super::sweep::Outcome;
 use crate::history::OpId;
 use crate::search::budget::Meter;
 use crate::search::collections::by_points;
+use crate::sort::ColdSort;
 
 /// The initial beam width. Each retry multiplies it by 1.5.
 const WIDTH: f32 = 4.0;
@@ -42,7 +43,7 @@ pub(super) fn search(counter: &Counter, meter: &mut Meter<'_>) -> Option<Outcome
         amounts.entry(add.value).or_default().push((add.invoked, add.op));
     }
     let mut optional: Vec<_> = amounts.into_iter().collect();
-    optional.sort_unstable_by_key(|&(amount, _)| -amount);
+    optional.cold_sort_by_key(|&(amount, _)| -amount);
     let levels = Levels::of(counter).filter(|_| optional.len() <= MOST_AMOUNTS)?;
     let start = Configuration {
         taken: 0,

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 
 use super::operations::{Counter, Entry};
 use crate::search::collections::Violation;
+use crate::sort::ColdSort;
 
 pub(super) fn find(counter: &Counter) -> Option<Violation> {
     // With the signs negated, a read that is too high becomes one that is too low.
@@ -99,7 +100,7 @@ fn from_the_latest_read(counter: &Counter, read: &Entry) -> Violation {
 /// A violation that consists of `reads` and the fewest adds whose sum exceeds `limit`. Adds of equal amount are
 /// interchangeable, so only one of each amount has to be checked for minimality.
 fn exceeding(reads: &[&Entry], mut adds: Vec<&Entry>, limit: i64) -> Violation {
-    adds.sort_by_key(|add| Reverse(add.value.abs()));
+    adds.cold_sort_by_key(|add| Reverse(add.value.abs()));
     let mut sum = 0;
     adds.retain(|add| {
         let is_needed = sum <= limit;

@@ -3,6 +3,7 @@
 use crate::history::{NEVER, OpId};
 use crate::model::{Role, amount};
 use crate::search::collections::timeline::Timeline;
+use crate::sort::ColdSort;
 
 /// An add with its amount, or a read with the sum of the adds that it saw.
 #[derive(Clone, Copy, Debug)]
@@ -144,7 +145,7 @@ impl Counter {
             }
         }
         optional.retain(|add| add.value != 0);
-        optional.sort_by_key(|add| add.invoked);
+        optional.cold_sort_by_key(|add| add.invoked);
         for read in &mut reads {
             read.value -= before;
         }

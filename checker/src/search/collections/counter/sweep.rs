@@ -14,6 +14,7 @@ use super::operations::{Counter, Entry};
 use super::subsets::{Group, Step, Subsets};
 use crate::history::{NEVER, OpId};
 use crate::search::budget::{Exhausted, Meter};
+use crate::sort::ColdSort;
 
 /// How indeterminate adds are accounted for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -199,7 +200,7 @@ impl<'a> Sweep<'a> {
             classes[at as usize].optional.push((add.invoked, add.op));
         }
         let mut supplied: Vec<u32> = (0..classes.len() as u32).collect();
-        supplied.sort_by_key(|&at| Reverse(classes[at as usize].amount.abs()));
+        supplied.cold_sort_by_key(|&at| Reverse(classes[at as usize].amount.abs()));
         let class_of = adds
             .all
             .iter()

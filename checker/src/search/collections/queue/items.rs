@@ -5,6 +5,7 @@ use std::iter;
 use crate::history::{NEVER, OpId, Value, Word};
 use crate::model::{Numbering, Role, returned};
 use crate::search::collections::timeline::{Interval, Timeline};
+use crate::sort::ColdSort;
 
 /// An enqueue or a dequeue, with its interval. These are the two ends of an element's stay in the queue.
 #[derive(Clone, Copy, Debug)]
@@ -270,8 +271,8 @@ impl Queue {
         for at in 1..items.len() {
             items[at].follows = items[at].dequeue.op == items[at - 1].dequeue.op;
         }
-        unmatched.sort_by_key(|enqueue| enqueue.completed);
-        unknown.sort_by_key(|dequeue| dequeue.invoked);
+        unmatched.cold_sort_by_key(|enqueue| enqueue.completed);
+        unknown.cold_sort_by_key(|dequeue| dequeue.invoked);
         let last = self.unknown_drain.unwrap_or(End::MISSING);
         unknown.retain(|dequeue| dequeue.invoked < last.invoked);
         let removals = unknown.into_iter().chain(iter::repeat(last));

@@ -17,6 +17,7 @@ use rustc_hash::FxHashMap;
 use super::{Case, Watch};
 use crate::history::{OpId, Operation, Outcome, Subhistories, Value};
 use crate::model::Function;
+use crate::sort::ColdSort;
 use crate::transactions::budget::WorkBudget;
 use crate::transactions::finding::{Finding, Findings};
 use crate::verdict::AnomalyKind;
@@ -430,7 +431,7 @@ impl Floors<'_> {
             steps.join("; "),
             attribution(last.op, reporter)
         );
-        named.sort_unstable();
+        named.cold_sort();
         named.dedup();
         (kind, Finding::new(Some(access.key.clone()), sentence, named))
     }

@@ -17,6 +17,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use super::Case;
 use super::floors::Access;
 use crate::history::{NEVER, OpId, Operation, Outcome, Value};
+use crate::sort::ColdSort;
 use crate::transactions::budget::{Bounds, WorkBudget};
 use crate::transactions::finding::{Finding, MOST_NAMED, all_of};
 
@@ -369,7 +370,7 @@ impl Part {
                 && !is_needed(Needs::Holding(now.holds[step.key]))
         };
         let mut writes: Vec<OpId> = now.open.iter().copied().filter(may).collect();
-        writes.sort_by_key(|op| self.steps[op].by.unwrap_or(NEVER));
+        writes.cold_sort_by_key(|op| self.steps[op].by.unwrap_or(NEVER));
         writes
     }
 
