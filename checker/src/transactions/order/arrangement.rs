@@ -9,8 +9,9 @@
 use super::Seeker;
 use super::footprint::{Footprint, INITIAL};
 use super::polygraph::{Polygraph, Solution};
-use crate::history::OpId;
+use crate::history::{NEVER, OpId};
 use crate::transactions::digraph::Link;
+use crate::transactions::transaction::Transactions;
 use crate::verdict::Relation;
 
 /// The numbering of the parts to be ordered.
@@ -136,10 +137,14 @@ fn polygraph(
     for (from, to, link) in graph.all_edges().filter(|(.., link)| permitted(link)) {
         polygraph.add_edge(parts.from(from, link.relation), parts.to(to, link.relation));
     }
+    let latency = median_latency(transactions);
     for (at, transaction) in transactions.list.iter().enumerate() {
         for part in [at, parts.commit(at)] {
             let node = &mut polygraph.nodes[part];
             (node.invoked, node.completed) = (transaction.invoked, transaction.completed);
+            if transaction.completed == NEVER {
+                (node.completed, node.is_estimated) = (transaction.invoked.saturating_add(latency), true);
+            }
         }
         if parts.apart {
             polygraph.add_edge(at, parts.commit(at));
@@ -166,4 +171,18 @@ fn polygraph(
         }
     }
     polygraph
+}
+
+/// The median number of events from a transaction's invocation to its completion. An indeterminate transaction usually
+/// takes effect as fast as the others, however long its client waits and however late its writes are read.
+fn median_latency(transactions: &Transactions<'_>) -> u32 {
+    let completed = transactions
+        .list
+        .iter()
+        .filter(|transaction| transaction.completed != NEVER);
+    let mut latencies: Vec<u32> = completed
+        .map(|transaction| transaction.completed.saturating_sub(transaction.invoked))
+        .collect();
+    latencies.sort_unstable();
+    latencies.get(latencies.len() / 2).copied().unwrap_or(0)
 }

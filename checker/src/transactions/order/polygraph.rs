@@ -30,6 +30,8 @@ pub(super) struct Node {
     /// When its transaction was invoked and completed. Times only guide the search.
     pub(super) invoked: u32,
     pub(super) completed: u32,
+    /// Whether the transaction is indeterminate, so that `completed` is only an estimate.
+    pub(super) is_estimated: bool,
     /// The versions that it reads, and those that it then writes.
     finds: Vec<u32>,
     leaves: Vec<u32>,
@@ -76,6 +78,7 @@ impl Polygraph {
         let node = Node {
             invoked: 0,
             completed: NEVER,
+            is_estimated: false,
             finds: Vec::new(),
             leaves: Vec::new(),
             predecessors: Vec::new(),
@@ -286,7 +289,11 @@ impl Search {
                 let writer = |version: u32| versions[version as usize].writer.map(|at| &nodes[at as usize]);
                 // Unless times suggest otherwise, the writers keep their order and the reader moves.
                 let swaps = writer(read).zip(writer(found)).is_some_and(|(first, second)| {
-                    second.invoked < first.completed && second.completed < node.invoked
+                    // An indeterminate writer may be later than estimated. Assume so if the read would otherwise be
+                    // stale by more than that.
+                    let staleness = node.invoked.saturating_sub(second.completed);
+                    let slack = if first.is_estimated { staleness } else { 0 };
+                    staleness > 0 && second.invoked < first.completed.saturating_add(slack)
                 });
                 let literal = self.literal(read, found);
                 return Some(if swaps { !literal } else { literal });

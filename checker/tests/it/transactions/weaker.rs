@@ -168,3 +168,24 @@ fn a_small_violation_is_found_after_a_long_valid_history() {
         assert_eq!(found.expect("a violation").cases[0].transactions.len(), 3);
     }
 }
+
+/// With many keys, an indeterminate write is first read long after it took effect.
+#[test]
+fn register_histories_with_timeouts_and_many_keys_are_decided() {
+    let simulation = TransactionSimulation {
+        seed: setting("CHECKER_SEED", 1),
+        transactions: 30_000,
+        processes: 20,
+        keys: 1000,
+        writes_per_key: 1000,
+        workload: Workload::RwRegister,
+        store: Store::StaleReads(50),
+        unknown: 0.05,
+        ..TransactionSimulation::default()
+    };
+    println!("seed {}", simulation.seed);
+    assert_eq!(
+        proven_under(&simulation.run(), ConsistencyModel::Serializable).valid,
+        Validity::True
+    );
+}
