@@ -88,6 +88,8 @@ pub mod cut;
 mod explain;
 pub mod generate;
 pub mod history;
+#[doc(hidden)]
+pub mod internal;
 mod measure;
 mod minimize;
 pub mod model;

@@ -26,6 +26,9 @@ pub struct BrokerAnalysis {
     pub messages: BTreeMap<&'static str, usize>,
     /// Every anomaly that occurred, whether or not it is forbidden.
     pub findings: Vec<Finding>,
+    /// What a valid verdict does not show.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) notes: Vec<String>,
 }
 
 /// The cases of one anomaly.
@@ -55,6 +58,7 @@ pub(super) struct Findings<'h> {
     found: BTreeMap<BrokerAnomaly, (Finding, Described)>,
     /// The first recorded reason why the history is inconclusive.
     doubt: Option<String>,
+    notes: Vec<String>,
 }
 
 /// Names operations in sentences.
@@ -91,6 +95,7 @@ impl<'h> Findings<'h> {
             history,
             found: BTreeMap::new(),
             doubt: None,
+            notes: Vec::new(),
         }
     }
 
@@ -122,6 +127,11 @@ impl<'h> Findings<'h> {
         self.doubt = self.doubt.take().or(why);
     }
 
+    /// Records a limit of the check, which is reported with a valid verdict.
+    pub(super) fn note(&mut self, limit: String) {
+        self.notes.push(limit);
+    }
+
     /// Builds the result. `messages` has the numbers of messages attempted, confirmed, delivered and recovered.
     pub(super) fn finish(self, model: ModelName, keys: usize, messages: [usize; 4]) -> BrokerAnalysis {
         let worst = self.found.values().find(|(finding, _)| finding.forbidden);
@@ -139,7 +149,9 @@ impl<'h> Findings<'h> {
             (None, None) => Verdict::Linearizable(Witness::default()),
         };
         let names = ["attempted", "confirmed", "delivered", "recovered"];
+        let is_valid = matches!(verdict, Verdict::Linearizable(_));
         BrokerAnalysis {
+            notes: if is_valid { self.notes } else { Vec::new() },
             analysis: Analysis {
                 subhistories: keys,
                 ..Analysis::of_invariants(self.history, model, verdict)

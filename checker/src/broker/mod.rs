@@ -5,8 +5,9 @@
 //! verdict is unknown instead.
 
 mod findings;
-mod log;
+pub(crate) mod log;
 mod queue;
+mod total_queue;
 
 use std::time::Instant;
 
@@ -17,7 +18,7 @@ use crate::verdict::{CheckOptions, ModelName};
 pub use crate::verdict::{BrokerAnomaly, QueuePromise};
 pub use findings::{BrokerAnalysis, Finding};
 
-/// Checks a history of the model `broker-queue` or `kafka-log`. [`check`](crate::check) returns only the
+/// Checks a history of the model `broker-queue`, `total-queue` or `kafka-log`. [`check`](crate::check) returns only the
 /// [`analysis`](BrokerAnalysis::analysis) of this result.
 ///
 /// # Errors
@@ -27,9 +28,10 @@ pub fn check(history: &History, options: &CheckOptions) -> Result<BrokerAnalysis
     let mut result = match model_of(history, options)? {
         ModelName::BrokerQueue => queue::check(history)?,
         ModelName::KafkaLog => log::check(history)?,
+        ModelName::TotalQueue => total_queue::check(history)?,
         other => {
             return Err(CheckError::NoMeasure(format!(
-                "model {other} is not a broker's; use broker-queue or kafka-log"
+                "model {other} is not a broker's; use broker-queue, total-queue or kafka-log"
             )));
         }
     };

@@ -24,6 +24,9 @@ pub(crate) fn explain_findings(file: &Path, result: &BrokerAnalysis) {
         "{name}: {}messages: {counts}",
         promise.unwrap_or_default()
     ));
+    for note in checker::internal::broker_notes(result) {
+        explain(format_args!("{name}: {note}"));
+    }
     let findings = result.findings.iter().map(|finding| {
         let allowed = if finding.forbidden { "" } else { ", allowed" };
         format!("{} ({}{allowed})", finding.anomaly, finding.count)

@@ -62,7 +62,7 @@ pub(crate) struct Check {
     /// For register models, operations that can no longer matter are dropped. A long valid history gets no
     /// witness; a counterexample starts at the last point where the key's value was known. Other models keep
     /// the whole history, and the verdict is unknown if it exceeds --memory-limit (default 256M).
-    #[arg(long, conflicts_with_all = ["all", "independent", "rename", "cas_fail", "promise", "program", "Conventions", "checker", "Flags"])]
+    #[arg(long, conflicts_with_all = ["all", "independent", "rename", "cas_fail", "promise", "retention", "program", "Conventions", "checker", "Flags"])]
     stream: bool,
     #[command(flatten)]
     transactions: Flags,
@@ -423,6 +423,9 @@ fn explain_analysis(file: &Path, analysis: &Analysis) {
         ));
     }
     explain_verdict(file, &analysis.verdict);
+    if let Some(note) = checker::internal::consistency_note(analysis) {
+        explain(format_args!("{}: {note}", file.display()));
+    }
     if !analysis.illegal_keys.is_empty() {
         let keys: Vec<String> = analysis.illegal_keys.iter().map(Value::to_string).collect();
         explain(format_args!(

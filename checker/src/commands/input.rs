@@ -96,6 +96,9 @@ pub(crate) struct Assumptions {
     /// Default: the header's promise, or else at-least-once.
     #[arg(long, value_name = "PROMISE")]
     promise: Option<QueuePromise>,
+    /// Allow a kafka-log to delete its oldest messages. Default: the header's retention, or else it must keep all.
+    #[arg(long)]
+    retention: bool,
     #[command(flatten)]
     conventions: Conventions,
 }
@@ -124,6 +127,15 @@ impl Assumptions {
                 ));
             }
             history = history.with_promise(&promise.to_string());
+        }
+        if self.retention {
+            if model_of(&history, &self.options()).ok() != Some(ModelName::KafkaLog) {
+                return Err(about(
+                    &history,
+                    "--retention applies only to model kafka-log; remove it",
+                ));
+            }
+            checker::internal::declare_retention(&mut history);
         }
         let place = about(&history, "");
         let applied = self.conventions.apply(history, &self.options());

@@ -11,11 +11,12 @@ use clap::Args;
 use super::limits::duration;
 
 /// The options that choose a built-in check, and so cannot be combined with a program.
-const BUILT_IN: [&str; 8] = [
+const BUILT_IN: [&str; 9] = [
     "model",
     "init",
     "cas_fail",
     "promise",
+    "retention",
     "ignore_nil_reads",
     "written_value",
     "group_size",

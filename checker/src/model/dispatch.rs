@@ -62,7 +62,7 @@ pub(crate) fn with_domain<W: WithDomain>(
         ModelName::MultiRegister => {
             what.general(&MultiRegister::domain(&by.init).map(Builtin::MultiRegister), true)
         }
-        ModelName::BrokerQueue | ModelName::KafkaLog | ModelName::UniqueIds => {
+        ModelName::BrokerQueue | ModelName::KafkaLog | ModelName::TotalQueue | ModelName::UniqueIds => {
             return Err("it has no order of operations to search; use `checker check` without -c".to_owned());
         }
         ModelName::Program => return Err(NEEDS_PROGRAM.to_owned()),

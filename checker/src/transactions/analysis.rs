@@ -6,11 +6,13 @@ use serde::Serialize;
 
 use super::budget::WorkBudget;
 use super::finding::{CaseEdge, Finding, Findings};
+use super::fractured;
 use super::order::TransactionOrder;
 use crate::history::{History, OpId, Outcome, Value};
 use crate::sort::ColdSort;
 use crate::verdict::{
-    AnomalyKind, Asked, ConsistencyModel, CoreOperation, TransactionOptions, Validity, boundary, seconds,
+    AnomalyKind, Asked, AtomicVisibility, ConsistencyModel, CoreOperation, TransactionOptions, Validity,
+    boundary, partial_check, seconds,
 };
 
 /// The full result of checking a transactional history.
@@ -142,16 +144,23 @@ impl TransactionAnalysis {
         describe: impl Fn(OpId) -> String,
     ) -> TransactionAnalysis {
         let kinds = findings.kinds();
+        let visibility = AtomicVisibility::required_by(frame.model, &frame.expected);
+        let is_fractured = |kind| kind == AtomicVisibility::KIND && visibility.is_some();
         let forbidden = |kind: AnomalyKind| {
-            frame.expected.iter().any(|model| model.forbids(kind))
+            is_fractured(kind)
+                || frame.expected.iter().any(|model| model.forbids(kind))
                 || frame.named.iter().any(|&named| kind.implies(named))
         };
-        let (not, also_not) = boundary(&kinds);
+        let (not, also_not) = boundary(&kinds, visibility);
         let mut anomalies: Vec<Anomalies> = findings
             .into_kinds()
             .map(|(kind, cases)| Anomalies {
                 kind,
-                meaning: kind.meaning(),
+                meaning: if is_fractured(kind) {
+                    fractured::MEANING
+                } else {
+                    kind.meaning()
+                },
                 forbidden: forbidden(kind),
                 count: cases.count,
                 cases: cases
@@ -184,6 +193,14 @@ impl TransactionAnalysis {
             (None, Some(_)) => Validity::Unknown,
             (None, None) => Validity::True,
         };
+        let mut notes = frame.notes;
+        if valid == Validity::True {
+            notes.extend(partial_check(
+                frame.model,
+                &frame.expected,
+                frame.witness.is_some(),
+            ));
+        }
         TransactionAnalysis {
             valid,
             question: Asked::Transactions,
@@ -199,7 +216,7 @@ impl TransactionAnalysis {
             witness: frame.witness.filter(|_| valid == Validity::True),
             unknown,
             gave_up,
-            notes: frame.notes,
+            notes,
             elapsed: frame.elapsed,
         }
     }

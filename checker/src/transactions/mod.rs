@@ -61,7 +61,7 @@
 //!   in each account. Indeterminate transfers widen that range permanently, and balances that fit each
 //!   account separately may still fit no order.
 //! - **Other models between read committed and serializability** are ruled out only by the cycles that they
-//!   forbid. Violations that only the absence of a valid snapshot would show are not searched for.
+//!   forbid, and by fractured reads (`fractured`). Other violations are not searched for, and a pass says so.
 //!
 //! The tests against brute force count how often this matters, on small histories of buggy stores
 //! (`tests/it/transactions/random.rs` prints the counts).
@@ -78,6 +78,7 @@ mod cycles;
 mod digraph;
 mod explain;
 mod finding;
+mod fractured;
 mod graph;
 mod invariants;
 mod list_append;
@@ -96,7 +97,7 @@ use std::time::Instant;
 
 use crate::history::{History, HistoryError, OpId, Outcome};
 use crate::search::available;
-use crate::verdict::{Criteria, ModelName, Validity};
+use crate::verdict::{AtomicVisibility, Criteria, ModelName, Validity};
 use analysis::Frame;
 use budget::{Bounds, Stopped, WorkBudget};
 use explain::Explain;
@@ -367,7 +368,24 @@ fn analyze(
                     explain::cycle(transactions, explain, cycle.shape, cycle.evidence, &cycle.edges)
                 });
             }
-            if !findings.kinds().into_iter().any(|kind| criteria.forbids(kind)) {
+            let is_forbidden = |kind| kind == AtomicVisibility::KIND || criteria.forbids(kind);
+            let is_clean = |findings: &Findings| !findings.kinds().into_iter().any(is_forbidden);
+            if let Some(rule) = AtomicVisibility::required_by(
+                transactions.form.as_str(),
+                &criteria.options.consistency_models,
+            ) && is_clean(&findings)
+                && fractured::find(
+                    transactions,
+                    prefilled,
+                    rule,
+                    &mut findings,
+                    &mut WorkBudget::new(budget.bounds()),
+                )
+                .is_none()
+            {
+                given_up.push(AtomicVisibility::KIND);
+            }
+            if is_clean(&findings) {
                 let seeker = Seeker {
                     transactions,
                     graph: &graph,

@@ -29,7 +29,7 @@ pub enum BrokerAnomaly {
     G1a,
     /// Log: a transaction polled a value that it sent itself.
     PrecommittedRead,
-    /// Log: no poll returned a value, although one returned a later value.
+    /// Log: no poll returned a value, although one returned a later value; or a read from the beginning lacks it.
     LostWrite,
     /// Log: no poll returned a value whose send succeeded.
     Unseen,

@@ -307,13 +307,75 @@ const UNSUPPORTED: [&str; 6] = [
     "writes-follow-reads",
 ];
 
+/// Which reads of a transaction must show the writes of another one that it read from. A read that does not is
+/// *fractured* (Bailis et al. 2014).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AtomicVisibility {
+    AllReads,
+    LaterReads,
+}
+
+impl AtomicVisibility {
+    /// The released [`Kind`] that contains fractured reads: no snapshot explains one. If [`Self::required_by`] returns
+    /// a rule, they are the only cases of this kind that the checker looks for.
+    pub(crate) const KIND: Kind = Kind::NoSnapshotOrder(Data);
+
+    /// The rule that these models need checked, unless their search for an order covers it.
+    pub(crate) fn required_by(data_model: &str, models: &[M]) -> Option<Self> {
+        matches!(data_model, "list-append" | "rw-register").then_some(())?;
+        let mut rules = [Self::AllReads, Self::LaterReads].into_iter();
+        let rule = rules.find(|rule| models.iter().any(|&model| rule.holds_under(model)));
+        rule.filter(|_| !models.iter().any(|model| model.forbids(Self::KIND)))
+    }
+
+    pub(crate) fn holds_under(self, model: M) -> bool {
+        // Under every order of the versions, a fractured read closes a G-single or a G1c cycle.
+        model.implies(M::ConsistentView)
+            || model.implies(match self {
+                Self::AllReads => M::ReadAtomic,
+                Self::LaterReads => M::MonotonicAtomicView,
+            })
+    }
+}
+
+/// The note for a valid history of `data_model`, if some of `models` forbid more than the checker looks for.
+pub(crate) fn partial_check(data_model: &str, models: &[M], has_witness: bool) -> Option<String> {
+    let is_complete = |model: M| match data_model {
+        "bank" | "long-fork" => false,
+        "list-append" if M::StrongReadCommitted.implies(model) => true,
+        _ => models
+            .iter()
+            .any(|other| other.implies(model) && other.implies(M::SnapshotIsolation)),
+    };
+    let partial = models.iter().filter(|&&model| !is_complete(model));
+    let names: Vec<&str> = partial.map(|model| model.as_str()).collect();
+    let verb = if names.len() == 1 { "is" } else { "are" };
+    let consequence = match has_witness {
+        true => "but an order of the transactions proves this history valid",
+        false => "so a violation may have gone unnoticed",
+    };
+    (!names.is_empty()).then(|| {
+        format!(
+            "{} {verb} only partly checked for {data_model}, {consequence}",
+            names.join(" and ")
+        )
+    })
+}
+
 /// The models that these anomalies rule out, split into the weakest ones and the rest. Each of the rest implies one
 /// of the weakest.
-pub(crate) fn boundary(found: &[Kind]) -> (Vec<ConsistencyModel>, Vec<ConsistencyModel>) {
+pub(crate) fn boundary(
+    found: &[Kind],
+    checked: Option<AtomicVisibility>,
+) -> (Vec<ConsistencyModel>, Vec<ConsistencyModel>) {
+    let broken = checked.filter(|_| found.contains(&AtomicVisibility::KIND));
     let ruled_out: Vec<M> = M::ALL
         .iter()
         .copied()
-        .filter(|model| found.iter().any(|&kind| model.forbids(kind)))
+        .filter(|model| {
+            found.iter().any(|&kind| model.forbids(kind))
+                || broken.is_some_and(|rule| rule.holds_under(*model))
+        })
         .collect();
     ruled_out.iter().copied().partition(|model| {
         !ruled_out

@@ -16,7 +16,7 @@ use crate::history::{History, Nanos, OpId, Operation, Outcome, ProcessId, Value}
 pub use anomaly::{AnomalyKind, Evidence, Relation, Shape};
 pub use broker::{BrokerAnomaly, QueuePromise};
 pub use consistency::ConsistencyModel;
-pub(crate) use consistency::boundary;
+pub(crate) use consistency::{AtomicVisibility, boundary, partial_check};
 pub use options::{CasFail, CheckOptions, Explain, ModelName, Violations};
 pub use transaction_options::{BankOptions, RegisterOptions, TransactionOptions, Unwritten};
 pub(crate) use transaction_options::{Criteria, OwnAppends};

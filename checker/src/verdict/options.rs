@@ -127,6 +127,8 @@ pub enum ModelName {
     Program,
     /// Ids that `generate` returns, each at most once for a key.
     UniqueIds,
+    /// A queue from which every enqueued value must come out, in any order and at least once.
+    TotalQueue,
 }
 
 impl ModelName {
@@ -150,6 +152,7 @@ impl ModelName {
         ModelName::KafkaLog,
         ModelName::Program,
         ModelName::UniqueIds,
+        ModelName::TotalQueue,
     ];
 
     /// Whether operations are transactions, checked by [`crate::transactions`].
@@ -163,7 +166,10 @@ impl ModelName {
 
     /// Whether this is a queue or a log, checked by [`crate::broker`].
     pub fn is_broker(self) -> bool {
-        matches!(self, ModelName::BrokerQueue | ModelName::KafkaLog)
+        matches!(
+            self,
+            ModelName::BrokerQueue | ModelName::KafkaLog | ModelName::TotalQueue
+        )
     }
 
     /// Whether the model can be checked only on the complete history, not on a part of it.
@@ -197,6 +203,7 @@ impl ModelName {
             ModelName::KafkaLog => "kafka-log",
             ModelName::Program => "program",
             ModelName::UniqueIds => "unique-ids",
+            ModelName::TotalQueue => "total-queue",
         }
     }
 }

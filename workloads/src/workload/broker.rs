@@ -198,6 +198,9 @@ impl Generator for Drain {
         match (invocation.f, outcome) {
             ("drain", Outcome::Ok { .. }) => drop(self.queues.remove(&invocation.key)),
             ("ack", Outcome::Ok { .. }) => self.deadline = Nanos(now.0 + GIVE_UP_NS),
+            (f, Outcome::Info { error }) if crate::system::is_unconfirmed_ack(f, error) => {
+                self.deadline = Nanos(now.0 + GIVE_UP_NS);
+            }
             ("receive", Outcome::Ok { .. }) => {
                 queue.quiet_since.get_or_insert(now);
                 queue.not_before = Nanos(now.0 + PAUSE_NS);

@@ -28,6 +28,8 @@ pub(super) static LOG: Workload = Workload {
 };
 
 const SENDS: f64 = 0.6;
+/// A read of a whole log ends after this many empty polls in a row. A single one may come before the end.
+const EMPTY_POLLS: usize = 3;
 
 /// The offsets and messages in the result of a poll; `None` if it is malformed.
 fn entries(polled: &Value) -> Option<Vec<(i64, Value)>> {
@@ -44,7 +46,7 @@ fn entries(polled: &Value) -> Option<Vec<(i64, Value)>> {
 fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
     let is_whole = invocation.f == "poll" && invocation.value.is_nil();
     let poll = |from| Say::Ask(Invocation::new("poll", invocation.key.clone(), Value::Int(from)));
-    let (mut all, mut from) = (Vec::new(), 0);
+    let (mut all, mut from, mut empty) = (Vec::new(), 0, 0);
     for answer in answers {
         let value = match answer {
             Outcome::Ok { value, .. } => value.clone().unwrap_or_default(),
@@ -63,6 +65,7 @@ fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
             )));
         };
         let next = entries.iter().map(|(offset, _)| offset.saturating_add(1)).max();
+        empty = if entries.is_empty() { empty + 1 } else { 0 };
         all.extend(
             entries
                 .into_iter()
@@ -70,6 +73,7 @@ fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
         );
         match next.filter(|next| is_whole && *next > from) {
             Some(next) => from = next,
+            None if is_whole && (1..EMPTY_POLLS).contains(&empty) => {}
             None => return Say::Over(Outcome::told(Value::List(all))),
         }
     }
@@ -164,9 +168,16 @@ mod tests {
     #[test]
     fn a_final_poll_reads_on_until_the_log_returns_nothing() {
         let whole = Invocation::new("poll", "k", Value::Nil);
-        let answers =
-            [json!([[3, "1"], [5, 2]]), json!([[9, 3]]), json!([])].map(|it| Outcome::told(it.into()));
-        for (done, from) in [(0, 0), (1, 6), (2, 10)] {
+        let answers = [
+            json!([[3, "1"], [5, 2]]),
+            json!([]),
+            json!([[9, 3]]),
+            json!([]),
+            json!([]),
+            json!([]),
+        ]
+        .map(|it| Outcome::told(it.into()));
+        for (done, from) in [(0, 0), (1, 6), (2, 6), (3, 10), (5, 10)] {
             assert_eq!(
                 speak(&whole, &answers[..done]),
                 Say::Ask(Invocation::new("poll", "k", Value::Int(from)))

@@ -2,8 +2,8 @@
 
 use rustc_hash::FxHashMap;
 
-use super::read::{KeyId, Log, Message, MessageId, Placement};
-use crate::history::{OpId, Operation, Outcome, ProcessId, Value};
+use super::read::{KeyId, Log, Message, MessageId, Placement, is_assignment, marks, rewinds};
+use crate::history::{OpId, Operation, Outcome, ProcessId};
 use crate::sort::ColdSort;
 
 /// A message, and an operation that sent or polled it.
@@ -33,6 +33,8 @@ pub(super) enum Case {
     Passed(MessageId, Sighting),
     /// A message that was not polled, and the final poll that found the end of its key.
     Unseen(MessageId, OpId),
+    /// A message that was polled once, and the last poll of a read from the beginning that lacks it.
+    Vanished(MessageId, OpId),
     Jump(Jump),
     /// A cycle of operations: each precedes the next, and the last precedes the first.
     Cycle(Vec<OpId>),
@@ -107,46 +109,6 @@ pub(super) fn precommitted_read(log: &Log<'_>) -> Vec<Case> {
         .collect()
 }
 
-/// Classifies the committed values that no successful poll returned. Returns the `lost-write` cases, the `unseen`
-/// cases, and the undecided messages, which a consumer might still get or may have got. `swept` is [`Jumps::swept`].
-pub(super) fn unpolled(log: &Log<'_>, swept: &[Option<u32>]) -> (Vec<Case>, Vec<Case>, Vec<MessageId>) {
-    let mut highest: Vec<Option<(u32, Sighting)>> = vec![None; log.keys.len()];
-    for (id, message) in (0..).zip(&log.messages) {
-        let highest = &mut highest[message.key as usize];
-        if let (Some(op), Some((index, _))) = (message.reader, message.indexes)
-            && highest.is_none_or(|(before, _)| before < index)
-        {
-            *highest = Some((index, Sighting { message: id, op }));
-        }
-    }
-    let (mut lost, mut unseen, mut undecided) = (Vec::new(), Vec::new(), Vec::new());
-    for (id, message) in (0..)
-        .zip(&log.messages)
-        .filter(|(_, message)| message.reader.is_none())
-    {
-        let Some(writer) = message
-            .writer
-            .filter(|writer| log.is_committed[writer.0 as usize])
-        else {
-            continue;
-        };
-        let (key, record) = (message.key as usize, |op| log.history.operation(op).record());
-        let end = log.keys[key]
-            .end
-            .filter(|&end| record(writer).completed < record(end).invoked);
-        let is_below = |bound: u32| message.indexes.is_some_and(|(_, last)| last <= bound);
-        let is_certain = !log.has_blind_poll || end.is_some() || swept[key].is_some_and(is_below);
-        match (highest[key].filter(|&(bound, _)| is_below(bound)), end) {
-            (Some((_, later)), _) if is_certain => lost.push(Case::Passed(id, later)),
-            (Some(_), _) => undecided.push(id),
-            (None, Some(end)) => unseen.push(Case::Unseen(id, end)),
-            (None, None) if message.outcome == Some(Outcome::Ok) => undecided.push(id),
-            (None, None) => {}
-        }
-    }
-    (lost, unseen, undecided)
-}
-
 /// The jumps among the sends or the polls of a history.
 #[derive(Default)]
 pub(super) struct Jumps {
@@ -154,9 +116,6 @@ pub(super) struct Jumps {
     pub(super) within: Vec<Jump>,
     /// Those from one operation of a process to its next.
     pub(super) between: Vec<Jump>,
-    /// For each key, the highest index that a consumer reached by polling from the key's beginning, without an
-    /// indeterminate poll on the way. That consumer should have returned every message up to this index.
-    pub(super) swept: Vec<Option<u32>>,
 }
 
 /// The jumps that skip forward over a part of the log.
@@ -200,14 +159,6 @@ fn jumps_within<'a>(log: &'a Log<'_>, run: &'a [(KeyId, Sighting)]) -> impl Iter
     run.windows(2).filter_map(|pair| jump(log, pair[0].1, pair[1].1))
 }
 
-/// The values of the extra field `name` in an operation's invocation and completion.
-fn marks<'a>(operation: Operation<'a>, name: &'a str) -> impl Iterator<Item = &'a serde_json::Value> {
-    let events = [operation.invoked_index()]
-        .into_iter()
-        .chain(operation.completed_index());
-    events.filter_map(move |index| operation.history.other.get(&index)?.get(name))
-}
-
 fn was_rebalanced(log: &Log<'_>, operation: Operation<'_>, key: KeyId) -> bool {
     let events = marks(operation, "rebalance-log")
         .filter_map(serde_json::Value::as_array)
@@ -216,43 +167,11 @@ fn was_rebalanced(log: &Log<'_>, operation: Operation<'_>, key: KeyId) -> bool {
     keys.any(|name| log.key_named(name.clone().into()) == Some(key))
 }
 
-/// What is known about a consumer's position.
-#[derive(Default)]
-struct Consumer {
-    /// The last message that it polled from each key.
-    last: FxHashMap<KeyId, Sighting>,
-    /// The keys that it reads from the beginning, sorted.
-    from_beginning: Vec<KeyId>,
-}
-
-impl Consumer {
-    fn assign(&mut self, log: &Log<'_>, operation: Operation<'_>) {
-        let Value::List(names) = operation.input() else {
-            return;
-        };
-        let mut keys: Vec<KeyId> = names.into_iter().filter_map(|name| log.key_named(name)).collect();
-        keys.sort_unstable();
-        if marks(operation, "seek-to-beginning?").any(|mark| *mark == true) {
-            self.last.clear();
-            self.from_beginning = if operation.f() == "assign" {
-                keys
-            } else {
-                Vec::new()
-            };
-        } else {
-            self.last.retain(|key, _| keys.binary_search(key).is_ok());
-            self.from_beginning.clear();
-        }
-    }
-}
-
 /// Follows each consumer through its polls.
 pub(super) fn poll_jumps(log: &Log<'_>) -> Jumps {
-    let mut jumps = Jumps {
-        swept: vec![None; log.keys.len()],
-        ..Jumps::default()
-    };
-    let mut consumers: FxHashMap<ProcessId, Consumer> = FxHashMap::default();
+    let mut jumps = Jumps::default();
+    // The last message that each consumer polled from each key.
+    let mut consumers: FxHashMap<ProcessId, FxHashMap<KeyId, Sighting>> = FxHashMap::default();
     let mut sightings = Vec::new();
     for operation in log
         .history
@@ -260,12 +179,12 @@ pub(super) fn poll_jumps(log: &Log<'_>) -> Jumps {
         .filter(|operation| operation.f() != "send")
     {
         let consumer = consumers.entry(operation.process()).or_default();
-        match (operation.f(), operation.outcome()) {
-            ("debug-topic-partitions", _) => {}
-            // The consumer was replaced or may have moved, so forget its position.
-            ("crash", _) | (_, Outcome::Info) => *consumer = Consumer::default(),
-            ("assign" | "subscribe", Outcome::Ok) => consumer.assign(log, operation),
-            _ => {}
+        let is_blind = log.loses_position(operation);
+        if is_blind {
+            consumer.clear();
+        } else if is_assignment(operation) && operation.outcome() == Outcome::Ok {
+            let (keys, is_rewound) = (log.assigned_keys(operation), rewinds(operation));
+            consumer.retain(|key, _| !is_rewound && keys.contains(key));
         }
         group(log, operation.id(), false, &mut sightings);
         for run in sightings.chunk_by(|one, other| one.0 == other.0) {
@@ -274,21 +193,13 @@ pub(super) fn poll_jumps(log: &Log<'_>) -> Jumps {
             if within.peek().is_some() && !was_rebalanced(log, operation, key) {
                 jumps.within.extend(within);
             }
-            if operation.outcome() != Outcome::Ok {
+            if is_blind || operation.outcome() != Outcome::Ok {
                 continue;
             }
-            let before = consumer.last.insert(key, last);
+            let before = consumer.insert(key, last);
             jumps
                 .between
                 .extend(before.and_then(|before| jump(log, before, first)));
-            if consumer.from_beginning.binary_search(&key).is_ok() {
-                let swept = &mut jumps.swept[key as usize];
-                *swept = log
-                    .message(last.message)
-                    .indexes
-                    .map(|(first, _)| first)
-                    .max(*swept);
-            }
         }
     }
     jumps
@@ -297,13 +208,19 @@ pub(super) fn poll_jumps(log: &Log<'_>) -> Jumps {
 /// Follows each producer through its sends. Between operations, only jumps back are returned.
 pub(super) fn send_jumps(log: &Log<'_>) -> Jumps {
     let mut jumps = Jumps::default();
-    let mut latest: FxHashMap<(ProcessId, KeyId), Sighting> = FxHashMap::default();
+    let mut producers: FxHashMap<ProcessId, FxHashMap<KeyId, Sighting>> = FxHashMap::default();
     let mut sightings = Vec::new();
     for operation in log
         .history
         .operations()
         .filter(|operation| operation.f() != "poll")
     {
+        let latest = producers.entry(operation.process()).or_default();
+        // As in Jepsen, a process that gives up a key starts a new sequence of sends to it.
+        if is_assignment(operation) && operation.outcome() != Outcome::Fail {
+            let keys = log.assigned_keys(operation);
+            latest.retain(|key, _| keys.contains(key));
+        }
         group(log, operation.id(), true, &mut sightings);
         for run in sightings.chunk_by(|one, other| one.0 == other.0) {
             jumps.within.extend(jumps_within(log, run));
@@ -311,8 +228,8 @@ pub(super) fn send_jumps(log: &Log<'_>) -> Jumps {
             // An indeterminate send may take effect after the process's later ones, so it is not recorded as the
             // latest send.
             let before = match operation.outcome() {
-                Outcome::Ok => latest.insert((operation.process(), key), last),
-                Outcome::Info => latest.get(&(operation.process(), key)).copied(),
+                Outcome::Ok => latest.insert(key, last),
+                Outcome::Info => latest.get(&key).copied(),
                 Outcome::Fail => None,
             };
             let between = before.and_then(|before| jump(log, before, first));

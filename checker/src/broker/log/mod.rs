@@ -2,16 +2,36 @@
 
 mod anomalies;
 mod cycles;
+mod losses;
 mod read;
+mod scans;
 mod sentences;
 
 use super::findings::{BrokerAnalysis, Findings, Names};
-use crate::history::{History, HistoryError, Outcome};
+use crate::history::{History, OpId, Outcome};
+use crate::model::CheckError;
 use crate::verdict::{BrokerAnomaly, ModelName};
 use anomalies::Case;
+use losses::Losses;
 use read::{Log, Message, Unpacked};
 
-pub(super) fn check(history: &History) -> Result<BrokerAnalysis, HistoryError> {
+/// The field of a history's header that is `true` if the log may delete its oldest messages.
+pub const RETENTION: &str = "retention";
+
+fn has_retention(history: &History) -> Result<bool, CheckError> {
+    let Some(stated) = history.header().other.get(RETENTION) else {
+        return Ok(false);
+    };
+    stated.as_bool().ok_or_else(|| {
+        let file = history.file().unwrap_or("the history");
+        CheckError::NoMeasure(format!(
+            "{file}: the header's {RETENTION:?} is {stated}; use true or false"
+        ))
+    })
+}
+
+pub(super) fn check(history: &History) -> Result<BrokerAnalysis, CheckError> {
+    let has_retention = has_retention(history)?;
     let unpacked = Unpacked::of(history);
     let log = Log::read(history, &unpacked)?;
     let names = Names::of(history);
@@ -29,8 +49,13 @@ pub(super) fn check(history: &History) -> Result<BrokerAnalysis, HistoryError> {
             sentences::describe(anomaly, case, &log, names)
         });
     };
-    let (polls, sends) = (anomalies::poll_jumps(&log), anomalies::send_jumps(&log));
-    let (lost, unseen, undecided) = anomalies::unpolled(&log, &polls.swept);
+    let (mut polls, sends) = (anomalies::poll_jumps(&log), anomalies::send_jumps(&log));
+    let losses = Losses::find(&log, has_retention);
+    polls.between.retain(|jump| !losses.excuses(&log, jump));
+    // A final read takes many requests, between which messages may expire.
+    polls
+        .within
+        .retain(|jump| !(history.operation(jump.to.op).is_marked_final() && losses.excuses(&log, jump)));
     add(
         BrokerAnomaly::InconsistentOffsets,
         &anomalies::inconsistent_offsets(&log),
@@ -42,8 +67,8 @@ pub(super) fn check(history: &History) -> Result<BrokerAnalysis, HistoryError> {
         BrokerAnomaly::PrecommittedRead,
         &anomalies::precommitted_read(&log),
     );
-    add(BrokerAnomaly::LostWrite, &lost);
-    add(BrokerAnomaly::Unseen, &unseen);
+    add(BrokerAnomaly::LostWrite, &losses.lost);
+    add(BrokerAnomaly::Unseen, &losses.unseen);
     add(
         BrokerAnomaly::IntNonmonotonicPoll,
         &anomalies::backwards(&polls.within),
@@ -74,15 +99,44 @@ pub(super) fn check(history: &History) -> Result<BrokerAnalysis, HistoryError> {
         |counts: fn(&Message<'_>) -> bool| log.messages.iter().filter(|message| counts(message)).count();
     let confirmed = count(|message| message.outcome == Some(Outcome::Ok));
     findings.doubt((confirmed == 0).then(|| "no send succeeded, so nothing was tested".to_owned()));
+    let is_after_all_deliveries = |poll: &OpId| {
+        log.messages
+            .iter()
+            .all(|message| message.last_reader <= Some(*poll))
+    };
+    let poll = log.without_result.last().copied().filter(is_after_all_deliveries);
+    findings.doubt(poll.map(|poll| sentences::without_result(poll, names)));
+    let undecided = &losses.undecided;
     findings.doubt(
         undecided
             .first()
             .map(|&first| sentences::undecided(first, undecided.len(), &log)),
     );
+    findings.doubt(
+        losses
+            .short_scan
+            .map(|scan| sentences::short_scan(scan, &log, names)),
+    );
+    findings.doubt(
+        losses
+            .unscanned_key(&log)
+            .map(|key| sentences::unscanned(key, &log)),
+    );
+    let delivered = count(|message| message.reader.is_some());
+    findings.doubt((delivered == 0).then(|| "no message was polled, so nothing was tested".to_owned()));
+    if has_retention {
+        let is_expired =
+            |message: &&Message<'_>| message.outcome == Some(Outcome::Ok) && losses.may_have_expired(message);
+        let expired = log.messages.iter().filter(is_expired).count();
+        findings.note(format!("loss is only partly checked: retention may have deleted {expired} of {confirmed} acknowledged messages"));
+    } else if !losses.is_fully_scanned(&log) {
+        findings.note("loss is only partly checked: not every key was read from its beginning to its end, so a message may have \
+             vanished after it was polled".to_owned());
+    }
     let messages = [
         count(|message| message.outcome.is_some()),
         confirmed,
-        count(|message| message.reader.is_some()),
+        delivered,
         count(|message| message.outcome == Some(Outcome::Info) && message.reader.is_some()),
     ];
     Ok(findings.finish(ModelName::KafkaLog, log.keys.len(), messages))

@@ -1,6 +1,6 @@
 //! Reads the sends and polls of a history, and derives each key's version order.
 
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::broker::{not_unique, unknown_function, wrong_value};
 use crate::history::{
@@ -26,6 +26,8 @@ pub(super) struct Message<'h> {
     pub(super) outcome: Option<Outcome>,
     /// The first successful operation that polled it.
     pub(super) reader: Option<OpId>,
+    /// The last successful operation that polled it.
+    pub(super) last_reader: Option<OpId>,
     /// Its first and last index in the key's version order. Indexes number the key's known offsets consecutively,
     /// without gaps.
     pub(super) indexes: Option<(u32, u32)>,
@@ -52,11 +54,9 @@ pub(super) struct Placement {
 #[derive(Default)]
 pub(super) struct Key<'h> {
     pub(super) name: Value,
-    numbers: FxHashMap<Packed<'h>, MessageId>,
+    pub(super) numbers: FxHashMap<Packed<'h>, MessageId>,
     /// The version order, sorted by offset. Each pair of an offset and a message occurs once.
     pub(super) order: Vec<Placement>,
-    /// The last of the final polls that reached the end of this key's log.
-    pub(super) end: Option<OpId>,
 }
 
 pub(super) struct Log<'h> {
@@ -68,8 +68,12 @@ pub(super) struct Log<'h> {
     starts: Vec<usize>,
     /// For each operation, whether it succeeded or a successful poll returned one of its sends.
     pub(super) is_committed: Vec<bool>,
-    /// Whether an indeterminate operation polls, and so may have consumed any message.
+    /// Whether a poll is indeterminate or has no result, and so may have consumed any message.
     pub(super) has_blind_poll: bool,
+    /// The successful operations with a poll whose result was not recorded, in order.
+    pub(super) without_result: Vec<OpId>,
+    /// Each empty list that a successful poll returned for a key, in order.
+    pub(super) empty_polls: Vec<(OpId, KeyId)>,
     by_packed: FxHashMap<Packed<'h>, KeyId>,
     by_name: FxHashMap<Value, KeyId>,
 }
@@ -82,6 +86,25 @@ pub(super) struct Unpacked {
 
 fn has_steps(operation: Operation<'_>) -> bool {
     matches!(operation.f(), "send" | "poll" | "txn")
+}
+
+/// The values of the extra field `name` in an operation's invocation and completion.
+pub(super) fn marks<'a>(
+    operation: Operation<'a>,
+    name: &'a str,
+) -> impl Iterator<Item = &'a serde_json::Value> {
+    let events = [operation.invoked_index()]
+        .into_iter()
+        .chain(operation.completed_index());
+    events.filter_map(move |index| operation.history.other.get(&index)?.get(name))
+}
+
+pub(super) fn is_assignment(operation: Operation<'_>) -> bool {
+    matches!(operation.f(), "assign" | "subscribe")
+}
+
+pub(super) fn rewinds(operation: Operation<'_>) -> bool {
+    is_assignment(operation) && marks(operation, "seek-to-beginning?").any(|mark| *mark == true)
 }
 
 impl Unpacked {
@@ -136,6 +159,8 @@ impl<'h> Log<'h> {
                 .map(|op| op.outcome() == Outcome::Ok)
                 .collect(),
             has_blind_poll: false,
+            without_result: Vec::new(),
+            empty_polls: Vec::new(),
             by_packed: FxHashMap::default(),
             by_name: FxHashMap::default(),
         };
@@ -146,8 +171,7 @@ impl<'h> Log<'h> {
                 log.link(operation)?;
             } else if !LOG_FUNCTIONS.contains(&operation.f()) {
                 return Err(unknown_function(operation, ModelName::KafkaLog, &LOG_FUNCTIONS));
-            } else if matches!(operation.f(), "assign" | "subscribe") && operation.input().as_list().is_none()
-            {
+            } else if is_assignment(operation) && operation.input().as_list().is_none() {
                 return Err(wrong_value(operation, "a list of keys"));
             }
             log.starts.push(log.entries.len());
@@ -175,6 +199,31 @@ impl<'h> Log<'h> {
         self.by_name.get(&by_name(name)).copied()
     }
 
+    /// The keys of an `assign` or `subscribe`.
+    pub(super) fn assigned_keys(&self, operation: Operation<'_>) -> FxHashSet<KeyId> {
+        let input = operation.input();
+        let names = input.as_list().unwrap_or_default().iter();
+        names.filter_map(|name| self.key_named(name.clone())).collect()
+    }
+
+    /// Whether a consumer's position is unknown after this operation, because it was replaced or may have moved.
+    pub(super) fn loses_position(&self, operation: Operation<'_>) -> bool {
+        match operation.f() {
+            "send" | "debug-topic-partitions" => false,
+            "crash" => true,
+            _ => {
+                operation.outcome() == Outcome::Info
+                    || self.without_result.binary_search(&operation.id()).is_ok()
+            }
+        }
+    }
+
+    /// Whether `first` completed before `second` was invoked.
+    pub(super) fn precedes(&self, first: OpId, second: OpId) -> bool {
+        let record = |op| self.history.operation(op).record();
+        record(first).completed < record(second).invoked
+    }
+
     /// The number of a key. 7 and "7" are one key, because the keys of a JSON object are strings.
     fn key(&mut self, packed: Packed<'h>) -> KeyId {
         *self.by_packed.entry(packed).or_insert_with(|| {
@@ -196,6 +245,7 @@ impl<'h> Log<'h> {
                 writer: None,
                 outcome: None,
                 reader: None,
+                last_reader: None,
                 indexes: None,
                 placed_at: None,
             });
@@ -232,6 +282,9 @@ impl<'h> Log<'h> {
                     self.has_blind_poll |= record.outcome == Outcome::Info;
                     if let Some(polled) = polled.filter(|polled| !polled.is_nil()) {
                         self.add_poll(operation, polled)?;
+                    } else if record.outcome == Outcome::Ok {
+                        self.has_blind_poll = true;
+                        self.without_result.push(operation.id());
                     }
                 }
                 _ => return None,
@@ -243,8 +296,8 @@ impl<'h> Log<'h> {
     fn add_poll(&mut self, operation: Operation<'h>, polled: Packed<'h>) -> Option<()> {
         for (key, pairs) in polled.entries()? {
             let (key, pairs) = (self.key(key), pairs.elements()?);
-            if pairs.len() == 0 && operation.outcome() == Outcome::Ok && operation.is_marked_final() {
-                self.keys[key as usize].end = Some(operation.id());
+            if pairs.len() == 0 && operation.outcome() == Outcome::Ok {
+                self.empty_polls.push((operation.id(), key));
             }
             for pair in pairs.iter() {
                 self.add_entry(key, located(pair.elements()?)?, false);
@@ -264,6 +317,7 @@ impl<'h> Log<'h> {
                 }
             } else if operation.outcome() == Outcome::Ok {
                 message.reader.get_or_insert(operation.id());
+                message.last_reader = Some(operation.id());
             }
         }
         Ok(())

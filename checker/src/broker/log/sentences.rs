@@ -23,7 +23,7 @@ pub(super) fn describe(anomaly: BrokerAnomaly, case: &Case, log: &Log<'_>, names
     let message = match case {
         Case::Conflict(placement, _) => Some(placement.message),
         Case::Polled(sighting) | Case::Jump(Jump { to: sighting, .. }) => Some(sighting.message),
-        Case::Passed(message, _) | Case::Unseen(message, _) => Some(*message),
+        Case::Passed(message, _) | Case::Unseen(message, _) | Case::Vanished(message, _) => Some(*message),
         Case::Cycle(_) => None,
     };
     let key = message.map(|message| log.keys[log.message(message).key as usize].name.clone());
@@ -101,6 +101,13 @@ impl Sentence<'_> {
                 self.writer(message),
                 self.the(end)
             ),
+            Case::Vanished(message, last) => format!(
+                "{} was lost: {} sent it and a poll returned it, but it is missing from a read of the log from its \
+                 beginning, up to {}; if the log deletes old messages by design, declare its retention",
+                self.located(message),
+                self.writer(message),
+                self.the(last)
+            ),
             Case::Jump(jump) => self.jump(anomaly, jump),
             Case::Cycle(ref operations) => {
                 let rule = match anomaly {
@@ -141,8 +148,33 @@ pub(super) fn undecided(first: MessageId, count: usize, log: &Log<'_>) -> String
     let message = log.message(first);
     format!(
         "no poll returned {} of key {} ({count} unseen in all), but it may only be late; end the test with polls from \
-         the beginning, until one that is marked \"final?\" returns an empty list for the key",
+         the beginning, until a later one that is marked \"final?\" returns an empty list for the key",
         message.value.to_value(),
         log.keys[message.key as usize].name
+    )
+}
+
+pub(super) fn short_scan((message, last): (MessageId, OpId), log: &Log<'_>, names: Names<'_>) -> String {
+    let message = log.message(message);
+    format!(
+        "a read of key {} from its beginning ended without {}, at {}; the message may be lost there or only late, so \
+         poll again until the consumer has caught up",
+        log.keys[message.key as usize].name,
+        message.value.to_value(),
+        names.the(last)
+    )
+}
+
+pub(super) fn without_result(poll: OpId, names: Names<'_>) -> String {
+    format!(
+        "{} succeeded, but what it polled was not recorded; record an empty poll as [poll {{}}]",
+        names.the(poll)
+    )
+}
+
+pub(super) fn unscanned(key: usize, log: &Log<'_>) -> String {
+    format!(
+        "key {} was not read from its beginning, so retention could explain any loss; end the test with such a read",
+        log.keys[key].name
     )
 }

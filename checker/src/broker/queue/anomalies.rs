@@ -58,8 +58,7 @@ pub(super) fn lost<'a>(queues: &'a Queues<'a>) -> (Vec<Case<'a>>, Vec<&'a Messag
     for queue in &queues.all {
         let mut missing = Vec::new();
         for message in &queue.messages {
-            let consumes = |&delivery: &Operation<'_>| !queues.has_acks || is_drain(delivery);
-            if !message.acks.is_empty() || message.deliveries.iter().any(consumes) {
+            if queues.is_consumed(message) {
                 continue;
             }
             let confirmed = message.publish.filter(|publish| publish.outcome() == Outcome::Ok);
@@ -155,8 +154,9 @@ pub(super) fn redelivered<'a>(queues: &'a Queues<'a>) -> Vec<Case<'a>> {
 }
 
 /// Messages that were overtaken: a message published after them was delivered before them. An indeterminate receive
-/// may have been a message's true first delivery, so each such receive excuses one overtaken message.
-pub(super) fn out_of_order<'a>(queues: &'a Queues<'a>) -> Vec<Case<'a>> {
+/// may have been a message's true first delivery, so each such receive excuses one overtaken message if the broker
+/// `may_redeliver`.
+pub(super) fn out_of_order<'a>(queues: &'a Queues<'a>, may_redeliver: bool) -> Vec<Case<'a>> {
     let mut cases = Vec::new();
     for queue in &queues.all {
         let mut overtaken = overtaken_between_operations(queue);
@@ -173,7 +173,7 @@ pub(super) fn out_of_order<'a>(queues: &'a Queues<'a>) -> Vec<Case<'a>> {
             let is_in_time = |invoked: u32| invoked < end(delivery);
             let is_excused = queue.blind_drain.is_some_and(is_in_time)
                 || excuses.next_if(|&&invoked| is_in_time(invoked)).is_some();
-            if !is_excused {
+            if !(may_redeliver && is_excused) {
                 let evidence = Evidence::Overtaken { by, delivery };
                 cases.push(Case {
                     queue,

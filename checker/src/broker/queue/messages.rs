@@ -156,6 +156,12 @@ impl<'h> Queues<'h> {
         Ok(Queues { all, has_acks })
     }
 
+    /// Whether a client may have removed the message for good.
+    pub(super) fn is_consumed(&self, message: &Message<'_>) -> bool {
+        let consumes = |delivery: &Operation<'_>| !self.has_acks || delivery.f() == "drain";
+        !message.acks.is_empty() || message.deliveries.iter().any(consumes)
+    }
+
     pub(super) fn messages(&self) -> impl Iterator<Item = &Message<'h>> {
         self.all.iter().flat_map(|queue| &queue.messages)
     }

@@ -24,7 +24,10 @@ pub(super) fn check(history: &History) -> Result<BrokerAnalysis, CheckError> {
         ),
         (BrokerAnomaly::Duplicated, anomalies::duplicated(&queues)),
         (BrokerAnomaly::Redelivered, anomalies::redelivered(&queues)),
-        (BrokerAnomaly::OutOfOrder, anomalies::out_of_order(&queues)),
+        (
+            BrokerAnomaly::OutOfOrder,
+            anomalies::out_of_order(&queues, !promise.forbids(BrokerAnomaly::Redelivered)),
+        ),
     ];
     let names = Names::of(history);
     let mut findings = Findings::new(history);
@@ -38,13 +41,26 @@ pub(super) fn check(history: &History) -> Result<BrokerAnalysis, CheckError> {
     let confirmed = count(|message| message.outcome() == Some(Outcome::Ok));
     let delivered = count(|message| !message.deliveries.is_empty());
     findings.doubt((confirmed == 0).then(|| "no publish succeeded, so nothing was tested".to_owned()));
+    let is_outstanding = |message: &Message<'_>| {
+        message.outcome() == Some(Outcome::Ok)
+            && (message.deliveries.is_empty() || !queues.is_consumed(message))
+    };
+    let undrained = || queues.all.iter().filter(|queue| !queue.is_drained());
     findings.doubt(
-        queues
-            .all
-            .iter()
-            .find(|queue| !queue.is_drained())
+        undrained()
+            .find(|queue| queue.messages.iter().any(is_outstanding))
             .map(sentences::not_drained),
     );
+    if undrained().next().is_some() {
+        findings.note(format!("{promise} is only partly checked: without a final drain, a queue may still hold duplicates or unexpected \
+             messages"));
+    }
+    let mut acks = queues.messages().flat_map(|message| &message.acks);
+    let needs_acks =
+        promise.forbids(BrokerAnomaly::Duplicated) && !promise.forbids(BrokerAnomaly::Redelivered);
+    if needs_acks && queues.has_acks && !acks.any(|ack| ack.outcome() == Outcome::Ok) {
+        findings.note(format!("{promise} is only partly checked: the broker confirmed no acknowledgement, so any redelivery is allowed"));
+    }
     if promise.forbids(BrokerAnomaly::Lost) {
         findings.doubt(
             undecided

@@ -16,6 +16,7 @@ mod balances;
 mod cases;
 mod edges;
 mod facts;
+mod fractured;
 mod monotonic;
 mod orders;
 mod plain;
@@ -32,8 +33,8 @@ use crate::history::{History, HistoryError, Outcome};
 use crate::model::CheckError;
 use crate::sort::ColdSort;
 use crate::verdict::{
-    AnomalyKind, Asked, CheckOptions, ConsistencyModel, Criteria, Evidence, ModelName, OwnAppends,
-    TransactionOptions, boundary,
+    AnomalyKind, Asked, AtomicVisibility, CheckOptions, ConsistencyModel, Criteria, Evidence, ModelName,
+    OwnAppends, TransactionOptions, boundary,
 };
 use cases::{ClaimedCase, operation};
 use facts::Facts;
@@ -167,7 +168,7 @@ impl Question<'_> {
         }
         kinds.cold_sort();
         kinds.dedup();
-        let (not, also_not) = boundary(&kinds);
+        let (not, also_not) = boundary(&kinds, self.visibility());
         for (field, truth) in [
             ("anomaly_types", serde_json::to_value(&kinds)),
             ("not", serde_json::to_value(&not)),
@@ -204,6 +205,9 @@ impl Question<'_> {
             _ => {}
         }
         let facts = self.facts()?;
+        if let Some(rule) = self.broken_rule(claimed.kind) {
+            return fractured::check(claimed, &facts, rule);
+        }
         match claimed.kind {
             AnomalyKind::NoSerialOrder(respects) => orders::check(claimed, &facts, respects, false),
             AnomalyKind::NoSnapshotOrder(respects) => orders::check(claimed, &facts, respects, true),
@@ -344,7 +348,16 @@ impl Question<'_> {
     }
 
     fn forbidden(&self, kind: AnomalyKind) -> bool {
-        self.criteria().forbids(kind)
+        self.criteria().forbids(kind) || self.broken_rule(kind).is_some()
+    }
+
+    fn visibility(&self) -> Option<AtomicVisibility> {
+        AtomicVisibility::required_by(self.model.as_str(), &self.options.consistency_models)
+    }
+
+    /// The rule that the cases of `kind` must break, if they are fractured reads.
+    fn broken_rule(&self, kind: AnomalyKind) -> Option<AtomicVisibility> {
+        self.visibility().filter(|_| kind == AtomicVisibility::KIND)
     }
 
     fn is_strict(&self) -> bool {
@@ -366,11 +379,15 @@ impl Question<'_> {
 
     fn illegal(&self, kind: AnomalyKind, cases: usize) -> Proof {
         let models = self.options.consistency_models.iter();
-        let by: Vec<&str> = models
-            .filter(|model| model.forbids(kind))
+        let mut by: Vec<&str> = models
+            .filter(|&&model| {
+                model.forbids(kind) || self.broken_rule(kind).is_some_and(|rule| rule.holds_under(model))
+            })
             .map(|model| model.as_str())
-            .chain((!self.options.forbids(kind)).then_some("--anomalies"))
             .collect();
+        if by.is_empty() {
+            by.push("--anomalies");
+        }
         let (by, more) = (
             by.join(" and "),
             match cases {

@@ -139,3 +139,102 @@ fn malformed_logs_are_refused() {
         assert!(error.contains(expected), "{error}");
     }
 }
+
+/// After [`sent`], one consumer's operations. Digits are the indexes that a poll returns, `-` is an empty poll, `end` a
+/// final one, and `?` one without a result. `n1:01` is a read of the whole log through a node, as a run records it.
+fn story(operations: &str) -> Script {
+    let mut script = sent();
+    let indexes = |word: &str| -> Vec<u64> {
+        word.chars()
+            .filter_map(|it| it.to_digit(10))
+            .map(u64::from)
+            .collect()
+    };
+    for (process, word) in (2..).zip(operations.split(' ')) {
+        match (word, word.split_once(':')) {
+            ("rewind", _) => script.assign("assign", true),
+            ("end", _) => script.poll(&[])["final?"] = json!(true),
+            ("?", _) => script.poll(&[])["value"] = json!([["poll"]]),
+            (_, Some((node, held))) => {
+                let pairs: Json = indexes(held).iter().map(|n| json!([2 * n, 10 + n])).collect();
+                script.event(process, "invoke", "poll", json!([["poll"], ["poll"]]))["node"] = json!(node);
+                let polls = json!([["poll", { "7": pairs }], ["poll", { "7": [] }]]);
+                script.event(process, "ok", "poll", polls)["final?"] = json!(true);
+            }
+            _ => {
+                script.poll(&indexes(word));
+            }
+        }
+    }
+    script
+}
+
+#[test]
+fn a_read_from_the_beginning_holds_every_message_unless_it_expired() {
+    for (operations, expected, with_retention) in [
+        ("012 rewind - 01 2 end", "valid", "valid"),
+        ("012 rewind 12", "lost-write", "valid"),
+        ("012 rewind 01 end", "lost-write", "lost-write"),
+        ("012 rewind 01 end 2", "valid", "valid"),
+        ("012 rewind - end", "lost-write", "valid"),
+        ("012 rewind end", "unknown", "unknown"),
+        ("012 rewind -", "unknown", "unknown"),
+        ("rewind end", "unknown", "unknown"),
+        ("012 n1:2", "lost-write", "valid"),
+        ("012 n1:", "lost-write", "valid"),
+        ("n1:", "unseen", "unknown"),
+        ("012 n1:02", "int-poll-skip", "int-poll-skip"),
+        ("0 2 n1:2", "lost-write", "valid"),
+        ("0 2 n1:12", "lost-write", "poll-skip"),
+        ("n1:012 n2:12", "lost-write", "valid"),
+        ("n1:012 n2:01", "unknown", "unknown"),
+        ("n2:01 n1:012 n2:012", "valid", "valid"),
+        ("12 rewind ?", "unknown", "unknown"),
+        ("012 rewind ?", "unknown", "unknown"),
+        ("0 ? 2 n1:012", "valid", "valid"),
+    ] {
+        let mut script = story(operations);
+        assert_eq!(verdict(&script.check()), expected, "{operations}");
+        script.0[0]["retention"] = json!(true);
+        assert_eq!(
+            verdict(&script.check()),
+            with_retention,
+            "{operations}, with retention"
+        );
+    }
+}
+
+#[test]
+fn retention_is_a_flag_or_a_boolean_and_is_named_in_a_pass() {
+    let mut script = story("012 n1:2");
+    let (code, printed) = run(&["check", "--retention"], &script.text());
+    assert!(code == 0 && printed.contains("deleted 2 of 3"), "{printed}");
+    script.0[0]["retention"] = json!("7d");
+    assert!(
+        script
+            .try_check()
+            .expect_err("refused")
+            .contains("use true or false")
+    );
+}
+
+#[test]
+fn sends_may_go_back_after_their_key_was_unassigned() {
+    for (f, kind, key, expected) in [
+        ("subscribe", "ok", 8, false),
+        ("assign", "info", 8, false),
+        ("assign", "fail", 8, true),
+        ("assign", "ok", 7, true),
+    ] {
+        let mut script = sent();
+        script.event(0, "invoke", f, json!([key]));
+        script.event(0, kind, f, json!([key]));
+        script.event(0, "invoke", "send", json!([["send", 7, 20]]));
+        script.event(0, "ok", "send", json!([["send", 7, [1, 20]]]));
+        assert_eq!(
+            counts(&script.check()).contains_key("nonmonotonic-send"),
+            expected,
+            "{f} {kind} {key}"
+        );
+    }
+}

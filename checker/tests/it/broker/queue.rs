@@ -23,7 +23,7 @@ fn script(promise: &str, operations: &str) -> Script {
             "!" => "fail",
             _ => "ok",
         };
-        let argument = if matches!(f, "publish" | "ack") {
+        let argument = if matches!(f, "publish" | "ack" | "enqueue") {
             value.clone()
         } else {
             Json::Null
@@ -76,8 +76,11 @@ fn each_promise_forbids_its_own_anomalies() {
         ),
         ("publish 1; receive 1; ack? 1; drain []", ["valid"; 3]),
         ("publish 1; publish? 2; publish? 3; drain [1, 3]", ["valid"; 3]),
-        // The verdict is unknown without a complete drain, or if an indeterminate operation may have taken a message.
-        ("publish 1; receive 1; ack 1", ["unknown"; 3]),
+        ("publish 1; receive 1; ack 1", ["valid"; 3]),
+        ("publish 1; receive 1", ["valid"; 3]),
+        // The verdict is unknown if a message may still be queued, or if an indeterminate operation may have taken it.
+        ("publish 1; receive 1; ack! 1", ["unknown"; 3]),
+        ("publish 1; publish 2; receive 1; ack 1", ["unknown"; 3]),
         ("publish 1; publish 2; drain? [1]", ["unknown"; 3]),
         ("publish 1; drain [1]; publish 2", ["unknown"; 3]),
         ("publish 1; publish 2; drain? [1]; drain [2]", ["valid"; 3]),
@@ -205,6 +208,21 @@ fn simulate(seed: u64, drops: f64) -> (Script, bool) {
     (script, dropped)
 }
 
+/// Whether the four clients tried to acknowledge every message that was confirmed or delivered.
+fn is_all_consumed(script: &Script) -> bool {
+    let acks = || {
+        script
+            .0
+            .iter()
+            .filter(|event| event["f"] == "ack" && event["process"] != 99)
+    };
+    let mut known = script
+        .0
+        .iter()
+        .filter(|event| event["type"] == "ok" && !event["value"].is_null());
+    known.all(|event| acks().any(|ack| ack["value"] == event["value"]))
+}
+
 #[test]
 fn a_simulated_broker_is_invalid_exactly_if_it_drops_a_message() {
     let mut seen = BTreeSet::new();
@@ -216,7 +234,11 @@ fn a_simulated_broker_is_invalid_exactly_if_it_drops_a_message() {
         script.0.pop();
         assert_eq!(
             verdict(&script.check()),
-            "unknown",
+            if is_all_consumed(&script) {
+                "valid"
+            } else {
+                "unknown"
+            },
             "seed {seed}, with the drain cut short"
         );
     }
@@ -268,5 +290,57 @@ fn the_command_recognises_a_queue_and_takes_a_promise() {
     ] {
         let (code, printed) = run(refused, &script.text());
         assert_eq!(code, 254, "{refused:?}: {printed}");
+    }
+}
+
+#[test]
+fn a_timeout_excuses_order_only_if_redelivery_is_allowed() {
+    for blind in ["receive?", "drain?"] {
+        let operations = format!("publish 1; publish 2; {blind}; drain [2, 1]");
+        assert_eq!(
+            verdict(&script("at-most-once,ordered", &operations).check()),
+            "out-of-order"
+        );
+        assert_eq!(
+            verdict(&script("at-least-once,ordered", &operations).check()),
+            "valid"
+        );
+    }
+}
+
+#[test]
+fn a_pass_names_what_it_could_not_check() {
+    for (operations, is_partial) in [
+        ("publish 1; receive 1; ack 1", true),
+        ("publish 1; receive 1; ack? 1; drain []", true),
+        ("publish 1; receive 1; ack 1; drain []", false),
+    ] {
+        let (code, printed) = run(&["check"], &script("exactly-once", operations).text());
+        assert_eq!(
+            (code, printed.contains("only partly checked")),
+            (0, is_partial),
+            "{printed}"
+        );
+    }
+}
+
+#[test]
+fn total_queue_counts_values_in_any_order() {
+    for (operations, expected) in [
+        ("enqueue 1; enqueue 2; dequeue 2; drain [2, 1]", "valid"),
+        ("enqueue? 1; enqueue! 2; enqueue 3; dequeue 3; dequeue 2", "valid"),
+        ("enqueue 1; enqueue 1; drain [1, 1]", "valid"),
+        ("enqueue 1; enqueue 1; drain [1]", "lost"),
+        ("enqueue 1; dequeue", "lost"),
+        ("enqueue 1; dequeue! \"exhausted\"", "lost"),
+        ("enqueue 1; enqueue 2; dequeue?; drain []", "lost"),
+        ("enqueue 1; drain [1, 2]", "unexpected"),
+        ("enqueue 1; enqueue 2; dequeue?; drain [2]", "unknown"),
+        ("enqueue 1; drain [1]; enqueue 2; dequeue!", "unknown"),
+        ("enqueue! 1; drain []", "unknown"),
+    ] {
+        let mut script = script("", operations);
+        script.0[0] = json!({ "ordeal": 1, "model": "total-queue" });
+        assert_eq!(verdict(&script.check()), expected, "{operations}");
     }
 }

@@ -4,6 +4,7 @@ mod banks;
 mod brute_force;
 mod command;
 mod corpus;
+mod fractured;
 mod input;
 mod minimize;
 mod numbers;

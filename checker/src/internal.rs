@@ -1,0 +1,36 @@
+//! Items for Ordeal's own programs. They may change in any release.
+
+pub use crate::broker::log::RETENTION;
+use crate::broker::{self, BrokerAnalysis};
+use crate::history::History;
+use crate::verdict::{Analysis, CheckOptions, Verdict, partial_check};
+
+/// Declares that a history's log may delete its oldest messages.
+pub fn declare_retention(history: &mut History) {
+    history.header.other.insert(RETENTION.to_owned(), true.into());
+}
+
+/// What a broker's valid verdict does not show.
+pub fn broker_notes(result: &BrokerAnalysis) -> &[String] {
+    &result.notes
+}
+
+/// The note for a valid verdict under a consistency model that is only partly checked.
+pub fn consistency_note(analysis: &Analysis) -> Option<String> {
+    let Verdict::Linearizable(witness) = &analysis.verdict else {
+        return None;
+    };
+    partial_check(
+        &analysis.model,
+        &analysis.consistency_models,
+        !witness.orders.is_empty(),
+    )
+}
+
+/// What a run's valid verdict does not show. An [`Analysis`] has no notes, so a broker's history is checked again.
+pub fn notes(history: &History, analysis: &Analysis) -> Vec<String> {
+    match broker::check(history, &CheckOptions::default()) {
+        Ok(result) => result.notes,
+        Err(_) => Vec::from_iter(consistency_note(analysis)),
+    }
+}
