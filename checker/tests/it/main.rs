@@ -14,6 +14,7 @@ mod limits;
 mod malformed;
 mod measures;
 mod models;
+mod mutations;
 mod options;
 mod program;
 mod proof;
