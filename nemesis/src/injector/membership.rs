@@ -50,6 +50,7 @@ impl Nemesis {
         node: &NodeId,
         change: MembershipChange,
     ) -> Result<Probe, NemesisError> {
+        self.unconfirmed.remove(node);
         let outcome = match change {
             MembershipChange::Replace => self.replace(node)?,
             change => self.ask_and_look(node, change),
@@ -61,6 +62,8 @@ impl Nemesis {
             MembershipChange::Replace => "replaced",
         };
         let as_wanted = outcome.is_ok();
+        self.unconfirmed
+            .extend((!as_wanted && !self.outside.contains(node)).then(|| node.clone()));
         let seen = match outcome {
             Ok(seen) => format!("{verb}: {seen}"),
             Err(why) => format!("not {verb}: {why}"),
@@ -119,6 +122,13 @@ impl Nemesis {
 
     /// Wipes a removed node's data, restarts it and adds it to the cluster.
     fn make_new(&mut self, node: &NodeId) -> Result<Result<String, String>, NemesisError> {
+        let lists_members =
+            |admin: &AdminClient| admin.knows_members() && admin.members(LEADER_TIMEOUT).is_ok();
+        if self.unconfirmed.contains(node) && !self.admin.as_ref().is_some_and(lists_members) {
+            return Ok(Err(
+                "its removal was never confirmed, so its data was not wiped".to_owned()
+            ));
+        }
         if self.outside.insert(node.clone()) {
             self.notice_panic(node);
         }

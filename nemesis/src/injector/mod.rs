@@ -130,6 +130,8 @@ pub struct Nemesis {
     ended: BTreeSet<NodeId>,
     /// Replaced nodes that have not rejoined the cluster yet. Their fault stays active until they do.
     outside: BTreeSet<NodeId>,
+    /// Nodes whose last membership change was not confirmed, so that they may still be members.
+    unconfirmed: BTreeSet<NodeId>,
     member_timeout: Duration,
     /// When to retry a failed enforcement.
     again: Option<Instant>,
@@ -241,6 +243,7 @@ impl Nemesis {
             crashed: BTreeMap::new(),
             ended: BTreeSet::new(),
             outside: BTreeSet::new(),
+            unconfirmed: BTreeSet::new(),
             member_timeout: MEMBER_TIMEOUT,
             again: None,
             observers: Vec::new(),

@@ -235,6 +235,8 @@ pub(crate) enum Taking {
     In,
     /// It rejects them all.
     Nobody,
+    /// Every request about members fails.
+    Broken,
 }
 
 /// A store with kvnode's admin API, at one address for all nodes. n1 is the leader.
@@ -321,6 +323,7 @@ fn serve(caller: &TcpStream, members: &Mutex<BTreeSet<String>>, taking: Taking) 
     }
     let (status, answer) = match first.split_whitespace().collect::<Vec<_>>()[..] {
         ["GET", "/status", _] => (200, r#"{"leader":"n1","term":1}"#.to_owned()),
+        _ if taking == Taking::Broken => (500, String::new()),
         ["GET", "/cluster/members", _] => {
             let members = members.lock();
             let named: Vec<String> = members.iter().map(|id| format!(r#"{{"id":"{id}"}}"#)).collect();

@@ -431,6 +431,18 @@ fn who_is_removed_may_end_and_is_back_when_that_is_undone() {
 }
 
 #[test]
+fn unconfirmed_removal_never_wipes_a_member() {
+    let scene = Scene::new(3);
+    let mut nemesis = scene.nemesis();
+    *scene.store.taking.lock() = Taking::Broken;
+    for (json, wipe) in [(REMOVE, "wipe n2"), (REPLACE, "wipe n3")] {
+        let applied = nemesis.apply(&fault(json)).expect("it is tried");
+        assert!(!applied.bit && nemesis.undo(applied.id).is_err());
+        assert_eq!(scene.sheet.lock().count(wipe), 0);
+    }
+}
+
+#[test]
 fn removal_does_not_excuse_a_logged_panic() {
     let scene = Scene::new(3);
     let mut nemesis = scene.nemesis();
