@@ -690,6 +690,9 @@ impl Run<'_> {
                 .other
                 .insert(notation::READS.to_owned(), own.reads.to_vec().into());
         }
+        if config.system.retention {
+            (header.other).insert(checker::internal::RETENTION.to_owned(), true.into());
+        }
         if config.system.revisions != Revisions::default() {
             let scope = serde_json::to_value(config.system.revisions).expect("a name");
             header
