@@ -6,6 +6,8 @@
 //! read. An order of the parts then explains a history exactly if snapshot isolation allows it (Biswas & Enea
 //! 2019, "On the complexity of checking transactional consistency", section 4).
 
+use std::time::Instant;
+
 use super::Seeker;
 use super::footprint::{Footprint, INITIAL};
 use super::polygraph::{Polygraph, Solution};
@@ -105,7 +107,22 @@ pub(super) fn arrange(
         let vertices = nodes.into_iter().map(|node| parts.vertex(node as usize));
         vertices.filter(|&vertex| among.get(vertex) == Some(&true))
     };
-    match polygraph(seeker, footprints, permitted).solve(steps, seeker.deadline) {
+    let solve = |footprints, latency| {
+        polygraph(seeker, footprints, &permitted, latency).solve(steps, seeker.deadline)
+    };
+    let has_timeouts = footprints
+        .iter()
+        .any(|&(at, _)| seeker.transactions.list[at].completed == NEVER);
+    let mut solution = solve(
+        footprints,
+        has_timeouts.then(|| median_latency(seeker.transactions)),
+    );
+    let has_time = seeker.deadline.is_none_or(|deadline| Instant::now() < deadline);
+    if solution == Solution::Unknown && has_timeouts && is_needed && has_time {
+        // The indeterminate transactions may have taken effect late. Start each just before its first reader instead.
+        solution = solve(Footprint::of_all(seeker, among), None);
+    }
+    match solution {
         Solution::Impossible(support) => {
             let mut needed = vec![false; among.len()];
             transactions(support).for_each(|vertex| needed[vertex] = true);
@@ -120,11 +137,12 @@ pub(super) fn arrange(
 }
 
 /// Builds the polygraph to solve. The marks that snapshots write (see the module documentation) get their own keys and
-/// versions, numbered after those of the registers.
+/// versions, numbered after those of the registers. `latency` estimates how long an indeterminate transaction took.
 fn polygraph(
     seeker: Seeker<'_, '_>,
     footprints: Vec<(usize, Footprint)>,
     permitted: impl Fn(&Link) -> bool,
+    latency: Option<u32>,
 ) -> Polygraph {
     let (parts, transactions, graph) = (seeker.parts(), seeker.transactions, &seeker.graph.graph);
     let (keys, writes) = (transactions.keys.len() as u32, transactions.writes.len() as u32);
@@ -137,12 +155,11 @@ fn polygraph(
     for (from, to, link) in graph.all_edges().filter(|(.., link)| permitted(link)) {
         polygraph.add_edge(parts.from(from, link.relation), parts.to(to, link.relation));
     }
-    let latency = median_latency(transactions);
     for (at, transaction) in transactions.list.iter().enumerate() {
         for part in [at, parts.commit(at)] {
             let node = &mut polygraph.nodes[part];
             (node.invoked, node.completed) = (transaction.invoked, transaction.completed);
-            if transaction.completed == NEVER {
+            if let Some(latency) = latency.filter(|_| transaction.completed == NEVER) {
                 (node.completed, node.is_estimated) = (transaction.invoked.saturating_add(latency), true);
             }
         }
