@@ -87,6 +87,9 @@ impl Contents {
                 .with_context(|| format!("cannot read {}", folder.display()))?;
             contents.groups.push((kind, group));
         }
+        for (name, _) in contents.groups.iter().flat_map(|(_, group)| group) {
+            contents.credentials.allow_name(&contents.place.join(name));
+        }
         let files = contents.attributes.clone();
         let mut written = vec![
             (
@@ -145,6 +148,7 @@ impl Contents {
         let mut system =
             PortableSystem::read(Path::new(file), run.variant.trim_start_matches(':'), directory)
                 .with_context(|| format!("the system file {file} is not packed"))?;
+        self.credentials.add(&system.password);
         for (name, value) in &system.named.env {
             self.credentials.add(value);
             self.notes.insert(format!(
@@ -288,7 +292,7 @@ impl Contents {
             (run.results.iter().map(|it| &it.versions)).chain(run.crash.iter().map(|it| &it.versions));
         let versions = versions
             .flatten()
-            .map(|(name, version)| format!("{name}: {version}"));
+            .map(|(name, version)| format!("{}: {version}", name.replace("its ", "node program's ")));
         let packer = format!("packed by: Ordeal {}", env!("CARGO_PKG_VERSION"));
         for (title, lines) in [
             (

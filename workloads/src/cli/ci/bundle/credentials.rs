@@ -28,6 +28,12 @@ static PATTERNS: LazyLock<[Regex; 7]> = LazyLock::new(|| {
     .map(|pattern| Regex::new(&format!("(?i){}", pattern.replace("NAME", NAME))).expect("a valid pattern"))
 });
 
+/// A value that only says where a credential is: a placeholder, whose name is the group, a variable, a path or a pointer.
+static REFERENCE: LazyLock<Regex> = LazyLock::new(|| {
+    let pattern = r"\{([\w-]*)\}|^\{|^\$(?:[{(]|\w+$)|^/[\w./*-]*$|^(?:%s|true|false|yes|no)$| $";
+    Regex::new(pattern).expect("a valid pattern")
+});
+
 /// Files that exist to hold credentials.
 static FILES: LazyLock<Regex> = LazyLock::new(|| {
     let pattern = r"(?i)/\.(git|ssh|aws|kube|gnupg)/|/\.env[^/]*$|\.(env|key|p12|pfx|jks|keytab|netrc|pgpass|npmrc|pypirc|cookie)$|(passw(or)?d|secret|credential|token)s?(\.(txt|json|ya?ml|ini))?$";
@@ -61,17 +67,37 @@ impl Credentials {
         ]
         .iter()
         .any(|kind| path.extension().is_some_and(|it| it == *kind));
-        let mut replace = |found: &Captures<'_>| {
+        let mut placeholders = BTreeSet::new();
+        let mut text = text.to_owned();
+        for pattern in &PATTERNS[..PATTERNS.len() - usize::from(is_program)] {
+            text = self.replace(pattern, &text, &mut placeholders);
+        }
+        // A param that is used as a credential is one, whatever its name.
+        for name in placeholders
+            .clone()
+            .iter()
+            .filter(|name| !name.is_empty() && !is_program)
+        {
+            let param =
+                Regex::new(&format!(r#"[\s.,{{]{name} *= *["']([^"'\n]+)"#)).expect("a valid pattern");
+            text = self.replace(&param, &text, &mut placeholders);
+        }
+        text
+    }
+
+    /// Replaces the first group of each match. If that is a placeholder, its name is added to `placeholders` instead.
+    fn replace(&mut self, pattern: &Regex, text: &str, placeholders: &mut BTreeSet<String>) -> String {
+        let replace = |found: &Captures<'_>| {
             let mut groups = found.iter().flatten();
             let (whole, value) = groups
                 .next()
                 .zip(groups.next())
                 .expect("each pattern has a group");
-            let (mut replaced, text) = (whole.as_str().to_owned(), value.as_str());
-            // A placeholder, a variable, a path or a JSON pointer only says where a credential is.
-            let is_reference = text.starts_with(['/', '$', '{', '%']) || text.ends_with(['}', ' ']);
-            if !is_reference && !["true", "false", "yes", "no"].contains(&text) {
-                self.add(text);
+            let mut replaced = whole.as_str().to_owned();
+            if let Some(reference) = REFERENCE.captures(value.as_str()) {
+                placeholders.extend(reference.get(1).map(|name| name.as_str().to_owned()));
+            } else {
+                self.add(value.as_str());
                 replaced.replace_range(
                     value.start() - whole.start()..value.end() - whole.start(),
                     STAND_IN,
@@ -79,10 +105,12 @@ impl Credentials {
             }
             replaced
         };
-        let patterns = PATTERNS[..PATTERNS.len() - usize::from(is_program)].iter();
-        patterns.fold(text.to_owned(), |text, pattern| {
-            pattern.replace_all(&text, &mut replace).into_owned()
-        })
+        pattern.replace_all(text, replace).into_owned()
+    }
+
+    /// Forgets the values that are part of a packed file's name, so that references to the file keep working.
+    pub(super) fn allow_name(&mut self, name: &Path) {
+        self.0.retain(|value| !name.to_string_lossy().contains(value));
     }
 
     /// Replaces the remembered values wherever they are.
@@ -114,6 +142,7 @@ mod tests {
             r#"command = ["redis-server", "--requirepass", "hunter2", "--port", "1"]"#,
             r#"shell = "PGPASSWORD=hunter2 psql && mysql --password=hunter2""#,
             r#"url = "postgres://app:hunter2@{address}/db""#,
+            "params.pw = 'hunter2'\nheaders.Authorization = 'Bearer {pw}'",
             r#"login = "guest:hunter2""#,
             "port 1\nrequirepass hunter2\ndb_password: hunter2",
         ] {

@@ -14,6 +14,8 @@ pub(super) struct PortableSystem {
     /// The file's text, in which paths start from its own folder.
     pub(super) text: String,
     pub(super) named: SystemFiles,
+    /// `password` of `[login]`, or nothing.
+    pub(super) password: String,
 }
 
 impl PortableSystem {
@@ -36,7 +38,16 @@ impl PortableSystem {
             text = toml::to_string(&document)?;
         }
         let file = here.join(file.file_name().unwrap_or_default());
-        Ok(Self { file, text, named })
+        let password = original
+            .get("login")
+            .and_then(|login| login.get("password")?.as_str());
+        let password = password.unwrap_or_default().to_owned();
+        Ok(Self {
+            file,
+            text,
+            named,
+            password,
+        })
     }
 }
 
