@@ -13,16 +13,29 @@ use crate::record::folder::write_whole;
 
 /// The least time that a run takes in addition to its load.
 const OVERHEAD: Duration = Duration::from_secs(1);
+/// What an inconclusive run adds to the next of its recipe. A pass takes more operations than a failure.
+const MORE_LOAD: Duration = Duration::from_secs(4);
 /// A slow system may extend a recipe's load to this multiple.
 const EXTENSION: u32 = 6;
 
 pub(crate) struct LiveRunner<'a> {
     pub(crate) executor: Executor<'a>,
     pub(crate) config: &'a Settings,
-    pub(crate) bug: &'a Signature,
+    bug: &'a Signature,
+    /// The recipe of each inconclusive run so far.
+    inconclusive: Vec<Recipe>,
 }
 
-impl LiveRunner<'_> {
+impl<'a> LiveRunner<'a> {
+    pub(crate) fn new(executor: Executor<'a>, config: &'a Settings, bug: &'a Signature) -> Self {
+        Self {
+            executor,
+            config,
+            bug,
+            inconclusive: Vec::new(),
+        }
+    }
+
     /// The settings that run `recipe`, whose plan is written to `plan`.
     pub(crate) fn configure(&self, recipe: &Recipe, plan: &Path) -> Result<Settings> {
         write_whole(plan, recipe.plan.to_json().as_bytes())?;
@@ -58,15 +71,22 @@ impl LiveRunner<'_> {
     /// Like [`Runner::run`](super::Runner::run), and prints a line that starts with `label`. Also returns the run's
     /// folder, which is kept only if the run found a bug.
     pub(in crate::campaign) fn run(
-        &self,
+        &mut self,
         label: &str,
         recipe: &Recipe,
     ) -> Result<Option<(Outcome, Option<PathBuf>)>> {
-        let (store, estimate) = (self.executor.store, recipe.length() + OVERHEAD);
+        let retries = self
+            .inconclusive
+            .iter()
+            .filter(|it| *it == recipe)
+            .take(3)
+            .count();
+        let longer = recipe.lasting(recipe.length() + MORE_LOAD * retries as u32);
+        let (store, estimate) = (self.executor.store, longer.length() + OVERHEAD);
         if !fits(estimate, self.executor.deadline) {
             return Ok(None);
         }
-        let config = self.configure(recipe, &store.join("candidate.json"))?;
+        let config = self.configure(&longer, &store.join("candidate.json"))?;
         let job = Job {
             label: label.to_owned(),
             arguments: config.arguments(),
@@ -79,6 +99,9 @@ impl LiveRunner<'_> {
         };
         let outcome = outcome(&ran, self.bug);
         nemesis::say!("  {}", nemesis::out::one_line(&format!("{label}: {outcome}")));
+        if matches!(outcome, Outcome::Inconclusive(_)) {
+            self.inconclusive.push(recipe.clone());
+        }
         let is_kept = matches!(outcome, Outcome::Failed(_) | Outcome::AnotherBug(_));
         if let Some(folder) = ran.folder.take_if(|_| !is_kept) {
             forget(store, &folder);

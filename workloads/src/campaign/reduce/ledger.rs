@@ -27,7 +27,21 @@ impl Ledger {
         self.adopted.last().expect("the original stays")
     }
 
-    fn outcomes<'a>(&'a self, recipe: &'a Recipe) -> impl Iterator<Item = &'a Outcome> {
+    /// The recipe that shows a fix soonest. It keeps the original's nodes and clients: a run in which some node serves no
+    /// client can fail, but never pass.
+    pub(super) fn to_replay(&self) -> &Recipe {
+        let size = |recipe: &Recipe| (recipe.nodes, recipe.clients);
+        let whole = self
+            .alike()
+            .filter(|recipe| size(recipe) == size(&self.adopted[0]));
+        let costs =
+            whole.filter_map(|it| Some((it.length() * self.rate(it).passes_needed(0.05)? as u32, it)));
+        costs
+            .min_by_key(|(cost, _)| *cost)
+            .map_or(self.best(), |(_, recipe)| recipe)
+    }
+
+    pub(super) fn outcomes<'a>(&'a self, recipe: &'a Recipe) -> impl Iterator<Item = &'a Outcome> {
         let runs = self.runs.iter().filter(move |(other, _)| other == recipe);
         runs.map(|(_, outcome)| outcome)
     }

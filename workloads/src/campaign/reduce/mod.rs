@@ -185,17 +185,14 @@ pub(crate) fn reduce_with(
 ) -> Result<Option<Reduced>> {
     let subject = Subject::open(folder)?;
     let (out, system) = (make(&subject.folder)?, fingerprint(config)?);
-    let live = LiveRunner {
-        executor: Executor {
-            attempts,
-            store: &out.join("runs"),
-            deadline: Instant::now().checked_add(args.reduce_budget),
-        },
-        config,
-        bug: &subject.finding.signature,
+    let executor = Executor {
+        attempts,
+        store: &out.join("runs"),
+        deadline: Instant::now().checked_add(args.reduce_budget),
     };
+    let mut live = LiveRunner::new(executor, config, &subject.finding.signature);
     let mut journal = Journal::<Tried>::open(&out.join(JOURNAL), &system)?;
-    let (ledger, complete) = experiment(&subject, &live, &mut journal, args.tries.into())?;
+    let (ledger, complete) = experiment(&subject, &mut live, &mut journal, args.tries.into())?;
     if attempts.interrupted() {
         return Ok(None);
     }
@@ -217,11 +214,9 @@ pub(crate) fn reduce_with(
     if rate.failed > 0 {
         let finding = ledger.explain(subject.finding.clone());
         write_whole(&folder.join(EXPLAINED), &serde_json::to_vec_pretty(&finding)?)?;
-        Baseline {
-            recipe: best.clone(),
-            rates: [(system, rate)].into(),
-        }
-        .write(folder)?;
+        let recipe = ledger.to_replay().clone();
+        let rates = [(system, ledger.rate(&recipe))].into();
+        Baseline { recipe, rates }.write(folder)?;
         update_reports(&subject.folder, config);
     }
     Ok(Some(reduced))
@@ -230,11 +225,11 @@ pub(crate) fn reduce_with(
 /// Continues the search from the journal. Also returns whether it is complete.
 fn experiment(
     subject: &Subject,
-    live: &LiveRunner<'_>,
+    live: &mut LiveRunner<'_>,
     journal: &mut Journal<Tried>,
     tries: usize,
 ) -> Result<(Ledger, bool)> {
-    let original = subject.recipe();
+    let (original, system) = (subject.recipe(), &live.config.system);
     let mut ledger = Ledger::new(original.clone());
     // Whatever left a run without a verdict may have been fixed since.
     let earlier = journal
@@ -245,12 +240,7 @@ fn experiment(
         .runs
         .extend(earlier.map(|it| (it.recipe.clone(), it.outcome.clone())));
     // A fault that the system does not promise to survive would cause a failure of its own.
-    let is_fair = |recipe: &Recipe| {
-        recipe
-            .faults()
-            .iter()
-            .all(|fault| is_in_scope(&live.config.system, fault))
-    };
+    let is_fair = |recipe: &Recipe| recipe.faults().iter().all(|fault| is_in_scope(system, fault));
     let mut runner = |recipe: &Recipe| {
         if is_fair(&original) && !is_fair(recipe) {
             return Ok(Some(Outcome::Broken("outside [scope]".to_owned())));

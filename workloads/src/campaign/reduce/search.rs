@@ -246,7 +246,7 @@ impl Search<'_> {
             && !self.ledger.adopted.contains(&candidate)
             && candidate.kinds() == self.ledger.best().kinds()
             && let rate = self.sample(&candidate, |rate| rate.failed == rate.runs && rate.runs < tries)?
-            && rate.failed >= tries.max(rate.runs)
+            && rate.failed >= tries.max(self.ledger.outcomes(&candidate).count())
         {
             self.ledger.adopted.push(candidate);
         }

@@ -104,6 +104,11 @@ fn resumed_search_ends_like_an_uninterrupted_one() {
         ),
         (1, 1, 1)
     );
+    let replayed = whole.to_replay();
+    assert_eq!(
+        (replayed.plan.steps.len(), replayed.nodes, replayed.clients),
+        (1, 3, 8)
+    );
     let mut resume = |budget| {
         resumed.adopted.truncate(1);
         search(&mut resumed, budget, bug(1, unsynced_log))

@@ -132,14 +132,16 @@ impl RunReplay {
         let (folder, bug) = (&self.subject.folder, &self.subject.finding.signature);
         let (attempts, store) = (Attempts::new()?, new_store(folder)?);
         let deadline = Instant::now().checked_add(args.budget);
-        let runner = |config| LiveRunner {
-            executor: Executor {
-                attempts: &attempts,
-                store: &store,
-                deadline,
-            },
-            config,
-            bug,
+        let runner = |config| {
+            LiveRunner::new(
+                Executor {
+                    attempts: &attempts,
+                    store: &store,
+                    deadline,
+                },
+                config,
+                bug,
+            )
         };
         let mut target = side("run", runner(&self.target))?;
         let original = self
@@ -178,7 +180,7 @@ impl RunReplay {
     }
 }
 
-fn side<'a>(name: &'a str, runner: LiveRunner<'a>) -> Result<Side<'a>> {
+fn side<'a>(name: &'a str, mut runner: LiveRunner<'a>) -> Result<Side<'a>> {
     let (fingerprint, mut number) = (fingerprint(runner.config)?, 0);
     let mut kept = BTreeSet::new();
     let run = move |recipe: &Recipe| {
