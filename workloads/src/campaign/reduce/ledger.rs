@@ -162,17 +162,10 @@ impl Ledger {
                 .evidence
                 .extend((calm.runs > 0).then(|| format!("Not seen without faults ({calm}).")));
         }
-        let (best, original) = (self.best(), &self.adopted[0]);
-        for (noun, now, before) in [
-            ("node", best.nodes, original.nodes),
-            ("client", best.clients, original.clients),
-        ] {
-            if now == 1 && before > 1 {
-                finding
-                    .evidence
-                    .push(format!("One {noun} is enough ({}).", self.rate(best)));
-            }
-        }
+        let (best, rate) = (self.best(), self.rate(self.best()));
+        finding
+            .evidence
+            .extend((rate.failed > 0).then(|| format!("Smallest failing run: {best} ({rate}).")));
         finding
     }
 
@@ -190,6 +183,8 @@ impl Ledger {
                         named(kind),
                         weaker.replace('-', " ")
                     ),
+                    // The sentence on the runs without faults follows.
+                    None if self.best().kinds().len() == 1 => format!("Needs {} ({bug}).", named(kind)),
                     None => format!("Needs {} ({bug}). Gone without it ({cured}).", named(kind)),
                 }
             }

@@ -206,7 +206,10 @@ impl Search<'_> {
     }
 
     fn shrink_load(&mut self) -> Result<()> {
-        self.shrink(|best| Some(best.compact(SHORTEST_LEAD)))?;
+        let compact = |best: &Recipe| {
+            Some(best.compact(SHORTEST_LEAD)).filter(|it| it.length() + SHORTEST_LEAD < best.length())
+        };
+        self.shrink(compact)?;
         self.shrink(|best| Some(best.lasting(best.length() / 2)))?;
         self.shrink(|best| {
             Some(Recipe {
@@ -224,7 +227,7 @@ impl Search<'_> {
         for place in (0..self.best().plan.steps.len()).rev() {
             self.shrink(|best| Some(best.keeping(|other, _| other != place)))?;
         }
-        self.shrink(|best| Some(best.compact(SHORTEST_LEAD)))?;
+        self.shrink(compact)?;
         self.shrink(|best| {
             (best.clients > 3).then(|| Recipe {
                 clients: best.clients / 2,
