@@ -7,7 +7,7 @@ import shutil
 import subprocess
 import sys
 import tomllib
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -32,10 +32,13 @@ class Subject:
     system: str
     jars: tuple[str, ...] = ()
     flags: tuple[str, ...] = ()
+    # The signature of a true finding in a store that is otherwise valid. Only the scoring reads it.
+    expected: Json | None = field(default=None, compare=False)
 
     @staticmethod
     def parse(fields: Json) -> "Subject":
-        return Subject(Build.parse(fields["install"]) if "install" in fields else None, fields["system"])
+        build = Build.parse(fields["install"]) if "install" in fields else None
+        return Subject(build, fields["system"], expected=fields.get("expected"))
 
     def __str__(self) -> str:
         return " ".join(filter(None, [self.build.packages[0] if self.build else "", Path(self.system).name]))
@@ -57,7 +60,7 @@ class Subject:
 def matches(signature: Json, finding: Json) -> bool:
     return (
         any(re.search(signature["file"], file["path"]) for file in finding["files"])
-        and all(re.search(signature.get(field, ""), finding[field]) for field in ("cause", "effect"))
+        and all(re.search(signature.get(key, ""), finding[key]) for key in ("cause", "effect"))
         and finding["before_first_acknowledgement"] == signature.get("early", False)
     )
 
@@ -95,7 +98,8 @@ def score(rows: dict[str, Json], valid: dict[str, Subject], settings: Settings, 
         bugs.append([title, str(affected), time, cause, f"{control}: {'has it too' if in_control else 'lacks it'}"])
     for name, subject in valid.items():
         result = results(subject)
-        has_failed |= result["verdict"] != "valid"
+        is_expected = [subject.expected and matches(subject.expected, finding) for finding in result["findings"]]
+        has_failed |= not all(is_expected) if is_expected else result["verdict"] != "valid"
         causes = "; ".join(finding["cause"] for finding in result["findings"]) or "none"
         states = f"{result.get('states_checked', 0)}, {result.get('states_left', '-')} left"
         others.append([name, str(subject), result["verdict"], states, causes])

@@ -1,6 +1,6 @@
 //! Opens a redb database with its default settings, and commits each write: `redb-client FILE`.
 
-use redb::{Database, ReadableDatabase, TableDefinition, TableError};
+use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, TableError};
 use serde_json::{Value, json};
 
 const TABLE: TableDefinition<&str, &str> = TableDefinition::new("kv");
