@@ -30,6 +30,8 @@ pub(crate) struct Restartable {
     pub(crate) client: Client,
     after_start: Vec<(NodeId, Script)>,
     stops: Vec<Vec<String>>,
+    /// Files that replace those of a restored directory.
+    pinned: Vec<(PathBuf, Vec<u8>)>,
     programs: Option<Arc<Programs>>,
     lab: Option<Lab>,
 }
@@ -80,6 +82,7 @@ impl Restartable {
             after_start: roles(plan, deployment)?.after_start.into_inner(),
             stops: stops(plan, deployment)?,
             programs,
+            pinned: Vec::new(),
             lab: None,
         })
     }
@@ -129,6 +132,15 @@ impl Restartable {
         let lab = self.lab.iter();
         lab.flat_map(|lab| lab.nodes().iter().filter_map(|node| lab.take_trace(node)))
             .collect()
+    }
+
+    /// Makes [`Self::start_on`] keep each node's file `name` as it is now, unless `before_start` may have edited it.
+    pub(crate) fn pin(&mut self, name: impl AsRef<Path>) -> Result<()> {
+        for (spec, _) in self.specs.iter().filter(|(_, extras)| extras.prepare.is_empty()) {
+            let path = spec.dir.join(&name);
+            self.pinned.push((path.clone(), std::fs::read(path)?));
+        }
+        Ok(())
     }
 
     /// Removes the lab of [`Self::start_on`], with its directories and the client's connections to it.
@@ -186,6 +198,9 @@ impl Restartable {
                 std::fs::write(spec.dir.join(FORKS), "")?;
             }
         }
+        self.pinned
+            .iter()
+            .try_for_each(|(path, bytes)| std::fs::write(path, bytes))?;
         self.replace_data(data)?;
         match handle {
             Some(handle) => self.start_lab(handle, record_limit),

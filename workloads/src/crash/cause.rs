@@ -282,6 +282,11 @@ fn unsynced_sentence(timeline: &Timeline<'_>, files: &[LostFile], trigger: Trigg
             let event = acknowledgement(timeline, call, "the write");
             format!("{subjects} must be durable before {event} (call {call})")
         }
+        // For example, a truncation can zero the end of the last page before the new length is durable.
+        Trigger::Call(call) if files.iter().all(|file| file.first_call == call) => format!(
+            "recovery must cope with call {call} ({}) taking effect only in part",
+            describe(timeline.call(call))
+        ),
         Trigger::Call(call) => format!(
             "{subjects} must be durable before call {call} ({})",
             describe(timeline.call(call))

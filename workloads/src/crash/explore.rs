@@ -86,6 +86,8 @@ pub(super) struct Explored {
     pub(super) points: BTreeSet<usize>,
     /// The number of recoveries that were recorded, and of the states that were checked during them.
     pub(super) recoveries: (usize, u64),
+    /// The number of kinds of damage whose recovery was not explored, or only in part.
+    pub(super) recoveries_left: usize,
     /// The failures that did not recur on the same state.
     pub(super) unconfirmed: Vec<Violation>,
 }
@@ -104,8 +106,8 @@ pub(super) struct Explorer<'a> {
     pub(super) plan: Plan<'a>,
     /// When the reduction of a failure stops. It needs many starts, each of which is slow if the store hangs.
     reduce_until: Instant,
-    /// The units of work, in order: a point, and the rounds to check there.
-    tasks: Vec<(usize, &'static [Round])>,
+    /// The units of work, in order: a point, and the round to check there.
+    tasks: Vec<(usize, Round)>,
     next: AtomicUsize,
     findings: Mutex<BTreeMap<Group, FailureGroup>>,
     explored: Mutex<Explored>,
@@ -115,19 +117,7 @@ pub(super) struct Explorer<'a> {
 
 impl<'a> Explorer<'a> {
     pub(super) fn new(plan: Plan<'a>) -> Self {
-        // The extremes at one point of each kind come first, because a pass requires them.
-        let firsts = &plan.points.representatives;
-        let mut tasks = Vec::from_iter(firsts.iter().map(|point| (*point, &Round::PASSES[0][..1])));
-        let passes = plan.timeline.first_failure.map_or(usize::MAX, |_| 1);
-        for (pass, rounds) in Round::PASSES.into_iter().enumerate().take(passes) {
-            let done = |point| usize::from(pass == 0 && firsts.contains(point));
-            tasks.extend(
-                plan.points
-                    .order
-                    .iter()
-                    .map(|point| (*point, &rounds[done(point)..])),
-            );
-        }
+        let tasks = rounds::schedule(plan.points, plan.timeline.first_failure.is_none());
         let budget = plan.deadline.saturating_duration_since(Instant::now());
         Self {
             reduce_until: plan.deadline + budget.max(LEAST_OVERTIME),
@@ -142,23 +132,21 @@ impl<'a> Explorer<'a> {
 
     /// Checks some states of one point. Returns false if none is left or the time is up.
     pub(super) fn step(&self, tester: &mut dyn Tester) -> Result<bool> {
-        let Some(&(point, rounds)) = self.tasks.get(self.next.fetch_add(1, Relaxed)) else {
+        let Some(&(point, round)) = self.tasks.get(self.next.fetch_add(1, Relaxed)) else {
             return Ok(false);
         };
         // Once there is a finding, skip the states with several losses. They would mostly repeat it.
-        if self.is_over() || rounds[0] >= Round::SomeCombinations && self.has_new_finding() {
+        if self.is_over() || round >= Round::SomeCombinations && self.has_new_finding() {
             return Ok(false);
         }
-        let disks = self.plan.timeline.at(point);
-        rounds
-            .iter()
-            .try_for_each(|round| self.check_round(tester, &disks, *round))?;
+        self.check_round(tester, &self.plan.timeline.at(point), round)?;
         Ok(true)
     }
 
     /// A state whose recovery is worth interrupting. Torn files come first, since they need the most repair.
     pub(super) fn take_survived(&self) -> Option<Survived> {
-        let is_starting = self.next.load(Relaxed) < self.plan.points.representatives.len();
+        // The first tasks tear no file.
+        let is_starting = self.next.load(Relaxed) < 3 * self.plan.points.representatives.len();
         if is_starting || self.is_over() || self.has_new_finding() {
             return None;
         }
@@ -172,6 +160,7 @@ impl<'a> Explorer<'a> {
 
     /// Adds the results of `second`, which has explored the recovery with these `traces`.
     pub(super) fn absorb(&self, second: Explorer<'_>, traces: &Arc<[Trace]>) {
+        let is_partial = second.is_over() && !second.tasks.is_empty();
         for (group, mut finding) in second.findings.into_inner() {
             finding.recovery = second
                 .plan
@@ -182,6 +171,7 @@ impl<'a> Explorer<'a> {
         }
         let (mut explored, second) = (self.explored.lock(), second.explored.into_inner());
         explored.recoveries.0 += 1;
+        explored.recoveries_left += usize::from(is_partial);
         explored.recoveries.1 += second.checked;
         explored.unconfirmed.extend(second.unconfirmed);
     }
@@ -203,10 +193,12 @@ impl<'a> Explorer<'a> {
             }
         }
         let findings = merged(self.findings.into_inner().into_values().collect());
+        let explored = self.explored.into_inner();
         Explored {
+            recoveries_left: explored.recoveries_left + self.survived.into_inner().values().flatten().count(),
             findings,
             total,
-            ..self.explored.into_inner()
+            ..explored
         }
     }
 

@@ -27,8 +27,8 @@ mod timeline;
 mod workload;
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::thread::ScopedJoinHandle;
 use std::time::{Duration, Instant};
 
@@ -200,10 +200,17 @@ impl Crash {
         let testers =
             (0..self.args.jobs.map_or(usual, usize::from)).map(|_| self.subject.tester(dir, handle));
         let testers = testers.collect::<Result<Vec<_>>>()?;
-        let (explorer, second) = (Explorer::new(plan), SecondFailures::default());
+        let (explorer, second, began) = (OnceLock::new(), SecondFailures::default(), Instant::now());
+        // The calibration does not count against the budget.
+        let start = || {
+            Explorer::new(Plan {
+                deadline: plan.deadline + began.elapsed(),
+                ..plan
+            })
+        };
         let work = |worker, tester: &mut dyn Tester| {
             (tester.calibrate(plan.timeline, worker))
-                .and_then(|()| second.work(&explorer, tester))
+                .and_then(|()| second.work(explorer.get_or_init(start), tester))
                 // An error stops the other threads too.
                 .inspect_err(|_| plan.interrupted.store(true, Ordering::Relaxed))
         };
@@ -213,7 +220,7 @@ impl Crash {
                 .map(|(worker, mut tester)| scope.spawn(move || work(worker, &mut *tester)));
             Vec::from_iter(threads).into_iter().try_for_each(join)
         })?;
-        Ok(explorer.finish())
+        Ok(explorer.into_inner().expect("there is a worker").finish())
     }
 
     fn replay(&self, saved: &Saved, folder: &Path, handle: &LabHandle) -> Result<u8> {

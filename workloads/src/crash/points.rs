@@ -19,7 +19,7 @@ const PAGE: usize = 4096;
 pub(super) struct Points {
     /// The points, in an order that alternates between situations, so that even a short budget reaches the rare ones.
     pub(super) order: Vec<usize>,
-    /// The first point of each [`kind`], in the same order.
+    /// The first point of each [`kind`], those with a response first.
     pub(super) representatives: Vec<usize>,
     /// The number of points that were left out because they repeat the calls of earlier ones.
     pub(super) skipped: usize,
@@ -35,8 +35,10 @@ struct Situation {
     around: [Option<Shape>; 2],
     is_acknowledged: bool,
     can_tear: bool,
-    /// The changes of names and lengths since the previous acknowledgement.
-    layout: BTreeSet<Shape>,
+    /// Whether a name or a length has changed since the previous acknowledgement.
+    is_reorganising: bool,
+    /// Whether the growth has caused that.
+    has_grown: bool,
 }
 
 /// The kind of a point, in words. A pass must cover every kind.
@@ -47,6 +49,8 @@ pub(super) fn kind(timeline: &Timeline<'_>, point: usize) -> String {
     let call = timeline.call(point);
     let response = if timeline.is_acknowledged(point) {
         " and a response"
+    } else if timeline.is_early(point) {
+        " in a new store"
     } else {
         ""
     };
@@ -63,6 +67,8 @@ impl Points {
     ) -> Self {
         let (mut points, skipped) = situations(timeline, range, growth);
         points.shuffle(&mut ChaCha8Rng::seed_from_u64(seed));
+        // Small states are faster to check.
+        points.sort_by_key(|(point, _)| *point > growth);
         let mut met: HashMap<Situation, usize> = HashMap::new();
         points.sort_by_cached_key(|(point, situation)| {
             let count = met.entry(situation.clone()).or_default();
@@ -79,6 +85,7 @@ impl Points {
         let order = Vec::from_iter(points.into_iter().map(|(point, _)| point));
         let (mut representatives, mut kinds) = (order.clone(), BTreeSet::new());
         representatives.retain(|point| kinds.insert(kind(timeline, *point)));
+        representatives.sort_by_key(|point| !timeline.is_acknowledged(*point));
         Self {
             order,
             representatives,
@@ -113,10 +120,11 @@ fn situations(
             around: [point, point + 1].map(|number| shapes.get(number.checked_sub(1)?).cloned()),
             is_acknowledged: timeline.is_acknowledged(point),
             can_tear: latest.map(|call| call.bytes.div_ceil(PAGE)).sum::<usize>() > 1,
-            layout: layout.clone(),
+            is_reorganising: !layout.is_empty(),
+            has_grown: !layout.is_empty() && point > growth,
         };
         let count = met
-            .entry((situation.clone(), earlier.clone(), length.ilog(4)))
+            .entry((situation.clone(), layout.clone(), earlier.clone(), length.ilog(4)))
             .or_insert(0);
         *count += usize::from(point > growth);
         if situation.is_acknowledged {

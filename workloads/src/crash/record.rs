@@ -266,7 +266,7 @@ impl Recorder<'_, '_> {
         }
         if reorganisations == 0 {
             self.load.notes.push(format!(
-                "the store was not seen to rotate, resize or compact a file as it grew to {writes} writes; if it does so \
+                "the store was not seen to rotate or compact a file as it grew to {writes} writes; if it does so \
                  later, increase --writes or lower its thresholds"
             ));
         }

@@ -239,7 +239,7 @@ impl FindingResult {
         let fault = if self.kill_is_enough {
             "a kill"
         } else if self.first_failure.is_some() {
-            "a second power failure, in the recovery"
+            "a second power failure"
         } else {
             "a power failure"
         };
@@ -259,6 +259,12 @@ impl FindingResult {
                 .iter()
                 .map(|path| format!("`{path}` is never synced.")),
         );
+        if self.first_failure.is_some() {
+            facts.push(
+                "The recovery's calls are numbered from 1, and listed in the finding's `calls.txt`."
+                    .to_owned(),
+            );
+        }
         if self.kill_is_enough {
             facts.push("A kill is enough; no power failure is needed.".to_owned());
         }
@@ -332,8 +338,11 @@ fn notes(plan: Plan<'_>, explored: &Explored, verdict: Verdict) -> Vec<String> {
             .iter()
             .map(|path| format!("not tested: the order of changes within the memory map of `{path}`")),
     );
-    if explored.recoveries.0 == 0 && !recording.load.writes.is_empty() && verdict == Verdict::Valid {
-        notes.push("not tested: a power failure during a recovery; increase --budget".to_owned());
+    let left = explored.recoveries_left;
+    if left > 0 && !recording.load.writes.is_empty() && verdict == Verdict::Valid {
+        notes.push(format!(
+            "not tested in full: a second power failure in {left} of the recoveries; increase --budget"
+        ));
     }
     if plan.points.skipped > 0 {
         notes.push(format!(

@@ -1,7 +1,10 @@
-//! The order in which the states of a point are checked. Each state belongs to exactly one round.
+//! The order in which the states of the points are checked. Each state belongs to exactly one round.
 
 use std::mem::discriminant;
 
+use nemesis::disk::Deviation;
+
+use super::points::Points;
 use super::timeline::Loss;
 
 /// How many states with several losses are sampled at every point, before the remaining ones at any point.
@@ -20,7 +23,7 @@ pub(super) enum Round {
     Extremes,
     /// One file loses all of its unsynced data, or the journal its end.
     Whole,
-    /// One file is torn in each possible way, at its start, its middle or its end.
+    /// One file is torn in each possible way, at a few places.
     SomeTears,
     /// The remaining states with one loss.
     OtherSingles,
@@ -29,15 +32,30 @@ pub(super) enum Round {
     OtherCombinations,
 }
 
-impl Round {
-    /// The rounds of each pass over the points.
-    pub(super) const PASSES: [&[Self]; 4] = [
-        &[Self::Extremes, Self::Whole, Self::SomeTears],
-        &[Self::OtherSingles],
-        &[Self::SomeCombinations],
-        &[Self::OtherCombinations],
-    ];
+/// The rounds of all points, in order. Without `is_exhaustive`, only those of the first pass.
+pub(super) fn schedule(points: &Points, is_exhaustive: bool) -> Vec<(usize, Round)> {
+    let each = |points: &[usize], round| Vec::from_iter(points.iter().map(|point| (*point, round)));
+    // One point of each kind comes first, because a pass requires its extremes.
+    let untorn = [Round::Extremes, Round::Whole];
+    let mut tasks = untorn.map(|round| each(&points.representatives, round)).concat();
+    for point in &points.order {
+        if !points.representatives.contains(point) {
+            tasks.extend(untorn.map(|round| (*point, round)));
+        }
+        tasks.push((*point, Round::SomeTears));
+    }
+    if is_exhaustive {
+        let later = [
+            Round::OtherSingles,
+            Round::SomeCombinations,
+            Round::OtherCombinations,
+        ];
+        tasks.extend(later.map(|round| each(&points.order, round)).concat());
+    }
+    tasks
+}
 
+impl Round {
     /// The states of this round. Each takes at most one loss from each list of `choices`.
     pub(super) fn states(self, choices: &[Vec<Loss>]) -> Box<dyn Iterator<Item = Vec<Loss>> + '_> {
         let everything: Vec<Loss> = choices.iter().map(|list| list[0]).collect();
@@ -74,8 +92,11 @@ impl Round {
 /// The round of the state whose only loss is `list[place]`. `is_first` is whether the first pass covers `list`.
 fn round_of(list: &[Loss], place: usize, is_first: bool) -> Round {
     let last = list.len() - 1;
-    let is_sampled = [0, last / 2, last].contains(&place)
-        || !list[place].is_torn() && [1, last / 4, last / 2 + 1].contains(&place);
+    let is_sampled = match list[place].deviation {
+        Deviation::Tail { .. } | Deviation::Page { .. } => [0, last / 2, last].contains(&place),
+        _ if list[place].is_torn() => place == last / 2,
+        _ => [0, 1, last / 4, last / 2, last / 2 + 1, last].contains(&place),
+    };
     if !is_first || !is_sampled {
         Round::OtherSingles
     } else if list[place].is_torn() {
@@ -109,8 +130,6 @@ fn combination(choices: &[Vec<Loss>], mut number: u64) -> Vec<Loss> {
 mod tests {
     use std::collections::BTreeSet;
 
-    use nemesis::disk::Deviation;
-
     use super::*;
 
     #[test]
@@ -125,12 +144,18 @@ mod tests {
                     .collect()
             };
             let choices: Vec<Vec<Loss>> = (1..).zip(sizes).map(list).collect();
-            let states = Round::PASSES
-                .concat()
-                .into_iter()
-                .flat_map(|round| round.states(&choices));
-            let states: Vec<String> = states.map(|state| format!("{state:?}")).collect();
-            assert_eq!(states.len() as u64, count(&choices), "{sizes:?}");
+            let points = Points {
+                order: vec![0, 1],
+                representatives: vec![1],
+                skipped: 0,
+            };
+            let states = schedule(&points, true).into_iter().flat_map(|(point, round)| {
+                round
+                    .states(&choices)
+                    .map(move |state| format!("{point} {state:?}"))
+            });
+            let states = Vec::from_iter(states);
+            assert_eq!(states.len() as u64, 2 * count(&choices), "{sizes:?}");
             assert_eq!(BTreeSet::from_iter(&states).len(), states.len(), "{sizes:?}");
         }
     }

@@ -13,7 +13,7 @@ use super::subject::Tester;
 
 /// While other states are left, recoveries get the elapsed time divided by this.
 const SHARE: u32 = 5;
-/// One recovery gets the remaining time divided by this.
+/// One recovery gets the remaining time divided by this, and time for the first starts of the store.
 const SLICE: u32 = 8;
 /// How many recoveries with the same kinds of call are explored.
 const REPEATS: usize = 2;
@@ -70,7 +70,7 @@ impl SecondFailures {
         let second = Explorer::new(Plan {
             timeline: &timeline,
             points: &points,
-            deadline: now + plan.deadline.saturating_duration_since(now) / SLICE,
+            deadline: now + plan.deadline.saturating_duration_since(now) / SLICE + state.limit(),
             ..plan
         });
         while second.step(tester)? {}

@@ -36,6 +36,7 @@ pub(super) struct SystemSubject {
     system: SystemSpec,
     workload: Box<dyn Workload>,
     seed: u64,
+    is_replay: bool,
     writes: Option<usize>,
     binary: OnceLock<Binary>,
     /// Verdicts are not cached, because the same images can be valid at one point and invalid at the next.
@@ -141,6 +142,7 @@ impl SystemSubject {
             workload,
             seed: args.seed,
             writes,
+            is_replay: replayed.is_some(),
             binary: OnceLock::new(),
             cache: Cache::new(),
             distinct: Mutex::default(),
@@ -205,6 +207,14 @@ impl Subject for SystemSubject {
         let mut cluster = Restartable::new(&plan, TIMEOUT)?;
         if let Some(reads) = self.workload.own_reads() {
             cluster.client = cluster.client.clone().verbatim(Some(reads));
+        }
+        if self.is_replay {
+            // The saved copies have the paths and the settings of the original exploration.
+            self.system
+                .node
+                .files
+                .keys()
+                .try_for_each(|name| cluster.pin(name))?;
         }
         let store = Store::new(cluster, handle, &self.system, &*self.workload)?;
         Ok(Box::new(StoreTester { subject: self, store }))
