@@ -72,8 +72,14 @@ impl Edition {
 
     /// See [`Edition::of`].
     fn of_runs(settings: Vec<String>, configs: &[Settings]) -> Result<Self> {
-        let mut programs = BTreeMap::new();
+        let mut programs = Self::systems(configs)?;
         programs.insert("workloads".to_owned(), sha256(&std::env::current_exe()?)?);
+        Ok(Self { settings, programs })
+    }
+
+    /// The digests of the programs and files of these runs' systems.
+    fn systems(configs: &[Settings]) -> Result<BTreeMap<String, String>> {
+        let mut programs = BTreeMap::new();
         for config in configs {
             config.system.require_file("a command with many runs")?;
             // Two files may describe two versions of one system.
@@ -87,7 +93,7 @@ impl Edition {
                 programs.insert(file.display().to_string(), sha256(&file)?);
             }
         }
-        Ok(Self { settings, programs })
+        Ok(programs)
     }
 }
 

@@ -155,8 +155,7 @@ impl Baseline {
 
 /// A digest of the system's programs, files and variant. Under cargo, this builds the nodes' program.
 pub(crate) fn fingerprint(config: &Settings) -> Result<String> {
-    let mut programs = Edition::of_runs(Vec::new(), std::slice::from_ref(config))?.programs;
-    programs.remove("workloads");
+    let programs = Edition::systems(std::slice::from_ref(config))?;
     let mut parts = Vec::from_iter(programs.into_values());
     parts.sort();
     parts.extend(

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 use anyhow::{Context, Result};
 use serde::Deserialize;
@@ -13,6 +14,9 @@ use crate::crash::RESULTS;
 use crate::finding::{Signature, principal};
 use crate::record::origin::{self, Consent};
 use crate::record::system_files::with_packed_scripts;
+
+/// An exploration that leaves states unchecked must pass this often.
+const PARTIAL_PASSES: usize = 3;
 
 pub(crate) struct CrashReplay {
     folder: PathBuf,
@@ -85,12 +89,31 @@ impl CrashReplay {
     pub(super) fn run(&self, args: &ReplayArgs) -> Result<u8> {
         nemesis::say!("replaying `{}`", self.bug);
         let (store, timeout) = (new_store(&self.folder)?, bound(args.budget, Default::default()));
-        let ran = Attempts::new()?.run(&self.arguments, &store, timeout, |line| nemesis::say!("  {line}"))?;
+        let (attempts, started, mut passes) = (Attempts::new()?, Instant::now(), 0);
+        let (ran, is_enough) = loop {
+            let ran = attempts.run(&self.arguments, &store, timeout, |line| nemesis::say!("  {line}"))?;
+            passes += 1;
+            let is_enough = passes == PARTIAL_PASSES || ran.folder.as_deref().is_some_and(is_exhaustive);
+            let has_finding = ran
+                .folder
+                .iter()
+                .flat_map(|it| crash_findings(it))
+                .any(|it| it.fits(&self.bug));
+            if ran.code != Some(0) || has_finding || is_enough || started.elapsed() + ran.took > args.budget {
+                break (ran, is_enough);
+            }
+        };
         let findings = ran.folder.as_deref().map(crash_findings).unwrap_or_default();
         let (code, sentence) = match (ran.code, principal(&findings)) {
             _ if findings.iter().any(|it| it.fits(&self.bug)) => {
                 (1, "REPRODUCED: the bug is still there".to_owned())
             }
+            (Some(0), _) if !is_enough => (
+                2,
+                format!(
+                    "UNKNOWN: states were left, so it takes {PARTIAL_PASSES} passes to show a fix. Increase --budget"
+                ),
+            ),
             (Some(0), _) => (0, "GONE: the same exploration now passes".to_owned()),
             (Some(1), Some(other)) => (
                 2,
@@ -108,4 +131,10 @@ impl CrashReplay {
         nemesis::say!("\n{sentence}.");
         Ok(code)
     }
+}
+
+/// Whether the exploration in `folder` checked every state.
+fn is_exhaustive(folder: &Path) -> bool {
+    let bytes = fs::read(folder.join(RESULTS)).unwrap_or_default();
+    serde_json::from_slice(&bytes).is_ok_and(|results: serde_json::Value| results["states_left"] == 0)
 }

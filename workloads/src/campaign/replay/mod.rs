@@ -147,12 +147,12 @@ impl RunReplay {
         let original = self
             .original
             .as_ref()
+            .filter(|_| args.system != args.original)
             .map(|config| side("the original, run", runner(config)));
         let original = original.and_then(|side| {
             side.inspect_err(|why| nemesis::say!("cannot run the original: {why:#}"))
                 .ok()
         });
-        let original = original.filter(|_| args.system != args.original);
         nemesis::say!("replaying `{bug}`\n  with {}", self.baseline.recipe);
         if self.baseline.rate().failed == 0 && original.is_none() {
             nemesis::say!(
