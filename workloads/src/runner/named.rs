@@ -168,7 +168,7 @@ mod tests {
             }
             let mut rng = rand::rngs::ChaCha8Rng::seed_from_u64(1);
             let (effect, description) =
-                Effect::resolve(&fault.kind, &nodes, nodes.first(), &mut rng).expect("it fits");
+                Effect::of(&(&fault).into(), &nodes, nodes.first(), &mut rng).expect("it fits");
             let applied = Applied {
                 id: nemesis::FaultId(1),
                 fault: (&fault).into(),

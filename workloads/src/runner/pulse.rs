@@ -101,8 +101,8 @@ mod tests {
         let mut sleeps = Sleeps::default();
         let mut window =
             |ms: u64| Vec::from_iter((0..WINDOW).filter_map(|_| sleeps.add(Duration::from_millis(ms))));
-        assert_eq!(window(120), []);
+        assert_eq!(window(120), [Duration::ZERO; 0]);
         assert_eq!(window(300), [Duration::from_secs(3)]);
-        assert_eq!(window(100), []);
+        assert_eq!(window(100), [Duration::ZERO; 0]);
     }
 }
