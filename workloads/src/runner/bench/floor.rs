@@ -48,6 +48,6 @@ mod tests {
         assert_eq!(late.len(), 25);
         assert!(late.iter().all(|late| !late.is_zero()), "{late:?}");
         let stopped = lateness(200.0, Duration::from_secs(3600), || true).expect("sockets");
-        assert_eq!(stopped, []);
+        assert_eq!(stopped, [Duration::ZERO; 0]);
     }
 }
