@@ -43,7 +43,7 @@ Start here:
 
 More commands:
   Many runs:       soak, matrix
-  After a finding: reduce, replay
+  Findings:        reduce, replay
   Results:         serve, analyze, export, annotate, bundle
   Manual testing:  up, status, down
   Testing Ordeal:  scorecard, controls, bench

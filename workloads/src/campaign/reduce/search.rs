@@ -47,7 +47,7 @@ impl Search<'_> {
             if !self.best().plan.steps.is_empty() {
                 self.adopt_any(vec![calm.clone()], round.div_ceil(3).min(self.tries))?;
             }
-            if self.ledger.runs.iter().any(|(recipe, _)| *recipe == calm) {
+            if self.ledger.runs.iter().any(|(recipe, _)| *recipe == calm) && !self.is_provisional(round) {
                 self.run_controls(round)?;
             }
             if round >= rounds && before == (self.ledger.runs.len(), self.best()) {
@@ -75,6 +75,18 @@ impl Search<'_> {
             self.ledger.runs.push((recipe.clone(), outcome));
         }
         Ok(self.ledger.rate(recipe))
+    }
+
+    /// Whether the best recipe has passed too.
+    fn is_flaky(&self) -> bool {
+        let rate = self.ledger.rate(self.ledger.best());
+        rate.failed < rate.runs
+    }
+
+    /// Whether the best recipe may still hold faults only because its simpler forms passed by luck. Repeats and controls
+    /// of it would then be wasted.
+    fn is_provisional(&self, round: usize) -> bool {
+        round < self.tries && self.ledger.best().kinds().len() > 1 && self.is_flaky()
     }
 
     /// How many passes reject a candidate: the runs in which the best recipe fails `tries` times.
@@ -107,8 +119,12 @@ impl Search<'_> {
                 .into_iter()
                 .filter(|recipe| recipe.faults().len() < faults.len()),
         );
-        if kinds.len() > 2 {
-            candidates.extend(kinds.iter().map(|kind| best.only(kind).compact(LEAD)));
+        let alone = kinds.iter().map(|kind| best.only(kind).compact(LEAD));
+        if kinds.len() > 1 && self.is_flaky() {
+            candidates
+                .extend(alone.map(|it| it.repeated().filter(|_| it.length() < SHORT_CALM).unwrap_or(it)));
+        } else if kinds.len() > 2 {
+            candidates.extend(alone);
         }
         if faults.len() > 3 {
             let (early, late) = faults.split_at(faults.len() / 2);
@@ -158,17 +174,13 @@ impl Search<'_> {
     /// Measures the best recipe. If it often passes, repeats its faults, or else returns to the recipe before it.
     fn raise_rate(&mut self, round: usize) -> Result<()> {
         let (best, tries) = (self.best(), self.tries);
-        let is_open = |rate: Rate| rate.failed < tries && rate.runs < tries * round;
-        let rate = self.sample(&best, is_open)?;
-        if rate.failed * 3 >= rate.runs * 2 {
+        let rate = self.sample(&best, |rate| rate.failed < tries && rate.runs < tries * round)?;
+        if rate.failed * 2 > rate.runs || rate.runs == 0 || self.is_provisional(round) {
             return Ok(());
         }
-        if let Some(repeated) = best.repeated() {
-            let raised = self.sample(&repeated, is_open)?;
-            if raised.failed > 0 && raised.estimate() > rate.estimate() {
-                self.ledger.adopted.push(repeated);
-                return Ok(());
-            }
+        // The repeated recipe begins with the best, so it fails at least as often.
+        if self.adopt_any(Vec::from_iter(best.repeated()), tries * round)? {
+            return Ok(());
         }
         if matches!(&self.ledger.adopted[..], [.., before, _] if self.is_much_rarer(&best, before)) {
             self.ledger.adopted.pop();
