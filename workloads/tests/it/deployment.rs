@@ -237,19 +237,21 @@ fn run_exits(dir: &Path, variant: &str, faults: &[serde_json::Value], code: i32)
 fn timed_fault_starts_and_ends_during_an_action() {
     let dir = folder();
     let faults = [
+        // Operations count from the first fault on, so a slow restart cannot leave the run with too few.
+        json!({"fault": "pause", "target": "n1"}),
         json!({"fault": "action", "name": "outlast", "target": "n1"}),
         json!({"fault": "kill", "target": "n1"}),
     ];
     let (_, run) = run_exits(dir.path(), "", &faults, 0);
     let results: serde_json::Value = serde_json::from_str(&read(run.join("results.json"))).expect("JSON");
     let faults = &results["conduct"]["faults"];
-    let seen = faults[0]["seen"].to_string();
+    let seen = faults[1]["seen"].to_string();
     assert!(
         seen.contains("interrupted by kill n1") && seen.contains("connection lost"),
         "{faults}"
     );
     assert!(
-        faults[0]["from_ns"].as_u64() < faults[1]["from_ns"].as_u64(),
+        faults[1]["from_ns"].as_u64() < faults[2]["from_ns"].as_u64(),
         "{faults}"
     );
 }
