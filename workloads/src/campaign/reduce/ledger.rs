@@ -27,10 +27,18 @@ impl Ledger {
         self.adopted.last().expect("the original stays")
     }
 
-    /// The recipe that shows a fix soonest. It keeps the original's nodes and clients: a run in which some node serves no
+    /// Whether some adopted recipe has passed.
+    pub(super) fn needs_luck(&self) -> bool {
+        self.adopted
+            .iter()
+            .flat_map(|recipe| self.outcomes(recipe))
+            .any(|outcome| *outcome == Outcome::Passed)
+    }
+
+    /// The recipe that shows a fix soonest. It keeps the original's nodes and load: a run in which some node serves no
     /// client can fail, but never pass.
     pub(super) fn to_replay(&self) -> &Recipe {
-        let size = |recipe: &Recipe| (recipe.nodes, recipe.clients);
+        let size = |recipe: &Recipe| (recipe.nodes, recipe.clients, recipe.keys);
         let whole = self
             .alike()
             .filter(|recipe| size(recipe) == size(&self.adopted[0]));

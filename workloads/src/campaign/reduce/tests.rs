@@ -151,11 +151,6 @@ fn rare_bug_has_its_fault_repeated_and_no_other_is_blamed() {
             "lost-write needs partition".starts_with(&signature),
             "seed {seed}: {signature}"
         );
-        println!(
-            "seed {seed}: {signature}; {} ({})",
-            ledger.best(),
-            ledger.rate(ledger.best())
-        );
         explained += usize::from(signature.contains("needs"));
         raised += usize::from(rare(ledger.best()) > 0.5);
     }
