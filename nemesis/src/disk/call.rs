@@ -31,8 +31,12 @@ pub(crate) enum Call {
     FailedSync {
         inode: Inode,
     },
-    /// A write-back from this page on, for `sync_file_range` or before a hole is punched. It makes nothing durable, but
-    /// lets pages overtake earlier ones.
+    /// `fallocate` of a range that ends within the file. ext4 records that end as the length, without waiting for appends.
+    Expose {
+        inode: Inode,
+        length: u64,
+    },
+    /// `sync_file_range` from this page on. It makes nothing durable, but lets pages overtake earlier ones.
     WriteRange {
         inode: Inode,
         page: u64,

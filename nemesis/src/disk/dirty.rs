@@ -103,6 +103,7 @@ impl Model {
         versions.sort_by_key(|(_, version)| version.call);
         // The possible lengths, the journaled one first, and the limit that lost appends put on them.
         let (mut lengths, mut limit) = (vec![file.length()], u64::MAX);
+        let mut resized = 0;
         // A later write to these pages went to a new block, which the file does not get.
         let mut moved: Vec<Range<u64>> = Vec::new();
         for next in versions.into_iter().map(Some).chain([None]) {
@@ -112,7 +113,7 @@ impl Model {
                 if is_lost(pending) {
                     moved.push(Pages::within(&pending.change.discarded()));
                 } else if pending.change.apply_to(&mut file) {
-                    (lengths, limit) = (vec![file.length()], u64::MAX);
+                    (lengths, limit, resized) = (vec![file.length()], u64::MAX, pending.call);
                 }
             }
             let Some((number, version)) = next else { break };
@@ -131,6 +132,8 @@ impl Model {
                 file.restore(number, &version.bytes, 0);
             }
         }
+        let extra = self.files[&inode].extra_lengths.iter();
+        lengths.extend(extra.filter_map(|(call, length)| (resized..cut).contains(call).then_some(length)));
         let limit = limit.min(survivors.length.unwrap_or(file.length()));
         let possible = lengths.iter().copied().filter(|length| *length <= limit);
         file.resize(possible.fold(lengths[0], u64::max));

@@ -158,7 +158,7 @@ impl Change {
     /// Applies what it does to its file's contents. Returns whether it sets the length.
     pub(super) fn apply_to(&self, file: &mut Pages) -> bool {
         match self {
-            Self::Resize { length, .. } => file.resize(*length),
+            Self::Resize { length, .. } => file.set_length(*length),
             Self::Punch { bytes, .. } => file.punch(bytes.start, bytes.end - bytes.start),
             Self::Reserve { pages, .. } => file.reserve(pages.clone()),
             _ => {}

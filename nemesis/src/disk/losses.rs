@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use super::image::{Image, Inode};
 use super::model::Model;
+use super::pages::PAGE;
 use crate::fault::{Loss, LostFile};
 
 impl Model {
@@ -95,9 +96,14 @@ impl Model {
         let (Ok(left), Ok(durable)) = (left.file(inode), self.durable.file(inode)) else {
             return false;
         };
+        let is_new = |page: u64| {
+            !durable
+                .page(page)
+                .starts_with(&left.read(page * PAGE as u64, PAGE))
+        };
         self.changed_pages(inode)
             .iter()
-            .any(|(page, _)| left.has(*page) && left.page(*page) != durable.page(*page))
+            .any(|(page, _)| left.has(*page) && is_new(*page))
     }
 
     /// Everything but the directories, by path. Each comes with the time of the last change to its name or to the name

@@ -63,8 +63,10 @@ pub(super) struct Status {
     changed: usize,
     /// The number of the last call that created it, or changed its length or its space through the journal.
     pub(super) reshaped: usize,
-    /// The number of the last call that wrote some of its pages back ahead of earlier ones.
+    /// The number of the last call that let its length overtake its appended data.
     pub(super) reordered: usize,
+    /// The lengths that it can have although no write ended there, by the call that made each possible.
+    pub(super) extra_lengths: BTreeMap<usize, u64>,
     /// The number of the call that last wrote to it.
     pub(super) written: usize,
     pub(super) dirty: BTreeMap<u64, DirtyPage>,
@@ -165,6 +167,18 @@ impl Model {
                 let status = self.status(*inode);
                 status.sync_failed |= !status.dirty.is_empty();
                 (status.dirty, status.dirtied_at) = Default::default();
+                self.durable.change_file(*inode, Pages::zero_tail);
+            }
+            Call::Expose { inode, length } => {
+                if self
+                    .durable
+                    .file(*inode)
+                    .is_ok_and(|file| file.length() < *length)
+                {
+                    let status = self.files.entry(*inode).or_default();
+                    status.extra_lengths.insert(self.calls, *length);
+                    status.reordered = self.calls;
+                }
             }
             Call::WriteRange { inode, page } => {
                 if self
@@ -227,6 +241,7 @@ impl Model {
         };
         let before = shape(&self.live);
         self.live.apply(&change);
+        self.live.change_file(inode, Pages::zero_tail);
         for inode in [inode].into_iter().chain(other) {
             self.status(inode).changed = call;
             if !folders.is_empty() {
@@ -278,14 +293,15 @@ impl Model {
         };
         let (before, pages) = (live.length(), Pages::touched(offset, data.len()));
         live.write(offset, data);
-        // A write beyond the end also fills the former last page with zeros.
-        let last = before / PAGE as u64;
-        let filled = (last < pages.start && live.has(last)).then_some(last);
-        for number in filled.into_iter().chain(pages) {
+        let padded = before.next_multiple_of(PAGE as u64);
+        for number in pages {
             self.note_version(inode, number, before, offset.max(number * PAGE as u64) < before);
         }
         let status = self.files.entry(inode).or_default();
         status.written = self.calls;
+        if before < padded && padded <= offset {
+            status.extra_lengths.insert(self.calls, padded);
+        }
         status.note_write(data.len(), now);
     }
 
@@ -352,7 +368,7 @@ impl Model {
             let grown = page
                 .versions
                 .iter()
-                .rfind(|version| !version.growth.is_empty() && version.growth.end > durable.length());
+                .find(|version| version.growth.end == page.end() && page.end() > durable.length());
             let filled = page
                 .versions
                 .iter()
@@ -379,6 +395,7 @@ impl Model {
             .filter(|status| status.dirty.is_empty())
         {
             status.dirtied_at = None;
+            status.extra_lengths.clear();
             if is_complete(status) {
                 (status.unsynced, status.sync_failed) = (None, false);
             }
@@ -397,27 +414,36 @@ impl Model {
 
     /// Applies a change to the durable image, and removes the bytes that it discards from the older versions of pages.
     fn make_durable(&mut self, pending: &Pending) {
+        let (inode, bytes) = (pending.change.inode(), pending.change.discarded());
+        let is_resize = matches!(pending.change, Change::Resize { .. });
+        let grows = is_resize
+            && self
+                .durable
+                .file(inode)
+                .is_ok_and(|file| file.length() < bytes.start);
         self.durable.apply(&pending.change);
-        let bytes = pending.change.discarded();
-        let Some(status) = self.files.get_mut(&pending.change.inode()) else {
+        let Some(status) = self.files.get_mut(&inode).filter(|_| !bytes.is_empty()) else {
             return;
         };
-        let pages = bytes.start / PAGE as u64..bytes.end / PAGE as u64;
-        let emptied = status.dirty.extract_if(pages, |number, page| {
-            let kept = bytes.start.saturating_sub(number * PAGE as u64);
+        status
+            .extra_lengths
+            .retain(|call, _| !is_resize || *call > pending.call);
+        status.dirty.retain(|number, page| {
+            let is_freed = Pages::within(&bytes).contains(number);
             page.versions
-                .retain(|version| kept > 0 || version.call >= pending.call);
+                .retain(|version| !is_freed || version.call >= pending.call);
             for version in page
                 .versions
                 .iter_mut()
-                .filter(|version| version.call < pending.call)
+                .filter(|version| is_resize && version.call < pending.call)
             {
-                version.bytes.truncate(kept);
                 version.growth.end = version.growth.end.min(bytes.start);
+                if grows {
+                    version.bytes.truncate(version.growth.end - number * PAGE as u64);
+                }
             }
-            page.versions.is_empty()
+            !page.versions.is_empty()
         });
-        emptied.for_each(drop);
     }
 
     /// Syncs an inode under the POSIX rules: makes its own changes durable and, for a directory, the changes to its

@@ -202,16 +202,29 @@ impl Pages {
 
     /// Truncates the file, or extends it with zeros.
     pub(crate) fn resize(&mut self, length: u64) {
+        self.set_length(length);
+        self.zero_tail();
+    }
+
+    /// Resizes the file as a journal does: a truncation leaves the rest of the last page, for a write of that page to zero.
+    /// On xfs those bytes return if a later page extends the file first.
+    pub(super) fn set_length(&mut self, length: u64) {
         if length < self.length {
             let keep = length.div_ceil(PAGE as u64);
             self.pages.split_off(&keep);
             self.release(keep..u64::MAX);
-            let (last, within) = (length / PAGE as u64, (length % PAGE as u64) as usize);
-            if self.has(last) {
-                self.page_mut(last)[within..].fill(0);
-            }
+        } else if length > self.length {
+            self.zero_tail();
         }
         self.length = length;
+    }
+
+    /// Zeroes the last page beyond the file's end.
+    pub(super) fn zero_tail(&mut self) {
+        let (last, within) = (self.length / PAGE as u64, (self.length % PAGE as u64) as usize);
+        if self.has(last) {
+            self.page_mut(last)[within..].fill(0);
+        }
     }
 
     /// Zeroes a range without changing the length.

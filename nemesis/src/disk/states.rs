@@ -182,7 +182,7 @@ impl Model {
             .all(|(page, first)| is_appended(page) && !first.overwrites && first.call > self.last_sync);
         let is_rewritten = units.iter().any(|unit| unit.moments.len() > 2);
         let is_small = units.len() <= 2 && count == 1 << units.len();
-        if is_rewritten || !(is_one_append || is_small) {
+        if is_rewritten || !status.extra_lengths.is_empty() || !(is_one_append || is_small) {
             choices.extend((0..count.min(MOST_MIXED)).map(|number| Deviation::Mixed { inode, number }));
         }
         choices
@@ -237,7 +237,8 @@ impl Model {
         let ends = self
             .dirty(inode)
             .flat_map(|(_, page)| &page.versions)
-            .map(|version| version.growth.end);
+            .map(|version| version.growth.end)
+            .chain(self.files[&inode].extra_lengths.values().copied());
         let own = self
             .journal
             .iter()
@@ -322,7 +323,11 @@ impl Model {
                 .and_modify(|node| node.modified_ns = *time);
         }
         image.prune();
-        for (inode, _) in self.files.iter().filter(|(_, status)| !status.dirty.is_empty()) {
+        for (inode, _) in self
+            .files
+            .iter()
+            .filter(|(_, status)| !status.dirty.is_empty() || status.sync_failed)
+        {
             image.change_file(*inode, |file| *file = self.file(*inode, state));
         }
         image

@@ -92,6 +92,14 @@ impl Story {
                     inode: self.inode(path),
                     page: number(page),
                 },
+                ["cut", path, bytes] => Call::Change(Change::Resize {
+                    inode: self.inode(path),
+                    length: number(bytes),
+                }),
+                ["expose", path, bytes] => Call::Expose {
+                    inode: self.inode(path),
+                    length: number(bytes),
+                },
                 ["fail", path] => Call::FailedSync {
                     inode: self.inode(path),
                 },
@@ -258,6 +266,28 @@ fn a_commit_exposes_a_lost_append_to_the_last_block_as_zeros() {
 }
 
 #[test]
+fn partial_pages_leave_the_states_seen_on_ext4_and_xfs() {
+    for (script, starts) in [
+        ("put f 2 cd; expose f 3", "ab ab0 ab00 abc abcd"),
+        ("put f 4096 x; msync f 0", "ab ab00"),
+        ("cut f 1", "a a0 ab"),
+        ("cut f 1; put f 4096 x; msync f 1", "a000 ab00"),
+        ("cut f 1; cut f 2; create g; fsync g", "a0"),
+        ("cut f 1; fsync f; put f 4096 x; msync f 1", "a000"),
+    ] {
+        let story = Story::new(
+            Rules::Journaled,
+            &format!("create f; put f 0 ab; fsync f; {script}"),
+        );
+        let start = |bytes: Vec<u8>| {
+            String::from_iter(bytes.into_iter().take(4).map(|byte| char::from(byte.max(b'0'))))
+        };
+        let found = BTreeSet::from_iter(story.contents("f").into_iter().map(start));
+        assert_eq!(Vec::from_iter(found).join(" "), starts, "{script}");
+    }
+}
+
+#[test]
 fn writes_tear_only_between_atomic_units() {
     let mut story = Story::new(Rules::Journaled, "create f; write f 0 oo; fsync f; write f 0 nn");
     for (unit, states) in [(512, 18), (2048, 6), (4096, 4), (8192, 2)] {
@@ -273,11 +303,12 @@ fn writes_tear_only_between_atomic_units() {
 }
 
 #[test]
-fn can_leave_accepts_exactly_the_listed_states() {
-    let story = Story::new(
+fn can_leave_accepts_exactly_the_states_of_whole_pages() {
+    let mut story = Story::new(
         Rules::Journaled,
         "create f; write f 0 o; fsync f; write f 0 n; write f 1 ab",
     );
+    story.model.atomic_write = 4096.try_into().expect("valid");
     assert!(story.images().iter().all(|image| story.model.can_leave(image)));
     for script in [
         "fsync f",

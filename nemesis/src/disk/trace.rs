@@ -213,7 +213,8 @@ impl Paths {
                     SyncScope::Written { pages, .. } => ("sync", *inode, range(pages)),
                 }
             }
-            Call::WriteRange { inode, page } => ("start write-back", *inode, format!("from page {page}")),
+            Call::WriteRange { inode, page } => ("sync_file_range", *inode, format!("from page {page}")),
+            Call::Expose { inode, length } => ("fallocate", *inode, format!("up to byte {length}")),
             Call::FailedSync { inode } => ("failed fsync", *inode, String::new()),
             Call::WriteBack { inode } => ("write-back", *inode, "by the kernel".to_owned()),
             Call::SyncAll => return ("syncfs", None, String::new()),

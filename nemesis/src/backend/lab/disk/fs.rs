@@ -321,10 +321,6 @@ impl State {
     fn punch(&mut self, inode: Inode, range: Range<u64>) {
         let (pages, page) = (Pages::within(&range), PAGE as u64);
         let bytes = pages.start * page..pages.end * page;
-        self.perform(Call::WriteRange {
-            inode,
-            page: range.start / page,
-        });
         for edge in [range.start..bytes.start.min(range.end), bytes.end..range.end] {
             if !edge.is_empty()
                 && self
@@ -361,6 +357,10 @@ impl State {
         let (old, reserves) = (file.length(), mode & libc::FALLOC_FL_PUNCH_HOLE == 0);
         if reserves && self.faults.full {
             self.may_grow(file.missing(offset, length as usize))?;
+        }
+        if offset < old && mode != libc::FALLOC_FL_KEEP_SIZE && (end <= old || mode != 0) {
+            let length = end.min(old);
+            self.perform(Call::Expose { inode, length });
         }
         if mode & (libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_ZERO_RANGE) != 0 && offset < old {
             self.punch(inode, offset..end.min(old));
