@@ -255,7 +255,12 @@ impl Brief {
             }
             self.model = Some(model);
             let took = duration(analysis.elapsed.as_nanos() as u64);
-            self.add(EXPLANATION, [format!("{} Checked in {took}.", kept(analysis))]);
+            let notes = checker::internal::notes(input.history, analysis);
+            let notes = String::from_iter(notes.iter().map(|note| format!(" Note: {note}.")));
+            self.add(
+                EXPLANATION,
+                [format!("{}{notes} Checked in {took}.", kept(analysis))],
+            );
         }
     }
 

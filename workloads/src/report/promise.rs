@@ -31,7 +31,7 @@ pub(super) fn kept(analysis: &Analysis) -> &'static str {
         (_, "program") => "the operations fit one order that respects real time and the workload's model.",
         (_, "broker-queue") => "every queue was drained, and no message broke the broker's promise.",
         (_, "kafka-log") => {
-            "every acknowledged message was polled, at one offset, and no poll skipped or went back."
+            "every acknowledged message that the log must retain was polled, at one offset, and no poll skipped it or went back."
         }
         (_, "unique-ids") => "no id was returned twice.",
         (Asked::Transactions, "bank") => {
