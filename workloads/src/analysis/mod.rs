@@ -25,7 +25,6 @@ mod numbers;
 mod recovery;
 mod restarts;
 pub(crate) mod revision_order;
-mod revisions;
 mod summary;
 mod timeline;
 mod versions;

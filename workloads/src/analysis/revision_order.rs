@@ -14,6 +14,8 @@ use crate::system::{Revisions, is_read, is_write};
 
 /// The field of a history's header that holds the system file's `revisions`.
 pub(crate) const HEADER_FIELD: &str = "revisions";
+/// A system that responds before it commits may predict one revision for writes this close, in nanoseconds.
+const RACE_NS: u64 = 100_000_000;
 
 /// An acknowledged write.
 #[derive(Clone, Copy)]
@@ -117,16 +119,25 @@ fn sequences(history: &History, scope: Revisions) -> HashMap<Option<Value>, Sequ
     sequences
 }
 
+/// What the system's revisions count; `None` if it promises nothing about them.
+fn declared_scope(history: &History) -> Option<Revisions> {
+    let scope = history.header().other.get(HEADER_FIELD).cloned();
+    let scope = scope.map_or(Ok(Revisions::default()), serde_json::from_value);
+    scope.ok().filter(|scope| *scope != Revisions::Unchecked)
+}
+
+/// The first two writes that got the same revision one after the other, and so were not racing for it.
+pub(super) fn given_twice(history: &History) -> Option<[Operation<'_>; 2]> {
+    let sequences = sequences(history, declared_scope(history)?);
+    let pairs = sequences.values().flat_map(Sequence::reused);
+    let apart = pairs.filter(|[first, second]| first.completed.0 + RACE_NS < second.invoked.0);
+    Some(apart.min_by_key(|pair| pair[1].invoked)?.map(|it| it.operation))
+}
+
 /// The finding `revision-reused`, or else `revision-decreased`.
 pub(super) fn incident(history: &History) -> Option<Incident> {
-    let scope = history.header().other.get(HEADER_FIELD);
-    let scope = scope
-        .map_or(Ok(Revisions::default()), |scope| {
-            serde_json::from_value(scope.clone())
-        })
-        .ok()?;
+    let scope = declared_scope(history)?;
     let follows_real_time = match Consistency::of(history.header()).ok()? {
-        _ if scope == Revisions::Unchecked => return None,
         // These models promise no order of writes.
         Consistency::Durable | Consistency::Queue(_) => return None,
         Consistency::Linearizable => true,

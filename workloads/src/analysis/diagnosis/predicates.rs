@@ -233,7 +233,7 @@ impl<'a> Evidence<'a> {
                 && timeline.leader_at(from).is_some_and(|leader| {
                     Some(&*leader.node) == read.node()
                         && Some(leader) == timeline.leader_at(Nanos(to.0 + LEADER_LAG_NS))
-                        && Scope::of_nodes(timeline, [leader.node.clone()].into(), from, to).is_quiet()
+                        && Scope::of_nodes(timeline, read.node(), from, to).is_quiet()
                 })
         })
     }
@@ -375,11 +375,7 @@ fn replica_divergence(it: &Evidence<'_>) -> Option<Support> {
     if it.run.has_finding("divergence") {
         support.fact = "state hashes differ at the same log index".to_owned();
     } else if let Some(skip) = it.run.skipped_write() {
-        let [read, write] = [skip.read, skip.write].map(describe);
-        support.fact = format!(
-            "{read} missed {write}, after its node had returned the later revision {}",
-            skip.shown.1
-        );
+        support.fact = format!("a node had later revisions, but not {}", describe(skip.write));
     }
     (it.run.timeline.size > 1).then_some(support)
 }

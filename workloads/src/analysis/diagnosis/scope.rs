@@ -38,12 +38,13 @@ pub(super) struct Scope<'a> {
 }
 
 impl<'a> Scope<'a> {
-    pub(super) fn of_nodes(
+    pub(super) fn of_nodes<'n>(
         timeline: &'a Timeline<'_>,
-        nodes: BTreeSet<String>,
+        nodes: impl IntoIterator<Item = &'n str>,
         from: Nanos,
         to: Nanos,
     ) -> Self {
+        let nodes = BTreeSet::from_iter(nodes.into_iter().map(str::to_owned));
         let is_relevant = |fault: &&Injection| {
             // A damaged file and a wrong timestamp stay after their fault has ended.
             let lasts = matches!(fault.harm, Harm::Damage | Harm::Clock) && fault.record.kind != "wipe";
@@ -87,8 +88,7 @@ impl<'a> Scope<'a> {
         let nodes = [earlier.node(), later.node(), before, after]
             .into_iter()
             .flatten();
-        let nodes = nodes.filter(|_| !is_everywhere).map(str::to_owned).collect();
-        let mut scope = Self::of_nodes(timeline, nodes, from, to);
+        let mut scope = Self::of_nodes(timeline, nodes.filter(|_| !is_everywhere), from, to);
         for &fault in scope.faults.iter().filter(|fault| fault.overlaps(from, to)) {
             let hits = |node: Option<&str>| node.is_some_and(|node| fault.nodes.contains(node));
             let is_back = fault.record.to_ns.is_some_and(|end| end <= to.0);

@@ -13,9 +13,10 @@ use super::{Observations, is_acknowledged_write};
 use crate::analysis::FINAL;
 use crate::analysis::balances::Discrepancy;
 use crate::analysis::events::{Entry, Note};
-use crate::analysis::fates::Fate;
-use crate::analysis::revisions::{LeftOut, given_twice, left_out};
+use crate::analysis::fates::{Fate, MissedWrite};
+use crate::analysis::revision_order::given_twice;
 use crate::analysis::timeline::{Harm, Injection};
+use crate::analysis::versions::keys;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Symptom {
@@ -119,11 +120,11 @@ impl<'a> Observations<'a> {
     /// The first writes that are known to be lost.
     fn loss(&self, named: Symptom) -> Option<Scope<'a>> {
         let rollback = || {
-            let (first, second) = given_twice(self.history)?;
+            let [first, second] = given_twice(self.history)?;
             let mut scope = Scope::between(self.timeline, first, first.invoked_at(), second);
             scope.tied = [&scope.restarts[..], &scope.takeovers].concat();
             (scope.writes, scope.revision) = (vec![first], first.told_rev());
-            // A delete may reset a key's revisions, so a repeated revision shows a loss only across such a fault.
+            // Without such a fault, both writes may have survived.
             (!scope.tied.is_empty()).then_some(scope)
         };
         (self.disappearance(Fate::Lost))
@@ -148,7 +149,16 @@ impl<'a> Observations<'a> {
         let writes: Vec<_> = together.clone().map(|it| it.write).collect();
         let present_at = together.map(|it| it.present_at).max()?;
         let scope = Scope::between(self.timeline, *writes.last()?, present_at, first.first_miss);
-        Some(scope.with_writes(self.history, writes))
+        let mut scope = scope.with_writes(self.history, writes);
+        // If other writes went missing without a restart or a takeover, these may have too.
+        let needs_neither = |it: &MissedWrite<'_>| {
+            let own = Scope::between(self.timeline, it.write, it.present_at, it.first_miss);
+            own.restarts.is_empty() && own.takeovers.is_empty() && !self.timeline.is_isolated(it.write)
+        };
+        if self.with_fate(fate).any(needs_neither) {
+            (scope.tied).retain(|it| !it.stops_nodes() && it.harm != Harm::Isolation);
+        }
+        Some(scope)
     }
 
     /// The scope of the counterexample: from the last operation that precedes its final one. If there is no
@@ -177,7 +187,7 @@ impl<'a> Observations<'a> {
             let to = last
                 .and_then(Operation::completed_at)
                 .unwrap_or(Nanos(self.conduct.end_ns));
-            return Scope::of_nodes(self.timeline, BTreeSet::new(), Nanos(0), to);
+            return Scope::of_nodes(self.timeline, None, Nanos(0), to);
         };
         let message = proof().find(|it| matches!(it.f(), "publish" | "send") && it.outcome() == Outcome::Ok);
         let earlier =
@@ -191,26 +201,37 @@ impl<'a> Observations<'a> {
 
     /// In a system with one log, a lagging node lacks every entry from some point on. So a node that lacks one entry
     /// and has later ones has skipped it, unless a restart set it back.
-    pub(super) fn skipped_write(&self) -> Option<LeftOut<'a>> {
-        let is_quiet = |node: &str, from, to| {
-            Scope::of_nodes(self.timeline, [node.to_owned()].into(), from, to).is_quiet()
-        };
-        self.conduct
-            .replicas
-            .first()
-            .and_then(|_| left_out(self.history, is_quiet))
+    pub(super) fn skipped_write(&self) -> Option<&MissedWrite<'a>> {
+        let writes = self.history.operations().filter(is_acknowledged_write);
+        let mut seen = BTreeSet::new();
+        let are_unique = writes.filter_map(Operation::told_rev).all(|it| seen.insert(it));
+        if self.conduct.replicas.is_empty() || !are_unique {
+            return None;
+        }
+        let mut returned = Vec::new();
+        for key in keys(self.history) {
+            let revision = |source: &usize| key.writes[*source].operation.told_rev();
+            let gets = key
+                .reads
+                .iter()
+                .filter(|read| read.operation.f() == "get" && !read.operation.output().is_nil());
+            returned.extend(gets.map(|it| (it.operation, it.sources.iter().filter_map(revision).max())));
+        }
+        self.missed.iter().find(|MissedWrite { write, misses, .. }| {
+            let read = misses[misses.len() - 1];
+            let is_ahead = |(earlier, revision): &(Operation<'_>, _)| {
+                *revision > write.told_rev()
+                    && earlier.node() == read.node()
+                    && earlier.completed_at() < Some(read.invoked_at())
+            };
+            let scope = Scope::of_nodes(self.timeline, read.node(), write.invoked_at(), read.invoked_at());
+            write.told_rev().is_some() && scope.is_quiet() && returned.iter().any(is_ahead)
+        })
     }
 
     /// The symptom of a run in which no read was wrong.
     fn node_failure(&self) -> (Symptom, Scope<'a>) {
-        let scope = |node: Option<&str>, from, to| {
-            Scope::of_nodes(
-                self.timeline,
-                node.into_iter().map(str::to_owned).collect(),
-                from,
-                to,
-            )
-        };
+        let scope = |node: Option<&str>, from, to| Scope::of_nodes(self.timeline, node, from, to);
         let failed = self.first_failed_node();
         let at = failed.as_ref().map_or(Nanos(self.conduct.end_ns), |(at, _)| *at);
         let served = (self.history.operations())

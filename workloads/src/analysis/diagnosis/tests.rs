@@ -389,6 +389,7 @@ fn a_write_that_only_some_nodes_keep_is_a_divergence() {
 #[test]
 fn a_revision_that_is_returned_twice_across_a_failover_shows_a_loss() {
     let mut run = Run::new("kv", 3);
+    run.header["revisions"] = "global".into();
     for (at, node, key, revision) in [
         (10, "n1", "a", 1),
         (20, "n1", "b", 2),
@@ -404,6 +405,12 @@ fn a_revision_that_is_returned_twice_across_a_failover_shows_a_loss() {
     let diagnosis = run.diagnose_with(Some("any")).expect("an invalid run");
     assert_eq!(diagnosis.cause, CauseKind::LostInFailover);
     assert!(diagnosis.facts()[0].contains("revision 2 was returned twice"));
+    run.header["revisions"] = "per-key".into();
+    assert!(
+        !run.diagnose_with(Some("any"))
+            .expect("an invalid run")
+            .has_cause()
+    );
 }
 
 #[test]

@@ -205,3 +205,30 @@ fn file_that_was_never_synced_does_not_explain_a_late_loss() {
         .get(5100, "n1", "a", kept)
         .expect_open(&[UnsyncedData, BadRecovery]);
 }
+
+#[test]
+fn node_that_has_later_revisions_skipped_the_write_that_it_lacks() {
+    let run = |witness: &str, read_at: i64, last_revision: i64| {
+        let mut run = Run::led("kv");
+        for (at, key, value, revision) in [(10, "k", 4, 1), (20, "k", 5, 2), (30, "other", 1, last_revision)]
+        {
+            run.set(at, "n1", key, value);
+            run.events.last_mut().expect("a completion").1["rev"] = revision.into();
+        }
+        run.get(read_at, witness, "other", 1)
+            .get(50, "n2", "k", 4)
+            .get(60, "n1", "k", 5)
+            .load_over(70);
+        run.note(
+            80,
+            json!({"event": "over", "unread": 0, "replicas": [{"node": "n1", "applied": 3, "hash": "a"}]}),
+        );
+        run
+    };
+    run("n2", 40, 3).expect(ReplicaDivergence);
+    // Another node's read, a concurrent read, a repeated revision and a restart each leave lag possible.
+    run("n3", 40, 3).expect(StaleRead);
+    run("n2", 50, 3).expect(StaleRead);
+    run("n2", 40, 2).expect(StaleRead);
+    run("n2", 40, 3).stop("kill", &["n2"], (43, 47)).expect(StaleRead);
+}
