@@ -22,9 +22,13 @@ use rustls::{ClientConfig, DigitallySignedStruct, Error, RootCertStore, Signatur
 /// If a file cannot be used. The error names it.
 pub fn tls_config(identity: Option<(&Path, &Path)>, ca: Option<&Path>) -> io::Result<ClientConfig> {
     let provider = rustls::crypto::ring::default_provider();
+    let read_ca = |ca: &Path| {
+        certificates(ca)
+            .map_err(|why| io::Error::other(format!("cannot use {} as a CA file: {why}", ca.display())))
+    };
     let mut verifier = Verifier {
         algorithms: provider.signature_verification_algorithms,
-        trusted: ca.map(certificates).transpose()?.unwrap_or_default(),
+        trusted: ca.map(read_ca).transpose()?.unwrap_or_default(),
         roots: RootCertStore::empty(),
     };
     verifier
@@ -38,29 +42,24 @@ pub fn tls_config(identity: Option<(&Path, &Path)>, ca: Option<&Path>) -> io::Re
     let Some((certificate, key)) = identity else {
         return Ok(builder.with_no_client_auth());
     };
-    let chain = certificates(certificate)?;
-    parse(&chain[0], certificate.display()).map_err(io::Error::other)?;
     let unusable = |error: &dyn Display| {
         let (certificate, key) = (certificate.display(), key.display());
         io::Error::other(format!(
-            "cannot use {key} as the PEM private key of {certificate}: {error}"
+            "cannot use {certificate} and {key} as a PEM certificate and its private key: {error}"
         ))
     };
+    let chain = certificates(certificate).map_err(|why| unusable(&why))?;
+    parse(&chain[0], certificate.display()).map_err(io::Error::other)?;
     let key = PrivateKeyDer::from_pem_file(key).map_err(|error| unusable(&error))?;
     (builder.with_client_auth_cert(chain, key)).map_err(|error| unusable(&error))
 }
 
 /// The certificates of a PEM file: at least one.
-fn certificates(file: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
-    let why = match CertificateDer::pem_file_iter(file).and_then(Iterator::collect::<Result<Vec<_>, _>>) {
-        Ok(found) if !found.is_empty() => return Ok(found),
-        Ok(_) => "it has no BEGIN CERTIFICATE line".to_owned(),
-        Err(error) => error.to_string(),
-    };
-    Err(io::Error::other(format!(
-        "cannot use {} as a PEM certificate: {why}",
-        file.display()
-    )))
+fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+    match CertificateDer::pem_file_iter(file).and_then(Iterator::collect::<Result<Vec<_>, _>>) {
+        Ok(found) if found.is_empty() => Err("there is no BEGIN CERTIFICATE line".to_owned()),
+        found => found.map_err(|error| error.to_string()),
+    }
 }
 
 fn parse<'a>(
