@@ -107,7 +107,7 @@ impl Brief {
         self.add("Known bug", follow_up.known.clone());
         self.add("Note", follow_up.notes.clone());
         if follow_up.needs.is_empty() && !self.is_known {
-            self.add("Find out which faults it needs", follow_up.reduce.clone());
+            self.add("Find out what it needs", follow_up.reduce.clone());
         }
     }
 

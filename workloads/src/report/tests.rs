@@ -122,8 +122,8 @@ fn a_violation_is_a_headline_then_facts_in_time_order_then_faults() {
             "  2. 10.450 s onward     process 19 via n1: write 4199 (outcome unknown)",
             "  3. 10.899 to 10.902 s  process 4 via n2: write 4203",
             "  4. 12.310 to 12.311 s  process 33 via n3: read 4187",
-            "Active faults: partition n1, n3 | n2, n4, n5 (10.000 to 12.600 s)",
             "Explanation: why",
+            "Active faults: partition n1, n3 | n2, n4, n5 (10.000 to 12.600 s)",
         ]
     );
     let text = summary(&sample.input());
@@ -176,7 +176,7 @@ fn verdict_ends_with_the_next_command_and_a_known_bug_is_skipped() {
     (details.follow_up.reduce, details.follow_up.replay) = (Some("reduce".into()), Some("replay".into()));
     assert_eq!(
         Brief::with(&input, &details).lines()[7..],
-        ["Find out which faults it needs: reduce", "reproduce with: replay"]
+        ["Find out what it needs: reduce", "reproduce with: replay"]
     );
     details.follow_up.needs = vec!["Needs a kill".into()];
     details.follow_up.known = Some("reported".into());
@@ -235,7 +235,7 @@ fn only_faults_that_were_injected_at_the_time_are_active() {
         let mut fault = sample.run.faults.remove(1);
         (fault.from, fault.to, fault.bit) = (Nanos(from * MS), Some(Nanos(to * MS)), bit);
         sample.run.faults = vec![fault];
-        assert_eq!(lines(&sample)[5], format!("Active faults: {expected}"));
+        assert_eq!(lines(&sample)[6], format!("Active faults: {expected}"));
     }
 }
 

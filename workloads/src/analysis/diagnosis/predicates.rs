@@ -5,7 +5,7 @@
 use checker::history::Nanos;
 use serde::Serialize;
 
-use super::scope::Scope;
+use super::scope::{IN_FLIGHT_NS, Scope};
 use super::symptom::Symptom::{self, *};
 use super::{Observations, describe};
 use crate::analysis::cause::CauseKind;
@@ -15,8 +15,6 @@ use crate::analysis::faults::FaultRecord;
 use crate::analysis::lost_file::{Clues, DecisiveFile, decisive_files, disk_losses};
 use crate::analysis::timeline::{Harm, Injection};
 
-/// How long a correct system may take to sync what it wrote, in nanoseconds.
-const IN_FLIGHT_NS: i64 = 250_000_000;
 /// How long a change of the leader may go unreported, in nanoseconds.
 const LEADER_LAG_NS: u64 = 1_000_000_000;
 
@@ -186,14 +184,14 @@ impl<'a> Evidence<'a> {
     fn link(&self, DecisiveFile { file, .. }: &DecisiveFile) -> Option<&'static str> {
         if let Some(first) = self.scope.writes.first() {
             let since = Nanos(file.from_ns.max(0) as u64);
-            let starts_together = since.0 + IN_FLIGHT_NS as u64 >= first.invoked_at().0
+            let starts_together = since.0 + IN_FLIGHT_NS >= first.invoked_at().0
                 || self.scope.clusters_at(self.run.history, since, |_| true);
             return (self.is_tied() && Some(since) <= first.completed_at() && starts_together)
                 .then_some("the lost writes were acknowledged meanwhile");
         }
         // A bad recovery would fail on the file that was being written too.
         let outage = self.power_failures().last()?.record.from_ns as i64;
-        let was_in_flight = file.lost == LossKind::Writes && file.from_ns + IN_FLIGHT_NS >= outage;
+        let was_in_flight = file.lost == LossKind::Writes && file.from_ns + IN_FLIGHT_NS as i64 >= outage;
         let name = file.path.rsplit('/').next()?.to_lowercase();
         // A short name, such as `log`, occurs in errors by chance.
         let name = if name.len() > 4 { name } else { format!("/{name}") };

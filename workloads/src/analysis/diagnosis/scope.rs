@@ -11,6 +11,8 @@ use crate::analysis::timeline::{Harm, Injection, Timeline};
 
 /// How long after its end a fault can still cause a failure, in nanoseconds: elections and restarts take time.
 pub(super) const AFTERMATH_NS: u64 = 3_000_000_000;
+/// How long a response or a sync may be under way, in nanoseconds.
+pub(super) const IN_FLIGHT_NS: u64 = 250_000_000;
 /// Losses cluster in an interval if one in this many of its writes is known to be lost. Overwrites conceal the others.
 const CLUSTER_RATIO: usize = 4;
 /// The fewest writes whose loss together is no coincidence.
@@ -132,7 +134,14 @@ impl<'a> Scope<'a> {
                 !is_split || is_inside(write)
             })
         };
-        let faults = self.restarts.iter().chain(&self.takeovers).chain(others);
+        // A takeover does not explain writes that the remaining nodes acknowledged after the fault began.
+        let takeovers = self.takeovers.iter().filter(|fault| {
+            self.writes.iter().all(|write| {
+                write.node().is_some_and(|node| fault.nodes.contains(node))
+                    || write.completed_at() <= Some(Nanos(fault.record.from_ns + IN_FLIGHT_NS))
+            })
+        });
+        let faults = self.restarts.iter().chain(takeovers).chain(others);
         self.tied = faults.copied().filter(is_tied).collect();
         self
     }

@@ -94,13 +94,21 @@ fn example(cause: CauseKind) -> Run {
             .set(T, "n1", "k", 1)
             .write(T + 10, "n1", "cas", "k", json!([1, 2]))
             .write(T + 10, "n2", "cas", "k", json!([1, 3])),
-        WeakIsolation => run.operation(
-            T,
-            "n1",
-            ("read", ""),
-            Value::Null,
-            ("ok", json!({"0": 17, "1": 20, "2": 20})),
-        ),
+        WeakIsolation => run
+            .operation(
+                T - 10,
+                "n1",
+                ("read", ""),
+                Value::Null,
+                ("ok", json!({"0": 20, "1": 20, "2": 20})),
+            )
+            .operation(
+                T,
+                "n1",
+                ("read", ""),
+                Value::Null,
+                ("ok", json!({"0": 17, "1": 20, "2": 20})),
+            ),
         WatchDelivery => {
             for value in 1..=3 {
                 run.set(T + 10 * value, "n1", "k", value);
@@ -231,4 +239,14 @@ fn node_that_has_later_revisions_skipped_the_write_that_it_lacks() {
     run("n2", 50, 3).expect(StaleRead);
     run("n2", 40, 2).expect(StaleRead);
     run("n2", 40, 3).stop("kill", &["n2"], (43, 47)).expect(StaleRead);
+}
+
+#[test]
+fn writes_that_the_new_leader_lost_are_not_blamed_on_the_failover() {
+    let mut run = Run::led("kv");
+    run.stop("pause", &["n1"], (100, 2000))
+        .append(800, "n2", "a", 1)
+        .role(900, "n2", "leader", 2);
+    run.load_over(3000).get(3100, "n2", "a", Value::Null);
+    run.expect_open(&[LostInFailover, DroppedWrite]);
 }
