@@ -6,34 +6,7 @@ use std::ops::Range;
 use super::Rules;
 use super::image::Inode;
 use super::model::{Model, Pending};
-use super::pages::{PAGE, Pages, Snapshot};
-
-/// A page that was written and not synced. The kernel may have written any of its versions back.
-#[derive(Clone, Debug)]
-pub(super) struct DirtyPage {
-    /// The first call that changed it.
-    pub(super) first: usize,
-    /// Oldest first, and never empty.
-    pub(super) versions: Vec<Version>,
-}
-
-/// A page after one call.
-#[derive(Clone, Debug)]
-pub(super) struct Version {
-    pub(super) call: usize,
-    pub(super) bytes: Snapshot,
-    /// The file's length before the call and after it, both clamped to this page.
-    pub(super) growth: Range<u64>,
-    /// Whether the call wrote below the file's former end.
-    pub(super) overwrites: bool,
-}
-
-impl DirtyPage {
-    /// Where the file's bytes in this page end.
-    pub(super) fn end(&self) -> u64 {
-        self.versions.last().map_or(0, |last| last.growth.end)
-    }
-}
+use super::pages::{DirtyPage, PAGE, Pages, Version};
 
 /// What has reached the disk of one file's unsynced data. By default, everything.
 #[derive(Clone, Debug, Default)]

@@ -1,33 +1,8 @@
 //! What Ordeal's own crates need from the disk model. Not a stable interface.
 
-use serde::Deserialize;
-
-use super::pages::{PAGE, SECTOR};
+pub use super::pages::AtomicWrite;
+use super::pages::PAGE;
 use super::{Deviation, Image, Replay};
-
-/// The size in bytes of the aligned blocks that a power failure does not tear.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(try_from = "i64")]
-pub struct AtomicWrite(pub(super) usize);
-
-impl Default for AtomicWrite {
-    fn default() -> Self {
-        Self(SECTOR)
-    }
-}
-
-impl TryFrom<i64> for AtomicWrite {
-    type Error = String;
-
-    fn try_from(bytes: i64) -> Result<Self, String> {
-        match usize::try_from(bytes) {
-            Ok(bytes @ SECTOR..=65536) if bytes.is_power_of_two() => Ok(Self(bytes)),
-            _ => Err(format!(
-                "`atomic_write` is {bytes}; it must be a power of two from 512 to 65536 bytes, such as 4096"
-            )),
-        }
-    }
-}
 
 /// Describes a partial loss of a file's data, in words that follow the file's name. `None` for other losses.
 pub fn tear(deviation: Deviation) -> Option<String> {

@@ -8,10 +8,8 @@ use rand::RngExt;
 
 use super::Rules;
 use super::call::{Call, SyncScope};
-use super::dirty::{DirtyPage, Version};
 use super::image::{Change, Image, Inode, Kind, Node};
-use super::internal::AtomicWrite;
-use super::pages::{PAGE, Pages};
+use super::pages::{AtomicWrite, DirtyPage, PAGE, Pages, Version};
 
 /// The age at which ext4 commits its journal. xfs waits longer.
 const COMMIT_AFTER: Duration = Duration::from_secs(5);

@@ -5,10 +5,36 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
+use serde::Deserialize;
+
 /// The page size in bytes.
 pub(crate) const PAGE: usize = 4096;
 /// The sector size in bytes. A disk writes a sector atomically.
 pub(super) const SECTOR: usize = 512;
+
+/// The size in bytes of the aligned blocks that a power failure does not tear.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "i64")]
+pub struct AtomicWrite(pub(super) usize);
+
+impl Default for AtomicWrite {
+    fn default() -> Self {
+        Self(SECTOR)
+    }
+}
+
+impl TryFrom<i64> for AtomicWrite {
+    type Error = String;
+
+    fn try_from(bytes: i64) -> Result<Self, String> {
+        match usize::try_from(bytes) {
+            Ok(bytes @ SECTOR..=65536) if bytes.is_power_of_two() => Ok(Self(bytes)),
+            _ => Err(format!(
+                "`atomic_write` is {bytes}; it must be a power of two from 512 to 65536 bytes, such as 4096"
+            )),
+        }
+    }
+}
 
 /// A file's contents. Missing pages read as zeros.
 #[derive(Clone, Debug, Default)]
@@ -271,6 +297,33 @@ impl Pages {
         if let [old] = self.read(bit / 8, 1)[..] {
             self.write(bit / 8, &[old ^ (1 << (bit % 8))]);
         }
+    }
+}
+
+/// A page that was written and not synced. The kernel may have written any of its versions back.
+#[derive(Clone, Debug)]
+pub(super) struct DirtyPage {
+    /// The first call that changed it.
+    pub(super) first: usize,
+    /// Oldest first, and never empty.
+    pub(super) versions: Vec<Version>,
+}
+
+/// A page after one call.
+#[derive(Clone, Debug)]
+pub(super) struct Version {
+    pub(super) call: usize,
+    pub(super) bytes: Snapshot,
+    /// The file's length before the call and after it, both clamped to this page.
+    pub(super) growth: Range<u64>,
+    /// Whether the call wrote below the file's former end.
+    pub(super) overwrites: bool,
+}
+
+impl DirtyPage {
+    /// Where the file's bytes in this page end.
+    pub(super) fn end(&self) -> u64 {
+        self.versions.last().map_or(0, |last| last.growth.end)
     }
 }
 

@@ -9,10 +9,10 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::Rules;
-use super::dirty::{DirtyPage, Survivors, Version};
+use super::dirty::Survivors;
 use super::image::{Image, Inode, Node};
 use super::model::{Model, Pending};
-use super::pages::{PAGE, Pages};
+use super::pages::{DirtyPage, PAGE, Pages, Version};
 
 /// The most states of one file that are listed as [`Deviation::Mixed`]. If it has more, they are a sample.
 const MOST_MIXED: u64 = 16;
