@@ -67,7 +67,8 @@ impl CheckedRun<'_> {
             signature = signature.with_line(&rule(found));
         }
         let mut times = times(&found.operations);
-        times.push(found.prefix.last_time);
+        // A lost write can break the history at once, although only a read after a later fault shows that.
+        times.extend([found.prefix.last_time, diagnosis.failure.1]);
         self.finding(signature, times)
     }
 
