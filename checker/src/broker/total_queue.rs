@@ -41,7 +41,7 @@ impl Queue {
             ("dequeue", Outcome::Fail, value)
                 if means_empty(operation.error()) || means_empty(value.as_str()) =>
             {
-                self.emptied = Some(op)
+                self.emptied = Some(op);
             }
             ("dequeue" | "drain", Outcome::Fail, _) => {}
             ("dequeue", Outcome::Ok, value) => self.values.entry(value).or_default().dequeues.push(op),

@@ -314,7 +314,7 @@ impl Recorder<'_, '_> {
                 load.results.push(value.unwrap_or_default());
             }
             Outcome::Info { error } => {
-                load.failure = Some(format!("the outcome of a `{f}` is unknown: {error}"))
+                load.failure = Some(format!("the outcome of a `{f}` is unknown: {error}"));
             }
             refusal => {
                 let error = if let Outcome::Fail { error } = &refusal {

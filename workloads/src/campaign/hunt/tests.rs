@@ -737,7 +737,7 @@ fn a_trigger_needs_a_sign_that_it_can_fire() {
 #[test]
 fn runs_with_known_bugs_neither_fail_a_hunt_nor_pass_it() {
     let mut past = simulate(&hunt("").expect("valid"), 5, |it| {
-        it.trial.anomaly = Some("known crash".to_owned())
+        it.trial.anomaly = Some("known crash".to_owned());
     });
     let verdict = |past: &[Entry]| verdict(past, false, End::Finished).0;
     assert_eq!(verdict(&past), Outcome::Unknown);

@@ -260,8 +260,8 @@ impl Search<'_> {
         while let Some(candidate) = smaller(self.ledger.best())
             && !self.ledger.adopted.contains(&candidate)
             && candidate.kinds() == self.ledger.best().kinds()
-// By luck, a shorter plan would undo the repeats that a rare bug needs.
-&& (candidate.plan == self.ledger.best().plan || !self.ledger.needs_luck())
+            // By luck, a shorter plan would undo the repeats that a rare bug needs.
+            && (candidate.plan == self.ledger.best().plan || !self.ledger.needs_luck())
             && let rate = self.sample(&candidate, |rate| rate.failed == rate.runs && rate.runs < tries)?
             && rate.failed >= tries.max(self.ledger.outcomes(&candidate).count())
         {

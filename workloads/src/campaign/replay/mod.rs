@@ -190,7 +190,7 @@ fn side<'a>(name: &'a str, mut runner: LiveRunner<'a>) -> Result<Side<'a>> {
         };
         match folder {
             Some(folder) if kept.insert(outcome.to_string()) => {
-                nemesis::say!("    report: {}", folder.join("report.html").display())
+                nemesis::say!("    report: {}", folder.join("report.html").display());
             }
             Some(folder) => super::forget(runner.executor.store, &folder),
             None => {}

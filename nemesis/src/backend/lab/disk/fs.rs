@@ -442,7 +442,7 @@ impl Fs {
         let mut state = self.0.state.lock();
         match find(&mut state) {
             Ok(attr) if attr.kind == FileType::RegularFile => {
-                reply.entry(&NEVER_CACHED, &attr, Generation(state.generation))
+                reply.entry(&NEVER_CACHED, &attr, Generation(state.generation));
             }
             Ok(attr) => reply.entry(&NEVER_CACHED, &attr, Generation(0)),
             Err(error) => reply.error(errno(error)),
