@@ -4,3 +4,5 @@
 mod at_5551782;
 #[path = "846802c/kvnode.rs"]
 mod at_846802c;
+#[path = "bccdf68d/kvnode.rs"]
+mod at_bccdf68d;

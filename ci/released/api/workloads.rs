@@ -4,3 +4,5 @@
 mod at_5551782;
 #[path = "846802c/workloads.rs"]
 mod at_846802c;
+#[path = "bccdf68d/workloads.rs"]
+mod at_bccdf68d;
