@@ -233,6 +233,7 @@ fn a_check_between_faults_finds_a_loss_that_a_later_fault_hides() {
         path.display()
     );
     exits(dir.path(), &line, 0);
-    let text = exits(dir.path(), &format!("{line} --check-gap 1s"), 1);
-    assert!(text.contains("--check-gap 1s"), "{text}");
+    exits(dir.path(), &format!("{line} --check-gap 1s"), 1);
+    let settings = fs::read_to_string(dir.path().join("store/latest/test.toml")).expect("settings");
+    assert!(settings.contains("--check-gap 1s"), "{settings}");
 }

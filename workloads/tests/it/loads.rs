@@ -198,7 +198,9 @@ fn bursts_reserved_clients_and_unequal_keys_are_as_they_were_asked_for() {
         "--rate",
         "300",
         "--time-limit",
-        "2s",
+        "120s",
+        "--ops",
+        "600",
         "--open-loop",
         "--arrivals",
         "burst:30",
@@ -244,7 +246,7 @@ fn bursts_reserved_clients_and_unequal_keys_are_as_they_were_asked_for() {
             .insert(event["f"].as_str().expect("a name"));
     }
     let whole = bursts.values().filter(|count| **count == BURST).count();
-    // A slow machine completes fewer bursts in the time limit, and the last burst may be cut short.
+    // The last burst may be cut short.
     assert!(bursts.len() >= 3 && whole >= bursts.len() - 1, "{bursts:?}");
     let does = |fs: &[&'static str]| BTreeSet::from_iter(fs.iter().copied());
     for (client, fs) in &by_client {
