@@ -35,8 +35,13 @@ pub struct Greeting {
     /// The functions of its operations.
     pub functions: Vec<String>,
     /// Those of the functions that never change the state.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "list_or_null")]
     pub reads: Vec<String>,
+}
+
+/// Go encodes an empty list as `null`.
+fn list_or_null<'de, D: serde::Deserializer<'de>>(input: D) -> Result<Vec<String>, D::Error> {
+    Option::<Vec<String>>::deserialize(input).map(Option::unwrap_or_default)
 }
 
 /// A part of the protocol that a program implements.
@@ -130,5 +135,21 @@ impl Greeting {
             return Err(refuse(&format!("{f:?} is in \"reads\" but not in \"functions\"")));
         }
         Ok(greeting)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn null_is_an_empty_list_but_a_missing_field_is_not() {
+        let greeting = r#"{"ordeal":1,"offers":["model"],"functions":["book"],"reads":null}"#;
+        assert!(Greeting::parse(greeting).expect("a greeting").reads.is_empty());
+        let request = Request(String::new());
+        let response = Value::from_json(r#"{"states":null,"operations":0}"#).expect("JSON");
+        assert!(request.list(&response, "states").expect("a list").is_empty());
+        assert!(request.list(&response, "operations").is_err());
+        assert!(request.list(&response, "violations").is_err());
     }
 }

@@ -39,9 +39,12 @@ impl Request {
         ProgramError::protocol(&self.awaited(), problem, &response.json_text())
     }
 
-    /// A field of the response that must be a list.
+    /// A field of the response that must be a list, or `null`, which is how Go encodes an empty one.
     pub(super) fn list<'a>(&self, response: &'a Value, name: &str) -> Result<&'a [Value], ProgramError> {
-        let list = field(response, name).and_then(Value::as_list);
+        let list = field(response, name).and_then(|value| match value {
+            Value::Nil => Some(&[][..]),
+            other => other.as_list(),
+        });
         list.ok_or_else(|| self.refuse(&format!("{name:?} must be a list"), response))
     }
 
