@@ -8,12 +8,16 @@ Ordeal puts this file on PYTHONPATH. It needs only the standard library, and may
 
 from __future__ import annotations
 
+import ast
+import difflib
+import inspect
 import itertools
 import json
 import os
+import re
 import sys
 import traceback
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from random import Random
 from typing import Any, Optional
@@ -50,8 +54,8 @@ class Op:
         return self.type == "ok"
 
     def expect(self, result: Any, reason: str = "") -> None:
-        """Rejects the step if the operation returned something else. An indeterminate operation passes."""
-        if self.ok and self.result != result:
+        """Rejects the step if the operation returned another JSON value. An indeterminate operation passes."""
+        if self.ok and self.result != result and self.result != _as_json(result):
             raise Reject(reason or f"expected {json.dumps(result)}")
 
 
@@ -101,7 +105,7 @@ class Workload:
         return None
 
     def step(self, state: Any, op: Op) -> Any:
-        """The state after `op`, or `AnyOf` several. Raises `Reject` if its result is impossible.
+        """The state after `op`, or `AnyOf` several. `Reject` or a failed `assert` makes its result impossible.
 
         If `op` is not ok, assume that it took effect and had any result. The checker also tries leaving it out.
         """
@@ -115,8 +119,8 @@ class Workload:
         """A state in words, such as "2 seats are taken"."""
         raise NotImplementedError
 
-    def invariants(self, history: list[Recorded]) -> Iterable[tuple[str, Iterable[Recorded]]]:
-        """For each violation, a message and the operations involved."""
+    def invariants(self, history: list[Recorded]) -> Iterable[tuple[str, Iterable[Recorded]]] | None:
+        """For each violation, a message and the operations involved. A failed `assert` is also a violation."""
         raise NotImplementedError
 
 
@@ -134,16 +138,20 @@ class _Server:
     def __init__(self, workload: Workload) -> None:
         self.workload = workload
         self.calls: Iterator[Call] = iter(())
+        self.defined = [name for name in _OFFERS if _overrides(workload, name)]
+        self.misnamed = dict(_misnamed(workload))
+        self.lost_updates = set(_lost_updates(_body(workload.step), last=True))
 
     def greeting(self) -> Message:
         workload = self.workload
-        offers = [
-            offer for name, offer in _OFFERS.items() if getattr(type(workload), name) is not getattr(Workload, name)
-        ]
+        offers = [offer for name, offer in _OFFERS.items() if name in self.defined or name in self.misnamed]
         return {"ordeal": 1, "offers": offers, "functions": list(workload.functions), "reads": list(workload.reads)}
 
     def respond(self, request: Message) -> Message:
         f, workload = request["f"], self.workload
+        # Reported in a response, because a run shows those, while standard error only goes to a log.
+        for intended, name in self.misnamed.items():
+            raise NameError(f"the method `{name}` is never called; rename it to `{intended}`, or else to `_{name}`")
         if f == "step":
             return self.step(request["state"], Op(**_known(Op, request["operation"])))
         if f == "init":
@@ -152,13 +160,13 @@ class _Server:
             return {"text": workload.describe(request["state"])}
         if f == "generate":
             if request["from"] == 0:
-                self.calls = iter(workload.generate(Random(int(request["seed"]))))
+                self.calls = _items("generate", workload.generate(Random(int(request["seed"]))))
             return _operations(itertools.islice(self.calls, request["count"]))
         if f == "final":
-            return _operations(workload.final(request["keys"]))
+            return _operations(_items("final", workload.final(request["keys"])))
         if f == "invariants":
-            found = workload.invariants([Recorded(**_known(Recorded, op)) for op in request["operations"]])
-            return {"violations": [{"message": text, "operations": [op.id for op in ops]} for text, ops in found]}
+            history = [Recorded(**_known(Recorded, op)) for op in request["operations"]]
+            return {"violations": list(self.violations(history))}
         raise ValueError(f"unknown request {f!r}")
 
     def step(self, state: Any, op: Op) -> Message:
@@ -166,10 +174,119 @@ class _Server:
             if op.type == "fail":
                 self.workload.mismatch(state, op)
                 return {"states": [state]}
-            after = self.workload.step(state, op)
+            after = self.traced_step(state, op) if self.lost_updates else self.workload.step(state, op)
         except Reject as reject:
             return {"states": [], "reason": str(reject) or None}
+        except AssertionError as error:
+            return {"states": [], "reason": _assertion(error)}
+        if after is None and state is not None and op.f in self.workload.reads:
+            raise TypeError(f"`step` returned None for the read `{op.f}`; add `return state`, or raise `Reject`")
         return {"states": after.states if isinstance(after, AnyOf) else [after]}
+
+    def traced_step(self, state: Any, op: Op) -> Any:
+        """None is a valid state, so only the lines that ran can show that a `return` was forgotten."""
+        lines, code = set(), inspect.unwrap(self.workload.step).__code__
+
+        def trace(frame: Any, *_: Any) -> Any:
+            if frame.f_code is not code:
+                return None
+            lines.add(frame.f_lineno)
+            return trace
+
+        previous = sys.gettrace()
+        sys.settrace(trace)
+        try:
+            after = self.workload.step(state, op)
+        finally:
+            sys.settrace(previous)
+        if after is None and (lost := lines & self.lost_updates):
+            raise TypeError(f"`step` discards the result of line {min(lost)}; `return` the next state, even None")
+        return after
+
+    def violations(self, history: list[Recorded]) -> Iterator[Message]:
+        try:
+            found = self.workload.invariants(history)
+            nodes = (node for statement in _body(self.workload.invariants) for node in ast.walk(statement))
+            if found is None and __debug__ and any(isinstance(node, ast.Assert) for node in nodes):
+                return
+            for violation in _items("invariants", found):
+                if isinstance(violation, str):
+                    raise TypeError(f"a violation is a pair of a message and operations, not {violation!r}")
+                text, ops = violation
+                yield {"message": text, "operations": [op.id for op in ops]}
+        except AssertionError as error:
+            yield {"message": _assertion(error), "operations": []}
+
+
+def _as_json(value: Any) -> Any:
+    try:
+        return json.loads(json.dumps(value))
+    except TypeError:
+        # These never equal a JSON value. Other types, such as Decimal, can.
+        if isinstance(value, (set, frozenset, bytes)):
+            raise
+        return value
+
+
+def _assertion(error: AssertionError) -> str:
+    return str(error) or f"`{traceback.extract_tb(error.__traceback__)[-1].line or 'assert'}` failed"
+
+
+def _items(method: str, items: Any) -> Iterator[Any]:
+    """What a method yields or returns. A plain loop would drop the list that a generator returns."""
+    if items is None:
+        raise TypeError(f"`{method}` returned None; `yield` its results or `return` a list, even an empty one")
+    returned = yield from items
+    if isinstance(returned, Iterable):
+        yield from returned
+
+
+def _overrides(workload: Workload, name: str) -> bool:
+    return getattr(type(workload), name) is not getattr(Workload, name)
+
+
+def _misnamed(workload: Workload) -> Iterator[tuple[str, str]]:
+    """The intended and actual name of each unused method that is spelled almost like a missing one."""
+    missing = [name for name in ("init", *_OFFERS) if not _overrides(workload, name)]
+    for name, _ in inspect.getmembers(type(workload), inspect.isfunction):
+        similar = difflib.get_close_matches(name.lower(), missing, n=1, cutoff=0.8)
+        if similar and not (name.startswith("_") or hasattr(Workload, name) or name in workload.functions):
+            modules = {sys.modules.get(base.__module__) for base in type(workload).__mro__ if base is not Workload}
+            source = "".join(map(_source, modules))
+            if f"def {name}(" in source and not re.search(rf"""[."']{name}\b""", source):
+                yield similar[0], name
+
+
+def _source(module: Any) -> str:
+    try:
+        return inspect.getsource(module)
+    except (OSError, TypeError):
+        return ""
+
+
+def _body(method: Callable[..., Any]) -> list[ast.stmt]:
+    """The statements of a method, or none if its source is unavailable."""
+    code = getattr(inspect.unwrap(method), "__code__", None)
+    for node in ast.walk(ast.parse(_source(inspect.getmodule(method)))):
+        if code and isinstance(node, ast.FunctionDef):
+            if min((it.lineno for it in node.decorator_list), default=node.lineno) == code.co_firstlineno:
+                return node.body
+    return []
+
+
+def _lost_updates(body: list[ast.stmt], last: bool) -> Iterator[int]:
+    """The lines that compute a state just before a bare `return`, or before the end of `body` if that is `last`."""
+    update = r"(?!self\b)\w+(\[.*\])?( [-+|]?= (?!None$)| [-+|] |\.(append|extend|insert|update)\()|sorted\(|[\[{]"
+    for statement, following in itertools.zip_longest(body, body[1:]):
+        exits = last if following is None else isinstance(following, ast.Return) and following.value is None
+        if isinstance(statement, ast.If):
+            # A trace cannot tell a branch from a condition on the same line.
+            for branch in (statement.body, statement.orelse):
+                yield from set(_lost_updates(branch, exits)) - {statement.test.end_lineno}
+        elif exits and re.match(update, ast.unparse(statement)):
+            yield statement.lineno
+        for case in getattr(statement, "cases", ()):
+            yield from set(_lost_updates(case.body, exits)) - {case.pattern.end_lineno}
 
 
 def _known(kind: type[Op], fields: Message) -> Message:
