@@ -1,5 +1,4 @@
 """A show has at most 3 seats. `book` returns whether the guest got one, and `guests` lists who did."""
-
 from collections.abc import Iterator
 from itertools import count
 from random import Random
@@ -27,4 +26,5 @@ class Booking(Workload):
         return sorted([*guests, op.value]) if len(guests) < 3 else state
 
 
-serve(Booking())
+if __name__ == "__main__":
+    serve(Booking())

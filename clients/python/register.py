@@ -27,4 +27,5 @@ class Register(Workload):
         return f"the value was {state}"
 
 
-serve(Register())
+if __name__ == "__main__":
+    serve(Register())

@@ -15,11 +15,7 @@ import threading
 import urllib.parse
 
 PORT = 8000
-name, address = sys.argv[1], sys.argv[2]
-members = dict(member.split("=") for member in sys.argv[3].split(","))
-first = next(iter(members))
 notes, lock = {}, threading.Lock()
-queues = {other: queue.Queue() for other in members if other != name}
 
 
 def ask(node, method, path, body=b""):
@@ -101,8 +97,13 @@ class Handler(http.server.BaseHTTPRequestHandler):
     do_GET = do_PUT = do_POST = handle_any
 
 
-if name == first:
-    for other in queues:
-        threading.Thread(target=copy, args=(other,), daemon=True).start()
-http.server.ThreadingHTTPServer.request_queue_size = 128
-http.server.ThreadingHTTPServer((address, PORT), Handler).serve_forever()
+if __name__ == "__main__":
+    name, address = sys.argv[1], sys.argv[2]
+    members = dict(member.split("=") for member in sys.argv[3].split(","))
+    first = next(iter(members))
+    queues = {other: queue.Queue() for other in members if other != name}
+    if name == first:
+        for other in queues:
+            threading.Thread(target=copy, args=(other,), daemon=True).start()
+    http.server.ThreadingHTTPServer.request_queue_size = 128
+    http.server.ThreadingHTTPServer((address, PORT), Handler).serve_forever()

@@ -43,4 +43,5 @@ class Notes(Client):
             raise Mismatch(response["current"])
 
 
-serve(Notes())
+if __name__ == "__main__":
+    serve(Notes())

@@ -9,12 +9,6 @@ import sys
 
 from ordeal_client import Client, Message, Mismatch, Value, serve
 
-data, journal, synchronous = sys.argv[1:]
-db = sqlite3.connect(f"{data}/db", isolation_level=None)
-db.execute(f"pragma synchronous = {synchronous}")
-db.execute(f"pragma journal_mode = {journal}")
-db.execute("create table if not exists kv (key text primary key, value)")
-
 
 class Sqlite(Client):
     def ready(self) -> bool:
@@ -57,5 +51,11 @@ class Sqlite(Client):
         db.execute("pragma wal_checkpoint(truncate)")
 
 
-serve(Sqlite())
-db.close()
+if __name__ == "__main__":
+    data, journal, synchronous = sys.argv[1:]
+    db = sqlite3.connect(f"{data}/db", isolation_level=None)
+    db.execute(f"pragma synchronous = {synchronous}")
+    db.execute(f"pragma journal_mode = {journal}")
+    db.execute("create table if not exists kv (key text primary key, value)")
+    serve(Sqlite())
+    db.close()
