@@ -1,0 +1,50 @@
+"""The pytest fixture `ordeal`. Installing the package registers it."""
+
+from __future__ import annotations
+
+import json
+import os
+import shlex
+import shutil
+import subprocess
+import sysconfig
+import tempfile
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Literal
+
+import pytest
+
+
+@dataclass(frozen=True)
+class Ordeal:
+    """Runs tests of a system, and keeps their folders below `store`."""
+
+    store: Path
+
+    def run(self, system: str | Path, flags: str = "", *, expect: Literal["valid", "invalid"] = "valid") -> Any:
+        """Calls `workloads run` and returns its results.json. The test fails unless the verdict is `expect`."""
+        __tracebackhide__ = True
+        # Even if the virtual environment is not activated, `workloads` and a system file's `python3` come from it.
+        path = os.pathsep.join([sysconfig.get_path("scripts"), *os.get_exec_path()])
+        if not (program := shutil.which("workloads", path=path)):
+            pytest.fail("`workloads` was not found. Install Ordeal's wheel, or add its programs to PATH.")
+        self.store.mkdir(parents=True, exist_ok=True)
+        store = tempfile.mkdtemp(prefix="ordeal-", dir=self.store)
+        command = [program, "run", "--system", str(system), "--store", store, *shlex.split(flags)]
+        done = subprocess.run(command, env={**os.environ, "PATH": path}, capture_output=True, errors="replace")
+        print(done.stderr + done.stdout)
+        folder = Path(store, "latest").resolve()
+        verdict = {0: "valid", 1: "invalid", 2: "unknown"}.get(done.returncode)
+        if not verdict or not (folder / "results.json").exists():
+            pytest.fail(f"The run has no verdict (exit code {done.returncode}):\n{done.stderr}")
+        results = json.loads((folder / "results.json").read_bytes())
+        if verdict != expect:
+            pytest.fail(f"The run is {verdict}, not {expect}.\n{results['sentence']}\nReport: {folder / 'report.html'}")
+        return results
+
+
+@pytest.fixture
+def ordeal(tmp_path: Path) -> Ordeal:
+    """Runs Ordeal. Results go to $ORDEAL_STORE, or else to the test's temporary folder."""
+    return Ordeal(Path(os.environ.get("ORDEAL_STORE") or tmp_path))
