@@ -22,16 +22,23 @@ jobs:
         run: |
           sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
           sudo modprobe tun
-      - name: Build the archive
+      - name: Build the archive and the wheel
         run: ci/dist
       - name: The tag must name the version
         run: test -f "target/dist/ordeal-${GITHUB_REF_NAME#v}-$(uname -m)-linux.tar.gz"
       - name: Test the archive
         run: ci/test-install archive
+      - name: Test the wheel
+        run: |
+          python3 -m venv "$RUNNER_TEMP/venv"
+          "$RUNNER_TEMP/venv/bin/pip" install pytest target/dist/ordeal-*.whl
+          "$RUNNER_TEMP/venv/bin/pytest" clients/tests/test_wheel.py
       - uses: actions/upload-artifact@v7
         with:
           name: archive-${{ matrix.runner }}
-          path: target/dist/ordeal-*.tar.gz*
+          path: |
+            target/dist/ordeal-*.tar.gz*
+            target/dist/ordeal-*.whl*
           if-no-files-found: error
 
   publish:
@@ -45,7 +52,7 @@ jobs:
         with:
           path: archives
           merge-multiple: true
-      - name: Publish the archives and their checksums
+      - name: Publish the archives, the wheels and their checksums
         env:
           GH_TOKEN: ${{ github.token }}
         run: gh release create "$GITHUB_REF_NAME" archives/* --repo "$GITHUB_REPOSITORY" --verify-tag --generate-notes
