@@ -322,7 +322,19 @@ fn find_and_reduce(dir: &Path, flags: &[&str]) -> (PathBuf, Value) {
 #[test]
 fn a_planted_bug_is_found_and_reduced_and_an_invalid_run_of_the_reduced_size_is_kept() {
     let dir = folder();
-    let (run, reduced) = find_and_reduce(dir.path(), &["--bug", "follower-read"]);
+    let (run, reduced) = find_and_reduce(
+        dir.path(),
+        &[
+            "--bug",
+            "follower-read",
+            "--concurrency",
+            "6",
+            "--keys",
+            "1",
+            "--rate",
+            "400",
+        ],
+    );
     assert!(reduced["failed"].as_u64() >= Some(1), "{reduced:#}");
     assert_ne!(reduced["to"], reduced["from"]);
     let [kept] = &runs(&run.join("reduced"))[..] else {

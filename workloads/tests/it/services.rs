@@ -65,7 +65,7 @@ fn the_booking_template_oversells_only_with_its_race_and_is_checked_again_only_o
     let race = format!("run {system}:race --nemesis none --time-limit 3s --concurrency 8 --seed 1");
     let out = expect(dir, &race, 1);
     assert!(
-        out.contains("on key show-") && out.contains("Look for a race"),
+        out.contains("seats were taken, so book show-") && out.contains("needs no fault"),
         "{out}"
     );
     let sentence = results(dir)["analysis"]["counterexample"]["sentence"].clone();
@@ -195,9 +195,7 @@ fn nodes_are_upgraded_and_downgraded_one_at_a_time() {
     let run = on_kvnode(dir, |file| file.replace("cargo = \"kvnode\"", versions));
     expect(
         dir,
-        &format!(
-            "{run} --nemesis upgrade,downgrade --fault-duration 300ms --recovery 500ms --time-limit 20s"
-        ),
+        &format!("{run} --nemesis upgrade,downgrade --fault-duration 300ms --recovery 500ms"),
         0,
     );
     results(dir);

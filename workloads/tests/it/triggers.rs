@@ -153,8 +153,12 @@ fn a_fault_lands_inside_the_disk_call_and_a_replay_waits_for_it_again() {
             let recorded = outcomes(&killed).remove(0).detail.expect("it fired");
             assert!(recorded.starts_with(detail), "{recorded}");
             let log = fs::read_to_string(dir.path().join("store/latest/n1/node.log")).expect("a log");
-            let first_life = log.split("started\n").nth(1).expect("it started");
-            assert!(first_life.ends_with("renaming\n"), "the call returned: {log}");
+            let first_life = log
+                .split_once(nemesis::internal::RESTART_LINE)
+                .expect("a restart")
+                .0
+                .trim_end();
+            assert!(first_life.ends_with("renaming"), "the call returned: {log}");
             let recorded = dir.path().join("recorded.json");
             fs::write(&recorded, killed.plan.to_json()).expect("written");
             flags = format!("--plan {}", recorded.display());
