@@ -1,0 +1,155 @@
+// SPDX-License-Identifier: GPL-2.0
+/* The guest's side: what takes simulated time, the seeded stalls, and the runner's requests. */
+
+#include <linux/delay.h>
+#include <linux/prandom.h>
+#include <linux/reboot.h>
+#include <linux/sched.h>
+#include <linux/sched/clock.h>
+#include <linux/time-internal.h>
+#include <linux/timekeeping.h>
+#include <linux/uaccess.h>
+#include <linux/wait.h>
+#include <as-layout.h>
+#include <ordeal.h>
+
+/* A system call and a reading of the time-stamp counter take this long, so that polling loops end. */
+#define CALL_NS 2000
+#define TSC_NS 256
+#define FREE_READINGS 32
+/* Without stalls, each request would end before the next begins, and no race would show. */
+#define STALL_ONE_IN 20
+#define LONGEST_STALL_US 500
+#define REST_US 5000
+
+/* The runner's system call. workloads/src/simulation/guest.rs describes the requests. */
+#define REQUEST_NR 0x4f52
+#define INTERFACE 1
+enum request { VERSION, PRELOAD, BEGIN, AWAIT_STOP, THAW, BRANCH, POWER_OFF };
+
+/* Time passes only in RUNNING and THAWED. */
+static enum { BOOTING, RUNNING, FROZEN, THAWED } phase;
+static DECLARE_WAIT_QUEUE_HEAD(phase_changed);
+static struct rnd_state stalls;
+static bool has_branched;
+/* The runner, and the start of its clock. */
+static pid_t runner;
+static u64 zero_ns;
+
+asm(".pushsection .rodata; preload: .incbin \"arch/um/kernel/ordeal/preload.so\"; preload_end: .popsection");
+extern const char preload[], preload_end[];
+
+static long serve(enum request request, unsigned long first, unsigned long second)
+{
+	switch (request) {
+	case VERSION:
+		return INTERFACE;
+	case PRELOAD:
+		if (second < preload_end - preload || copy_to_user((void __user *)first, preload, preload_end - preload))
+			return -EFAULT;
+		return preload_end - preload;
+	case BEGIN:
+		prandom_seed_state(&stalls, get_random_u64());
+		phase = RUNNING;
+		return 0;
+	case AWAIT_STOP:
+		zero_ns = first;
+		runner = current->tgid;
+		return wait_event_killable(phase_changed, phase == FROZEN);
+	case THAW:
+		phase = THAWED;
+		wake_up_all(&phase_changed);
+		return 0;
+	case BRANCH:
+		return has_branched ? ordeal_control.branch_until_ns : 0;
+	case POWER_OFF:
+		machine_power_off();
+	}
+	return -EINVAL;
+}
+
+/* The instants are polled, because a timer would change the run before it fires. */
+static void poll_instants(void)
+{
+	u64 now = ktime_get_ns() - zero_ns;
+
+	if (!has_branched && now >= ordeal_control.branch_ns) {
+		has_branched = true;
+		prandom_seed_state(&stalls, ordeal_control.branch_seed);
+	}
+	if (now >= ordeal_control.stop_ns) {
+		phase = FROZEN;
+		wake_up_all(&phase_changed);
+	}
+}
+
+/* After the stop, init stays frozen: it would add later lines to the copies of the logs. */
+static bool is_frozen(void)
+{
+	return phase == FROZEN ? current->tgid != runner : phase == THAWED && current->tgid == 1;
+}
+
+/* Runs before every system call. Returns whether it has served the call. */
+int ordeal_syscall(struct uml_pt_regs *regs)
+{
+	if (phase == RUNNING || phase == THAWED)
+		time_travel_ndelay(CALL_NS);
+	if (phase == RUNNING && prandom_u32_state(&stalls) % STALL_ONE_IN == 0) {
+		u32 us = 1 + prandom_u32_state(&stalls) % LONGEST_STALL_US;
+
+		usleep_range(us, us);
+	}
+	if (phase == RUNNING && runner)
+		poll_instants();
+	if (wait_event_killable(phase_changed, !is_frozen()))
+		return true;
+	if (UPT_SYSCALL_NR(regs) != REQUEST_NR)
+		return false;
+	UPT_AX(regs) = serve(UPT_SYSCALL_ARG1(regs), UPT_SYSCALL_ARG2(regs), UPT_SYSCALL_ARG3(regs));
+	return true;
+}
+
+/* RDTSC and RDTSCP fault, and get the simulated time at 2 GHz. Returns whether the fault was one of them. */
+int ordeal_emulate_tsc(struct uml_pt_regs *regs)
+{
+	u8 code[3];
+	u64 cycles;
+
+	if (copy_from_user(code, (void __user *)UPT_IP(regs), sizeof(code)))
+		return false;
+	if (!memcmp(code, "\x0f\x01\xf9", 3)) {
+		UPT_CX(regs) = 0;
+		UPT_IP(regs) += 3;
+	} else if (!memcmp(code, "\x0f\x31", 2)) {
+		UPT_IP(regs) += 2;
+	} else {
+		return false;
+	}
+	time_travel_ndelay(TSC_NS);
+	cycles = 2 * sched_clock();
+	UPT_AX(regs) = lower_32_bits(cycles);
+	UPT_DX(regs) = upper_32_bits(cycles);
+	return true;
+}
+
+void ordeal_link_clock(void *vdso)
+{
+	((unsigned long *)(vdso + PAGE_SIZE))[-1] = STUB_DATA + ORDEAL_CLOCK_OFFSET;
+}
+
+void ordeal_publish_clock(unsigned long stub_data)
+{
+	struct ordeal_clock *clock = (void *)stub_data + ORDEAL_CLOCK_OFFSET;
+
+	/* With interrupts on, reading the clock would advance it. */
+	guard(irqsave)();
+	clock->ns[CLOCK_MONOTONIC] = ktime_get_ns();
+	clock->ns[CLOCK_REALTIME] = ktime_mono_to_real(clock->ns[CLOCK_MONOTONIC]);
+	clock->readings_left = FREE_READINGS;
+}
+
+/* Lets the other threads run in place of one that spins. */
+void ordeal_rest(void)
+{
+	usleep_range(REST_US, REST_US);
+}
