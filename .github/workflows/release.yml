@@ -39,6 +39,7 @@ jobs:
           path: |
             target/dist/ordeal-*.tar.gz*
             target/dist/ordeal-*.whl*
+            target/dist/ordeal-linux-*-source.tar
           if-no-files-found: error
 
   publish:

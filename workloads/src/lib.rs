@@ -41,6 +41,7 @@ mod record;
 pub mod report;
 pub mod runner;
 pub mod serve;
+mod simulation;
 pub mod system;
 pub mod workload;
 

@@ -227,6 +227,13 @@ pub(super) fn findings(findings: &[Finding], json: bool) {
             Some(why) => crate::say!("no  {:<28} {}; {}", finding.what, why.reason, why.mend),
         }
     }
+    let is_privilege = |what: &str| what.contains("namespaces") || what.starts_with("/dev/");
+    if findings
+        .iter()
+        .any(|it| it.why_not.is_some() && is_privilege(it.what))
+    {
+        crate::say!("`workloads run --simulate` needs no namespaces or devices; see docs/simulation.md");
+    }
 }
 
 #[cfg(test)]

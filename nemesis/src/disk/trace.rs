@@ -1,6 +1,6 @@
 //! The ordered log of a disk's calls, and its replay.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Instant;
@@ -107,10 +107,7 @@ impl Trace {
                 at: *at,
                 verb,
                 inode,
-                path: match call {
-                    Call::Change(Change::Unlink { entry, .. }) => paths.of_entry(entry),
-                    _ => inode.map(|inode| paths.get(inode)).unwrap_or_default(),
-                },
+                path: paths.of_call(call, inode),
                 detail,
                 bytes: if let Call::Write { data, .. } = call {
                     data.len()
@@ -151,8 +148,33 @@ fn is_split(call: &Call, next: &Call) -> bool {
         && data.len() < PAGE
 }
 
+/// The latest calls to a disk in words. Unlike a [`Trace`], it holds no data and outlasts power failures.
+#[derive(Debug, Default)]
+pub(crate) struct CallLog {
+    paths: Paths,
+    pub(crate) calls: VecDeque<(Instant, String)>,
+}
+
+impl CallLog {
+    const MOST_CALLS: usize = 100_000;
+
+    /// Continues on a disk with these contents.
+    pub(crate) fn restart(&mut self, image: &Image) {
+        self.paths = Paths::of(image);
+    }
+
+    pub(crate) fn push(&mut self, call: &Call, at: Instant) {
+        let (verb, inode, detail) = self.paths.follow(call);
+        if self.calls.len() == Self::MOST_CALLS {
+            self.calls.pop_front();
+        }
+        self.calls
+            .push_back((at, format!("{verb} {} {detail}", self.paths.of_call(call, inode))));
+    }
+}
+
 /// The names of each inode, the latest last. An inode that has lost all its names keeps the last.
-#[derive(Default)]
+#[derive(Debug, Default)]
 struct Paths(BTreeMap<Inode, Vec<Entry>>);
 
 impl Paths {
@@ -177,6 +199,13 @@ impl Paths {
             Some(entry) => self.of_entry(entry),
             None if inode == super::ROOT => ".".to_owned(),
             None => "(unnamed)".to_owned(),
+        }
+    }
+
+    fn of_call(&self, call: &Call, inode: Option<Inode>) -> String {
+        match call {
+            Call::Change(Change::Unlink { entry, .. }) => self.of_entry(entry),
+            _ => inode.map(|inode| self.get(inode)).unwrap_or_default(),
         }
     }
 

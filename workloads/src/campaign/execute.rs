@@ -57,6 +57,7 @@ pub struct Ending {
 }
 
 /// Starts runs, one after another.
+#[derive(Clone, Copy)]
 pub(crate) struct Executor<'a> {
     pub(crate) attempts: &'a Attempts,
     /// The results directory of the runs.

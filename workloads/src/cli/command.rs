@@ -129,6 +129,7 @@ Exit codes: 0 gone, 1 reproduced, 2 undecided or another bug, 254 bad arguments 
 Examples:
   workloads replay store/latest
   workloads replay store/latest --system ./fixed.toml
+  workloads replay store/latest --at 4.2s --exec 'ls -l data'
   workloads replay store/latest --bisect     under `git bisect run`")]
     Replay(ReplayArgs),
     /// Browse the results directory: reports, files, comparisons and the run in progress
@@ -199,6 +200,9 @@ Examples:
     /// The runner that `run --cluster kubernetes` starts in a pod
     #[command(hide = true, name = IN_POD)]
     InPod,
+    /// The first process of the guest of `--simulate`
+    #[command(hide = true, name = crate::simulation::IN_GUEST)]
+    InGuest,
     /// The process that passes requests to the program of an embedded store
     #[command(hide = true, name = embedded::HOST)]
     EmbeddedHost(HostArgs),

@@ -126,6 +126,7 @@ fn execute(command: Command) -> Result<u8, Failure> {
         Command::EmbeddedHost(args) => embedded::host(&args).map_err(Harness),
         Command::EmbeddedRelay { address } => embedded::relay(address).map(success).map_err(Harness),
         Command::InPod => in_pod().map(success).map_err(Input),
+        Command::InGuest => crate::simulation::init::serve().map(success).map_err(Input),
         Command::JobPod { words } => {
             let line = ["workloads", "job-pod"]
                 .map(OsString::from)

@@ -18,6 +18,7 @@ use super::provisioner::{Provisioned, Provisioner, StartPlan};
 use super::roles::Roles;
 use super::shell::{self, Script};
 use super::{Cluster, Member};
+use crate::simulation::HINT;
 use crate::system::{Bindings, Deployment, SystemSpec, Template};
 
 /// Enters the lab; see [`lab::enter`]. To be called before any thread is started.
@@ -25,7 +26,7 @@ use crate::system::{Bindings, Deployment, SystemSpec, Template};
 /// # Errors
 /// If this machine does not support the lab. The message says how to enable it.
 pub fn enter() -> Result<Seat> {
-    lab::enter().context("cannot set up the lab (run `nemesis doctor` for details)")
+    lab::enter().with_context(|| format!("cannot set up the lab (run `nemesis doctor` for details; {HINT})"))
 }
 
 /// Starts local processes, as `[node]` says.
@@ -99,6 +100,10 @@ impl Provisioner for LabProvisioner {
 }
 
 impl Provisioned for Lab {
+    fn lab(&self) -> Option<Lab> {
+        Some(self.clone())
+    }
+
     fn is_dead(&self, node: &NodeId) -> Result<bool> {
         Ok(matches!(self.state(node)?, NodeState::Dead { .. }))
     }
@@ -127,6 +132,10 @@ pub(crate) struct LabSpec<'a> {
 }
 
 impl Cluster {
+    pub(crate) fn lab(&self) -> Option<Lab> {
+        self.deployment.lab()
+    }
+
     /// Starts a cluster in the lab; returns when its processes run, not when they are ready.
     ///
     /// # Errors
@@ -157,7 +166,10 @@ impl Cluster {
             fake_clocks: wants(&[Ability::Clock]),
             ..LabOptions::default()
         };
-        let lab = Lab::start_with(seat, &options, specs)?;
+        let lab = Lab::start_with(seat, &options, specs).map_err(|error| match error {
+            lab::LabError::Unsupported(_) => anyhow::anyhow!("{error} ({HINT})"),
+            error => error.into(),
+        })?;
         let mut places: Vec<usize> = (0..plan.start.nodes).collect();
         places.sort_by_key(|place| !deployment.serves_clients(*place));
         let members = places.into_iter().map(|place| {

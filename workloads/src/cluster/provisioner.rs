@@ -89,6 +89,11 @@ pub(super) trait Provisioned: Send + Sync {
         None
     }
 
+    /// The lab that the nodes run in.
+    fn lab(&self) -> Option<nemesis::lab::Lab> {
+        None
+    }
+
     /// Offers a client to a deployment that can observe its nodes only through requests.
     fn observe_with(&self, _system: &System, _client: &Client) {}
 }

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::{Settings, joined};
 use crate::generator::{Arrivals, KeyChoice, Pace};
-
+use crate::simulation::Simulation;
 use crate::system::quoted;
 
 /// The default of `--check-limit`; must match the command line's.
@@ -157,6 +157,7 @@ impl Settings {
             ),
         ];
         let values = values.into_iter().chain(self.placement.values());
+        let values = values.chain(self.simulation.iter().flat_map(Simulation::flags));
         values.filter_map(|(name, value)| Some((name, value?)))
     }
 
@@ -228,6 +229,9 @@ impl Settings {
         }
         if self.placement.pods.yes {
             words.push("--yes".to_owned());
+        }
+        if self.simulation.is_some() {
+            words.push("--simulate".to_owned());
         }
         if self.discard_data {
             words.push("--discard-data".to_owned());

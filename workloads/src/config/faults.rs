@@ -232,6 +232,8 @@ fn no_power_failure(system: &SystemSpec, cluster: ClusterKind) -> Option<String>
         "`durability` allows it to lose acknowledged writes; `workloads crash` checks that promise"
     } else if !system.uses_disk() {
         "[node] does not use {data}, so no data is on the simulated disk"
+    } else if system.defaults.is_simulated {
+        return None;
     } else {
         let fuse = File::options().read(true).write(true).open(FUSE);
         return fuse.err().map(|error| format!("{FUSE}: {error}"));

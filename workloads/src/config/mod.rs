@@ -23,6 +23,7 @@ use crate::cluster::kubernetes::Link;
 use crate::cluster::{ClusterSpec, DOCKER_NODES, Provisioner};
 use crate::finding::KnownBug;
 use crate::generator::{Arrivals, KeyChoice, Pace};
+use crate::simulation::{self, Simulation};
 use crate::system::{CONSISTENCY_MODEL, DurationRange, SystemSpec, is_write};
 use crate::workload::{
     DEFAULT, Load, LoadOptions, OwnWorkload, Phase, Reserved, Timing, Weighed, Workload, reserve, weigh,
@@ -86,6 +87,8 @@ pub(crate) struct Settings {
     pub(crate) nodes: usize,
     /// The flags of `--on kubernetes`, if a campaign was given them.
     pub(crate) jobs: Option<JobOptions>,
+    /// Set if the run takes place in a guest.
+    pub(crate) simulation: Option<Simulation>,
 
     /// The usual length of the load.
     pub(crate) time_limit: Duration,
@@ -134,6 +137,19 @@ impl Settings {
         if options.jobs.is_some() {
             require_lab(args.cluster)?;
         }
+        if options.simulate {
+            if args.cluster != ClusterKind::Lab
+                || options.placement.is_own()
+                || args.net == nemesis::lab::Net::Iptables
+            {
+                bail!(
+                    "--simulate runs local processes on the lab's switch: remove --cluster, --endpoints and --net"
+                );
+            }
+            system.require_file("--simulate")?;
+            simulation::kernel()?;
+        }
+        system.defaults.is_simulated = options.simulate;
         system.defaults.spare.clone_from(&options.spare);
         if let Some(model) = &options.consistency {
             system.params.insert(CONSISTENCY_MODEL.to_owned(), model.clone());
@@ -267,6 +283,7 @@ impl Settings {
             extend_to: options.extend_to,
             check_gap: options.check_gap,
             discard_data: options.discard_data,
+            simulation: options.simulation(),
             system_name: args.system.clone(),
             system,
             workload: args.workload,
@@ -337,6 +354,11 @@ impl Settings {
         } else {
             self.time_limit
         }
+    }
+
+    /// The same in real time. A simulated run has its own limits, so this is generous.
+    pub(crate) fn longest_real_load(&self) -> Duration {
+        self.longest_load() * if self.simulation.is_some() { 100 } else { 1 }
     }
 
     /// The longest that a fault waits for a failover.

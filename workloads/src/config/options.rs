@@ -9,7 +9,10 @@ use super::args::{CHECKING, FAULTS, duration};
 use super::jobs::JobOptions;
 use super::placement::Placement;
 use crate::finding::KnownBug;
+use crate::simulation::{Branch, Simulation};
 use crate::system::DurationRange;
+
+const SIMULATION: &str = "Simulation";
 
 /// Further flags of `run`, `soak` and `matrix`.
 #[derive(Debug, Clone, Default, PartialEq, Args)]
@@ -44,6 +47,20 @@ pub struct RunOptions {
     /// Delete the nodes' data directories after a valid run; their logs are kept
     #[arg(long, help_heading = CHECKING)]
     pub discard_data: bool,
+    /// Run in a guest kernel with simulated time, so that the seed repeats the run exactly. Needs no privileges
+    #[arg(long, help_heading = SIMULATION)]
+    pub(crate) simulate: bool,
+    /// Vary the guest's timing and randomness, but not the operations and the faults. Default: 0
+    #[arg(long, requires = "simulate", value_name = "N", help_heading = SIMULATION)]
+    pub(crate) timing_seed: Option<u64>,
+    /// The guest's memory, which also holds the nodes' data. Default: 3072
+    #[arg(long, requires = "simulate", value_parser = clap::value_parser!(u32).range(64..=1 << 18), value_name = "MB", help_heading = SIMULATION)]
+    pub(crate) guest_memory: Option<u32>,
+    /// Real time after which a guest without progress counts as hung. Default: 2m
+    #[arg(long, requires = "simulate", value_parser = duration, value_name = "TIME", help_heading = SIMULATION)]
+    pub(crate) guest_timeout: Option<Duration>,
+    #[arg(long, requires = "simulate", hide = true)]
+    pub(crate) branch: Option<Branch>,
     /// The user's own cluster, if the run uses one.
     #[command(flatten)]
     pub placement: Placement,
@@ -56,4 +73,17 @@ pub struct RunOptions {
     /// The flags of `--on kubernetes`, if a campaign was given them.
     #[arg(skip)]
     pub(crate) jobs: Option<JobOptions>,
+}
+
+impl RunOptions {
+    pub(super) fn simulation(&self) -> Option<Simulation> {
+        let default = Simulation::default();
+        self.simulate.then(|| Simulation {
+            timing_seed: self.timing_seed.unwrap_or(default.timing_seed),
+            memory_mb: self.guest_memory.unwrap_or(default.memory_mb),
+            timeout: self.guest_timeout.unwrap_or(default.timeout),
+            branch: self.branch,
+            stop: None,
+        })
+    }
 }

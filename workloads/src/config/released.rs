@@ -142,22 +142,23 @@ impl Settings {
     fn assemble(mut system: SystemSpec, config: &RunConfig, options: &RunOptions) -> Self {
         system.defaults.spare.clone_from(&options.spare);
         with_shared_fields!(config => Self {
-            left_out: config.left_out.iter().cloned().map(LeftOut::Note).collect(),
-            families: converted(&config.families),
-            plan: config.plan.as_ref().map(|(path, plan)| (path.clone(), plan.into())),
-            consistency: options.consistency.clone().or(system.defaults.consistency.clone()),
-            fault_duration: options.fault_duration.or(system.defaults.fault_duration),
-            recovery: options.recovery.or(system.defaults.recovery),
-            known_bug: options.known_bug.clone(),
-            placement: options.placement.clone(),
-            jobs: options.jobs.clone(),
-            open_ended: options.open_ended,
-            extend_to: options.extend_to,
-            check_gap: options.check_gap,
-            discard_data: options.discard_data,
-            own: None,
-            system,
-        })
+                    left_out: config.left_out.iter().cloned().map(LeftOut::Note).collect(),
+                    families: converted(&config.families),
+                    plan: config.plan.as_ref().map(|(path, plan)| (path.clone(), plan.into())),
+                    consistency: options.consistency.clone().or(system.defaults.consistency.clone()),
+                    fault_duration: options.fault_duration.or(system.defaults.fault_duration),
+                    recovery: options.recovery.or(system.defaults.recovery),
+                    known_bug: options.known_bug.clone(),
+                    placement: options.placement.clone(),
+                    jobs: options.jobs.clone(),
+                    open_ended: options.open_ended,
+                    extend_to: options.extend_to,
+                    check_gap: options.check_gap,
+                    discard_data: options.discard_data,
+        simulation: options.simulation(),
+                    own: None,
+                    system,
+                })
     }
 }
 

@@ -35,6 +35,8 @@ pub(crate) struct SystemFiles {
     pub(crate) files: BTreeSet<PathBuf>,
     /// The words that name a file or folder otherwise than from `here`, and its absolute path.
     pub(crate) unportable: BTreeMap<String, PathBuf>,
+    /// Every word that may name a file or a program.
+    pub(crate) words: BTreeSet<String>,
     /// The variables that `password_env` names.
     pub(crate) env: BTreeMap<String, String>,
 }
@@ -59,6 +61,7 @@ impl SystemFiles {
             // A whole string may be a path with spaces.
             for word in filled.split(is_separator).chain([filled.as_str()]) {
                 found.add_named(word)?;
+                found.words.insert(word.to_owned());
             }
         }
         Ok(found)

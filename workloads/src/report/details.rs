@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::ReportInput;
 use super::log_digest::LogDigest;
+use super::onset::OnsetDetails;
 use crate::analysis::{Conduct, Diagnosis, diagnose};
 
 #[derive(Debug, Default)]
@@ -12,6 +13,7 @@ pub(crate) struct Details {
     /// The log digests, by node name.
     pub(crate) logs: BTreeMap<String, LogDigest>,
     pub(crate) follow_up: FollowUp,
+    pub(crate) onset: Option<OnsetDetails>,
 }
 
 /// What is known of a run's main finding from outside the run, and what to do about it.

@@ -110,8 +110,10 @@ struct Notable {
 }
 
 /// The times of a node's events, on the run's clock.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Moments {
+    /// The zone of the log's local times, if it is not this machine's.
+    pub(crate) zone: Option<TimeZone>,
     /// The wall-clock time at which the run's clock starts.
     pub(crate) zero: Option<Timestamp>,
     /// When it was last restarted or reconnected before the failure.
@@ -152,7 +154,7 @@ impl LogDigest {
     }
 
     pub(crate) fn read(log: impl Read + Seek, moments: Moments) -> io::Result<Self> {
-        let zone = TimeZone::system();
+        let zone = moments.zone.clone().unwrap_or_else(TimeZone::system);
         let rejoined = moments.rejoined.map(|at| at.0 as i64);
         let mut digest = Self::default();
         let (mut notable, mut around) = (VecDeque::<Notable>::new(), VecDeque::new());
@@ -306,6 +308,7 @@ mod tests {
     /// The digest of a log whose node rejoined at second 10 and crashed at second 12. `@NN` stands for a stamp.
     fn digest(log: &str) -> LogDigest {
         let moments = Moments {
+            zone: None,
             zero: "2026-11-20T22:40:00Z".parse().ok(),
             rejoined: Some(Nanos(10 * SECOND)),
             crashed: Some(Nanos(12 * SECOND)),

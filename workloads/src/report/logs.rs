@@ -43,15 +43,23 @@ impl LogExcerpt {
     /// # Errors
     /// When the log cannot be read.
     pub fn read(log: impl Read + Seek, window: Option<(Timestamp, Timestamp)>) -> io::Result<Self> {
+        Self::read_in(log, window, &TimeZone::system())
+    }
+
+    /// Like [`Self::read`], for a log whose local time is that of `zone`.
+    pub(crate) fn read_in(
+        log: impl Read + Seek,
+        window: Option<(Timestamp, Timestamp)>,
+        zone: &TimeZone,
+    ) -> io::Result<Self> {
         let mut excerpt = Self::default();
         let mut tail: VecDeque<String> = VecDeque::with_capacity(KEPT + 1);
         let mut around: VecDeque<String> = VecDeque::new();
         let mut inside = false;
-        let zone = TimeZone::system();
         for line in lines(log)? {
             let line = line?;
             if let Some((from, to)) = window {
-                if let Some(stamp) = stamp_in(&line, &zone) {
+                if let Some(stamp) = stamp_in(&line, zone) {
                     inside = from <= stamp && stamp <= to;
                 }
                 if inside {

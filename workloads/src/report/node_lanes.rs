@@ -123,9 +123,16 @@ pub(super) fn node_lanes(
         visible(marks.collect()).take(MOST_ERRORS).collect::<Vec<_>>()
     };
 
+    let onset = details.onset.iter().map(|onset| Mark {
+        class: "error".to_owned(),
+        from: Nanos(onset.interval.from_ns),
+        to: Nanos(onset.interval.to_ns),
+        label: "goes wrong here".to_owned(),
+        title: onset.interval.to_string(),
+    });
     let mut lanes = vec![NodeLane {
         name: "cluster".to_owned(),
-        marks: faults(None),
+        marks: onset.chain(faults(None)).collect(),
     }];
     lanes.extend(input.run.nodes.iter().map(|node| {
         let name = &*node.name;

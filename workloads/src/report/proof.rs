@@ -9,6 +9,7 @@ use super::counterexample::{Look, ProofOperation, counterexample, reach};
 use super::details::Details;
 use super::escape::{Escaped, shortened};
 use super::node_lanes::node_lanes;
+use super::onset::OnsetDetails;
 use super::scale::{duration, seconds};
 use super::{ReportInput, count, lanes};
 
@@ -23,6 +24,9 @@ pub(super) fn section(input: &ReportInput<'_>, details: &Details, operations: &[
     };
     if let Some(fault) = diagnosis.and_then(|diagnosis| diagnosis.fault.as_ref()) {
         from = from.min(Nanos(fault.from_ns.saturating_sub(BEFORE_FAULT_NS)));
+    }
+    if let Some(onset) = &details.onset {
+        from = from.min(Nanos(onset.interval.from_ns));
     }
     let nodes = node_lanes(input, details, (from, to));
     if operations.is_empty() && nodes.is_empty() {
@@ -67,6 +71,7 @@ pub(super) fn section(input: &ReportInput<'_>, details: &Details, operations: &[
         let _ = write!(html, "<li>{entry}</li>");
     }
     html.push_str("</ul>\n");
+    html.extend(details.onset.iter().map(OnsetDetails::html));
     if let Some(found) = found {
         let _ = writeln!(
             html,

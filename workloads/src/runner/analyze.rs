@@ -30,8 +30,10 @@ use crate::record::folder::write_whole;
 use crate::record::results::{Validity, Violation};
 use crate::record::{program_copy, results};
 use crate::report::{
-    self, Brief, Details, FaultSpan, LogExcerpt, NodeReport, NodeState, ReportInput, RunInfo, RunOutcome,
+    self, Brief, Details, FaultSpan, LogExcerpt, NodeReport, NodeState, OnsetDetails, ReportInput, RunInfo,
+    RunOutcome,
 };
+use crate::simulation;
 use crate::system::ProgramCommand;
 
 /// How long the check may continue after a signal.
@@ -173,7 +175,7 @@ fn assess(
         ..CheckOptions::default()
     };
     let (analysis, interrupted) = checked(history, options(check_limit), program, signals)?;
-    let (metadata, unread) = RunMetadata::of(history.header());
+    let (mut metadata, unread) = RunMetadata::of(history.header());
     let conduct = Conduct::of(history);
     let coverage = Coverage::of(history);
     let failed_at = violation(&analysis).map(|(_, at)| at);
@@ -183,8 +185,7 @@ fn assess(
     if is_suspicious {
         details.logs = node_logs::digests(dir, history, &conduct, failed_at);
     }
-    let last_log_line =
-        |node: &str| details.crash_quote(node, &excerpt(&dir.join(node).join("node.log"), None).tail);
+    let last_log_line = |node: &str| details.crash_quote(node, &excerpt(dir, node, None).tail);
     let (incidents, unrecovered) = incidents(history, &conduct, &coverage, last_log_line);
     let mut anomalies: Vec<Finding> = incidents.into_iter().map(|incident| incident.finding).collect();
 
@@ -254,7 +255,20 @@ fn assess(
         doubts.extend(unchecked);
         follow_up::add_experiments(dir, &mut findings, diagnosis);
     }
+    let simulation = simulation::Record::read(dir)?;
+    doubts.splice(..0, simulation.as_ref().and_then(|it| it.failure.clone()));
     details.follow_up = follow_up::of(dir, &findings, known, &doubts);
+    if let Some(simulation) = simulation {
+        details
+            .follow_up
+            .notes
+            .push(simulation.note(!findings.is_empty()));
+        details.onset = simulation
+            .onset
+            .map(|it| OnsetDetails::read(it, dir, history.header()));
+        metadata.again = simulation.again;
+        metadata.notes.extend(simulation.notes);
+    }
     Ok(Assessment {
         findings,
         details,
@@ -481,7 +495,7 @@ fn run_info(dir: &Path, history: &History, assessment: &Assessment) -> RunInfo {
         name: name.clone(),
         address: metadata.addresses.get(place).cloned().unwrap_or_default(),
         log_path: format!("{name}/node.log"),
-        log: excerpt(&dir.join(name).join("node.log"), window),
+        log: excerpt(dir, name, window),
     });
     let faults = conduct.faults.iter().map(|fault| FaultSpan {
         kind: fault.kind.clone(),
@@ -578,8 +592,9 @@ fn violation(analysis: &Analysis) -> Option<(Nanos, Nanos)> {
 }
 
 /// The relevant part of a log. A missing log gives an empty excerpt.
-fn excerpt(path: &Path, window: Option<(jiff::Timestamp, jiff::Timestamp)>) -> LogExcerpt {
-    match File::open(path).and_then(|file| LogExcerpt::read(file, window)) {
+fn excerpt(dir: &Path, node: &str, window: Option<(jiff::Timestamp, jiff::Timestamp)>) -> LogExcerpt {
+    let path = dir.join(node).join("node.log");
+    match File::open(&path).and_then(|file| LogExcerpt::read_in(file, window, &simulation::log_zone(dir))) {
         Ok(excerpt) => excerpt,
         Err(error) if error.kind() == ErrorKind::NotFound => LogExcerpt::default(),
         Err(error) => LogExcerpt {

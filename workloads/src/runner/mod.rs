@@ -18,6 +18,7 @@ mod faults;
 mod file_limit;
 mod follow_up;
 mod held_fsync;
+mod inspector;
 mod json;
 mod leader_probe;
 mod log_tail;
@@ -34,6 +35,7 @@ mod rereads;
 mod scheduling;
 mod sides;
 pub(crate) mod signals;
+mod simulated;
 mod suspicion;
 mod takeover;
 mod timer;
@@ -50,6 +52,7 @@ use tokio::sync::watch;
 
 pub(crate) use analyze::analyze_with;
 pub use analyze::{analyze, last_line};
+pub(crate) use simulated::run_to_stop;
 
 use crate::analysis::consistency::{self, Consistency};
 use crate::analysis::{
@@ -64,6 +67,7 @@ use crate::generator::{FinalReads, Invocation};
 use crate::record::folder::{RunDir, write_whole};
 use crate::record::recorder::Recorder;
 use crate::record::{notation, program_copy};
+use crate::simulation::guest;
 use crate::system::{Clients, Revisions, System};
 use crate::workload::{BROKER, Drain, Load};
 use analyze::{RunMetadata, conclude, report_is_in};
@@ -71,6 +75,7 @@ use assertions::Assertions;
 use driver::Driver;
 use events::Events;
 use faults::Watch;
+use inspector::Inspector;
 use named::NamedFaults;
 use observer::Observer;
 use pacing::{Pacing, Topology};
@@ -126,33 +131,16 @@ pub(crate) fn execute(config: &Settings) -> Result<u8> {
     if config.placement.pods.selector.is_some() && Link::get().is_none() {
         return pods::run(config);
     }
+    if let Some(options) = &config.simulation {
+        return simulated::run(config, options);
+    }
     let owner = std::process::id();
     file_limit::make_room(config.concurrency)?;
     let mut provisioner = config.provisioner()?;
     let named = config.named_faults()?;
     provisioner.enter()?;
     file_limit::reserve(config.concurrency)?;
-    let dir = RunDir::create(&config.store, &config.test_name(), jiff::Timestamp::now())?;
-    write_whole(&dir.join("test.toml"), config.to_toml().as_bytes())?;
-    let program = config.own.as_ref().map(|own| &own.command);
-    program
-        .map(|command| program_copy::keep(command, dir.path()))
-        .transpose()?;
-    nemesis::say!(
-        "{}: seed {}, {}",
-        config.test_name(),
-        config.seed,
-        dir.path().display()
-    );
-    config.left_out.iter().for_each(|note| nemesis::say!("  {note}"));
-    let longest = config.longest_load();
-    if longest > config.time_limit {
-        nemesis::say!(
-            "  no --time-limit: the load lasts {}, or up to {} if a slow system needs that long for all faults",
-            nemesis::Span(config.time_limit),
-            nemesis::Span(longest)
-        );
-    }
+    let dir = create_folder(config)?;
     let runtime = runtime()?;
     let launched = Instant::now();
     let plan = StartPlan {
@@ -187,12 +175,13 @@ pub(crate) fn execute(config: &Settings) -> Result<u8> {
         outcome
     });
     let latest = dir.finish();
-    if Link::get().is_some() {
-        // This process runs in a pod. The process that launched it checks the history.
+    if Link::get().is_some() || guest::is_inside() {
+        // This process runs in a pod or a guest. The process that launched it checks the history.
         runtime.shutdown_background();
         return outcome.map(|()| 0);
     }
     outcome.with_context(|| format!("no verdict; the run's files are in {}", dir.path().display()))?;
+    let program = config.own.as_ref().map(|own| &own.command);
     let code = conclude(dir.path(), config.check_limit, program, Some(&signals))?;
     // On a full disk the links cannot be updated, but the verdict must still be reported.
     let folder = latest.unwrap_or_else(|error| {
@@ -207,6 +196,35 @@ pub(crate) fn execute(config: &Settings) -> Result<u8> {
     // Do not wait for interrupted tasks; they end with the process.
     runtime.shutdown_background();
     Ok(code)
+}
+
+/// Creates the folder of a run, with its settings, and announces the run.
+fn create_folder(config: &Settings) -> Result<RunDir> {
+    let dir = RunDir::create(&config.store, &config.test_name(), jiff::Timestamp::now())?;
+    if guest::is_inside() {
+        return Ok(dir);
+    }
+    write_whole(&dir.join("test.toml"), config.to_toml().as_bytes())?;
+    let program = config.own.as_ref().map(|own| &own.command);
+    program
+        .map(|command| program_copy::keep(command, dir.path()))
+        .transpose()?;
+    nemesis::say!(
+        "{}: seed {}, {}",
+        config.test_name(),
+        config.seed,
+        dir.path().display()
+    );
+    config.left_out.iter().for_each(|note| nemesis::say!("  {note}"));
+    let longest = config.longest_load();
+    if longest > config.time_limit {
+        nemesis::say!(
+            "  no --time-limit: the load lasts {}, or up to {} if a slow system needs that long for all faults",
+            nemesis::Span(config.time_limit),
+            nemesis::Span(longest)
+        );
+    }
+    Ok(dir)
 }
 
 /// The runtime for everything except the clients, which have their own threads (see `workers`).
@@ -331,6 +349,7 @@ impl Run<'_> {
         let startup = self.await_cluster(&client, signals).await?;
 
         let recording = self.start_recording(live)?;
+        let inspector = Inspector::start(self.cluster, &recording.recorder, self.dir.path());
         let mut workers = self.workers(&client, &recording, signals);
         let leader_watch = self.watch_leaders(&client, &recording);
         let pulse = Pulse::start(&recording.recorder, live, &workers.tally, recording.stop.clone())?;
@@ -361,6 +380,7 @@ impl Run<'_> {
         leader_watch.iter().for_each(tokio::task::JoinHandle::abort);
         recording.record_end(over, signals);
         drop(pulse);
+        inspector.iter().try_for_each(Inspector::save_disk_calls)?;
         recording.close(violated)
     }
 
@@ -388,7 +408,7 @@ impl Run<'_> {
             }
         };
         for member in &self.cluster.members {
-            if let Some(host) = member.host {
+            if let Some(host) = member.host.filter(|_| !guest::is_inside()) {
                 nemesis::say!("  {} {}://{host}", member.id, system.driver.scheme());
             }
         }

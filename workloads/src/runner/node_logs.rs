@@ -29,6 +29,7 @@ pub(super) fn digests(
                 _ => None,
             });
         let moments = Moments {
+            zone: Some(crate::simulation::log_zone(dir)),
             zero: header.started.as_ref().and_then(|started| started.parse().ok()),
             rejoined: timeline.last_rejoin(name, crashed.or(failed_at).unwrap_or(Nanos(u64::MAX))),
             crashed,

@@ -61,7 +61,7 @@ pub(super) fn run(config: &Settings) -> Result<u8> {
     Ok(code)
 }
 
-fn catch_signals() -> Result<&'static AtomicBool> {
+pub(super) fn catch_signals() -> Result<&'static AtomicBool> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;

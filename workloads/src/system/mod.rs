@@ -66,7 +66,7 @@ pub(crate) use range::WEEK;
 pub use rules::{Answer, Outcome, OutcomeKind, Rule, StatusPattern};
 pub(crate) use rules::{Ruling, VERBATIM, classify};
 pub(crate) use shell::quoted;
-pub(crate) use shipped::{HELPER, client_files};
+pub(crate) use shipped::{HELPER, client_files, shipped_text};
 pub(crate) use spec::{CONSISTENCY_MODEL, Revisions, SystemSpec};
 use spec::{RawSystem, RawVariant};
 pub(crate) use stream::Change;

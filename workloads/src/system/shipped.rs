@@ -157,3 +157,8 @@ pub(super) fn unknown(name: &str) -> String {
         NAMES.join(", ")
     )
 }
+
+/// The file of a built-in system, by any name that `--system` takes.
+pub(crate) fn shipped_text(typed: &str) -> Option<&'static str> {
+    text(canonical(typed).split(':').next()?)
+}

@@ -31,6 +31,7 @@ mod released;
 mod results;
 mod serve;
 mod services;
+mod simulation;
 mod stores;
 mod system_schema;
 mod triggers;

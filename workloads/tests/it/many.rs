@@ -337,8 +337,19 @@ fn a_planted_bug_is_found_and_reduced_and_an_invalid_run_of_the_reduced_size_is_
     );
     assert!(reduced["failed"].as_u64() >= Some(1), "{reduced:#}");
     assert_ne!(reduced["to"], reduced["from"]);
-    let [kept] = &runs(&run.join("reduced"))[..] else {
-        panic!("exactly one run is kept: {reduced:#}");
+    let symptom = |run: &Path| {
+        let signature = json(&run.join("results.json"))["findings"][0]["signature"].clone();
+        signature
+            .as_str()
+            .expect("text")
+            .split(' ')
+            .next()
+            .map(str::to_owned)
+    };
+    let mut kept = runs(&run.join("reduced"));
+    kept.retain(|other| symptom(other) == symptom(&run));
+    let [kept] = &kept[..] else {
+        panic!("exactly one run with this symptom is kept: {reduced:#}");
     };
     let (code, text) = ran(dir.path(), &["analyze", kept.to_str().expect("text")]);
     assert_eq!(code, Some(1), "{text}");

@@ -1,12 +1,16 @@
-//! What Ordeal's own crates need from the lab's disks. Not a stable interface.
+//! What Ordeal's own crates need from the lab. Not a stable interface.
 
+use std::io;
+use std::process::{Command, Output};
 use std::sync::Arc;
+use std::time::Instant;
 
 pub use super::disk::CallKind;
 use super::disk::Disk;
 use super::{Lab, NodeExtras};
 use crate::disk::internal::AtomicWrite;
 use crate::fault::FilePattern;
+use crate::fault::node::NodeId;
 
 /// Sets the size of the blocks that a node's disk writes atomically.
 pub fn set_atomic_write(extras: &mut NodeExtras, unit: AtomicWrite) {
@@ -27,6 +31,36 @@ pub fn before_each_call(lab: &Lab, hook: Arc<dyn Fn(CallKind) + Send + Sync>) {
 /// Makes the changes in all memory maps appear as unsynced writes. It waits for the disks.
 pub fn observe_maps(lab: &Lab) {
     each_disk(lab, Disk::observe_maps);
+}
+
+/// Makes the simulated disks keep their latest calls.
+pub fn log_disk_calls(lab: &Lab) {
+    each_disk(lab, Disk::log_calls);
+}
+
+/// Those calls in words, for each node that has a simulated disk.
+pub fn logged_disk_calls(lab: &Lab) -> Vec<(NodeId, Vec<(Instant, String)>)> {
+    let calls = |node: &NodeId| {
+        Some((
+            node.clone(),
+            lab.machine(node).ok()?.with_disk(Disk::logged_calls)?,
+        ))
+    };
+    lab.nodes().iter().filter_map(calls).collect()
+}
+
+/// Runs a command in a node's network and folder. It gets the node's `ADDRESS`, and its `PID` unless it is down.
+pub fn run_in_node(lab: &Lab, node: &NodeId, command: &mut Command) -> io::Result<Output> {
+    let machine = lab.machine(node).map_err(io::Error::other)?;
+    command.current_dir(&machine.spec.dir);
+    command.envs(lab.address(node).map(|address| ("ADDRESS", address.to_string())));
+    command.envs(machine.pid().map(|pid| ("PID", pid.to_string())));
+    machine.namespace().inside(|| command.output())
+}
+
+/// Brings up the loopback device of this network namespace.
+pub fn loopback_up() -> io::Result<()> {
+    Ok(super::net::loopback_up()?)
 }
 
 fn each_disk(lab: &Lab, work: impl Fn(&Disk)) {

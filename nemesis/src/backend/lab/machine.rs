@@ -344,6 +344,13 @@ impl Machine {
         &self.namespace
     }
 
+    pub(crate) fn pid(&self) -> Option<Pid> {
+        match *self.process.lock() {
+            Process::Alive(pid) => Some(pid),
+            Process::Dead { .. } => None,
+        }
+    }
+
     /// The node's current state.
     pub(crate) fn state(&self) -> Result<NodeState, BackendError> {
         let process = self.process.lock();

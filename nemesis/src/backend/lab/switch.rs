@@ -173,6 +173,8 @@ impl Works {
             .map(|fd| PollFd::new(fd, PollFlags::POLLIN))
             .collect();
         let mut packet = vec![0u8; 65536];
+        // On one core, polling would only delay the sender of the next packet.
+        let polls = std::thread::available_parallelism().is_ok_and(|cores| cores.get() > 1);
         let mut awake_until = Instant::now();
         while !stop.load(Ordering::Acquire) {
             if board.version() != self.version {
@@ -181,7 +183,7 @@ impl Works {
             }
             let now = Instant::now();
             let due = self.deliver_late(now);
-            let timeout = if now < awake_until {
+            let timeout = if polls && now < awake_until {
                 Some(Duration::ZERO)
             } else {
                 due.map(|due| due.saturating_duration_since(now))

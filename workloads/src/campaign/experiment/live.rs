@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Result;
+use rand::RngExt;
 
 use super::{Outcome, Recipe};
 use crate::campaign::{Executor, Job, Ran, Results, Verdict, bound, fits, forget};
@@ -86,15 +87,13 @@ impl<'a> LiveRunner<'a> {
         if !fits(estimate, self.executor.deadline) {
             return Ok(None);
         }
-        let config = self.configure(&longer, &store.join("candidate.json"))?;
-        let job = Job {
-            label: label.to_owned(),
-            arguments: config.arguments(),
-            estimate,
-            timeout: bound(config.longest_load(), config.check_limit),
-            log: None,
-        };
-        let Some(mut ran) = self.executor.run(&job)? else {
+        let mut config = self.configure(&longer, &store.join("candidate.json"))?;
+        if let Some(simulation) = &mut config.simulation {
+            // With the same timing, every run of a recipe would be the same run.
+            simulation.timing_seed =
+                rand::make_rng::<rand::rngs::ChaCha12Rng>().random_range(1..1_000_000_000);
+        }
+        let Some(mut ran) = self.executor.run(&job(label, &config))? else {
             return Ok(None);
         };
         let outcome = outcome(&ran, self.bug);
@@ -110,7 +109,17 @@ impl<'a> LiveRunner<'a> {
     }
 }
 
-fn outcome(ran: &Ran, bug: &Signature) -> Outcome {
+pub(super) fn job(label: &str, config: &Settings) -> Job {
+    Job {
+        label: label.to_owned(),
+        arguments: config.arguments(),
+        estimate: config.time_limit + OVERHEAD,
+        timeout: bound(config.longest_real_load(), config.check_limit),
+        log: None,
+    }
+}
+
+pub(super) fn outcome(ran: &Ran, bug: &Signature) -> Outcome {
     let findings = ran.results.as_ref().map(Results::findings).unwrap_or_default();
     if let Some(same) = findings.iter().find(|finding| finding.fits(&bug.symptom())) {
         return Outcome::Failed(same.circumstances.lost_files.clone());

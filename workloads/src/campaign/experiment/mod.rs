@@ -5,6 +5,7 @@
 //!
 //! Invariant: only a valid run counts as a pass, and only a run with the finding's symptom as a failure.
 
+mod exact;
 mod live;
 mod rate;
 mod recipe;
@@ -13,6 +14,7 @@ mod subject;
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
+pub(super) use exact::Exact;
 pub(super) use live::LiveRunner;
 pub(super) use rate::Rate;
 pub(super) use recipe::{Change, Recipe};

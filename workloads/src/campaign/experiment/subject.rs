@@ -32,6 +32,8 @@ pub(crate) struct Subject {
     /// Its flags, with the plan and the system file that belong to the folder.
     pub(crate) args: RunArgs,
     pub(crate) options: RunOptions,
+    /// Its flags with the faults as they were given.
+    pub(super) recorded: (RunArgs, RunOptions),
 }
 
 impl Subject {
@@ -59,6 +61,7 @@ impl Subject {
             format!("{shown}: only an invalid run can be reduced or replayed, and this one is not invalid")
         })?;
         args.system = origin::system(&folder, &args.system);
+        let recorded = (args.clone(), options.clone());
         args.plan = Some(folder.join("plan.json"));
         options.open_ended = true;
         let executed = Recipe {
@@ -72,6 +75,7 @@ impl Subject {
             finding: finding.clone(),
             folder,
             executed,
+            recorded,
             args,
             options,
         })

@@ -39,7 +39,7 @@ struct CrashFinding {
 pub(super) fn arguments(args: &HuntArgs, typed: &Flags, config: &Settings) -> Option<Vec<String>> {
     let budget = (args.budget / SHARE).min(LIMITS.1);
     let is_narrowed = args.runs.is_some()
-        || ["nemesis", "workload"]
+        || ["nemesis", "workload", "simulate"]
             .iter()
             .any(|flag| typed.contains_key(*flag))
         || args

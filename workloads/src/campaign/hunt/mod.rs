@@ -417,12 +417,14 @@ impl Strategy for Session<'_> {
             let started = || past.iter().filter(|entry| !entry.is_broken());
             let is_untried =
                 started().next().is_some() && started().all(|it| it.experiment.nodes != experiment.nodes);
-            self.start_limit = is_untried.then(|| pace.startup * START_FACTOR + START_MARGIN);
+            // A guest's startup is measured in simulated time.
+            self.start_limit = (is_untried && config.simulation.is_none())
+                .then(|| pace.startup * START_FACTOR + START_MARGIN);
             let job = Job {
                 label: summary::label(past.len() + 1, &experiment),
                 arguments: config.arguments(),
                 estimate,
-                timeout: bound(config.longest_load(), config.check_limit),
+                timeout: bound(config.longest_real_load(), config.check_limit),
                 log: None,
             };
             return Ok(Some((job, (experiment, config))));

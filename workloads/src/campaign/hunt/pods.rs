@@ -119,7 +119,7 @@ impl Pods {
         let arguments = [&own, &self.flags[..]].concat();
         let config = &hunt.space.config;
         // The last run of the search, and that of the reduction, may each exceed their budget.
-        let margin = 2 * bound(config.longest_load(), config.check_limit);
+        let margin = 2 * bound(config.longest_real_load(), config.check_limit);
         let reductions = if hunt.args.keep_going {
             super::MOST_REDUCED
         } else {

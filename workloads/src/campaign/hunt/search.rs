@@ -365,6 +365,9 @@ impl<'a> Search<'a> {
         let (faults, mut pace) = (self.faults_for(choice, varied, random), self.pace(set.nodes));
         if self.space.pins.contains_key("rate") {
             rate = self.space.config.rate;
+        } else if self.space.config.simulation.is_some() {
+            // A guest serves any rate, and pays for it in real time.
+            rate = rate.min(self.space.config.rate.max(rate / 10.0));
         } else if scenario == Scenario::Crashes && set.nodes > 1 && pace.is_saturated_by(rate) {
             rate = pace.throughput * LOAD_DURING_CRASHES;
         }

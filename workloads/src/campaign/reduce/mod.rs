@@ -4,6 +4,7 @@
 //! its candidates, and `ledger.rs` claims only what the counts support.
 
 mod ledger;
+mod onset;
 mod released;
 mod search;
 #[cfg(test)]
@@ -27,6 +28,7 @@ use crate::config::{RunConfig, RunOptions, Settings, command_on, duration, is_in
 use crate::finding::{EXPLAINED, Finding};
 use crate::record::folder::write_whole;
 use crate::record::origin::{Consent, confirm_programs};
+use crate::simulation::Onset;
 use ledger::Ledger;
 use search::Search;
 
@@ -192,7 +194,13 @@ pub(crate) fn reduce_with(
     };
     let mut live = LiveRunner::new(executor, config, &subject.finding.signature);
     let mut journal = Journal::<Tried>::open(&out.join(JOURNAL), &system)?;
-    let (ledger, complete) = experiment(&subject, &mut live, &mut journal, args.tries.into())?;
+    let onset = onset::find(
+        &subject,
+        &live.executor,
+        args.tries.into(),
+        args.reduce_budget * 2 / 3,
+    )?;
+    let (ledger, complete) = experiment(&subject, onset, &mut live, &mut journal, args.tries.into())?;
     if attempts.interrupted() {
         return Ok(None);
     }
@@ -211,12 +219,15 @@ pub(crate) fn reduce_with(
         plan,
     };
     write_whole(&out.join(RESULT), &serde_json::to_vec_pretty(&reduced)?)?;
-    if rate.failed > 0 {
-        let finding = ledger.explain(subject.finding.clone());
+    if rate.failed > 0 || onset.is_some() {
+        let mut finding = ledger.explain(subject.finding.clone());
+        finding.evidence.extend(onset.map(|onset| onset.to_string()));
         write_whole(&folder.join(EXPLAINED), &serde_json::to_vec_pretty(&finding)?)?;
         let recipe = ledger.to_replay().clone();
         let rates = [(system, ledger.rate(&recipe))].into();
         Baseline { recipe, rates }.write(folder)?;
+    }
+    if rate.failed > 0 || config.simulation.is_some() {
         update_reports(&subject.folder, config);
     }
     Ok(Some(reduced))
@@ -225,11 +236,15 @@ pub(crate) fn reduce_with(
 /// Continues the search from the journal. Also returns whether it is complete.
 fn experiment(
     subject: &Subject,
+    onset: Option<Onset>,
     live: &mut LiveRunner<'_>,
     journal: &mut Journal<Tried>,
     tries: usize,
 ) -> Result<(Ledger, bool)> {
-    let (original, system) = (subject.recipe(), &live.config.system);
+    // The branches at the end of the onset have failed without the later faults.
+    let last_start = onset.map_or(Duration::MAX, |onset| Duration::from_nanos(onset.to_ns));
+    let original = subject.recipe().keeping(|_, step| step.at.0 <= last_start);
+    let system = &live.config.system;
     let mut ledger = Ledger::new(original.clone());
     // Whatever left a run without a verdict may have been fixed since.
     let earlier = journal
@@ -289,7 +304,7 @@ fn keep_examples<'a>(runs: &'a [Tried], best: &Recipe, store: &Path) -> Option<&
 }
 
 /// Adds the evidence to the run's reports. It is stored already, so a failure here is only reported.
-fn update_reports(folder: &Path, config: &Settings) {
+pub(super) fn update_reports(folder: &Path, config: &Settings) {
     let analyze = |program| {
         let mut command = Command::new(program);
         command

@@ -76,14 +76,19 @@ pub(super) fn decide(
     if now.failed == 0 {
         return Ok((Decision::Undecided(before.passes_needed(risk)), before));
     }
-    // Once the system has been fixed in place, it is too late to measure the rate.
+    measure(baseline, target)?;
+    Ok((Decision::Back, before))
+}
+
+/// Measures the rate on a system that has the bug. Once that has been fixed in place, it is too late.
+pub(super) fn measure(baseline: &mut Baseline, target: &mut Side<'_>) -> Result<()> {
     while baseline.rate().failed < FAILURES
-        && baseline.rate().runs < MOST_MEASURED
+        && baseline.rate().runs.max(target.outcomes.len()) < MOST_MEASURED
         && let Some(run) = target.run(baseline)?
     {
         baseline.add(&target.fingerprint, run);
     }
-    Ok((Decision::Back, before))
+    Ok(())
 }
 
 #[cfg(test)]

@@ -2,24 +2,28 @@
 
 mod crash;
 mod decide;
+mod simulated;
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::Args;
 
 use super::bugs::crash_findings;
-use super::experiment::{Baseline, LiveRunner, Outcome, Rate, Recipe, Subject, findings_of, fingerprint};
+use super::experiment::{
+    Baseline, Exact, LiveRunner, Outcome, Rate, Recipe, Subject, findings_of, fingerprint,
+};
 use super::{Attempts, Executor};
 use crate::config::{Settings, duration, latest};
 use crate::finding::{KnownBug, principal};
 use crate::record::folder::results_below;
 use crate::record::origin::{self, Consent};
+use crate::simulation::Stop;
 use crash::CrashReplay;
-use decide::{Decision, Side, decide};
+use decide::{Decision, Side, decide, measure};
 
 /// Flags of `replay`.
 #[derive(Debug, Args)]
@@ -45,6 +49,18 @@ pub(crate) struct ReplayArgs {
     /// Run the programs of a bundle or another folder from elsewhere. Use this only for folders that you trust
     #[arg(long)]
     run_program: bool,
+    /// Try a normal finding's plan in simulated runs, until one shows the same bug
+    #[arg(long, conflicts_with_all = ["original", "bisect"], help_heading = "Simulation")]
+    simulate: bool,
+    /// Stop a simulated finding at this time of its run, and copy out the nodes' data and logs
+    #[arg(long, conflicts_with_all = ["simulate", "original", "bisect"], value_parser = duration, value_name = "TIME", help_heading = "Simulation")]
+    at: Option<Duration>,
+    /// Then run this shell command in each node's network and folder, with $ADDRESS and $PID set
+    #[arg(long, requires = "at", value_name = "COMMAND", help_heading = "Simulation")]
+    exec: Option<String>,
+    /// Run it only in this node
+    #[arg(long, requires = "exec", value_name = "NODE", help_heading = "Simulation")]
+    node: Option<String>,
 }
 
 /// A finding that is ready to be replayed.
@@ -57,10 +73,26 @@ impl Replay {
     pub(crate) fn open(args: &ReplayArgs) -> Result<Self> {
         let folder = first_finding(&args.folder).unwrap_or_else(|| args.folder.clone());
         if let Some(crash) = CrashReplay::open(&folder, args)? {
+            ensure!(
+                !args.simulate && args.at.is_none(),
+                "a finding of `crash` is a saved disk, not a run: remove --simulate and --at"
+            );
             return Ok(Self::Crash(crash));
         }
         let mut subject = Subject::open(&folder)?;
         origin::confirm_programs(&folder, &subject.args.system, Consent::Flag(args.run_program))?;
+        ensure!(
+            args.at.is_none() || subject.options.simulate,
+            "--at requires a simulated finding; `workloads replay --simulate` makes one of this finding"
+        );
+        let nodes = subject.executed.nodes;
+        if let Some(node) = &args.node {
+            ensure!(
+                (1..=nodes).any(|n| nemesis::NodeId::numbered(n).as_str() == node),
+                "--node {node}: the run's nodes are n1 to n{nodes}"
+            );
+        }
+        subject.options.simulate |= args.simulate;
         subject.options.known_bug.extend(args.known_bug.iter().cloned());
         let settings = |system: &Option<String>| {
             let mut run = subject.args.clone();
@@ -130,20 +162,50 @@ pub(crate) struct RunReplay {
 impl RunReplay {
     fn run(mut self, args: &ReplayArgs) -> Result<u8> {
         let (folder, bug) = (&self.subject.folder, &self.subject.finding.signature);
-        let (attempts, store) = (Attempts::new()?, new_store(folder)?);
-        let deadline = Instant::now().checked_add(args.budget);
-        let runner = |config| {
-            LiveRunner::new(
-                Executor {
-                    attempts: &attempts,
-                    store: &store,
-                    deadline,
-                },
-                config,
-                bug,
-            )
+        let store = new_store(folder)?;
+        let exact = Exact::open(&self.subject, args.system.as_deref(), &store)?;
+        if let Some(at) = args.at {
+            let stop = Stop {
+                at,
+                command: args.exec.clone(),
+                path: std::env::var("PATH").unwrap_or_default(),
+                node: args.node.clone(),
+            };
+            return simulated::look_inside(&exact.context("the run has no simulation.json")?, stop, &store);
+        }
+        let attempts = Attempts::new()?;
+        let executor = Executor {
+            attempts: &attempts,
+            store: &store,
+            deadline: Instant::now().checked_add(args.budget),
         };
+        let runner = |config| LiveRunner::new(executor, config, bug);
         let mut target = side("run", runner(&self.target))?;
+        nemesis::say!("replaying `{bug}`");
+        if args.simulate {
+            return simulated::bring_in(runner(&self.target), &self.baseline.recipe);
+        }
+        if let Some((outcome, matches)) = exact.map(|mut it| it.repeat(&executor)).transpose()?.flatten() {
+            if matches {
+                super::reduce::update_reports(folder, &self.target);
+            }
+            if matches!(outcome, Outcome::Failed(_)) {
+                if self.baseline.rate().failed == 0 {
+                    nemesis::say!(
+                        "measuring its rate with other timing, to judge a fix by (Ctrl-C skips this)"
+                    );
+                    measure(&mut self.baseline, &mut target)?;
+                    self.baseline.write(folder)?;
+                }
+                let (code, sentence) = conclusion(Decision::Back, &target);
+                nemesis::say!("\n{sentence}");
+                return Ok(code);
+            }
+            nemesis::say!("one seed proves no fix, so counting runs");
+            target
+                .outcomes
+                .extend(matches!(outcome, Outcome::AnotherBug(_)).then_some(outcome));
+        }
         let original = self
             .original
             .as_ref()
@@ -153,7 +215,7 @@ impl RunReplay {
             side.inspect_err(|why| nemesis::say!("cannot run the original: {why:#}"))
                 .ok()
         });
-        nemesis::say!("replaying `{bug}`\n  with {}", self.baseline.recipe);
+        nemesis::say!("  with {}", self.baseline.recipe);
         if self.baseline.rate().failed == 0 && original.is_none() {
             nemesis::say!(
                 "  its rate is not known yet. If this system is already fixed, add --original with one that is not"

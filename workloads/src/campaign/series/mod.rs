@@ -219,7 +219,7 @@ impl<'a> Campaign<'a> {
             label,
             arguments: task.config.arguments(),
             estimate,
-            timeout: bound(task.config.longest_load(), task.config.check_limit),
+            timeout: bound(task.config.longest_real_load(), task.config.check_limit),
             log: None,
         }
     }

@@ -138,7 +138,7 @@ impl<'a> Pods<'a> {
             name: task.name.clone(),
             arguments: self.remote.inputs.relocate(arguments),
             estimate: task.config.time_limit + AROUND,
-            timeout: bound(task.config.longest_load(), task.config.check_limit),
+            timeout: bound(task.config.longest_real_load(), task.config.check_limit),
             folder: None,
         }
     }

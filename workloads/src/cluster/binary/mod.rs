@@ -184,6 +184,10 @@ fn server_folders() -> Vec<PathBuf> {
 /// does not identify the system that it runs.
 #[must_use]
 pub fn installed_package(system: &System) -> Option<String> {
+    // Otherwise installing any package would change a simulated run.
+    if crate::simulation::guest::is_inside() {
+        return None;
+    }
     let output = Command::new("dpkg-query")
         .args(["--show", "--showformat=${db:Status-Status} ${Package} ${Version}"])
         .arg(system.packages.first()?)

@@ -28,6 +28,7 @@ use crate::analysis::{Measurements, Note};
 use crate::config::schedule::Turn;
 use crate::config::{Settings, promises_recovery};
 use crate::record::recorder::Recorder;
+use crate::simulation::guest;
 
 /// The driver's polling interval.
 const TICK: Duration = Duration::from_millis(20);
@@ -101,6 +102,10 @@ impl<'a> Driver<'a> {
                 }
                 continue;
             }
+            if let Some(until) = guest::branched() {
+                self.end_branch(until).await;
+                break;
+            }
             if let Some(place) = self.due_trigger(now) {
                 self.resolve_trigger(place, &ready).await;
                 continue;
@@ -146,6 +151,22 @@ impl<'a> Driver<'a> {
             self.sleep_until(self.run.config.time_limit).await;
             self.run.stop.send_replace(true);
         }
+    }
+
+    /// After the branch of a simulated run: lets the active faults end as usual, starts no other, and stops the load.
+    async fn end_branch(&mut self, until: Duration) {
+        self.waiting.drain(..).for_each(|mut waiting| waiting.release());
+        while !self.stopped()
+            && let now = self.observe()
+            && now < until
+        {
+            match self.pacing.next(now, false) {
+                Action::CutPower(place, why) => self.cut_power(place, &why).await,
+                Action::End(place) => self.end(place).await,
+                _ => self.sleep_until(now + TICK).await,
+            }
+        }
+        self.run.stop.send_replace(true);
     }
 
     /// The nodes whose fault has ended, through which the load rereads its recent keys.
@@ -566,6 +587,9 @@ impl<'a> Driver<'a> {
         inject: fn(&mut Nemesis, &FaultSpec) -> Result<T, NemesisError>,
     ) -> Option<(T, Before)> {
         loop {
+            if guest::branched().is_some() {
+                return None;
+            }
             let before = Before::observe(&self.run.observer, self.now());
             Note::Begin {}.record(&self.run.recorder, fault.kind.name());
             let (nemesis, wanted) = (self.run.nemesis.clone(), fault.clone());

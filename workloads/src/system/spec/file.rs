@@ -39,6 +39,8 @@ pub(crate) struct RunDefaults {
     pub(crate) atomic_write: AtomicWrite,
     /// The files that power failures leave as they are. Only `--spare` sets it.
     pub(crate) spare: Option<nemesis::fault::FilePattern>,
+    /// Whether the nodes run in a guest, which has the devices that this machine may lack. Only `--simulate` sets it.
+    pub(crate) is_simulated: bool,
 }
 
 /// The values of `revisions`: the scope within which revisions are unique and increasing.
@@ -196,6 +198,7 @@ impl From<RawSystem> for SystemSpec {
                 disk: variant.disk.unwrap_or(raw.disk),
                 atomic_write: variant.atomic_write.unwrap_or(raw.atomic_write),
                 spare: None,
+                is_simulated: false,
             };
             (defaults, variant.scope.as_ref().unwrap_or(&raw.scope).clone())
         };
@@ -212,6 +215,7 @@ impl From<RawSystem> for SystemSpec {
                 disk: raw.disk,
                 atomic_write: raw.atomic_write,
                 spare: None,
+                is_simulated: false,
             },
             tls: raw.tls,
             scope: raw.scope,

@@ -25,7 +25,7 @@ use rand::{RngExt, SeedableRng};
 use crate::backend::lab::launch::NodeExtras;
 use crate::backend::linux::damage::{self, DataFile, Wound};
 use crate::backend::{DiskTrap, OnDiskCall};
-use crate::disk::{Call, Change, Image, Inode, Kind, Model, Node, Pages, SyncScope, Trace};
+use crate::disk::{Call, CallLog, Change, Image, Inode, Kind, Model, Node, Pages, SyncScope, Trace};
 use crate::fault::link::Probability;
 use crate::fault::{Damage, DiskFault, FilePattern, LostFile, Trigger};
 use gate::Gate;
@@ -89,6 +89,7 @@ struct State {
     model: Model,
     /// If calls are recorded: the trace so far, and the byte limit with which to start a new one.
     trace: Option<(Trace, u64)>,
+    log: Option<CallLog>,
     hook: Option<Hook>,
     /// Reaches the kernel's cache while the disk is mounted.
     notifier: Option<Notifier>,
@@ -160,6 +161,9 @@ impl State {
 
     fn apply(&mut self, call: Call, now: Instant) {
         self.model.apply(&call, now);
+        if let Some(log) = &mut self.log {
+            log.push(&call, now);
+        }
         if let Some((trace, ..)) = &mut self.trace {
             trace.push(call, now);
         }
@@ -175,6 +179,9 @@ impl State {
 
     /// Replaces the disk's contents with `image`, all of which is durable. A recording starts again.
     fn restart(&mut self, image: Image) {
+        if let Some(log) = &mut self.log {
+            log.restart(&image);
+        }
         self.model.restart(image);
         if let Some((trace, limit)) = &mut self.trace {
             *trace = Trace::new(self.model.clone(), *limit);
@@ -209,6 +216,7 @@ impl Shared {
         let state = State {
             trace: (extras.record_limit).map(|limit| (Trace::new(model.clone(), limit), limit)),
             model,
+            log: None,
             hook: None,
             notifier: None,
             generation: 0,
@@ -345,6 +353,21 @@ impl Disk {
         let (mut trace, ..) = state.trace.take()?;
         trace.unmodelled.clone_from(&state.unmodelled);
         Some(trace)
+    }
+
+    pub(crate) fn log_calls(&self) {
+        let state = &mut *self.shared.state.lock();
+        state.log.insert(CallLog::default()).restart(state.model.live());
+    }
+
+    pub(crate) fn logged_calls(&self) -> Vec<(Instant, String)> {
+        self.shared
+            .state
+            .lock()
+            .log
+            .iter()
+            .flat_map(|log| log.calls.clone())
+            .collect()
     }
 
     /// Makes every file and name durable. No file may be open.

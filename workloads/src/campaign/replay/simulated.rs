@@ -1,0 +1,61 @@
+//! `replay --at`, which looks inside a simulated finding, and `replay --simulate`, which makes one of a normal finding.
+
+use std::path::Path;
+
+use anyhow::{Context, Result};
+
+use crate::campaign::experiment::{Exact, LiveRunner, Outcome, Recipe, Subject};
+use crate::config::{Settings, command_on};
+use crate::runner::run_to_stop;
+use crate::simulation::{Simulation, Stop};
+
+/// Returns 0, or 2 if the run was not that of the finding.
+pub(super) fn look_inside(exact: &Exact<'_>, stop: Stop, store: &Path) -> Result<u8> {
+    let config = Settings {
+        store: store.to_owned(),
+        ..exact.config.clone()
+    };
+    let (at, options) = (stop.at, config.simulation.clone().unwrap_or_default());
+    let folder = run_to_stop(
+        &config,
+        &Simulation {
+            stop: Some(stop),
+            ..options
+        },
+    )?;
+    nemesis::say!(
+        "\nThe nodes' data and logs at {} are in {}",
+        nemesis::Span(at),
+        folder.display()
+    );
+    // An event may have its time and still wait for the recorder.
+    let matches = exact.compare(&folder, (at.as_nanos() as u64).saturating_sub(1_000_000))?;
+    Ok(if matches { 0 } else { 2 })
+}
+
+/// Runs `recipe` in guests until it fails. Returns 1 if it does, and otherwise 2.
+pub(super) fn bring_in(mut runner: LiveRunner<'_>, recipe: &Recipe) -> Result<u8> {
+    let mut runs = 0;
+    while let Some((outcome, folder)) = runner.run(&format!("simulated run {}", runs + 1), recipe)? {
+        runs += 1;
+        match (outcome, folder) {
+            (Outcome::Failed(_), Some(folder)) => {
+                let subject = Subject::open(&folder)?;
+                let mut exact =
+                    Exact::open(&subject, None, runner.executor.store)?.context("a normal run")?;
+                exact.repeat(&runner.executor)?;
+                nemesis::say!(
+                    "\nREPRODUCED in a guest. Repeat that run with: {}",
+                    command_on("replay", &folder)
+                );
+                return Ok(1);
+            }
+            (Outcome::Broken(why), _) => anyhow::bail!(why),
+            _ => {}
+        }
+    }
+    nemesis::say!(
+        "\nUNKNOWN: the bug did not appear in {runs} simulated runs. Increase --budget, or run `workloads reduce` first."
+    );
+    Ok(2)
+}

@@ -1,0 +1,129 @@
+//! Launches a simulated run: the load runs in a guest, and the history is checked outside.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
+
+use anyhow::{Context, Result, bail};
+use checker::history::Header;
+
+use super::analyze::{conclude, last_line, report_is_in};
+use super::pods::catch_signals;
+use crate::cluster::binary::{Binary, client_program, drivers, sha256};
+use crate::config::Settings;
+use crate::record::folder::RunDir;
+use crate::record::recorder::Recorder;
+use crate::simulation::{Guest, Inputs, Record, Simulation};
+
+pub(super) fn run(config: &Settings, options: &Simulation) -> Result<u8> {
+    let (dir, _) = record(config, options)?;
+    let program = config.own.as_ref().map(|own| &own.command);
+    let code = conclude(dir.path(), config.check_limit, program, None)?;
+    report_is_in(&dir.finish().unwrap_or_else(|_| dir.path().to_owned()));
+    nemesis::say!("{}", last_line(code));
+    Ok(code)
+}
+
+/// Performs a run up to its stop, and returns the folder with the nodes' files.
+pub(crate) fn run_to_stop(config: &Settings, options: &Simulation) -> Result<PathBuf> {
+    match record(config, options)? {
+        (_, Some(failure)) => bail!(failure),
+        (dir, None) => Ok(dir.path().to_owned()),
+    }
+}
+
+/// Fills a run's folder, except for its verdict. Also returns why the guest failed, if it did.
+fn record(config: &Settings, options: &Simulation) -> Result<(RunDir, Option<String>)> {
+    let binary = Binary::of(&config.system, config.bug.as_deref())?;
+    let inputs = inputs(config, &binary)?;
+    let dir = super::create_folder(config)?;
+    let mut record = Record {
+        again: config.again(),
+        notes: config.left_out.iter().map(ToString::to_string).collect(),
+        plan: config.plan.clone().map(|(_, plan)| plan),
+        ..Record::default()
+    };
+    record.write(dir.path())?;
+    let guest = Guest {
+        inputs: &inputs,
+        options,
+        seed: config.seed,
+        run: dir.path(),
+    };
+    let interrupted = catch_signals()?;
+    let outcome = guest.run(interrupted);
+    interrupted.store(true, Ordering::Relaxed);
+    let _ = dir.finish();
+    record.failure =
+        outcome.with_context(|| format!("no verdict; the run's files are in {}", dir.path().display()))?;
+
+    let hashed = |(name, path): (PathBuf, PathBuf)| Some((name.display().to_string(), sha256(&path).ok()?));
+    record.inputs.extend(
+        guest
+            .files_read()?
+            .into_iter()
+            .filter_map(hashed)
+            .chain(guest.settings()),
+    );
+    record
+        .inputs
+        .extend(processor().map(|model| ("the processor".to_owned(), model)));
+    record.write(dir.path())?;
+    match record.failure {
+        Some(_) => end_history(&dir.join("history.jsonl"), config)?,
+        None => guest.tidy(),
+    }
+    Ok((dir, record.failure))
+}
+
+fn inputs(config: &Settings, binary: &Binary) -> Result<Inputs> {
+    const DRIVERS: &str = "ordeal-drivers";
+    let (system, suffix) = (&config.system, config.bug.as_ref().map_or("", |_| "-planted"));
+    let node = system
+        .node
+        .cargo
+        .iter()
+        .map(|name| (format!("{name}{suffix}"), binary.path.clone()));
+    let mut programs = Vec::from_iter(node);
+    let client = system
+        .client
+        .as_ref()
+        .map(|it| client_program(system, it))
+        .transpose()?;
+    if system.rpcs().next().is_some() || client.is_some_and(|it| it.ends_with(DRIVERS)) {
+        programs.push((DRIVERS.to_owned(), drivers()?));
+    }
+    let mut inputs = Inputs::new(system, &config.system_name, programs)?;
+    let inside = Settings {
+        system_name: inputs.system_name.clone(),
+        plan: config
+            .plan
+            .clone()
+            .map(|(_, plan)| (inputs.add_plan(&plan), plan)),
+        simulation: None,
+        discard_data: false,
+        ..config.clone()
+    };
+    inputs.set_command(inside.arguments(), config.longest_load());
+    Ok(inputs)
+}
+
+fn processor() -> Option<String> {
+    let info = fs::read_to_string("/proc/cpuinfo").ok()?;
+    let fields = info.lines().map_while(|line| line.split_once(':'));
+    let wanted = fields.filter(|(name, _)| ["cpu family", "model", "model name"].contains(&name.trim()));
+    Some(Vec::from_iter(wanted.map(|(name, value)| format!("{}{value}", name.trim()))).join(", "))
+}
+
+/// Makes the history of a failed guest readable: it may end within a line, or not exist.
+fn end_history(path: &Path, config: &Settings) -> Result<()> {
+    let text = fs::read(path).unwrap_or_default();
+    if let Some(last) = text.iter().rposition(|byte| *byte == b'\n') {
+        return Ok(fs::File::options()
+            .write(true)
+            .open(path)?
+            .set_len(last as u64 + 1)?);
+    }
+    let _ = fs::remove_file(path);
+    Ok(Recorder::create(path, &Header::for_model(config.workload.model), None).map(drop)?)
+}

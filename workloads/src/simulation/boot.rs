@@ -1,0 +1,271 @@
+//! Starts a guest, shows its output, and ends it if it hangs.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io::{Read, Write};
+use std::os::fd::AsRawFd;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use nix::errno::Errno;
+use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
+use nix::sys::memfd::{MFdFlags, memfd_create};
+use nix::sys::prctl::set_pdeathsig;
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
+use nix::sys::signal::Signal;
+use nix::unistd::{Pid, getpid, getppid};
+
+use super::IN_GUEST;
+use super::guest::{EXCHANGE, EXIT_CODE, HEARTBEAT, STDERR, STDOUT, STOP, STOPPED};
+use super::init::{INPUTS_FD, MOUNTS_FD, passed};
+use super::inputs::Inputs;
+use super::options::Simulation;
+
+const KERNEL: &str = "ordeal-linux";
+const KERNEL_LOG: &str = "guest/kernel.log";
+const INPUTS: &str = "guest/inputs";
+/// The kernel mixes its command line into its random pool, so any change here changes every run.
+const COMMAND_LINE: &str = "seccomp=on time-travel=inf-cpu time-travel-start=1800000000000000000 root=/dev/root \
+    rootfstype=hostfs ro con=null stderr=1 console=stderr loglevel=4 uml_dir=. umid=kernel noreboot";
+const POLL: Duration = Duration::from_millis(50);
+
+/// Finds the guest kernel.
+pub(crate) fn kernel() -> Result<PathBuf> {
+    ensure!(cfg!(target_arch = "x86_64"), "--simulate works only on x86-64");
+    let variable = |name| {
+        std::env::var_os(name)
+            .filter(|it| !it.is_empty())
+            .map(PathBuf::from)
+    };
+    let cache = variable("XDG_CACHE_HOME").or(variable("HOME").map(|home| home.join(".cache")));
+    let places = match variable("ORDEAL_KERNEL") {
+        Some(given) => vec![given],
+        None => vec![
+            std::env::current_exe()?.with_file_name(KERNEL),
+            cache.unwrap_or_default().join("ordeal").join(KERNEL),
+        ],
+    };
+    let found = places.iter().find(|path| path.is_file()).with_context(|| {
+        format!(
+            "--simulate requires the guest kernel, which is not at {}. In a checkout of Ordeal, run: nemesis/kernel/build",
+            Vec::from_iter(places.iter().map(|path| path.display().to_string())).join(" or ")
+        )
+    })?;
+    Ok(std::path::absolute(found)?)
+}
+
+/// One boot.
+pub(crate) struct Guest<'a> {
+    pub(crate) inputs: &'a Inputs,
+    pub(crate) options: &'a Simulation,
+    pub(crate) seed: u64,
+    /// The run's folder.
+    pub(crate) run: &'a Path,
+}
+
+impl Guest<'_> {
+    /// Performs the run. Returns why it is incomplete, if it is. An error is one that the run itself reported.
+    pub(crate) fn run(&self, interrupted: &AtomicBool) -> Result<Option<String>> {
+        fs::create_dir(self.run.join(EXCHANGE))?;
+        fs::write(self.run.join(STOP), serde_json::to_vec(&self.options.stop)?)?;
+        let mut output = File::create_new(self.run.join(STDOUT))?;
+        let core = claim_core();
+        let mut kernel =
+            (self.start(core.as_ref().map(|(set, _)| *set))).context("cannot start the guest")?;
+        let ended = self.watch(&mut kernel, &mut output, interrupted);
+        let _ = kernel.kill();
+        kernel.wait()?;
+        if let Some(why) = ended? {
+            return Ok(Some(why));
+        }
+        let errors = self.read(STDERR);
+        let (warnings, error) = errors.split_once("workloads: ").unwrap_or((&errors, "see above"));
+        warnings.lines().for_each(|line| nemesis::complain!("{line}"));
+        match self.read(EXIT_CODE).parse() {
+            Ok(0) if self.options.stop.is_some() => bail!("the run ended before that time"),
+            Ok(0 | STOPPED) => Ok(None),
+            Ok(_) => Err(anyhow!("in the guest: {}", error.trim())),
+            Err(_) => Ok(Some(self.why_it_died())),
+        }
+    }
+
+    fn read(&self, name: &str) -> String {
+        String::from_utf8_lossy(&fs::read(self.run.join(name)).unwrap_or_default()).into_owned()
+    }
+
+    fn start(&self, core: Option<CpuSet>) -> Result<Child> {
+        // In the order of their numbers, from `INPUTS_FD`. The order stays off the disk, since it may hold a password.
+        let mut files = vec![
+            File::create(self.run.join(INPUTS))?,
+            in_memory(&serde_json::to_vec(&self.inputs.order)?)?,
+            File::open(self.run)?,
+        ];
+        for source in &self.inputs.sources {
+            files.push(File::open(source).with_context(|| format!("cannot read {}", source.display()))?);
+        }
+        ensure!(
+            files.iter().all(|file| file.as_raw_fd() < INPUTS_FD),
+            "too many files are open"
+        );
+        let log = File::create(self.run.join(KERNEL_LOG))?;
+        let mut command = Command::new(kernel()?);
+        command
+            .arg0(KERNEL)
+            .arg(format!("mem={}M", self.options.memory_mb))
+            .args(COMMAND_LINE.split_whitespace())
+            .args([&format!("init={}", passed(MOUNTS_FD)), "--", IN_GUEST])
+            .env_clear()
+            // The kernel finds the top of its stack by its environment, which therefore must not be empty.
+            .env("LANG", "C")
+            .current_dir(self.run.join(EXCHANGE))
+            .stdin(in_memory(&self.control())?)
+            .stdout(log.try_clone()?)
+            .stderr(log);
+        let (parent, (_, most_files)) = (getpid(), getrlimit(Resource::RLIMIT_NOFILE)?);
+        let prepare = move || {
+            set_pdeathsig(Signal::SIGKILL)?;
+            if getppid() != parent {
+                return Err(Errno::ESRCH.into());
+            }
+            for (number, file) in (INPUTS_FD..).zip(&files) {
+                // SAFETY: nothing in the child uses a descriptor with that number.
+                Errno::result(unsafe { nix::libc::dup2(file.as_raw_fd(), number) })?;
+            }
+            setrlimit(Resource::RLIMIT_CORE, 0, 0)?;
+            setrlimit(Resource::RLIMIT_NOFILE, most_files, most_files)?;
+            // The kernel and the guest's processes take turns. That is fastest on one core, and without preemption.
+            let _ = core.map(|core| sched_setaffinity(Pid::from_raw(0), &core));
+            nemesis::punctual::be_patient();
+            Ok(())
+        };
+        // SAFETY: the closure only makes system calls. It allocates nothing and takes no lock.
+        unsafe { command.pre_exec(prepare) };
+        Ok(command.spawn()?)
+    }
+
+    /// The kernel's `struct ordeal_control`.
+    fn control(&self) -> Vec<u8> {
+        let Simulation {
+            timing_seed,
+            branch,
+            stop,
+            ..
+        } = self.options;
+        let [at, seed, until] = branch.map_or([u64::MAX; 3], |it| [it.at_ns, it.seed, it.until_ns]);
+        let stop = stop.as_ref().map_or(u64::MAX, |stop| stop.at.as_nanos() as u64);
+        [self.seed, *timing_seed, at, seed, until, stop]
+            .map(u64::to_ne_bytes)
+            .concat()
+    }
+
+    /// Prints the run's output until the kernel exits, or returns why it must be killed.
+    fn watch(
+        &self,
+        kernel: &mut Child,
+        output: &mut File,
+        interrupted: &AtomicBool,
+    ) -> Result<Option<String>> {
+        let (mut text, mut beats, mut since) = (Vec::new(), 0, Instant::now());
+        loop {
+            let has_exited = kernel.try_wait()?.is_some();
+            output.read_to_end(&mut text)?;
+            while let Some(end) = text.iter().position(|byte| *byte == b'\n') {
+                nemesis::say!("{}", String::from_utf8_lossy(&text[..end]));
+                text.drain(..=end);
+            }
+            let now = self.run.join(HEARTBEAT).metadata().map_or(0, |file| file.len());
+            if has_exited {
+                return Ok(None);
+            } else if interrupted.load(Ordering::Relaxed) {
+                return Ok(Some("a signal stopped the guest".to_owned()));
+            } else if now != beats {
+                (beats, since) = (now, Instant::now());
+            } else if since.elapsed() > self.options.timeout {
+                return Ok(Some(format!(
+                    "the guest made no progress for {}, as when a program loops without a system call. If it is only \
+                     slow, increase --guest-timeout",
+                    nemesis::Span(self.options.timeout)
+                )));
+            }
+            std::thread::sleep(POLL);
+        }
+    }
+
+    fn why_it_died(&self) -> String {
+        let log = self.read(KERNEL_LOG);
+        if log.contains("Out of memory") {
+            return format!(
+                "the guest ran out of memory ({} MB); increase --guest-memory",
+                self.options.memory_mb
+            );
+        }
+        let after = |mark| log.split_once(mark)?.1.lines().next();
+        let reason = after("ordeal: ")
+            .or(after("not syncing: "))
+            .unwrap_or("its kernel exited");
+        format!("the guest failed: {reason} (see {KERNEL_LOG} in the run's folder)")
+    }
+
+    /// The kernel and the host's files that the guest has looked at, by the guest's name for them.
+    pub(crate) fn files_read(&self) -> Result<BTreeMap<PathBuf, PathBuf>> {
+        let mounts = (MOUNTS_FD..)
+            .map(passed)
+            .zip(self.inputs.order.mounts.iter().zip(&self.inputs.sources));
+        let resolve = |line: &str| {
+            let path = PathBuf::from_iter(&Path::new("/").join(line));
+            let mounted = mounts.clone().find_map(|(fd, (guest, host))| {
+                let rest = path.strip_prefix(fd).ok()?;
+                Some((
+                    guest.iter().chain(rest).collect(),
+                    host.iter().chain(rest).collect(),
+                ))
+            });
+            mounted.or_else(|| (!path.starts_with("/proc")).then(|| (path.clone(), path.clone())))
+        };
+        let lines = self.read(INPUTS);
+        let files = BTreeSet::from_iter(lines.lines()).into_iter().filter_map(resolve);
+        Ok(files.chain([(KERNEL.into(), kernel()?)]).collect())
+    }
+
+    /// The flags and variables that the guest's run depends on.
+    pub(crate) fn settings(&self) -> [(String, String); 2] {
+        let order = &self.inputs.order;
+        [
+            ("the flags".to_owned(), order.arguments.join(" ")),
+            ("PATH".to_owned(), order.env["PATH"].clone()),
+        ]
+    }
+
+    /// Deletes the files that only explain a guest's failure.
+    pub(crate) fn tidy(&self) {
+        let _ = fs::remove_dir_all(self.run.join(EXCHANGE));
+    }
+}
+
+fn in_memory(bytes: &[u8]) -> Result<File> {
+    let mut file = File::from(memfd_create("ordeal", MFdFlags::MFD_CLOEXEC)?);
+    file.write_all(bytes)?;
+    Ok(file)
+}
+
+/// A core that no other guest uses, with the socket name that reserves it.
+fn claim_core() -> Option<(CpuSet, UnixDatagram)> {
+    let allowed = sched_getaffinity(Pid::from_raw(0)).ok()?;
+    // Guests in different containers do not see each other's names, so start where the host has placed this process.
+    let first = nix::sched::sched_getcpu().ok()?;
+    let cores = (first..CpuSet::count()).chain(0..first);
+    cores
+        .filter(|core| allowed.is_set(*core) == Ok(true))
+        .find_map(|core| {
+            let name = SocketAddr::from_abstract_name(format!("ordeal-guest-{core}")).ok()?;
+            let mut set = CpuSet::new();
+            set.set(core).ok()?;
+            Some((set, UnixDatagram::bind_addr(&name).ok()?))
+        })
+}

@@ -1,0 +1,167 @@
+//! What Ordeal's processes do inside a guest: requests to its kernel, and the copying of files to the host.
+
+use std::fs::{self, File};
+use std::io::{self, Seek, SeekFrom, Write};
+use std::os::unix::fs::symlink;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use nix::time::{ClockId, clock_gettime};
+
+use super::options::Stop;
+
+/// The variable that is set in a guest.
+pub(super) const MARK: &str = "ORDEAL_GUEST";
+/// The run's folder on the host. It is the only one that the guest can write to.
+pub(super) const OUT: &str = "/run/ordeal/out";
+/// The subfolder of [`OUT`] through which host and guest communicate, and its files.
+pub(super) const EXCHANGE: &str = "guest";
+pub(super) const STDOUT: &str = "guest/stdout.log";
+pub(super) const STDERR: &str = "guest/stderr.log";
+pub(super) const HEARTBEAT: &str = "guest/heartbeat";
+pub(super) const EXIT_CODE: &str = "guest/exit-code";
+pub(super) const STOP: &str = "guest/stop.json";
+/// The exit code of a run that has reached its [`Stop`].
+pub(super) const STOPPED: i32 = -1;
+/// The files of the guest's run that the host has its own of, or that mean nothing there.
+const NOT_COPIED: [&str; 5] = [
+    "cluster.json",
+    "origin.json",
+    "test.toml",
+    "workload",
+    "workload.json",
+];
+
+/// The version of [`Request`], as in `nemesis/kernel/guest.c`.
+const INTERFACE: i64 = 1;
+
+enum Request {
+    Version,
+    /// Copies the library that every program is to load.
+    Preload,
+    /// From now on, system calls take time and may stall.
+    Begin,
+    /// Gives the start of the run's clock. Returns at the stop, when time and all other processes stand still.
+    AwaitStop,
+    Thaw,
+    /// Returns 0 before the branch, and then when the load ends.
+    Branch,
+    PowerOff,
+}
+
+fn request(request: Request, first: usize, second: usize) -> i64 {
+    // SAFETY: no other kernel has this call. Only `Preload` writes to memory, and its caller passes a buffer.
+    unsafe { nix::libc::syscall(0x4f52, request as usize, first, second) }
+}
+
+pub(crate) fn is_inside() -> bool {
+    std::env::var_os(MARK).is_some()
+}
+
+pub(super) fn require_kernel() -> Result<()> {
+    ensure!(
+        request(Request::Version, 0, 0) == INTERFACE,
+        "this is not the guest kernel of this version of Ordeal; build that with nemesis/kernel/build"
+    );
+    Ok(())
+}
+
+pub(super) fn preload() -> Result<Vec<u8>> {
+    let mut library = vec![0; 1 << 16];
+    let length = request(Request::Preload, library.as_mut_ptr() as usize, library.len());
+    library.truncate(
+        length
+            .try_into()
+            .context("the kernel has no library to preload")?,
+    );
+    Ok(library)
+}
+
+pub(super) fn begin() {
+    request(Request::Begin, 0, 0);
+}
+
+/// Once the run has passed its [`Branch`](super::Branch), when its load is to end.
+pub(crate) fn branched() -> Option<Duration> {
+    let until = is_inside().then(|| request(Request::Branch, 0, 0))?;
+    (until > 0).then(|| Duration::from_nanos(until.unsigned_abs()))
+}
+
+/// Blocks until the run, whose clock reads `now`, reaches its stop. Without one, it never returns.
+pub(crate) fn await_stop(now: Duration) -> Result<Stop> {
+    let zero = Duration::from(clock_gettime(ClockId::CLOCK_MONOTONIC)?).saturating_sub(now);
+    request(Request::AwaitStop, zero.as_nanos() as usize, 0);
+    Ok(serde_json::from_slice(&fs::read(Path::new(OUT).join(STOP))?)?)
+}
+
+/// Lets the nodes run on after the stop.
+pub(crate) fn thaw() {
+    request(Request::Thaw, 0, 0);
+}
+
+/// Ends the guest after its stop.
+pub(crate) fn end_stop(outcome: Result<()>) {
+    power_off(outcome.map(|()| STOPPED));
+}
+
+/// Ends the guest with the run's exit code, or with a failure of its own.
+pub(super) fn power_off(outcome: Result<i32>) {
+    let report = |code: i32| Ok(fs::write(Path::new(OUT).join(EXIT_CODE), code.to_string())?);
+    if let Err(error) = outcome.and_then(report) {
+        let log = File::options().write(true).open("/dev/kmsg");
+        let _ = log.and_then(|mut log| log.write_all(format!("<0>ordeal: {error:#}\n").as_bytes()));
+    }
+    request(Request::PowerOff, 0, 0);
+}
+
+/// How much of a run's folder is copied.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Extent {
+    /// What the history and the logs have gained.
+    Growth,
+    /// Everything except for the nodes' data.
+    Results,
+    WithData,
+}
+
+/// Copies the run's folder to the host.
+pub(crate) fn copy_out(run: &Path, extent: Extent) -> Result<()> {
+    copy_folder(run, Path::new(OUT), 0, extent).context("cannot copy the run's files out of the guest")
+}
+
+fn copy_folder(from: &Path, to: &Path, depth: usize, extent: Extent) -> io::Result<()> {
+    fs::create_dir_all(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let (name, kind) = (entry.file_name(), entry.file_type()?);
+        let (from, to) = (entry.path(), to.join(&name));
+        let grows = depth < 2 && (name == "history.jsonl" || name == "node.log");
+        let is_left_out = match extent {
+            _ if depth == 0 && NOT_COPIED.iter().any(|it| name == *it) => true,
+            Extent::Growth => {
+                !(grows || depth == 0 && (kind.is_dir() || name == "plan.json" && !to.exists()))
+            }
+            Extent::Results => depth == 1 && name == "data",
+            Extent::WithData => false,
+        };
+        if is_left_out {
+            continue;
+        }
+        if kind.is_dir() {
+            copy_folder(&from, &to, depth + 1, extent)?;
+        } else if kind.is_symlink() {
+            symlink(from.read_link()?, to)?;
+        } else if kind.is_file() {
+            let mut copy = File::options()
+                .create(true)
+                .write(true)
+                .truncate(!grows)
+                .open(to)?;
+            let mut original = File::open(from)?;
+            original.seek(SeekFrom::Start(copy.seek(SeekFrom::End(0))?))?;
+            io::copy(&mut original, &mut copy)?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,162 @@
+//! The guest's first process: sets up its files, starts the run, and copies the run's folder out as it grows.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::Write;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail};
+use nix::mount::{MsFlags, mount};
+use nix::sys::resource::{Resource, setrlimit};
+use serde::{Deserialize, Serialize};
+
+use super::guest::{self, Extent, HEARTBEAT, OUT, STDERR, STDOUT};
+
+/// The descriptors that the kernel inherits. The first is also named in `nemesis/kernel/host_user.c`.
+pub(super) const INPUTS_FD: i32 = 100;
+pub(super) const ORDER_FD: i32 = 101;
+pub(super) const OUT_FD: i32 = 102;
+/// That of the first of [`Order::mounts`], which is this program.
+pub(super) const MOUNTS_FD: i32 = 103;
+pub(super) const BIN: &str = "/run/ordeal/bin";
+pub(super) const PLAN: &str = "/run/ordeal/plan.json";
+/// The folders that start empty, if the host has them.
+pub(super) const TEMPORARY: [&str; 3] = ["/run", "/tmp", "/var/tmp"];
+const STORE: &str = "/run/ordeal/store";
+const PRELOAD: &str = "/run/ordeal/preload.so";
+/// How often the history and the logs are copied out, in simulated time.
+const COPY_EVERY: Duration = Duration::from_millis(250);
+/// The files of /etc that differ between machines with the same software.
+const ETC: [(&str, &str); 12] = [
+    (
+        "passwd",
+        "root:x:0:0::/tmp:/bin/sh\nuser:x:1000:1000::/tmp:/bin/sh\nnobody:x:65534:65534::/tmp:/bin/sh\n",
+    ),
+    ("group", "root:x:0:\nuser:x:1000:\nnogroup:x:65534:\n"),
+    ("hosts", "127.0.0.1 localhost guest\n"),
+    ("hostname", "guest\n"),
+    ("nsswitch.conf", "passwd: files\ngroup: files\nhosts: files\n"),
+    ("machine-id", "00000000000000000000000000000001\n"),
+    ("ld.so.preload", PRELOAD),
+    ("timezone", "UTC\n"),
+    ("localtime", ""),
+    ("resolv.conf", ""),
+    ("host.conf", ""),
+    ("gai.conf", ""),
+];
+
+/// Everything that the host tells the guest.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Order {
+    pub(super) arguments: Vec<String>,
+    pub(super) plan: Option<String>,
+    pub(super) env: BTreeMap<String, String>,
+    pub(super) directory: PathBuf,
+    /// Where the guest sees each of the files and folders that the host passes.
+    pub(super) mounts: Vec<PathBuf>,
+    /// The simulated time after which the run counts as hung.
+    pub(super) limit: Duration,
+}
+
+/// The path of a descriptor of the kernel, while the guest still sees the host's /proc.
+pub(super) fn passed(fd: i32) -> String {
+    format!("/proc/self/fd/{fd}")
+}
+
+/// Returns only outside a guest.
+pub(crate) fn serve() -> Result<()> {
+    if std::process::id() == 1 {
+        guest::power_off(guest::require_kernel().and_then(|()| run()));
+    }
+    bail!("this command is internal; use `workloads run --simulate`")
+}
+
+fn run() -> Result<i32> {
+    let order: Order = serde_json::from_slice(&fs::read(passed(ORDER_FD))?)?;
+    set_up(&order).context("cannot set up the guest")?;
+    let create = |name| File::create(Path::new(OUT).join(name));
+    let mut heartbeat = create(HEARTBEAT)?;
+    guest::begin();
+    let mut runner = Command::new(&order.mounts[0])
+        .args(&order.arguments)
+        .args(["--store", STORE])
+        .env_clear()
+        .envs(&order.env)
+        .current_dir(&order.directory)
+        .stdout(create(STDOUT)?)
+        .stderr(create(STDERR)?)
+        .spawn()?;
+    let (started, mut folder) = (Instant::now(), None);
+    while started.elapsed() < order.limit {
+        std::thread::sleep(COPY_EVERY);
+        heartbeat.write_all(b".")?;
+        let status = runner.try_wait()?;
+        let follow = |link| Path::new(STORE).join(link).canonicalize().ok();
+        folder = folder.or_else(|| follow("current")).or_else(|| follow("latest"));
+        if let Some(folder) = &folder {
+            guest::copy_out(folder, status.map_or(Extent::Growth, |_| Extent::Results))?;
+        }
+        if let Some(status) = status {
+            return status
+                .code()
+                .with_context(|| format!("the runner ended with {status}"));
+        }
+    }
+    bail!(
+        "the run did not end within {} of simulated time",
+        nemesis::Span(order.limit)
+    )
+}
+
+fn set_up(order: &Order) -> Result<()> {
+    let attach = |kind: &str, target: &str, options: &str| {
+        fs::create_dir_all(target).with_context(|| format!("the host has no {target}"))?;
+        let mounted = mount(Some(kind), target, Some(kind), MsFlags::empty(), Some(options));
+        mounted.with_context(|| format!("cannot mount {kind} on {target}"))
+    };
+    // Without a size limit, a store never finds its disk full. The guest runs out of memory instead.
+    for folder in TEMPORARY
+        .into_iter()
+        .filter(|it| Path::new(it).is_dir())
+        .chain(["/dev/shm"])
+    {
+        attach("tmpfs", folder, "size=0,nr_inodes=0")?;
+    }
+    attach("hostfs", OUT, &passed(OUT_FD))?;
+    for (source, target) in (MOUNTS_FD..).map(passed).zip(&order.mounts) {
+        fs::create_dir_all(target.with_file_name(""))?;
+        match Path::new(&source).is_dir() {
+            true => fs::create_dir(target)?,
+            false => fs::write(target, "")?,
+        }
+        mount(
+            Some(&*source),
+            target,
+            None::<&str>,
+            MsFlags::MS_BIND,
+            None::<&str>,
+        )?;
+    }
+    fs::write(PLAN, order.plan.as_deref().unwrap_or_default())?;
+    fs::write(PRELOAD, guest::preload()?)?;
+    fs::create_dir("/run/ordeal/etc")?;
+    for (name, text) in ETC {
+        fs::write(Path::new("/run/ordeal/etc").join(name), text)?;
+    }
+    attach("overlay", "/etc", "lowerdir=/run/ordeal/etc:/etc")?;
+    attach("proc", "/proc", "")?;
+    attach("sysfs", "/sys", "")?;
+    attach("devpts", "/dev/pts", "")?;
+    for (name, target) in [("fd", ""), ("stdin", "0"), ("stdout", "1"), ("stderr", "2")] {
+        symlink(format!("/proc/self/fd/{target}"), format!("/dev/{name}"))?;
+    }
+    // A node that the kernel killed for lack of memory would look like a crash.
+    fs::write("/proc/sys/vm/panic_on_oom", "2")?;
+    fs::write("/proc/sys/vm/overcommit_memory", "1")?;
+    fs::write("/proc/sys/kernel/hostname", "guest")?;
+    setrlimit(Resource::RLIMIT_NOFILE, 1 << 16, 1 << 16)?;
+    Ok(nemesis::lab::internal::loopback_up()?)
+}

@@ -1,0 +1,145 @@
+//! What a guest sees of the host: Ordeal's programs and the system's folder at fixed paths, and a fixed environment.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use nemesis::FaultPlan;
+
+use super::guest::MARK;
+use super::init::{BIN, Order, PLAN, TEMPORARY};
+use crate::record::system_files::SystemFiles;
+use crate::system::{SystemSpec, shipped_text};
+
+const SYSTEM: &str = "/run/ordeal/system";
+const STANDARD_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+const ENV: [(&str, &str); 5] = [
+    (MARK, "1"),
+    ("HOME", "/tmp"),
+    ("LANG", "C.UTF-8"),
+    ("PYTHONDONTWRITEBYTECODE", "1"),
+    ("TZ", "UTC"),
+];
+/// The simulated time that a run may take besides its load.
+const OVERHEAD: Duration = Duration::from_secs(900);
+
+#[derive(Default)]
+pub(crate) struct Inputs {
+    pub(super) order: Order,
+    /// The host's path of each of the order's mounts.
+    pub(super) sources: Vec<PathBuf>,
+    /// The guest's value of `--system`.
+    pub(crate) system_name: String,
+}
+
+impl Inputs {
+    /// `programs` are Ordeal's other programs that the run needs, by name.
+    pub(crate) fn new(system: &SystemSpec, name: &str, programs: Vec<(String, PathBuf)>) -> Result<Self> {
+        let mut inputs = Self::default();
+        let ourselves = ("workloads".to_owned(), std::env::current_exe()?);
+        for (name, path) in [ourselves].into_iter().chain(programs) {
+            inputs.mount(path, Path::new(BIN).join(name));
+        }
+        let variant = name
+            .rsplit_once(':')
+            .filter(|(_, variant)| !variant.contains('/'));
+        let (base, variant) = variant.unwrap_or((name, ""));
+        let text = match &system.file {
+            Some(file) => std::fs::read_to_string(file)?,
+            None => shipped_text(base).context("a system without a file")?.to_owned(),
+        };
+        let (document, directory) = (toml::Value::Table(text.parse()?), std::env::current_dir()?);
+        let here = system.here.as_deref().unwrap_or(Path::new(SYSTEM));
+        let named = SystemFiles::find(
+            &document,
+            variant,
+            here,
+            system.file.as_ref().map_or(here, |_| &directory),
+        )?;
+
+        let ours = |word: &&String| inputs.order.mounts.contains(&Path::new(BIN).join(word));
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        let path = Vec::from_iter(std::env::split_paths(&path).map(|folder| directory.join(folder)));
+        let path = needed_folders(&path, named.words.iter().filter(|word| !ours(word)));
+        let mut needed = BTreeSet::from_iter(named.words.iter().map(PathBuf::from).chain(path.clone()));
+
+        (inputs.system_name, inputs.order.directory) = (name.to_owned(), "/run/ordeal".into());
+        if system.file.is_some() {
+            let file = Path::new(base).file_name().unwrap_or_default();
+            let stays_inside = |file: &PathBuf| file.canonicalize().is_ok_and(|it| it.starts_with(here));
+            let is_self_contained = named.unportable.is_empty()
+                && named.files.iter().chain(&system.file).all(stays_inside)
+                && !named.words.iter().any(|word| word.starts_with("{here}/.."));
+            let folder = if is_self_contained {
+                inputs.mount(here.to_owned(), SYSTEM.into());
+                Path::new(SYSTEM)
+            } else {
+                needed.extend(
+                    named
+                        .files
+                        .into_iter()
+                        .chain([here.join(file), directory.clone()]),
+                );
+                inputs.order.directory = directory;
+                here
+            };
+            inputs.system_name = format!("{}{}", folder.join(file).display(), &name[base.len()..]);
+        }
+        inputs.uncover(&needed);
+
+        let path = String::from_iter(path.iter().map(|folder| format!("{}:", folder.display())));
+        inputs.order.env = named.env;
+        inputs
+            .order
+            .env
+            .extend(ENV.map(|(name, value)| (name.into(), value.into())));
+        inputs
+            .order
+            .env
+            .insert("PATH".into(), format!("{BIN}:{path}{STANDARD_PATH}"));
+        Ok(inputs)
+    }
+
+    /// Returns the guest's value of `--plan`.
+    pub(crate) fn add_plan(&mut self, plan: &FaultPlan) -> PathBuf {
+        self.order.plan = Some(plan.to_json());
+        PLAN.into()
+    }
+
+    pub(crate) fn set_command(&mut self, arguments: Vec<String>, longest_load: Duration) {
+        // The final reads may take as long as the load.
+        (self.order.arguments, self.order.limit) = (arguments, longest_load * 3 + OVERHEAD);
+    }
+
+    fn mount(&mut self, source: PathBuf, target: PathBuf) {
+        if !self.order.mounts.contains(&target) {
+            self.sources.push(source);
+            self.order.mounts.push(target);
+        }
+    }
+
+    /// Shows those of `paths` that the guest's empty temporary folders would hide.
+    fn uncover(&mut self, paths: &BTreeSet<PathBuf>) {
+        let is_entry = |path: &&Path| TEMPORARY.iter().any(|it| path.parent() == Some(Path::new(it)));
+        for path in paths
+            .iter()
+            .filter(|path| path.is_absolute() && (path.is_file() || path.is_dir()))
+        {
+            for path in [path.clone()].into_iter().chain(path.canonicalize()) {
+                if let Some(entry) = path.ancestors().find(is_entry) {
+                    self.mount(entry.to_owned(), entry.to_owned());
+                }
+            }
+        }
+    }
+}
+
+/// The folders of `path`, other than the standard ones, in which one of `words` is first found as a program.
+fn needed_folders<'a>(path: &[PathBuf], words: impl Iterator<Item = &'a String>) -> Vec<PathBuf> {
+    let first = |word: &String| path.iter().position(|folder| folder.join(word).is_file());
+    let places = BTreeSet::from_iter(words.filter(|word| !word.contains('/')).filter_map(first));
+    let is_standard = |folder: &PathBuf| STANDARD_PATH.split(':').any(|it| folder == Path::new(it));
+    let folders = places.into_iter().map(|place| path[place].clone());
+    folders.filter(|folder| !is_standard(folder)).collect()
+}

@@ -1,0 +1,29 @@
+//! `--simulate`: a run inside a user-mode Linux guest, whose time and randomness follow from the seed.
+//!
+//! On the host, `inputs.rs` decides what the guest sees, and `boot.rs` starts and watches it. In the guest, `init.rs` is
+//! the first process. It starts an ordinary `workloads run`, and copies that run's files out. The kernel is in
+//! `nemesis/kernel`.
+//!
+//! Invariants:
+//! - Every system call of the guest takes simulated time. So the guest never reads anything that may differ between two
+//!   runs with the same inputs, such as a path of the results directory or the instant of an experiment.
+//! - A guest that fails never makes a run invalid or valid. Its history ends there.
+
+mod boot;
+pub(crate) mod guest;
+pub(crate) mod init;
+mod inputs;
+mod options;
+mod record;
+
+pub(crate) use boot::{Guest, kernel};
+pub(crate) use inputs::Inputs;
+pub(crate) use options::{Branch, Simulation, Stop};
+pub(crate) use record::{Divergence, Onset, Record, log_zone};
+
+/// The hidden command that is the guest's first process.
+pub(crate) const IN_GUEST: &str = "in-guest";
+/// The calls to a node's simulated disk, in its folder. Each line starts with its time in seconds.
+pub(crate) const DISK_CALLS: &str = "disk-calls.log";
+/// What to add to an error of a lab that lacks privileges.
+pub(crate) const HINT: &str = "`--simulate` needs no privileges";

@@ -1,0 +1,87 @@
+//! The settings of a simulated run.
+
+use std::fmt;
+use std::str::FromStr;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Simulation {
+    /// With the run's seed, this decides the guest's randomness and stalls.
+    pub(crate) timing_seed: u64,
+    pub(crate) memory_mb: u32,
+    /// The real time after which a guest without progress counts as hung.
+    pub(crate) timeout: Duration,
+    pub(crate) branch: Option<Branch>,
+    pub(crate) stop: Option<Stop>,
+}
+
+impl Default for Simulation {
+    fn default() -> Self {
+        Self {
+            timing_seed: 0,
+            memory_mb: 3072,
+            timeout: Duration::from_secs(120),
+            branch: None,
+            stop: None,
+        }
+    }
+}
+
+impl Simulation {
+    /// The flags that have no default value, by name.
+    pub(crate) fn flags(&self) -> impl Iterator<Item = (&'static str, Option<String>)> + use<> {
+        let values = |it: &Self| {
+            [
+                ("timing-seed", Some(it.timing_seed.to_string())),
+                ("guest-memory", Some(it.memory_mb.to_string())),
+                ("guest-timeout", Some(nemesis::Span(it.timeout).to_string())),
+                ("branch", it.branch.map(|branch| branch.to_string())),
+            ]
+        };
+        let defaults = values(&Self::default());
+        values(self)
+            .into_iter()
+            .filter(move |flag| !defaults.contains(flag))
+    }
+}
+
+/// A run that is the same as its original up to an instant. From there it has other stalls, and starts no fault.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Branch {
+    pub(crate) at_ns: u64,
+    pub(crate) seed: u64,
+    /// When its load ends.
+    pub(crate) until_ns: u64,
+}
+
+impl fmt::Display for Branch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{},{},{}", self.at_ns, self.seed, self.until_ns)
+    }
+}
+
+impl FromStr for Branch {
+    type Err = serde_json::Error;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let [at_ns, seed, until_ns] = serde_json::from_str(&format!("[{text}]"))?;
+        Ok(Self {
+            at_ns,
+            seed,
+            until_ns,
+        })
+    }
+}
+
+/// Where `replay --at` stops a run, and what it runs there.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Stop {
+    pub(crate) at: Duration,
+    pub(crate) command: Option<String>,
+    /// The command's `PATH`.
+    pub(crate) path: String,
+    /// The node that runs it; by default, each in turn.
+    pub(crate) node: Option<String>,
+}
