@@ -380,6 +380,7 @@ mod tests {
                     let flag = format!("--{}={form}", flag.get_long().expect("a flag"));
                     let mut words = vec!["workloads", command.get_name(), &flag];
                     words.extend((command.get_name() == "doctor").then_some("kvnode"));
+                    words.extend(flag.starts_with("--guest").then_some("--simulate"));
                     refused.extend(Command::parse(&words).err().map(|error| one_line(&error)));
                 }
             }

@@ -24,7 +24,7 @@ use nix::unistd::{Pid, getpid, getppid};
 use super::IN_GUEST;
 use super::guest::{EXCHANGE, EXIT_CODE, HEARTBEAT, STDERR, STDOUT, STOP, STOPPED};
 use super::init::{INPUTS_FD, MOUNTS_FD, passed};
-use super::inputs::Inputs;
+use super::inputs::{Inputs, SEARCH_PATHS};
 use super::options::Simulation;
 
 const KERNEL: &str = "ordeal-linux";
@@ -234,12 +234,11 @@ impl Guest<'_> {
     }
 
     /// The flags and variables that the guest's run depends on.
-    pub(crate) fn settings(&self) -> [(String, String); 2] {
+    pub(crate) fn settings(&self) -> impl Iterator<Item = (String, String)> {
         let order = &self.inputs.order;
-        [
-            ("the flags".to_owned(), order.arguments.join(" ")),
-            ("PATH".to_owned(), order.env["PATH"].clone()),
-        ]
+        let is_path = |(name, _): &(String, String)| name == "PATH" || SEARCH_PATHS.contains(&name.as_str());
+        let paths = order.env.clone().into_iter().filter(is_path);
+        paths.chain([("the flags".to_owned(), order.arguments.join(" "))])
     }
 
     /// Deletes the files that only explain a guest's failure.

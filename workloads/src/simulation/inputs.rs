@@ -21,6 +21,8 @@ const ENV: [(&str, &str); 5] = [
     ("PYTHONDONTWRITEBYTECODE", "1"),
     ("TZ", "UTC"),
 ];
+/// The variables that are passed on. Without them, a guest might test another version of the store.
+pub(super) const SEARCH_PATHS: [&str; 4] = ["CLASSPATH", "LD_LIBRARY_PATH", "NODE_PATH", "PYTHONPATH"];
 /// The simulated time that a run may take besides its load.
 const OVERHEAD: Duration = Duration::from_secs(900);
 
@@ -86,10 +88,25 @@ impl Inputs {
             };
             inputs.system_name = format!("{}{}", folder.join(file).display(), &name[base.len()..]);
         }
+        inputs.order.env = named.env;
+        // Cargo adds its own folders, which would make a run under cargo another run.
+        let build = inputs.sources[0].with_file_name("");
+        let is_cargos = |folder: &str| {
+            folder.contains("/toolchains/")
+                || Path::new(folder).starts_with(&build) && build.join("deps").exists()
+        };
+        for name in SEARCH_PATHS {
+            let value = std::env::var(name).unwrap_or_default();
+            let folders = Vec::from_iter(value.split(':').filter(|it| !it.is_empty() && !is_cargos(it)));
+            needed.extend(folders.iter().map(PathBuf::from));
+            inputs
+                .order
+                .env
+                .extend((!folders.is_empty()).then(|| (name.into(), folders.join(":"))));
+        }
         inputs.uncover(&needed);
 
         let path = String::from_iter(path.iter().map(|folder| format!("{}:", folder.display())));
-        inputs.order.env = named.env;
         inputs
             .order
             .env
