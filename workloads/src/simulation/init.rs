@@ -117,13 +117,13 @@ fn set_up(order: &Order) -> Result<()> {
         let mounted = mount(Some(kind), target, Some(kind), MsFlags::empty(), Some(options));
         mounted.with_context(|| format!("cannot mount {kind} on {target}"))
     };
-    // Without a size limit, a store never finds its disk full. The guest runs out of memory instead.
+    // At this size, a store never finds its disk full. The guest runs out of memory instead.
     for folder in TEMPORARY
         .into_iter()
         .filter(|it| Path::new(it).is_dir())
         .chain(["/dev/shm"])
     {
-        attach("tmpfs", folder, "size=0,nr_inodes=0")?;
+        attach("tmpfs", folder, "size=1t,nr_inodes=1g")?;
     }
     attach("hostfs", OUT, &passed(OUT_FD))?;
     for (source, target) in (MOUNTS_FD..).map(passed).zip(&order.mounts) {
