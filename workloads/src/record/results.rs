@@ -114,6 +114,7 @@ pub(crate) struct Violation {
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub struct Analysis {
+    pub(crate) valid: Validity,
     operations: u64,
     pub(crate) counterexample: Option<Counterexample>,
 }

@@ -7,9 +7,10 @@ use anyhow::{Context, Result};
 use super::Outcome;
 use super::live::{job, outcome};
 use super::subject::Subject;
-use crate::campaign::{Executor, forget};
+use crate::campaign::{Executor, Results, forget};
 use crate::config::Settings;
 use crate::record::folder::write_whole;
+use crate::record::results::Validity;
 use crate::simulation::{Branch, Divergence, Record};
 
 /// The most changed inputs that are named.
@@ -75,15 +76,14 @@ impl<'a> Exact<'a> {
             return Ok(None);
         };
         let matches = self.compare(&folder, branch.at_ns)?;
+        let fails = branch_fails(&outcome, Results::read(&folder)?.analysis.valid);
         forget(executor.store, &folder);
-        // A branch leaves out faults that the run must have, so it is rarely valid.
-        let fails = matches!(outcome, Outcome::Failed(_));
-        let said = match outcome {
-            Outcome::Inconclusive(_) | Outcome::Passed => "does not fail".to_owned(),
-            other => nemesis::out::one_line(&other.to_string()),
+        let said = match fails {
+            Some(false) => "does not fail".to_owned(),
+            _ => nemesis::out::one_line(&outcome.to_string()),
         };
         nemesis::say!("  the same run up to {:.3} s: {said}", branch.at_ns as f64 / 1e9);
-        Ok(matches.then_some(fails))
+        Ok(fails.filter(|_| matches))
     }
 
     /// Whether the run in `folder` has the finding's events before `until_ns`. Prints the difference.
@@ -122,5 +122,32 @@ impl<'a> Exact<'a> {
             let outcome = outcome(&ran, &self.subject.finding.signature);
             (outcome, ran.results.and(ran.folder).filter(is_finished))
         }))
+    }
+}
+
+/// A branch leaves out faults that the run must have, so it passes if the checker finds its `history` valid. Another
+/// symptom may be the same bug, and decides nothing.
+fn branch_fails(outcome: &Outcome, history: Validity) -> Option<bool> {
+    match (outcome, history) {
+        (Outcome::Failed(_), _) => Some(true),
+        (Outcome::Passed, _) | (Outcome::Inconclusive(_), Validity::Valid) => Some(false),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::finding::Signature;
+
+    #[test]
+    fn unchecked_branch_or_another_symptom_is_no_pass() {
+        let inconclusive = Outcome::Inconclusive(String::new());
+        assert_eq!(branch_fails(&inconclusive, Validity::Valid), Some(false));
+        assert_eq!(branch_fails(&inconclusive, Validity::Unknown), None);
+        assert_eq!(
+            branch_fails(&Outcome::AnotherBug(Signature::new("crash")), Validity::Valid),
+            None
+        );
     }
 }
