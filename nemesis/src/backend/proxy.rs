@@ -156,7 +156,7 @@ impl Shared {
         let (fault, due) = active.as_mut().filter(|(_, due)| *due <= Instant::now())?;
         let earlier = self.affected.load(Ordering::Acquire);
         let (affects, interval) = match fault {
-            ClientFault::LostReply => (Way::Response, INTERVAL),
+            ClientFault::LostReply | ClientFault::LostReplyToNode => (Way::Response, INTERVAL),
             ClientFault::ConnectionReset if earlier % 2 == 1 => (Way::Response, INTERVAL),
             ClientFault::HangUp | ClientFault::ConnectionReset => (Way::Request, INTERVAL),
             ClientFault::LateRequest { .. } => (Way::Request, LATE_INTERVAL),
@@ -199,7 +199,7 @@ impl Connection {
             };
             let sent = match shared.take_fault(way) {
                 None => to.write_all(bytes),
-                Some((ClientFault::LostReply, _)) => return self.close(),
+                Some((ClientFault::LostReply | ClientFault::LostReplyToNode, _)) => return self.close(),
                 Some((ClientFault::ConnectionReset, _)) => return self.reset(),
                 Some((ClientFault::HangUp, earlier)) => {
                     // Successive hang-ups forward all of the request, all but its last byte, or half of it. Without its

@@ -22,13 +22,15 @@ pub enum ClientFault {
         /// How long it is held.
         delay: Span,
     },
+    /// The node's response to another node is dropped, and their connection is reset. It needs the lab's switch.
+    LostReplyToNode,
 }
 
 impl ClientFault {
     /// The name by which users select it.
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Self::LostReply => "lost-reply",
+            Self::LostReply | Self::LostReplyToNode => "lost-reply",
             Self::HangUp => "hang-up",
             Self::ConnectionReset => "connection-reset",
             Self::LateRequest { .. } => "late-request",
@@ -40,6 +42,7 @@ impl fmt::Display for ClientFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::LostReply => f.write_str("replies are lost"),
+            Self::LostReplyToNode => f.write_str("replies to other nodes are lost"),
             Self::HangUp => f.write_str("hang up in mid-request"),
             Self::ConnectionReset => f.write_str("connections are reset"),
             Self::LateRequest { delay } => write!(f, "requests are {delay} late"),

@@ -1,18 +1,26 @@
-//! Faults between clients and nodes. They live in proxies of this process, so a crash of it leaves nothing to undo.
+//! Faults between a node and its callers. They live in this process, in proxies and in the lab's switch, so a crash of
+//! it leaves nothing to undo.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::{Nemesis, NemesisError};
+use crate::backend::lab::replies::Replies;
 use crate::backend::proxy::Proxy;
 use crate::backend::{BackendError, Unsupported};
-use crate::fault::FaultKind;
 use crate::fault::node::NodeId;
 use crate::fault::probe::Probe;
 use crate::fault::target::Target;
+use crate::fault::{ClientFault, FaultKind};
 
 /// How long a new fault waits for a request to affect.
 const FIRST_REQUEST: Duration = Duration::from_secs(3);
+
+/// Lets `nemesis` lose replies between the nodes of a lab, through its switch's filter.
+pub fn lose_replies_with(nemesis: &mut Nemesis, replies: Option<Arc<Replies>>) {
+    nemesis.replies = replies;
+}
 
 impl Nemesis {
     /// Starts a proxy for the clients of `node`, which listens at `address`. Returns the address to which clients must
@@ -28,7 +36,15 @@ impl Nemesis {
         Ok(address)
     }
 
-    pub(super) fn can_reach_clients(&self) -> Result<(), Unsupported> {
+    pub(super) fn can_reach_clients(&self, fault: ClientFault) -> Result<(), Unsupported> {
+        if fault == ClientFault::LostReplyToNode {
+            return self.replies.as_ref().map(drop).ok_or_else(|| {
+                Unsupported::new(
+                    "its nodes are not connected by the lab's switch",
+                    "run the cluster in the lab, without --net iptables",
+                )
+            });
+        }
         if !self.proxies.is_empty() {
             return Ok(());
         }
@@ -38,9 +54,9 @@ impl Nemesis {
         ))
     }
 
-    /// Gives each proxy the newest active fault that targets its node.
+    /// Gives each proxy the newest active fault that targets its node, and tells the switch whose replies to lose.
     pub(super) fn enforce_clients(&self) {
-        for (node, proxy) in &self.proxies {
+        for (place, node) in self.backend.nodes().iter().enumerate() {
             let faults = self.desired().filter_map(|active| match &active.kind {
                 FaultKind::Clients {
                     target: Target::Named(nodes),
@@ -48,17 +64,28 @@ impl Nemesis {
                 } if nodes.contains(node) => Some(*clients),
                 _ => None,
             });
-            proxy.set(faults.last());
+            let (to_nodes, to_clients): (Vec<_>, Vec<_>) =
+                faults.partition(|it| *it == ClientFault::LostReplyToNode);
+            if let Some(proxy) = self.proxies.get(node) {
+                proxy.set(to_clients.last().copied());
+            }
+            if let Some(replies) = &self.replies {
+                replies.set(place, !to_nodes.is_empty());
+            }
         }
     }
 
-    /// Passes a new client fault to the proxies, and waits until it has affected a request to one of `nodes`.
-    pub(super) fn await_affected_request(&self, nodes: &[NodeId]) -> Probe {
-        let counts = || {
-            nodes
-                .iter()
-                .map(|node| self.proxies.get(node).map(Proxy::affected))
+    /// Enforces a new fault, and waits until it has affected a request to one of `nodes`.
+    pub(super) fn await_affected_request(&self, nodes: &[NodeId], fault: ClientFault) -> Probe {
+        let count = |node: &NodeId| match fault {
+            ClientFault::LostReplyToNode => Some(
+                self.replies
+                    .as_ref()?
+                    .lost(self.nodes().iter().position(|it| it == node)?),
+            ),
+            _ => self.proxies.get(node).map(Proxy::affected),
         };
+        let counts = || nodes.iter().map(count);
         let before: Vec<_> = counts().collect();
         self.enforce_clients();
         let deadline = Instant::now() + FIRST_REQUEST;
@@ -67,7 +94,10 @@ impl Nemesis {
                 return Probe::trial(&nodes[place], "a request was affected", true);
             }
             if !self.may_wait(deadline) {
-                let seen = "no request came; a client program must connect to {address} or {addresses}";
+                let seen = match fault {
+                    ClientFault::LostReplyToNode => "it sent no TCP reply to another node",
+                    _ => "no request came; a client program must connect to {address} or {addresses}",
+                };
                 return Probe::trial(&nodes[0], seen, false);
             }
             std::thread::sleep(Duration::from_millis(2));

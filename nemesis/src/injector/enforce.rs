@@ -83,7 +83,9 @@ impl Nemesis {
                     // A process started since the pause may be running while the rest of the node is still stopped.
                     NodeState::Running if was_paused => self.backend.resume(node)?,
                     // Do not start a node that was removed from the cluster: it would only exit again.
-                    NodeState::Dead { .. } if self.is_removed(node) => return Ok(None),
+                    NodeState::Dead { .. } if self.is_removed(node) || self.awaits_readmission(node) => {
+                        return Ok(None);
+                    }
                     NodeState::Dead { .. } => {
                         // It was only paused, so its exit is unexpected.
                         if was_paused {

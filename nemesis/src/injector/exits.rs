@@ -83,6 +83,7 @@ impl Nemesis {
             }
             let lacks_dependency = self.lacks_dependency(&node);
             self.dependencies.note_exit(&node, lacks_dependency);
+            (self.supervisor).note_exit(&node, status, !self.active.is_empty());
             let reason = reason.to_owned();
             self.notify(&Record::Ended {
                 node,
@@ -102,13 +103,18 @@ impl Nemesis {
             && !self.crashed.contains_key(node)
             && !self.ended.contains(node)
             && self.reason_to_end(node, status).is_none()
-            && (is_abnormal(status) || (self.has_panicked)(node, status))
+            && self.is_panic(node, status)
         {
             self.notify(&Record::Crashed {
                 node: node.clone(),
                 status,
             });
         }
+    }
+
+    /// Whether a node that has just exited with this status panicked, aborted or got a fatal signal.
+    pub(super) fn is_panic(&self, node: &NodeId, status: Option<EndStatus>) -> bool {
+        is_abnormal(status) || (self.has_panicked)(node, status)
     }
 
     /// Whether the node was killed by a fault that still requires it to be dead.
@@ -145,8 +151,10 @@ impl Nemesis {
             Some(("a disk fault is active", true))
         } else if self.repaired_disks.contains_key(node) {
             Some(("a disk fault had just ended", true))
-        } else if self.is_removed(node) && !broke && !(self.has_panicked)(node, status) {
+        } else if self.is_removed(node) && !self.is_panic(node, status) {
             Some(("it was removed from the cluster", !may_have_panicked))
+        } else if self.supervisor.restarts(node, status) && !self.is_panic(node, status) {
+            Some(("its supervisor restarts it", true))
         } else if self.lacks_dependency(node) && !broke {
             Some(("a dependency was unavailable", !may_have_panicked))
         } else if self.damaged.contains(node) {

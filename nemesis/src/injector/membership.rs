@@ -11,12 +11,90 @@ use crate::backend::admin::AdminClient;
 use crate::fault::effect::Effect;
 use crate::fault::node::{NodeId, join};
 use crate::fault::probe::Probe;
-use crate::fault::{Ability, MembershipChange};
+use crate::fault::record::Record;
+use crate::fault::{Ability, FaultKind, MembershipChange};
 
 /// Interval for polling the member list, and for retrying to add a node that is still starting.
 const LOOK: Duration = Duration::from_millis(50);
+/// How long a refused removal is repeated, in a system with rules for a [`Rejoin`]. Such a cluster may refuse changes
+/// until all its members have been connected for a few seconds.
+const REMOVAL_RETRIES: Duration = Duration::from_secs(10);
+/// How long a member that was added first must keep running to count as started. It may exit because it asked a member
+/// that has not applied the change yet.
+const STARTING: Duration = Duration::from_secs(1);
+
+/// How a member returns to its cluster.
+#[derive(Clone, Copy, Debug)]
+pub struct Rejoin {
+    /// A member's identity is tied to its disk. One that was removed or wiped returns as a new member with an empty disk.
+    pub empty_disk: bool,
+    /// A new member is added before its process starts.
+    pub add_first: bool,
+}
+
+/// Tells `nemesis` how the members of its cluster return.
+pub fn set_rejoin(nemesis: &mut Nemesis, rejoin: Rejoin) {
+    nemesis.rejoin = Some(rejoin);
+}
 
 impl Nemesis {
+    fn needs_empty_disk(&self) -> bool {
+        self.rejoin.is_some_and(|it| it.empty_disk)
+            && self.nodes().len() > 1
+            && self.backend.can(Ability::Damage).is_ok()
+    }
+
+    /// Whether the node must not start, because the undo of its wipe or removal has yet to make it a new member.
+    pub(super) fn awaits_readmission(&self, node: &NodeId) -> bool {
+        let needs_it = |active: &Active| match active.kind {
+            FaultKind::Wipe { .. } => {
+                active.entry.effect.processes.contains_key(node) && self.damaged.contains(node)
+            }
+            _ => active.entry.effect.members.get(node) == Some(&MembershipChange::Remove),
+        };
+        self.needs_empty_disk() && (self.outside.contains(node) || self.active.iter().any(needs_it))
+    }
+
+    /// Replaces the member whose data a fault has wiped, if the system does not take such a member back.
+    pub(super) fn readmit_wiped(&mut self, node: &NodeId) -> Result<Option<Probe>, NemesisError> {
+        if !self.needs_empty_disk() || !self.damaged.contains(node) && !self.outside.contains(node) {
+            return Ok(None);
+        }
+        let is_member = self.is_as_before(node, MembershipChange::Remove).is_some();
+        let outcome = match self.outside.contains(node) {
+            true if is_member => Ok("it is a member again".to_owned()),
+            true => self.make_new(node)?,
+            // An earlier attempt may have removed it.
+            false if !is_member && self.admin.as_ref().is_some_and(AdminClient::knows_members) => {
+                self.make_new(node)?
+            }
+            false => self.replace(node)?,
+        };
+        let node = node.clone();
+        match outcome {
+            Ok(seen) => {
+                self.outside.remove(&node);
+                Ok(Some(Probe::trial(&node, format!("replaced: {seen}"), true)))
+            }
+            Err(why) => Err(NemesisError::Membership { node, why }),
+        }
+    }
+
+    fn remove(&self, node: &NodeId) -> Result<String, String> {
+        let deadline = Instant::now() + REMOVAL_RETRIES.min(self.member_timeout);
+        loop {
+            match self.ask_and_look(node, MembershipChange::Remove) {
+                // The request may have succeeded although its response was lost.
+                Err(why) if self.rejoin.is_some() => match self.is_as_before(node, MembershipChange::Add) {
+                    Some(seen) => return Ok(seen),
+                    None if self.may_wait(deadline) => std::thread::sleep(LOOK * 5),
+                    None => return Err(why),
+                },
+                outcome => return outcome,
+            }
+        }
+    }
+
     /// Checks that the system defines the requests to make and to undo this change.
     pub(super) fn can_change_member(&self, change: MembershipChange) -> Result<(), Unsupported> {
         let needed: &[(MembershipChange, &str)] = match change {
@@ -53,6 +131,7 @@ impl Nemesis {
         self.unconfirmed.remove(node);
         let outcome = match change {
             MembershipChange::Replace => self.replace(node)?,
+            MembershipChange::Remove => self.remove(node),
             change => self.ask_and_look(node, change),
         };
         let verb = match change {
@@ -114,7 +193,7 @@ impl Nemesis {
 
     /// Removes a node and adds an empty one of the same name.
     fn replace(&mut self, node: &NodeId) -> Result<Result<String, String>, NemesisError> {
-        if let Err(why) = self.ask_and_look(node, MembershipChange::Remove) {
+        if let Err(why) = self.remove(node) {
             return Ok(Err(why));
         }
         self.make_new(node)
@@ -155,13 +234,44 @@ impl Nemesis {
     /// not yet learned of the removal may reject it.
     fn take_in(&mut self, node: &NodeId) -> Result<Result<String, String>, NemesisError> {
         let deadline = Instant::now() + self.member_timeout;
+        let adds_first = self.rejoin.is_some_and(|it| it.add_first);
         loop {
-            if !self.backend.state(node)?.is_alive() {
+            if !adds_first && !self.backend.state(node)?.is_alive() {
                 self.backend.start(node)?;
             }
-            match self.ask_and_look(node, MembershipChange::Add) {
+            let added = self.ask_and_look(node, MembershipChange::Add).or_else(|why| {
+                // The request may have succeeded although its response was lost.
+                let seen = adds_first.then(|| self.is_as_before(node, MembershipChange::Remove));
+                seen.flatten().ok_or(why)
+            });
+            match added {
                 Err(_) if self.may_wait(deadline) => std::thread::sleep(LOOK),
+                Ok(seen) if adds_first => return self.start_added(node).map(|()| Ok(seen)),
                 outcome => return Ok(outcome),
+            }
+        }
+    }
+
+    /// Starts a member that was just added, repeatedly if it exits at once. A panic is a crash, and so is the exit
+    /// after the last attempt.
+    fn start_added(&mut self, node: &NodeId) -> Result<(), NemesisError> {
+        let deadline = Instant::now() + self.member_timeout;
+        loop {
+            self.backend.start(node)?;
+            self.started(node);
+            let started = Instant::now() + STARTING;
+            while self.backend.state(node)?.is_alive() && self.may_wait(started) {
+                std::thread::sleep(LOOK);
+            }
+            let state = self.backend.state(node)?;
+            if state.is_alive() {
+                return Ok(());
+            }
+            let (node, status) = (node.clone(), state.end_status());
+            if self.is_panic(&node, status) || !self.may_wait(deadline) {
+                self.crashed.insert(node.clone(), state);
+                self.notify(&Record::Crashed { node, status });
+                return Ok(());
             }
         }
     }
@@ -198,6 +308,7 @@ impl Nemesis {
                 (_, Some(seen)) => Ok(seen),
                 (MembershipChange::Transfer, None) => continue,
                 (MembershipChange::Add, None) => self.ask_and_look(node, MembershipChange::Remove),
+                (MembershipChange::Remove, None) if self.needs_empty_disk() => self.make_new(node)?,
                 (MembershipChange::Remove, None) => match self.ask_and_look(node, MembershipChange::Add) {
                     // Many systems accept a removed member again only if its data is wiped.
                     Err(_) if self.backend.can(Ability::Damage).is_ok() => self.make_new(node)?,

@@ -2,7 +2,7 @@
 
 pub(crate) mod action;
 mod apply;
-mod clients;
+pub(crate) mod clients;
 mod dependencies;
 mod election;
 mod enforce;
@@ -11,10 +11,11 @@ mod inherited;
 mod instances;
 pub(crate) mod journal;
 mod losses;
-mod membership;
+pub(crate) mod membership;
 mod periodic;
 mod released;
 mod resolve;
+pub(crate) mod supervisor;
 pub(crate) mod ticker;
 mod undo;
 pub(crate) mod versions;
@@ -29,6 +30,7 @@ use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 
 use crate::backend::admin::AdminClient;
+use crate::backend::lab::replies::Replies;
 use crate::backend::proxy::Proxy;
 use crate::backend::{Backend, BackendError, DiskTrap, OnDiskCall, Unsupported};
 use crate::fault::effect::Effect;
@@ -141,7 +143,12 @@ pub struct Nemesis {
     has_panicked: exits::PanicDetector,
     /// The proxies through which clients reach the nodes.
     proxies: BTreeMap<NodeId, Proxy>,
+    /// The switch's filter for replies between nodes, if the cluster has one.
+    replies: Option<Arc<Replies>>,
     dependencies: dependencies::Dependencies,
+    supervisor: supervisor::Supervisor,
+    /// How a member returns, if the system file says so.
+    rejoin: Option<membership::Rejoin>,
     /// Whether its cluster is being taken down.
     over: Arc<AtomicBool>,
 }
@@ -251,7 +258,10 @@ impl Nemesis {
             actions: BTreeMap::new(),
             has_panicked: Box::new(|_, _| false),
             proxies: BTreeMap::new(),
+            replies: None,
             dependencies: dependencies::Dependencies::default(),
+            supervisor: supervisor::Supervisor::default(),
+            rejoin: None,
             over: Arc::default(),
         };
         for begun in found {
@@ -408,6 +418,11 @@ impl Nemesis {
         let wanted = self.active.iter().filter(|active| wanted(active));
         wanted.map(|active| active.entry.id).collect()
     }
+}
+
+/// A number that grows with each fault, or `None` while a fault is active.
+pub fn faults_if_calm(nemesis: &Nemesis) -> Option<u64> {
+    nemesis.active.is_empty().then(|| nemesis.journal.next())
 }
 
 fn all_pairs(links: &LinkMatrix) -> Vec<(NodeId, NodeId)> {

@@ -31,7 +31,8 @@ impl Nemesis {
         let differs = self.laid.as_ref() != Some(&self.desired_links())
             || self.has_rhythm()
             || self.is_owed_a_start()
-            || self.is_caller_due_to_start();
+            || self.is_caller_due_to_start()
+            || self.is_supervised_due_to_start();
         if differs && self.again.is_none_or(|again| again <= now) {
             self.again = None;
             if let Err(error) = self.enforce() {

@@ -5,7 +5,7 @@ use crate::backend::Unsupported;
 use crate::fault::effect::Effect;
 use crate::fault::node::NodeId;
 use crate::fault::target::Target;
-use crate::fault::{Ability, FaultKind, FaultSpec, MembershipChange};
+use crate::fault::{Ability, ClientFault, FaultKind, FaultSpec, MembershipChange};
 use crate::plan::FaultPlan;
 
 impl Nemesis {
@@ -44,7 +44,7 @@ impl Nemesis {
                 ))
             }
             FaultKind::Membership { change, .. } => self.can_change_member(*change),
-            FaultKind::Clients { .. } => self.can_reach_clients(),
+            FaultKind::Clients { clients, .. } => self.can_reach_clients(*clients),
             FaultKind::Stop { .. } => self.can_stop(1),
             FaultKind::Upgrade { .. } | FaultKind::Downgrade { .. } => self.can_stop(2),
             kind => self.can(kind.needs()),
@@ -116,8 +116,11 @@ impl Nemesis {
             FaultKind::Upgrade { target } | FaultKind::Downgrade { target } => {
                 *target = Target::Named(self.select_movable(&fault.kind, target)?);
             }
-            FaultKind::Clients { target, .. } => {
-                let proxied: Vec<NodeId> = self.proxies.keys().cloned().collect();
+            FaultKind::Clients { target, clients } => {
+                let proxied: Vec<NodeId> = match clients {
+                    ClientFault::LostReplyToNode => self.members(),
+                    _ => self.proxies.keys().cloned().collect(),
+                };
                 let leader = target.needs_leader().then(|| self.leader()).flatten();
                 *target = Target::Named(target.resolve(&proxied, leader.as_ref(), &mut self.rng())?);
             }

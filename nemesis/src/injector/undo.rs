@@ -2,7 +2,8 @@
 
 use std::time::Instant;
 
-use super::{AGAIN, Nemesis, NemesisError, all_pairs};
+use super::{AGAIN, Active, Nemesis, NemesisError, all_pairs};
+use crate::fault::FaultKind;
 use crate::fault::effect::{Effect, ProcessChange};
 use crate::fault::node::{NodeId, NodeState};
 use crate::fault::probe::Probe;
@@ -127,9 +128,15 @@ impl Nemesis {
         self.active[at].restarts.clear();
         let effect = self.active[at].entry.effect.clone();
         self.dependencies.note_undo(&effect);
+        let mut seen = Vec::new();
+        if matches!(self.active[at].kind, FaultKind::Wipe { .. }) {
+            for node in effect.processes.keys() {
+                seen.extend(self.readmit_wiped(node)?);
+            }
+        }
         // Enforce first, because a node must be running to rejoin. If the links' state is unknown, as after a crash,
         // this reapplies all of them.
-        let mut seen = self.enforce()?;
+        seen.extend(self.enforce()?);
         seen.extend(self.change_members_back(&effect)?);
         // Enforce again: a node that was started so that it could rejoin may have to be dead under another fault.
         if !effect.members.is_empty() {
@@ -185,8 +192,10 @@ impl Nemesis {
         let mut undone = Vec::new();
         let mut failed = None;
         // Newest first, but membership changes last, because they need a healthy cluster.
-        let of_members = self.ids(|active| !active.entry.effect.members.is_empty());
-        let others = self.ids(|active| active.entry.effect.members.is_empty());
+        let changes_members = |active: &Active| {
+            !active.entry.effect.members.is_empty() || matches!(active.kind, FaultKind::Wipe { .. })
+        };
+        let (of_members, others) = (self.ids(changes_members), self.ids(|it| !changes_members(it)));
         for id in others.into_iter().rev().chain(of_members.into_iter().rev()) {
             match self.undo(id) {
                 Ok(one) => undone.push(one),

@@ -117,6 +117,12 @@ pub(crate) enum Note {
     },
     /// A fault that the user named was not completed when the load ended.
     Incomplete { why: String },
+    /// The liveness probe of a node without a supervisor has failed for this long, while no fault was active.
+    Unresponsive {
+        node: String,
+        lasted_ms: u64,
+        why: String,
+    },
     /// A node's reported role or term changed.
     Standing(Standing),
     /// Every node is ready again after a fault.

@@ -56,9 +56,7 @@ struct Healed<'a> {
 
 impl Liveness {
     pub(crate) fn of(history: &History, conduct: &Conduct, coverage: &Coverage) -> Self {
-        let Some(run) = Healed::of(history, conduct, coverage) else {
-            return Self::Unremarkable;
-        };
+        let run = Healed::of(history, conduct, coverage);
         let needs_repair =
             |fault: &FaultRecord| fault.applied && NEEDS_REPAIR.contains(&fault.plain_family());
         let excuse = if conduct.faults.iter().any(needs_repair) {
@@ -66,7 +64,27 @@ impl Liveness {
         } else if !conduct.crashes.is_empty() || !conduct.suspect.is_empty() {
             Some("a node had exited")
         } else {
-            (run.measured.no_recovery_promised).then_some("`no_recovery` of [scope] covers one of the faults")
+            coverage
+                .measured
+                .is_some_and(|it| it.no_recovery_promised)
+                .then_some("`no_recovery` of [scope] covers one of the faults")
+        };
+        match (unresponsive(history), excuse) {
+            (Some(incident), None) => return Self::Violated(incident),
+            (Some(incident), Some(excuse)) => {
+                let why = format!(
+                    "{}; that is no finding, because {excuse}",
+                    incident.finding.sentence
+                );
+                return Self::Doubtful {
+                    why,
+                    is_excused: true,
+                };
+            }
+            (None, _) => {}
+        }
+        let Some(run) = run else {
+            return Self::Unremarkable;
         };
         let incident = || {
             run.stalled_cluster()
@@ -82,6 +100,30 @@ impl Liveness {
                 }),
         }
     }
+}
+
+/// The finding, if a node kept failing its liveness probe.
+fn unresponsive(history: &History) -> Option<Incident> {
+    history.nemesis_events().iter().find_map(|event| {
+        let Entry::Note(Note::Unresponsive { node, lasted_ms, why }) = Entry::of(event) else {
+            return None;
+        };
+        let since = Nanos(event.time.0.saturating_sub(lasted_ms * 1_000_000));
+        let failure = format!(
+            "the liveness probe of {node} failed for {} with no fault active ({why})",
+            seconds(lasted_ms)
+        );
+        let facts = vec![
+            (since, format!("{node} began to fail its liveness probe")),
+            (event.time, failure.clone()),
+        ];
+        Some(Incident::new(
+            "no-recovery",
+            format!("{node} runs, but has stopped working"),
+            failure,
+            facts,
+        ))
+    })
 }
 
 /// Whether the system answered as it should, even if that changed nothing.

@@ -252,6 +252,7 @@ impl Reader {
             Note::Standing(standing) => self.conduct.standings.push((at.0, standing)),
             Note::Begin {} | Note::Triggered { .. } | Note::Isolation(_) | Note::Measured(_) => {}
             Note::Assertion(_) | Note::DiskLoss(_) | Note::Starved { .. } | Note::Incomplete { .. } => {}
+            Note::Unresponsive { .. } => {}
             Note::Ready {} => {
                 self.recovering.clear();
                 self.changed(at);

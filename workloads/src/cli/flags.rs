@@ -57,11 +57,9 @@ impl<A: Args> Flags for WithOptions<A> {
 
     fn read(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let mut options = RunOptions {
-            open_ended: matches.value_source("time_limit") == Some(ValueSource::DefaultValue),
-            picks_nodes: matches.value_source("nodes") == Some(ValueSource::DefaultValue),
             placement: placement(matches)?,
             jobs: jobs::options(matches)?,
-            ..RunOptions::from_arg_matches(matches)?
+            ..RunOptions::read(matches)?
         };
         if options.jobs.is_some() {
             // With `--on kubernetes`, the pod flags describe the Job, so they must not apply to each run's cluster.

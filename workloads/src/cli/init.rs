@@ -34,6 +34,8 @@ enum Template {
     Model,
     /// A library that the client program opens itself: SQLite in Python
     Embedded,
+    /// A job queue on Redis with two workers, and the rule that every accepted job runs
+    Jobs,
 }
 
 impl Template {
@@ -54,6 +56,11 @@ impl Template {
                 (SYSTEM_FILE, include_str!("../../templates/model/system.toml")),
                 ("booking.py", include_str!("../../../clients/python/booking.py")),
                 ("service.py", include_str!("../../templates/model/service.py")),
+            ],
+            Self::Jobs => &[
+                (SYSTEM_FILE, include_str!("../../templates/jobs/system.toml")),
+                ("rule.py", include_str!("../../templates/jobs/rule.py")),
+                ("worker.py", include_str!("../../templates/jobs/worker.py")),
             ],
             Self::Embedded => &[
                 system_file!("embedded", "embedded.toml"),

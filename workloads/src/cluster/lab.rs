@@ -4,22 +4,25 @@ use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use nemesis::cluster_file::BackendKind;
+use nemesis::internal::{lose_replies_with, supervise};
 use nemesis::lab::{self, Forwarding, Lab, LabOptions, Launch, NodeExtras, NodeSpec, Seat};
 use nemesis::{Ability, FaultSpec, NodeId, NodeState};
+use regex_lite::Regex;
 use tokio::runtime::Runtime;
 
 use super::assertion_output;
 use super::binary;
 use super::binary::Binary;
 use super::provisioner::{Provisioned, Provisioner, StartPlan};
-use super::roles::Roles;
+use super::roles::{LivenessProbe, Probe, Roles};
 use super::shell::{self, Script};
 use super::{Cluster, Member};
 use crate::simulation::HINT;
-use crate::system::{Bindings, Deployment, SystemSpec, Template};
+use crate::system::{Bindings, Deployment, Role, SystemSpec, Template};
 
 /// Enters the lab; see [`lab::enter`]. To be called before any thread is started.
 ///
@@ -185,6 +188,7 @@ impl Cluster {
         });
         let members = members.collect();
         let backend = Box::new(lab.backend());
+        let replies = lab::internal::replies(&lab);
         let parts = super::Parts {
             deployment: Box::new(lab),
             backend,
@@ -196,6 +200,12 @@ impl Cluster {
         };
         let mut cluster = Self::assemble(parts, plan.start.system, plan.start.dir)?;
         cluster.roles = roles(plan, deployment)?;
+        let mut nemesis = cluster.nemesis.lock();
+        lose_replies_with(&mut nemesis, replies);
+        for (node, policy) in &cluster.roles.supervised {
+            supervise(&mut nemesis, node, *policy);
+        }
+        drop(nemesis);
         Ok(cluster.with_dependencies(deployment.dependencies(plan.start.nodes)))
     }
 }
@@ -222,16 +232,7 @@ fn processes(
     lab::internal::set_atomic_write(&mut extras, defaults.atomic_write);
     lab::internal::spare_files(&mut extras, Vec::from_iter(defaults.spare.clone()));
     for part in parts(plan, deployment, place, bound) {
-        let fill = |(name, value): (&String, &Template)| (name.into(), value.fill(&part.bound).into());
-        let mut env: Vec<(OsString, OsString)> = plan
-            .start
-            .system
-            .node
-            .env
-            .iter()
-            .chain(part.env)
-            .map(fill)
-            .collect();
+        let mut env = part.env(plan);
         if let Some(script) = part.before_start {
             let args = vec!["-ec".into(), script.fill_shell(&part.bound).into()];
             extras
@@ -262,17 +263,27 @@ pub(super) fn spec(
     place: usize,
 ) -> Result<(NodeSpec, NodeExtras)> {
     let (dir, bound) = create_node_dir(plan, deployment, place)?;
-    let mut extras = processes(plan, deployment, place, &dir, &bound)?;
-    for program in upgrades(plan.start.system)? {
-        let bound = bound.clone().text("program", program.to_string_lossy());
-        extras
-            .upgrades
-            .push(processes(plan, deployment, place, &dir, &bound)?.processes);
+    let versions = |bound: &Bindings<'_>| {
+        let mut extras = processes(plan, deployment, place, &dir, bound)?;
+        for program in upgrades(plan.start.system)? {
+            let bound = bound.clone().text("program", program.to_string_lossy());
+            (extras.upgrades).push(processes(plan, deployment, place, &dir, &bound)?.processes);
+        }
+        if let Some(bug) = plan.bug {
+            extras.processes[0].args.extend(["--bug".into(), bug.into()]);
+        }
+        anyhow::Ok(extras)
+    };
+    let mut extras = versions(&bound)?;
+    if let Some(rejoin) = &deployment.rejoin {
+        let bound = (rejoin.params.iter()).fold(bound, |bound, (name, text)| {
+            bound.named(name.clone(), text.as_str())
+        });
+        let later = versions(&bound)?;
+        let versions = [vec![later.processes], later.upgrades].concat();
+        lab::internal::set_rejoin_commands(&mut extras, later.prepare, versions);
     }
-    let mut main = extras.processes.remove(0);
-    if let Some(bug) = plan.bug {
-        main.args.extend(["--bug".into(), bug.into()]);
-    }
+    let main = extras.processes.remove(0);
     let forward = vec![Forwarding {
         port: port(plan, deployment, place),
         host_port: plan.host_port.map_or(0, |first| first + place as u16),
@@ -293,11 +304,19 @@ pub(super) fn spec(
 /// The command and scripts that `[node]` or one role contributes to a node.
 struct Part<'a> {
     command: &'a [Template],
-    /// Added to the node's environment.
-    env: Vec<(&'a String, &'a Template)>,
+    role: Option<&'a Role>,
     before_start: Option<&'a Template>,
     after_start: Option<&'a Template>,
     bound: Bindings<'a>,
+}
+
+impl Part<'_> {
+    /// The environment of `[node]`, with that of the role.
+    fn env(&self, plan: &LabSpec<'_>) -> Vec<(OsString, OsString)> {
+        let all = (plan.start.system.node.env.iter()).chain(self.role.iter().flat_map(|role| &role.env));
+        all.map(|(name, value)| (name.into(), value.fill(&self.bound).into()))
+            .collect()
+    }
 }
 
 /// The part of `[node]`, and those of the roles of the node at `place`.
@@ -309,14 +328,14 @@ fn parts<'a>(
 ) -> Vec<Part<'a>> {
     let own = Part {
         command: &plan.start.system.node.command,
-        env: Vec::new(),
+        role: None,
         before_start: deployment.before_start.as_ref(),
         after_start: deployment.after_start.as_ref(),
         bound: bound.clone(),
     };
     let of_roles = deployment.roles_at(place).map(|role| Part {
         command: &role.command,
-        env: role.env.iter().collect(),
+        role: Some(role),
         before_start: role.before_start.as_ref(),
         after_start: role.after_start.as_ref(),
         bound: match role.port {
@@ -340,18 +359,43 @@ pub(super) fn roles(plan: &LabSpec<'_>, deployment: &Deployment) -> Result<Roles
         let (id, address) = (NodeId::numbered(place + 1), lab::address_of(place));
         roles.internal += usize::from(!deployment.serves_clients(place));
         let ports = deployment.roles_at(place).filter_map(|role| role.port);
-        (roles.listeners).extend(ports.map(|port| (id.clone(), SocketAddr::from((address, port)))));
+        (roles.probes).extend(ports.map(|port| (id.clone(), Probe::Port((address, port).into()))));
         let dir = plan.start.dir.node(id.as_str())?;
+        let policy = deployment.roles_at(place).filter_map(|role| role.restart).max();
+        roles.supervised.extend(policy.map(|policy| (id.clone(), policy)));
         for part in parts(plan, deployment, place, &bindings(plan, deployment, place, &dir)) {
-            let script = part.after_start.map(|script| Script {
-                text: script.fill_shell(&part.bound),
+            let script = |text: &Template, env| Script {
+                text: text.fill_shell(&part.bound),
                 dir: dir.clone(),
                 log: plan.start.dir.join(shell::LOG),
-            });
-            roles
+                env,
+            };
+            let after_start = part
                 .after_start
-                .get_mut()
-                .extend(script.map(|it| (id.clone(), it)));
+                .map(|text| (id.clone(), script(text, Vec::new())));
+            roles.after_start.get_mut().extend(after_start);
+            // Probes run side by side, so each node's have their own log.
+            let probe = |text| Script {
+                log: dir.join(shell::LOG),
+                ..script(text, part.env(plan))
+            };
+            if let Some(ready) = part.role.and_then(|role| role.ready.as_ref()) {
+                let pattern = ready.log.as_deref().map(Regex::new).transpose()?;
+                let probes = pattern.map(|pattern| Probe::Log(dir.join("node.log"), pattern));
+                let probes = probes
+                    .into_iter()
+                    .chain(ready.shell.as_ref().map(probe).map(Probe::Shell));
+                roles.probes.extend(probes.map(|probe| (id.clone(), probe)));
+            }
+            if let Some(alive) = part.role.and_then(|role| role.alive.as_ref()) {
+                roles.probes.push((id.clone(), Probe::Shell(probe(&alive.shell))));
+                roles.liveness.push(LivenessProbe {
+                    node: id.clone(),
+                    script: probe(&alive.shell),
+                    within: Duration::from_secs(alive.within_s.get().into()),
+                    is_supervised: policy.is_some(),
+                });
+            }
         }
     }
     Ok(roles)

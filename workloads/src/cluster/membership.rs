@@ -6,7 +6,7 @@ use std::time::Duration;
 use nemesis::NodeId;
 use nemesis::backend::admin::MemberRequests;
 use nemesis::fault::MembershipChange;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::actions::{Operator, bindings};
 use super::shell::Script;
@@ -35,11 +35,26 @@ impl Membership {
         };
         let (asked, member) = (find(asked)?, find(member)?);
         let address = client.address_of(member);
-        let bound = bindings(&self.system, &client, asked)
+        let mut bound = bindings(&self.system, &client, asked)
             .text("member", member.id.as_str())
             .text("member_address", &address);
+        let how = self.system.deployment.membership.get(&call);
+        for name in how.map(MemberRequest::member_fields).unwrap_or_default() {
+            let list = self.send(MemberCall::Members, &asked.id, &asked.id)?;
+            let field = name.trim_start_matches("member.");
+            let value = serde_json::from_str(&list)
+                .ok()
+                .and_then(|list| field_of(&list, &member.id, field, &self.members));
+            let missing = || {
+                format!(
+                    "the list of members has no `{field}` for {}: {list:.200}",
+                    member.id
+                )
+            };
+            bound = bound.named(name.to_owned(), value.ok_or_else(missing)?);
+        }
         runtime.block_on(async {
-            match self.system.deployment.membership.get(&call) {
+            match how {
                 Some(MemberRequest::Request(request)) => {
                     client.act(&self.system, request, asked.client, bound).await
                 }
@@ -82,6 +97,18 @@ impl MemberRequests for Membership {
     }
 }
 
+/// The `field` of the object in `list` that mentions only `member`.
+fn field_of(list: &Value, member: &NodeId, field: &str, members: &[Member]) -> Option<Value> {
+    let own = list
+        .get(field)
+        .filter(|_| named_in(&list.to_string(), members) == [member.clone()]);
+    let in_array = list.as_array().into_iter().flatten();
+    let mut inner = in_array.chain(list.as_object().into_iter().flat_map(|it| it.values()));
+    inner
+        .find_map(|it| field_of(it, member, field, members))
+        .or_else(|| own.cloned())
+}
+
 /// The members that `text` mentions as a whole word: by name, or by an address that no other member shares.
 fn named_in(text: &str, members: &[Member]) -> Vec<NodeId> {
     let is_word = |word: &str| {
@@ -121,5 +148,8 @@ mod tests {
             &members,
         );
         assert_eq!(named, [2, 12].map(NodeId::numbered));
+        let list = json!({"id": "cluster", "members": [{"id": 7, "name": "n1"}, {"id": 8, "urls": ["10.99.0.12:1"]}]});
+        let id = |number| field_of(&list, &NodeId::numbered(number), "id", &members);
+        assert_eq!([1, 12, 2].map(id), [Some(json!(7)), Some(json!(8)), None]);
     }
 }

@@ -36,6 +36,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use nemesis::cluster_file::{self, BackendKind, ClusterFile, ClusterNode};
+use nemesis::internal::{Rejoin, set_rejoin};
 use nemesis::{Keeper, Nemesis, NodeId, control};
 use parking_lot::Mutex;
 
@@ -53,6 +54,7 @@ pub(crate) use provisioner::{Provisioner, StartPlan};
 pub use released::LabPlan;
 pub use replicas::{ReplicaState, divergences};
 pub(crate) use restartable::Restartable;
+pub(crate) use roles::LivenessProbe;
 pub(crate) use spec::ClusterSpec;
 
 use crate::client::grpc::Grpc;
@@ -92,6 +94,8 @@ pub struct Cluster {
     grpc: Option<Grpc>,
     tls: Tls,
     roles: roles::Roles,
+    /// The nodes that a wait found not ready, each with whether that wait ran out of time.
+    absent: Mutex<BTreeMap<NodeId, bool>>,
     operator: actions::Operator,
     /// The proxy in front of each node, if faults of the clients' connections are planned.
     proxies: BTreeMap<NodeId, SocketAddr>,
@@ -160,6 +164,16 @@ impl Cluster {
                 .admin_client(&file, system)?
                 .with_member_requests(Box::new(membership)),
         );
+        if let Some(rejoin) = &system.deployment.rejoin {
+            let (empty_disk, add_first) = (rejoin.empty_disk, rejoin.add_first);
+            set_rejoin(
+                &mut nemesis,
+                Rejoin {
+                    empty_disk,
+                    add_first,
+                },
+            );
+        }
         let path = file.write(dir.path())?;
         let nemesis = Arc::new(Mutex::new(nemesis));
         let keeper = Keeper::start(nemesis.clone()).context("cannot start the nemesis' thread")?;
@@ -177,6 +191,7 @@ impl Cluster {
             grpc,
             tls: system.tls.clone(),
             roles: roles::Roles::default(),
+            absent: Mutex::default(),
             operator,
             proxies: BTreeMap::new(),
             dependencies: Vec::new(),
@@ -281,9 +296,9 @@ impl Cluster {
                 let is_due = looked.is_none_or(|looked: Instant| looked.elapsed() >= DEATH_EVERY);
                 if is_due {
                     looked = Some(Instant::now());
-                    self.require_internal_alive()?;
+                    self.require_internal_alive().await?;
                 }
-                if is_due && self.deployment.is_dead(&member.id)? {
+                if is_due && self.has_exited(&member.id).await? {
                     bail!(self.not_ready(system, member, "exited before it was ready", &last));
                 }
                 let is_late = Instant::now() > deadline;
@@ -291,12 +306,22 @@ impl Cluster {
                     bail!(why);
                 }
                 if is_late {
+                    self.absent.lock().insert(member.id.clone(), true);
                     bail!(self.not_ready(system, member, &format!("was not ready within {within:?}"), &last));
                 }
                 tokio::time::sleep(READY_EVERY).await;
             }
+            self.absent.lock().remove(&member.id);
         }
+        self.absent.lock().clear();
         Ok(())
+    }
+
+    /// The nodes that never came back after a fault: they were not ready in time, or exited and are still dead.
+    pub(crate) fn absent(&self) -> Vec<NodeId> {
+        let mut absent = self.absent.lock().clone();
+        absent.retain(|node, was_late| *was_late || self.deployment.is_dead(node).unwrap_or(false));
+        absent.into_keys().collect()
     }
 
     /// `system`, with `[ready] port` replaced by the port at which the runner reaches it on `node`.

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use anyhow::Result;
+use nemesis::fault::ClientFault;
 use nemesis::{FaultKind, FaultSpec};
 
 use super::{Cluster, Member, programs};
@@ -19,7 +20,7 @@ impl Cluster {
     ) -> Result<()> {
         if !faults
             .iter()
-            .any(|fault| matches!(fault.kind, FaultKind::Clients { .. }))
+            .any(|fault| matches!(fault.kind, FaultKind::Clients { clients, .. } if clients != ClientFault::LostReplyToNode))
         {
             return Ok(());
         }

@@ -1,5 +1,6 @@
 //! Runs a system file's shell commands on the clients' side of the network.
 
+use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::process::CommandExt;
@@ -23,6 +24,8 @@ pub(super) struct Script {
     /// Its working directory.
     pub(super) dir: PathBuf,
     pub(super) log: PathBuf,
+    /// Added to its environment.
+    pub(super) env: Vec<(OsString, OsString)>,
 }
 
 /// A shell that is killed, with its process group, when dropped.
@@ -43,6 +46,7 @@ impl Script {
             text,
             dir: folder.to_owned(),
             log: folder.join(LOG),
+            env: Vec::new(),
         }
     }
 
@@ -72,7 +76,10 @@ impl Script {
         writeln!(log, "$ {}", self.text.trim())?;
         let start = log.metadata()?.len() as usize;
         let mut command = Command::new(SH);
-        command.args(["-ec", &self.text]).current_dir(&self.dir);
+        command
+            .args(["-ec", &self.text])
+            .current_dir(&self.dir)
+            .envs(self.env.clone());
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let mut running = Running(command.process_group(0).spawn()?);
         let deadline = Instant::now() + limit;
@@ -93,11 +100,7 @@ mod tests {
     #[tokio::test]
     async fn a_command_that_fails_or_hangs_says_so() {
         let folder = tempfile::tempdir().expect("a folder");
-        let script = |text: &str| Script {
-            text: text.to_owned(),
-            dir: folder.path().to_owned(),
-            log: folder.path().join(LOG),
-        };
+        let script = |text: &str| Script::in_folder(text.to_owned(), folder.path());
         let long = Duration::from_secs(60);
         assert_eq!(script("true").run(long).await, Ok(String::new()));
         let failed = script("echo no quorum >&2\nfalse\necho unreached")

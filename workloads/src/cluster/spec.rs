@@ -64,6 +64,12 @@ impl ClusterSpec {
         }
     }
 
+    /// Whether a member can return as the system file describes. Only the lab can start a node with other params.
+    pub(crate) fn can_rejoin(&self, system: &SystemSpec) -> bool {
+        let rejoin = system.deployment.rejoin.as_ref();
+        matches!(self, Self::Lab(_)) || rejoin.is_none_or(|it| it.params.is_empty())
+    }
+
     /// Whether the user has given no way to inject any fault.
     pub(crate) fn is_faultless(&self) -> bool {
         matches!(self, Self::External(external) if external.is_faultless())

@@ -46,8 +46,9 @@ pub struct RunArgs {
     /// System under test: a built-in name (see `list`) or the path of a system file
     #[arg(long, default_value = "kvnode", value_name = "NAME|FILE")]
     pub system: String,
-    /// Operations that the clients perform: a built-in workload (see `list`), or one of the system file
-    #[arg(long, default_value = "mix", value_parser = workload, value_name = "NAME")]
+    /// Operations that the clients perform: a built-in workload (see `list`), or one of the system file. Default: that of
+    /// the file, or else mix, or a simpler one if the system lacks its operations
+    #[arg(long, default_value = "mix", hide_default_value = true, value_parser = workload, value_name = "NAME")]
     pub workload: &'static Workload,
     /// Comma-separated faults, or `none`. Default: the standard set (see `list`)
     #[arg(long, value_delimiter = ',', value_name = "FAULT,...")]
@@ -59,10 +60,10 @@ pub struct RunArgs {
     /// Number of nodes. Default: the first in [scope]; 1 if the system file does not tell nodes of each other; else 5
     #[arg(long, default_value_t = 5, hide_default_value = true, value_parser = clap::value_parser!(u8).range(1..=50), value_name = "N")]
     pub nodes: u8,
-    /// Number of clients, spread over the nodes
+    /// Number of clients, spread over the nodes. The system file can set another default
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u16).range(1..=4096), value_name = "N")]
     pub concurrency: u16,
-    /// Operations per second, across all clients. With --simulate, the default is 200
+    /// Operations per second, across all clients. With --simulate, the default is 200. The system file can set another
     #[arg(long, default_value_t = 1500.0, default_value_if("simulate", "true", "200"), value_parser = positive, value_name = "N")]
     pub rate: f64,
     /// Seed for the operations and the faults. Default: random

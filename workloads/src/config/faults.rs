@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use nemesis::doctor::find_faketime;
 use nemesis::fault::Trigger;
-use nemesis::grudge::{Direction, Shape};
+use nemesis::grudge::Direction;
 use nemesis::lab::{MAX_NODES, can_be_fooled};
 use nemesis::plan::{FAULT_NAMES, FaultPlan, LATER_FAULT_NAMES, Preset, specs_named, triggered_names};
 use nemesis::target::Target;
@@ -19,7 +19,9 @@ use super::{ClusterKind, RunArgs, Settings};
 use crate::analysis::SKIPPED;
 use crate::cluster::ClusterSpec;
 use crate::cluster::kubernetes::pod_deletion;
-use crate::system::{Bindings, Dependency, Deployment, DriverKind, Durability, System, SystemSpec, nearest};
+use crate::system::{
+    Bindings, Dependency, DriverKind, Durability, System, SystemSpec, aimed_at_each, nearest,
+};
 use crate::workload::Workload;
 
 /// The default faults. A run uses those that its cluster supports, together with those of the system file. In
@@ -266,7 +268,12 @@ pub(crate) fn promises_recovery(system: &SystemSpec, fault: &FaultSpec) -> bool 
 }
 
 fn all_named(system: &SystemSpec, names: &[impl AsRef<str>]) -> Vec<FaultSpec> {
-    let named = |name: &str| of_the_system(name, &system.deployment, MAX_NODES).or_else(|| specs_named(name));
+    let named = |name: &str| {
+        system
+            .deployment
+            .faults_named(name, MAX_NODES)
+            .or_else(|| specs_named(name))
+    };
     names
         .iter()
         .filter_map(|name| named(name.as_ref()))
@@ -350,50 +357,19 @@ pub fn is_fault(name: &str) -> bool {
 fn at_a_node(name: &str) -> Option<(usize, FaultSpec)> {
     let (kind, node) = name.rsplit_once('-')?;
     let number = node.strip_prefix('n')?.parse().ok()?;
-    Some((number, aimed(kind, NodeId::numbered(number))?))
-}
-
-/// The faults that a name stands for in this system alone: a `[fault.NAME]`, or `kill-ROLE` and the like, which is one
-/// fault for each member of the role.
-fn of_the_system(name: &str, deployment: &Deployment, nodes: usize) -> Option<Vec<FaultSpec>> {
-    deployment.faults_named(name, nodes).or_else(|| {
-        let (kind, role) = name.split_once('-')?;
-        let members = deployment.members(role, nodes)?.into_iter();
-        members.map(|node| aimed(kind, node)).collect()
-    })
+    Some((number, aimed_at_each(kind, &[NodeId::numbered(number)])?.pop()?))
 }
 
 /// The faults that `kill-SERVICE` and the like stand for.
 pub(crate) fn of_a_dependency(name: &str, dependencies: &[Dependency]) -> Option<Vec<FaultSpec>> {
-    let (kind, service) = name.split_once('-')?;
-    let dependency = dependencies
-        .iter()
-        .find(|it| it.name == service && !it.nodes.is_empty())?;
-    dependency
-        .nodes
-        .iter()
-        .map(|node| aimed(kind, node.clone()))
-        .collect()
+    let mut dependencies = dependencies.iter().filter(|it| !it.nodes.is_empty());
+    dependencies
+        .find_map(|it| aimed_at_each(name.strip_suffix(it.name.as_str())?.strip_suffix('-')?, &it.nodes))
 }
 
 /// Whether the file of `system` makes `name` a fault.
 pub(crate) fn is_fault_of(system: &SystemSpec, name: &str) -> bool {
-    of_the_system(name, &system.deployment, MAX_NODES).is_some()
-}
-
-/// The partition, pause or kill of one node.
-fn aimed(kind: &str, node: NodeId) -> Option<FaultSpec> {
-    let target = Target::Named(vec![node.clone()]);
-    let fault = match kind {
-        "partition" => FaultKind::Partition {
-            shape: Shape::One(Some(node)),
-            direction: Direction::Both,
-        },
-        "pause" => FaultKind::Pause { target },
-        "kill" => FaultKind::Kill { target },
-        _ => return None,
-    };
-    Some(fault.into())
+    system.deployment.faults_named(name, MAX_NODES).is_some()
 }
 
 /// Resolves the names given to `--nemesis`. Returns a family of faults for each name, the maximum number of concurrent
@@ -424,7 +400,8 @@ pub(super) fn families(
         {
             bail!("fault `{name}` targets {unknown}, but the cluster has only the nodes n1 to n{nodes}");
         }
-        let found = of_the_system(name, deployment, nodes)
+        let found = deployment
+            .faults_named(name, nodes)
             .or_else(|| specs_named(name))
             .or_else(|| of_a_dependency(name, dependencies));
         if let Some(found) = found.or_else(|| pod_deletion(name)) {

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use nemesis::fault::MembershipChange;
 use nemesis::{FaultKind, FaultPlan, FaultSpec};
 use rand::RngExt;
 
@@ -158,7 +159,9 @@ impl Settings {
             .consistency
             .clone()
             .or(system.defaults.consistency.clone());
-        let workload = fitting_workload(args.workload, consistency.as_deref(), &system)?;
+        let args = &options.with_usual_load(args, &system)?;
+        let [is_omitted, ..] = options.picks_load;
+        let workload = fitting_workload(args.workload, is_omitted, consistency.as_deref(), &system)?;
         let spec = options.placement.spec(args.cluster, args.net, &system)?;
         let mut args = placement::fitted(args, &spec)?;
         args.workload = workload;
@@ -207,6 +210,16 @@ impl Settings {
             if let Some(why) = spec.cannot(fault) {
                 bail!("cannot inject `{fault}` into the running cluster: {why}");
             }
+        }
+        let removes = |fault: &FaultSpec| matches!(fault.kind, FaultKind::Membership { change, .. } if change != MembershipChange::Transfer);
+        if let Some(fault) = families
+            .iter()
+            .flatten()
+            .find(|it| removes(it) && !spec.can_rejoin(&system))
+        {
+            bail!(
+                "cannot inject `{fault}`: the node could not return, because `rejoin.params` of [node] works only in the lab"
+            );
         }
         let changes_members = |fault: &FaultSpec| matches!(fault.kind, FaultKind::Membership { .. });
         if args.workload.is_about_members() && !families.iter().flatten().any(changes_members) {
@@ -435,6 +448,7 @@ fn joined(words: &[impl ToString]) -> String {
 /// The workload to run: the given one, unless it is the default and cannot test this system or consistency model.
 fn fitting_workload(
     given: &'static Workload,
+    is_omitted: bool,
     consistency: Option<&str>,
     system: &SystemSpec,
 ) -> Result<&'static Workload> {
@@ -463,6 +477,12 @@ fn fitting_workload(
         // The client program runs transactions but has no `get`, so it cannot run the default workload.
         lists if lists.is_interactive(system) && !system.operation.contains_key("get") => lists,
         _ => own_first
+            .or_else(|| {
+                let simpler = ["cas-register", "register"].map(named).into_iter();
+                simpler
+                    .filter(|_| is_omitted)
+                    .find(|it| unsupported_by(it, system).is_none())
+            })
             .filter(|_| unsupported_by(given, system).is_some())
             .unwrap_or(given),
     };

@@ -1,16 +1,18 @@
-//! The flags of a run beyond [`RunArgs`](super::RunArgs), whose fields are frozen by the public API.
+//! The flags of a run beyond [`RunArgs`], whose fields are frozen by the public API.
 
 use std::time::Duration;
 
-use clap::Args;
+use anyhow::anyhow;
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, FromArgMatches};
 use nemesis::fault::FilePattern;
 
-use super::args::{CHECKING, FAULTS, duration};
+use super::args::{CHECKING, FAULTS, RunArgs, duration, workload};
 use super::jobs::JobOptions;
 use super::placement::Placement;
 use crate::finding::KnownBug;
 use crate::simulation::{Branch, Simulation};
-use crate::system::DurationRange;
+use crate::system::{DurationRange, SystemSpec};
 
 const SIMULATION: &str = "Simulation";
 
@@ -70,12 +72,43 @@ pub struct RunOptions {
     /// Whether `--nodes` was omitted, so that the system file decides.
     #[arg(skip)]
     pub(crate) picks_nodes: bool,
+    /// Whether `--workload`, `--rate` and `--concurrency` were omitted, so that `[load]` of the system file decides.
+    #[arg(skip)]
+    pub(crate) picks_load: [bool; 3],
     /// The flags of `--on kubernetes`, if a campaign was given them.
     #[arg(skip)]
     pub(crate) jobs: Option<JobOptions>,
 }
 
 impl RunOptions {
+    /// Reads the flags, and notes which of those of `run` were omitted.
+    pub(crate) fn read(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let is_omitted = |name| matches.value_source(name) == Some(ValueSource::DefaultValue);
+        Ok(Self {
+            open_ended: is_omitted("time_limit"),
+            picks_nodes: is_omitted("nodes"),
+            picks_load: ["workload", "rate", "concurrency"].map(is_omitted),
+            ..Self::from_arg_matches(matches)?
+        })
+    }
+
+    /// `args`, with the system's usual load in place of the omitted flags.
+    pub(super) fn with_usual_load(&self, args: &RunArgs, system: &SystemSpec) -> anyhow::Result<RunArgs> {
+        let ([picks_workload, picks_rate, picks_concurrency], usual) =
+            (self.picks_load, &system.defaults.load);
+        let mut args = args.clone();
+        if let Some(name) = usual.workload.as_ref().filter(|_| picks_workload) {
+            args.workload =
+                workload(name).map_err(|why| anyhow!("`workload = {name:?}` in [load]: {why}"))?;
+        }
+        args.rate = usual.rate.filter(|_| picks_rate).unwrap_or(args.rate);
+        args.concurrency = usual
+            .concurrency
+            .filter(|_| picks_concurrency)
+            .unwrap_or(args.concurrency);
+        Ok(args)
+    }
+
     pub(super) fn simulation(&self) -> Option<Simulation> {
         let default = Simulation::default();
         self.simulate.then(|| Simulation {

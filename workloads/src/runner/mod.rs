@@ -5,6 +5,7 @@
 //! history, write the report. Ctrl-C stops the cluster at any point and briefly checks the history so far. A second
 //! Ctrl-C exits the program, which also ends the lab.
 
+mod absent;
 mod analyze;
 mod assertions;
 mod attempts;
@@ -29,6 +30,7 @@ mod observer;
 mod online;
 mod pacing;
 mod pods;
+mod probes;
 pub(crate) mod progress;
 mod pulse;
 mod rereads;
@@ -352,6 +354,8 @@ impl Run<'_> {
         let inspector = Inspector::start(self.cluster, &recording.recorder, self.dir.path());
         let mut workers = self.workers(&client, &recording, signals);
         let leader_watch = self.watch_leaders(&client, &recording);
+        let stop_early = Some(&recording.stop).filter(|_| !self.config.keep_going);
+        let probes = probes::watch(self.cluster, &recording.recorder, stop_early);
         let pulse = Pulse::start(&recording.recorder, live, &workers.tally, recording.stop.clone())?;
         let mut driver = self.fault_driver(&workers, &recording, startup);
 
@@ -378,6 +382,7 @@ impl Run<'_> {
         }
 
         leader_watch.iter().for_each(tokio::task::JoinHandle::abort);
+        drop(probes);
         recording.record_end(over, signals);
         drop(pulse);
         inspector.iter().try_for_each(Inspector::save_disk_calls)?;
@@ -495,6 +500,7 @@ impl Run<'_> {
     fn fault_driver(&self, workers: &Workers, recording: &Recording, startup: Duration) -> Driver<'_> {
         let context = driver::Context {
             config: self.config,
+            cluster: self.cluster,
             nemesis: self.cluster.nemesis.clone(),
             recorder: recording.recorder.clone(),
             live: recording.live.clone(),

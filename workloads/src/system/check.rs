@@ -2,6 +2,7 @@
 
 mod deployment;
 
+use nemesis::lab::MAX_NODES;
 use nemesis::plan::{FAULT_NAMES, faults_named};
 use nemesis::requests::Requests;
 
@@ -68,7 +69,8 @@ pub(super) fn check(
             "`name` may contain only letters, digits, - and _",
         ));
     }
-    let is_unknown = |name: &&String| faults_named(name).is_none() && !deployment.faults.contains_key(*name);
+    let is_unknown =
+        |name: &&String| faults_named(name).is_none() && deployment.faults_named(name, MAX_NODES).is_none();
     if let Some(unknown) = system.faults.iter().find(is_unknown) {
         let meant =
             nearest(unknown, FAULT_NAMES).map_or(String::new(), |meant| format!("; did you mean `{meant}`?"));

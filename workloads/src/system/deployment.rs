@@ -2,11 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use nemesis::{FaultSpec, NodeId, Target};
+use nemesis::fault::ClientFault;
+use nemesis::grudge::{Direction, Shape};
+use nemesis::plan::specs_named;
+use nemesis::{FaultKind, FaultSpec, NodeId, Target};
 
 use super::custom_fault::CustomFault;
 use super::membership::{MemberCall, MemberRequest};
-use super::node::Node;
+use super::node::{Node, Rejoin};
 use super::role::Role;
 use super::template::Template;
 
@@ -20,12 +23,13 @@ pub(crate) struct Dependency {
     pub(crate) is_default: bool,
 }
 
-/// `before_start`, `after_start` and `upgrades` of `[node]`, `[role.*]`, `[fault.*]` and `[membership.*]`.
+/// `before_start`, `after_start`, `upgrades` and `rejoin` of `[node]`, `[role.*]`, `[fault.*]` and `[membership.*]`.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Deployment {
     pub(crate) before_start: Option<Template>,
     pub(crate) after_start: Option<Template>,
     pub(crate) upgrades: Vec<Template>,
+    pub(crate) rejoin: Option<Rejoin>,
     pub(crate) membership: BTreeMap<MemberCall, MemberRequest>,
     pub(crate) roles: BTreeMap<String, Role>,
     pub(crate) faults: BTreeMap<String, CustomFault>,
@@ -85,13 +89,94 @@ impl Deployment {
         }
     }
 
-    /// The faults that `[fault.NAME]` stands for: one, or one for each member of the role that it targets.
+    /// The faults that a name stands for in this system alone: a `[fault.NAME]`, or `stop-ROLE` and the like. A fault
+    /// of a role is one fault for each of its members.
     pub(crate) fn faults_named(&self, name: &str, nodes: usize) -> Option<Vec<FaultSpec>> {
-        let custom = self.faults.get(name)?;
+        let Some(custom) = self.faults.get(name) else {
+            return self.roles.keys().find_map(|role| {
+                let kind = name.strip_suffix(role.as_str())?.strip_suffix('-')?;
+                aimed_at_each(kind, &self.members(role, nodes)?)
+            });
+        };
         let targets = match self.members(&custom.target.to_string(), nodes) {
             Some(members) => members.into_iter().map(|it| Target::Named(vec![it])).collect(),
             None => vec![custom.target.clone()],
         };
         Some(targets.into_iter().map(|it| custom.aimed_at(name, it)).collect())
+    }
+}
+
+/// The faults that can name a role, a service or a node, besides `partition` and `lost-reply`.
+const AIMED: [&str; 14] = [
+    "kill",
+    "pause",
+    "stop",
+    "restart",
+    "crash-loop",
+    "power-failure",
+    "torn-write",
+    "wipe",
+    "hold-fsync",
+    "disk-full",
+    "disk-error",
+    "fsync-error",
+    "slow-disk",
+    "clock",
+];
+
+/// The fault `kind`, once for each of `nodes`; `None` if it cannot target one node.
+pub(crate) fn aimed_at_each(kind: &str, nodes: &[NodeId]) -> Option<Vec<FaultSpec>> {
+    let aimed = |node: &NodeId| {
+        let target = Target::Named(vec![node.clone()]);
+        let fault = match kind {
+            "partition" => FaultKind::Partition {
+                shape: Shape::One(Some(node.clone())),
+                direction: Direction::Both,
+            },
+            "lost-reply" => FaultKind::Clients {
+                target,
+                clients: ClientFault::LostReplyToNode,
+            },
+            _ => {
+                let mut fault = specs_named(kind)
+                    .filter(|_| AIMED.contains(&kind))?
+                    .swap_remove(0)
+                    .kind;
+                *fault.target_mut()? = target;
+                fault
+            }
+        };
+        Some(fault.into())
+    };
+    // Wiping one node after another could destroy every copy of the data.
+    let count = if kind == "wipe" { 1 } else { nodes.len() };
+    nodes.iter().take(count).map(aimed).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn faults_name_roles_that_have_hyphens_too() {
+        let deployment = Deployment {
+            roles: toml::from_str("db.nodes = '1'\nslow-worker.nodes = '2-'\nworker.nodes = '3'").unwrap(),
+            ..Deployment::default()
+        };
+        for (name, expected) in [
+            ("stop-slow-worker", "stop n2; stop n3"),
+            ("stop-worker", "stop n3"),
+            ("power-failure-db", "power-failure n1"),
+            ("wipe-slow-worker", "wipe n2"),
+            ("lost-reply-db", "clients of n1: replies to other nodes are lost"),
+            ("delay-db", ""),
+            ("kill-cache", ""),
+        ] {
+            let faults = deployment.faults_named(name, 3).unwrap_or_default();
+            assert_eq!(
+                Vec::from_iter(faults.iter().map(ToString::to_string)).join("; "),
+                expected
+            );
+        }
     }
 }

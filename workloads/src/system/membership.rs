@@ -51,6 +51,22 @@ pub(crate) enum MemberRequest {
     Shell(Template),
 }
 
+impl MemberRequest {
+    /// Its placeholders of the form `member.NAME`, which are fields of the member's entry in the list of members.
+    pub(crate) fn member_fields(&self) -> Vec<&str> {
+        let templates = match self {
+            Self::Request(request) => request
+                .steps
+                .iter()
+                .flat_map(|step| step.call.templates())
+                .collect(),
+            Self::Shell(script) => vec![script],
+        };
+        let names = templates.into_iter().flat_map(Template::placeholders);
+        names.filter(|name| name.starts_with("member.")).collect()
+    }
+}
+
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct RawMemberRequest {

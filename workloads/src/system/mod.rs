@@ -46,7 +46,7 @@ mod tls;
 mod workloads;
 
 pub(crate) use custom_fault::CustomKind;
-pub(crate) use deployment::{Dependency, Deployment};
+pub(crate) use deployment::{Dependency, Deployment, aimed_at_each};
 pub(crate) use durability::Durability;
 pub(crate) use error_code::{ErrorCode, is_elsewhere, is_lost, is_reply, is_unconfirmed_ack, reply_status};
 pub(crate) use external::{CommandTemplate, ExternalFaults, FaultCommands};
@@ -63,6 +63,7 @@ pub(crate) use problem::nearest;
 pub(crate) use program::ClientProgram;
 pub use range::DurationRange;
 pub(crate) use range::WEEK;
+pub(crate) use role::Role;
 pub use rules::{Answer, Outcome, OutcomeKind, Rule, StatusPattern};
 pub(crate) use rules::{Ruling, VERBATIM, classify};
 pub(crate) use shell::quoted;

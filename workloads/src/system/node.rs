@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 
 use super::operation::CallTemplate;
+use super::role::Role;
 use super::template::{Bindings, JsonTemplate, Template};
 use super::{Answer, Pointer, StatusPattern};
 
@@ -61,9 +62,38 @@ pub(super) struct RawNode {
     /// The values of `{program}` after each upgrade, oldest first.
     #[serde(default)]
     pub(super) upgrades: Vec<Template>,
+    pub(super) rejoin: Option<Rejoin>,
+}
+
+/// `rejoin` of `[node]`: how a node returns to the running cluster.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Rejoin {
+    /// The values that params have in a node's commands once its data was wiped.
+    pub(crate) params: BTreeMap<String, String>,
+    pub(crate) empty_disk: bool,
+    pub(crate) add_first: bool,
 }
 
 impl RawNode {
+    /// Takes the program and the port from the roles where they are missing. Roles with clients come first.
+    pub(super) fn complete_from(&mut self, roles: &BTreeMap<String, Role>) {
+        let (serving, others): (Vec<&Role>, Vec<&Role>) = roles.values().partition(|role| role.clients);
+        if self.port == 0 {
+            self.port = serving.iter().find_map(|role| role.port).unwrap_or(0);
+        }
+        let names_program = roles
+            .values()
+            .flat_map(Role::templates)
+            .any(|it| it.names("program"));
+        if self.command.is_empty() && self.program.is_none() && self.cargo.is_none() && !names_program {
+            self.program = serving
+                .iter()
+                .chain(&others)
+                .find_map(|role| role.command.first().cloned());
+        }
+    }
+
     /// What a file without `[node]` has.
     pub(super) fn absent() -> Self {
         Self {

@@ -1,8 +1,10 @@
 //! The `[role.*]` tables: which nodes run which processes, and which of them serve clients.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU16;
 use std::ops::Range;
 
+use nemesis::internal::RestartPolicy;
 use serde::Deserialize;
 
 use super::template::Template;
@@ -28,6 +30,33 @@ pub(crate) struct Role {
     pub(crate) clients: bool,
     pub(crate) before_start: Option<Template>,
     pub(crate) after_start: Option<Template>,
+    pub(crate) restart: Option<RestartPolicy>,
+    pub(crate) ready: Option<Readiness>,
+    pub(crate) alive: Option<Liveness>,
+}
+
+/// What must hold before a node of a role is ready.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Readiness {
+    /// A regular expression that the node has logged since its last start.
+    pub(crate) log: Option<String>,
+    /// A shell command that succeeds.
+    pub(crate) shell: Option<Template>,
+}
+
+/// A shell command that must not keep failing while no fault is active.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Liveness {
+    pub(crate) shell: Template,
+    /// For how many seconds it may fail.
+    #[serde(default = "default_within_s")]
+    pub(crate) within_s: NonZeroU16,
+}
+
+fn default_within_s() -> NonZeroU16 {
+    NonZeroU16::new(20).expect("not zero")
 }
 
 impl Role {
@@ -36,6 +65,8 @@ impl Role {
         (self.command.iter().chain(self.env.values()))
             .chain(&self.before_start)
             .chain(&self.after_start)
+            .chain(self.ready.iter().flat_map(|probe| &probe.shell))
+            .chain(self.alive.iter().map(|probe| &probe.shell))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::num::NonZeroU8;
 
+use nemesis::lab::MAX_NODES;
 use nemesis::plan::specs_named;
 use serde::Deserialize;
 
@@ -22,8 +23,9 @@ pub(crate) struct Scope {
 
 impl Scope {
     pub(super) fn check(&self, deployment: &Deployment) -> Result<(), Problem> {
-        let is_unknown =
-            |name: &&String| specs_named(name).is_none() && !deployment.faults.contains_key(*name);
+        let is_unknown = |name: &&String| {
+            specs_named(name).is_none() && deployment.faults_named(name, MAX_NODES).is_none()
+        };
         let Some(unknown) = self.no_recovery.iter().find(is_unknown) else {
             return Ok(());
         };

@@ -29,6 +29,7 @@ mod pacing;
 mod pods;
 mod released;
 mod results;
+mod roles;
 mod serve;
 mod services;
 mod simulation;

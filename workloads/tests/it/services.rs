@@ -13,18 +13,18 @@ const SERVICES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/mocks/service
 const LIGHT: &str = "--rate 150 --concurrency 4 --keys 2 --timeout 5s --seed 1";
 
 /// Runs a command line that must end with `code`. Returns everything that it printed.
-fn expect(dir: &Path, line: &str, code: i32) -> String {
+pub(crate) fn expect(dir: &Path, line: &str, code: i32) -> String {
     let (exit, out, errors) = said(&workloads(dir).args(line.split(' ')).output().expect("starts"));
     assert_eq!(exit, Some(code), "{line}: {out}{errors}");
     out + &errors
 }
 
-fn read(dir: &Path, name: &str) -> String {
+pub(crate) fn read(dir: &Path, name: &str) -> String {
     fs::read_to_string(dir.join("store/latest").join(name)).expect("a file of the run")
 }
 
 /// The results of the last run, after its files were compared with their schemas.
-fn results(dir: &Path) -> Value {
+pub(crate) fn results(dir: &Path) -> Value {
     let lines = Validator::closed("history-line");
     for line in read(dir, "history.jsonl").lines() {
         assert_eq!(

@@ -7,7 +7,8 @@ use std::time::Instant;
 
 pub use super::disk::CallKind;
 use super::disk::Disk;
-use super::{Lab, NodeExtras};
+pub use super::replies::Replies;
+use super::{Lab, Launch, Network, NodeExtras};
 use crate::disk::internal::AtomicWrite;
 use crate::fault::FilePattern;
 use crate::fault::node::NodeId;
@@ -20,6 +21,20 @@ pub fn set_atomic_write(extras: &mut NodeExtras, unit: AtomicWrite) {
 /// Makes a node's power failures leave the matching paths as they are. Other files lose what they otherwise would.
 pub fn spare_files(extras: &mut NodeExtras, files: Vec<FilePattern>) {
     extras.spared = files;
+}
+
+/// Gives a node other commands for the time after its data was wiped: those that initialise it, and the processes of
+/// each version.
+pub fn set_rejoin_commands(extras: &mut NodeExtras, prepare: Vec<Launch>, versions: Vec<Vec<Launch>>) {
+    extras.rejoin = Some(super::launch::Commands { prepare, versions });
+}
+
+/// The filter of the lab's switch that loses replies between nodes; `None` on a kernel bridge.
+pub fn replies(lab: &Lab) -> Option<Arc<Replies>> {
+    match &lab.inner.network {
+        Network::Switch { switch, .. } => Some(Arc::clone(&switch.replies)),
+        Network::Bridge(_) => None,
+    }
 }
 
 /// Runs `hook` before each call takes effect on a disk, except for the write-back of memory maps. That disk serves

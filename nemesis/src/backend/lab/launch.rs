@@ -57,6 +57,17 @@ pub struct NodeExtras {
     pub(super) atomic_write: AtomicWrite,
     /// The files that a power failure leaves as they are.
     pub(super) spared: Vec<FilePattern>,
+    /// What it runs instead once its data was wiped.
+    pub(super) rejoin: Option<Commands>,
+}
+
+/// Everything that a node runs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Commands {
+    /// See [`NodeExtras::prepare`].
+    pub(super) prepare: Vec<Launch>,
+    /// For each version, the program that leads the process group, and the node's other processes.
+    pub(super) versions: Vec<Vec<Launch>>,
 }
 
 impl Default for NodeExtras {
@@ -70,6 +81,7 @@ impl Default for NodeExtras {
             record_limit: None,
             atomic_write: AtomicWrite::default(),
             spared: Vec::new(),
+            rejoin: None,
         }
     }
 }

@@ -24,7 +24,7 @@ use parking_lot::{Condvar, Mutex};
 use crate::backend::BackendError;
 use crate::backend::lab::clock::Clock;
 use crate::backend::lab::disk::{Disk, Interrupt};
-use crate::backend::lab::launch::{Launch, NodeExtras};
+use crate::backend::lab::launch::{Commands, Launch, NodeExtras};
 use crate::fault::node::{EndStatus, NodeId, NodeState};
 use crate::fault::probe::FORCED_STOP;
 use crate::os::namespace::Namespace;
@@ -79,12 +79,13 @@ enum Process {
 #[derive(Debug)]
 pub(crate) struct Machine {
     pub(crate) spec: NodeSpec,
-    /// For each version, the program that leads the process group, and the node's other processes.
-    pub(crate) versions: Vec<Vec<Launch>>,
+    first: Commands,
+    /// What replaces `first` once the node's data was wiped.
+    rejoin: Option<Commands>,
+    was_wiped: AtomicBool,
     /// The index of the current version. It changes only while the node is dead.
     version: AtomicUsize,
     /// See [`NodeExtras`].
-    prepare: Vec<Launch>,
     prepare_within: Duration,
     prepared: AtomicBool,
     namespace: Namespace,
@@ -140,9 +141,13 @@ impl Machine {
         let first = std::iter::once(main).chain(extras.processes).collect();
         Arc::new(Machine {
             spec,
-            versions: std::iter::once(first).chain(extras.upgrades).collect(),
+            first: Commands {
+                prepare: extras.prepare,
+                versions: std::iter::once(first).chain(extras.upgrades).collect(),
+            },
+            rejoin: extras.rejoin,
+            was_wiped: AtomicBool::new(false),
             version: AtomicUsize::new(0),
-            prepare: extras.prepare,
             prepare_within: extras.prepare_within,
             prepared: AtomicBool::new(false),
             tree: ProcessTree::in_network(namespace.file()),
@@ -196,17 +201,26 @@ impl Machine {
             .map_err(BackendError::system(format!("watching node {}", self.spec.id)))
     }
 
-    /// Makes the next start run the initialisation commands again.
+    pub(super) fn commands(&self) -> &Commands {
+        let rejoin = self
+            .rejoin
+            .as_ref()
+            .filter(|_| self.was_wiped.load(Ordering::Relaxed));
+        rejoin.unwrap_or(&self.first)
+    }
+
+    /// Called when the data of the dead node is wiped. The next start runs the initialisation commands again.
     pub(crate) fn prepare_again(&self) {
+        self.was_wiped.store(true, Ordering::Relaxed);
         self.prepared.store(false, Ordering::Relaxed);
     }
 
     /// Runs the initialisation commands, unless they have already run.
     fn initialise(&self, spawner: &Spawner) -> Result<(), BackendError> {
-        if self.prepare.is_empty() || self.prepared.load(Ordering::Relaxed) {
+        if self.commands().prepare.is_empty() || self.prepared.load(Ordering::Relaxed) {
             return Ok(());
         }
-        for launch in &self.prepare {
+        for launch in &self.commands().prepare {
             let mut child = self.spawn(spawner, launch, None)?;
             let deadline = Instant::now() + self.prepare_within;
             let how = loop {
@@ -363,17 +377,17 @@ impl Machine {
 
     /// The index of the current version, and the number of versions.
     pub(crate) fn version(&self) -> (usize, usize) {
-        (self.version.load(Ordering::Relaxed), self.versions.len())
+        (self.version.load(Ordering::Relaxed), self.first.versions.len())
     }
 
     fn launches(&self) -> &[Launch] {
-        &self.versions[self.version().0]
+        &self.commands().versions[self.version().0]
     }
 
     /// Whether the arguments or the environment of any of its processes name its data directory.
     pub(crate) fn names_its_data(&self) -> bool {
         let data = &self.spec.data;
-        let mut words = (self.versions.iter().flatten()).flat_map(|launch| {
+        let mut words = (self.first.versions.iter().flatten()).flat_map(|launch| {
             launch
                 .args
                 .iter()

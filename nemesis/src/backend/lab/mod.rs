@@ -40,6 +40,7 @@ mod launch;
 mod machine;
 mod net;
 mod recording;
+pub(crate) mod replies;
 mod switch;
 
 use std::collections::BTreeMap;
@@ -416,7 +417,8 @@ impl Lab {
                     "start one with them: nemesis lab --clocks, or workloads run --nemesis clock",
                 ));
             }
-            (machine.versions.iter().flatten()).try_for_each(|launch| can_be_fooled(&launch.program))?;
+            (machine.commands().versions.iter().flatten())
+                .try_for_each(|launch| can_be_fooled(&launch.program))?;
         }
         Ok(())
     }

@@ -16,6 +16,7 @@ use nix::sys::time::TimeSpec;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
+use crate::backend::lab::replies::Replies;
 use crate::backend::linux::rules::{Board, Count, Rules};
 use crate::fault::duration::Span;
 use crate::fault::link::{Delay, Distribution, Link, Probability};
@@ -48,6 +49,7 @@ pub(crate) struct Port {
 #[derive(Debug)]
 pub(crate) struct Switch {
     board: Arc<Board>,
+    pub(super) replies: Arc<Replies>,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
@@ -58,12 +60,13 @@ impl Switch {
         let board = Arc::new(Board::new(n, ports.len())?);
         let stop = Arc::new(AtomicBool::new(false));
         let mut works = Works::new(ports, Arc::clone(&board), seed);
-        let stopped = Arc::clone(&stop);
+        let (stopped, replies) = (Arc::clone(&stop), Arc::clone(&works.replies));
         let thread = std::thread::Builder::new()
             .name("lab-switch".into())
             .spawn(move || works.run(&stopped))?;
         Ok(Switch {
             board,
+            replies,
             stop,
             thread: Some(thread),
         })
@@ -136,6 +139,7 @@ struct Works {
     to_port: [Option<usize>; 256],
     board: Arc<Board>,
     rules: Arc<Rules>,
+    replies: Arc<Replies>,
     version: u64,
     late: BinaryHeap<Reverse<Late>>,
     paths: Vec<Path>,
@@ -157,6 +161,7 @@ impl Works {
             to_port,
             board,
             rules,
+            replies: Arc::default(),
             version,
             late: BinaryHeap::new(),
             number: 0,
@@ -221,9 +226,17 @@ impl Works {
 
     fn forward(&mut self, from: usize, to: usize, packet: &mut [u8]) {
         let rules = Arc::clone(&self.rules);
-        match rules.link(from, to) {
-            Some(link) if !link.is_good() => self.forward_badly(from, to, link, packet),
-            _ => self.write(from, to, packet),
+        let Some(link) = rules.link(from, to) else {
+            return self.write(from, to, packet);
+        };
+        let mut reset = (!link.cut)
+            .then(|| self.replies.intercept(from, packet))
+            .flatten();
+        let packet = reset.as_mut().map_or(packet, |reset| reset);
+        if link.is_good() {
+            self.write(from, to, packet);
+        } else {
+            self.forward_badly(from, to, link, packet);
         }
     }
 

@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use clap::parser::ValueSource;
 use clap::{Args, FromArgMatches};
 use nemesis::FaultPlan;
 use serde::{Deserialize, Serialize};
@@ -177,12 +176,7 @@ pub(crate) fn fingerprint(config: &Settings) -> Result<String> {
 pub(crate) fn parse(arguments: &[String]) -> Result<(RunArgs, RunOptions), clap::Error> {
     let command = RunOptions::augment_args(RunArgs::augment_args(clap::Command::new("run")));
     let matches = command.try_get_matches_from(arguments)?;
-    let options = RunOptions {
-        open_ended: matches.value_source("time_limit") == Some(ValueSource::DefaultValue),
-        picks_nodes: matches.value_source("nodes") == Some(ValueSource::DefaultValue),
-        ..RunOptions::from_arg_matches(&matches)?
-    };
-    Ok((RunArgs::from_arg_matches(&matches)?, options))
+    Ok((RunArgs::from_arg_matches(&matches)?, RunOptions::read(&matches)?))
 }
 
 #[cfg(test)]

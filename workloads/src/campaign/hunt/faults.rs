@@ -5,6 +5,7 @@
 
 use anyhow::Result;
 use nemesis::fault::{DiskFault, Event, MembershipChange, Side, Trigger};
+use nemesis::lab::Net;
 use nemesis::plan::{FaultStep, specs_named};
 use nemesis::{FaultKind, FaultSpec, NodeId, Shape, Target};
 
@@ -12,7 +13,7 @@ use crate::cluster::ClusterSpec;
 pub(super) use crate::config::killed;
 use crate::config::triggers::unsupported;
 use crate::config::{Settings, is_excluded};
-use crate::system::DriverKind;
+use crate::system::{DriverKind, aimed_at_each};
 
 /// Standard faults, each with its related faults. Wherever the standard fault is used, the related ones can be injected
 /// too, and the system must tolerate them.
@@ -203,12 +204,23 @@ fn further(config: &Settings, spec: &ClusterSpec, nodes: &[NodeId], usual: &[Fau
             change: MembershipChange::Transfer,
             ..
         } => config.system.can_transfer(),
-        _ => config.system.can_change_members(),
+        _ => config.system.can_change_members() && spec.can_rejoin(&config.system),
     };
     if config.nodes >= 3 {
         faults.extend(named("membership").into_iter().filter(can_change));
     }
     let deployment = &config.system.deployment;
+    if matches!(spec, ClusterSpec::Lab(net) if *net != Net::Iptables) {
+        let servers = deployment
+            .dependencies(config.nodes)
+            .into_iter()
+            .filter(|it| deployment.roles[&it.name].port.is_some());
+        faults.extend(
+            servers
+                .filter_map(|it| aimed_at_each("lost-reply", &it.nodes))
+                .flatten(),
+        );
+    }
     let own = (deployment.faults.keys()).filter_map(|name| deployment.faults_named(name, config.nodes));
     faults.extend(own.flatten().filter(|fault| match target(fault) {
         Some(Target::Named(named)) => named.iter().all(|node| nodes.contains(node)),

@@ -65,6 +65,16 @@ impl Space {
         // Take the exclusions out of the system file. The hunt applies them itself, because it uses more faults than a
         // run does.
         let except = [args.except.clone(), std::mem::take(&mut system.scope.except)].concat();
+        let (mut typed, usual) = (typed.clone(), &system.defaults.load);
+        for (flag, value) in [
+            ("rate", usual.rate),
+            ("concurrency", usual.concurrency.map(f64::from)),
+        ] {
+            if let Some(value) = value.filter(|_| flag != "rate" || !typed.contains_key("phases")) {
+                typed.entry(flag.to_owned()).or_insert(value.to_string());
+            }
+        }
+        let typed = &typed;
         // `--time-limit` applies only to the search's runs: a short probe run could not fit the standard faults.
         let mut probe = typed.clone();
         probe.remove("time-limit");
@@ -199,6 +209,10 @@ fn main_run(system: &SystemSpec, flags: &Flags, except: &[String]) -> Result<Set
         return configure(system, flags);
     }
     let mut refusal = None;
+    let usual = system.defaults.load.workload.as_deref();
+    if let Some(name) = usual.filter(|name| !except.iter().any(|it| it == name)) {
+        return run_of(system, flags, name);
+    }
     for name in MAIN.into_iter().chain(workload::of(system).map(|it| it.name)) {
         match run_of(system, flags, name) {
             Ok(run) if !except.iter().any(|it| it == run.workload.name) => return Ok(run),

@@ -15,7 +15,6 @@ use nemesis::{Applied, FaultPlan, FaultSpec, Nemesis, NemesisError, Span};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::checks;
 use super::events::Events;
 use super::named::NamedFaults;
 use super::observer::Observer;
@@ -24,7 +23,9 @@ use super::progress::Live;
 use super::rereads::Returned;
 use super::takeover::Before;
 use super::waiting::Waiting;
+use super::{absent, checks};
 use crate::analysis::{Measurements, Note};
+use crate::cluster::Cluster;
 use crate::config::schedule::Turn;
 use crate::config::{Settings, promises_recovery};
 use crate::record::recorder::Recorder;
@@ -44,6 +45,7 @@ const LONG_ABSENCE: Duration = Duration::from_secs(3);
 /// The parts of the run that the driver uses.
 pub(super) struct Context<'a> {
     pub(super) config: &'a Settings,
+    pub(super) cluster: &'a Cluster,
     pub(super) nemesis: Arc<Mutex<Nemesis>>,
     pub(super) recorder: Arc<Recorder>,
     pub(super) live: Arc<Live>,
@@ -286,7 +288,20 @@ impl<'a> Driver<'a> {
         let suspect = (self.waiting.is_empty())
             .then(|| self.pacing.next_suspect(&turn.fault, now))
             .flatten();
-        let fault = &suspect.clone().unwrap_or_else(|| turn.fault.clone());
+        // A given plan keeps its targets: a later step may repair the node, or depend on its absence.
+        let absent = self
+            .pacing
+            .is_paced()
+            .then(|| self.run.cluster.absent())
+            .unwrap_or_default();
+        let fault = suspect.as_ref().unwrap_or(&turn.fault);
+        let fault = &match absent::avoid(fault, &self.pacing.cluster.nodes, &absent, self.number) {
+            Ok(fault) => fault,
+            Err(why) => {
+                self.refuse(&turn.fault, why);
+                return self.pacing.started(&turn, now);
+            }
+        };
         let deadline = now + turn.lasting + LEADERLESS;
         let Some(applied) = self.apply(fault, self.number, deadline).await else {
             self.number += u64::from(!self.pacing.is_paced());

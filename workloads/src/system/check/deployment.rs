@@ -2,6 +2,7 @@
 
 use nemesis::Target;
 use nemesis::plan::{LATER_FAULT_NAMES, Preset, faults_named};
+use regex_lite::Regex;
 
 use super::{MEMBER_PLACEHOLDERS, NODE_PLACEHOLDERS, check_operation, known};
 use crate::system::custom_fault::{CustomFault, CustomKind};
@@ -11,7 +12,7 @@ use crate::system::problem::Problem;
 use crate::system::role::Role;
 use crate::system::rules::Rule;
 use crate::system::template::Template;
-use crate::system::{DriverKind, MemberRequest, Operation, System};
+use crate::system::{DriverKind, MemberCall, MemberRequest, Operation, System};
 
 /// Names of the placeholders in an action. They describe the node that it targets.
 const ACTION_PLACEHOLDERS: &[&str] = &["node", "address", "port", "here"];
@@ -62,10 +63,24 @@ pub(super) fn check(
     }
     let of_members = [ACTION_PLACEHOLDERS, &["member", "member_address"], params].concat();
     for (call, how) in &deployment.membership {
-        match how {
-            MemberRequest::Request(request) => check_request(system, &call.section(), request, &of_members)?,
-            MemberRequest::Shell(script) => known(&call.section(), script, &[&of_members])?,
+        let fields = how.member_fields();
+        let can_list =
+            *call != MemberCall::Members && deployment.membership.contains_key(&MemberCall::Members);
+        if let Some(field) = fields.first().filter(|_| !can_list) {
+            let message =
+                format!("{{{field}}} comes from the response of [membership.members]: add that table");
+            return Err(Problem::new(call.section(), *field, message));
         }
+        let allowed = [&of_members[..], &fields].concat();
+        match how {
+            MemberRequest::Request(request) => check_request(system, &call.section(), request, &allowed)?,
+            MemberRequest::Shell(script) => known(&call.section(), script, &[&allowed])?,
+        }
+    }
+    let mut changed = deployment.rejoin.iter().flat_map(|rejoin| rejoin.params.keys());
+    if let Some(name) = changed.find(|name| !params.contains(&name.as_str())) {
+        let message = format!("`{name}` of `rejoin` needs its value for the first start: add it to [params]");
+        return Err(Problem::new("node", "rejoin", message));
     }
     check_upgrades(system, deployment, params)?;
     check_headers(system)
@@ -115,10 +130,27 @@ fn check_role(system: &System, section: &str, name: &str, role: &Role) -> Result
             "port",
             "clients connect to `port` of [node]: make the two ports equal, or remove this one",
         )
-    } else if system.node.command.is_empty() && system.node.program.is_none() && system.node.cargo.is_none() {
-        let message =
-            "`program` is required when only roles have a `command`: it identifies the system in reports";
-        Err(Problem::new("node", "", message))
+    } else if role.command.is_empty() && role.restart.is_some() {
+        refuse("restart", "a role without a `command` has nothing to restart")
+    } else if role
+        .ready
+        .as_ref()
+        .is_some_and(|it| it.log.is_none() && it.shell.is_none())
+    {
+        refuse(
+            "ready",
+            "`ready` needs `log`, a regular expression, or `shell`, a command",
+        )
+    } else if let Some(Err(error)) = role
+        .ready
+        .as_ref()
+        .and_then(|it| it.log.as_deref())
+        .map(Regex::new)
+    {
+        refuse(
+            "log",
+            &format!("`log` of `ready` is not a regular expression: {error}"),
+        )
     } else {
         Ok(())
     }
@@ -281,6 +313,20 @@ mod tests {
                 "clients connect to `port` of [node]",
             ),
             ("[role.a]\nclient = true", 9, "did you mean `clients`?"),
+            ("[role.a]\nrestart = \"always\"", 9, "nothing to restart"),
+            ("[role.a]\nready = {}", 9, "`ready` needs `log`"),
+            ("[role.a]\nready.log = \"(\"", 9, "not a regular expression"),
+            (
+                "[role.a]\nalive.shell = \"{adress}\"",
+                9,
+                "did you mean {address}?",
+            ),
+            ("rejoin.params.state = \"old\"", 8, "add it to [params]"),
+            (
+                "[membership.add]\nshell = \"{member.id}\"",
+                9,
+                "[membership.members]",
+            ),
             ("[role.leader]", 8, "rename the role"),
             ("[role.n1]", 8, "rename the role"),
             ("[fault.kill]\nshell = \"x\"", 8, "a built-in fault"),
@@ -342,7 +388,14 @@ mod tests {
         assert!(fit(4).expect_err("too many").contains("n4 would run nothing"));
         let serves = [0, 1, 2].map(|place| file.deployment.serves_clients(place));
         assert_eq!(serves, [false, true, true]);
-        let nameless = parse(&text.replace("program = \"p\"\n", ""));
-        assert!(nameless.expect_err("refused").contains("`program` is required"));
+    }
+
+    #[test]
+    fn roles_alone_give_the_program_and_the_port() {
+        let text = "name = 's'\nready.path = '/'\nrole.a.command = ['a']\nrole.b = { command = ['b'], clients = true, port = 7 }";
+        let file = SystemSpec::parse(text, Path::new("s.toml")).expect("valid");
+        assert_eq!((file.program(), file.node.port), ("b".into(), 7));
+        let undefined = parse(&text.replace("['a']", "['{program}']"));
+        assert!(undefined.expect_err("refused").contains("not defined"));
     }
 }

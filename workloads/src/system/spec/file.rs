@@ -14,6 +14,7 @@ use crate::system::external::ExternalFaults;
 use crate::system::grpc::{self, Protos};
 use crate::system::membership::{MemberCall, MemberRequest};
 use crate::system::node::RawNode;
+use crate::system::problem::Problem;
 use crate::system::program::ClientProgram;
 use crate::system::role::Role;
 use crate::system::scope::Scope;
@@ -30,6 +31,7 @@ pub(crate) const CONSISTENCY_MODEL: &str = "consistency_model";
 /// Settings of a run that a system file or one of its variants may give. Flags override them.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct RunDefaults {
+    pub(crate) load: UsualLoad,
     pub(crate) consistency: Option<String>,
     pub(crate) fault_duration: Option<DurationRange>,
     pub(crate) recovery: Option<DurationRange>,
@@ -41,6 +43,38 @@ pub(crate) struct RunDefaults {
     pub(crate) spare: Option<nemesis::fault::FilePattern>,
     /// Whether the nodes run in a guest, which has the devices that this machine may lack. Only `--simulate` sets it.
     pub(crate) is_simulated: bool,
+}
+
+/// The `[load]` table: defaults for the flags of the same names.
+#[derive(Debug, Clone, Default, PartialEq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct UsualLoad {
+    pub(crate) workload: Option<String>,
+    pub(crate) rate: Option<f64>,
+    pub(crate) concurrency: Option<u16>,
+}
+
+impl UsualLoad {
+    pub(super) fn check(&self) -> Result<(), Problem> {
+        if self.rate.is_some_and(|rate| !(rate > 0.0 && rate <= 1e6)) {
+            return Err(Problem::new(
+                "load",
+                "rate",
+                "`rate` must be above 0 and at most 1000000",
+            ));
+        }
+        if self
+            .concurrency
+            .is_some_and(|clients| !(1..=4096).contains(&clients))
+        {
+            return Err(Problem::new(
+                "load",
+                "concurrency",
+                "`concurrency` must be from 1 to 4096",
+            ));
+        }
+        Ok(())
+    }
 }
 
 /// The values of `revisions`: the scope within which revisions are unique and increasing.
@@ -119,6 +153,8 @@ pub(in crate::system) struct RawSystem {
     #[serde(default)]
     scope: Scope,
     #[serde(default)]
+    load: UsualLoad,
+    #[serde(default)]
     known_bug: Vec<KnownBug>,
     #[serde(default)]
     params: BTreeMap<String, String>,
@@ -177,6 +213,7 @@ pub(in crate::system) struct RawVariant {
 
 impl From<RawSystem> for SystemSpec {
     fn from(mut raw: RawSystem) -> Self {
+        raw.node.complete_from(&raw.role);
         if let Some(model) = &raw.consistency {
             raw.params.insert(CONSISTENCY_MODEL.to_owned(), model.clone());
             for variant in raw.variant.values_mut() {
@@ -191,6 +228,7 @@ impl From<RawSystem> for SystemSpec {
         }
         let settings = |variant: &RawVariant| {
             let defaults = RunDefaults {
+                load: raw.load.clone(),
                 consistency: variant.consistency.clone().or_else(|| raw.consistency.clone()),
                 fault_duration: variant.fault_duration.or(raw.fault_duration),
                 recovery: variant.recovery.or(raw.recovery),
@@ -208,6 +246,7 @@ impl From<RawSystem> for SystemSpec {
                 .map(|(name, variant)| (name.clone(), settings(variant)))
                 .collect(),
             defaults: RunDefaults {
+                load: raw.load,
                 consistency: raw.consistency,
                 fault_duration: raw.fault_duration,
                 recovery: raw.recovery,
@@ -228,6 +267,7 @@ impl From<RawSystem> for SystemSpec {
                 before_start: raw.node.before_start.clone(),
                 after_start: raw.node.after_start.clone(),
                 upgrades: raw.node.upgrades.clone(),
+                rejoin: raw.node.rejoin.clone(),
                 membership: raw.membership,
                 roles: raw.role,
                 faults: raw.fault,

@@ -147,6 +147,7 @@ impl SystemSpec {
         }
         self.tls.check(system.driver, is_program)?;
         self.scope.check(&self.deployment)?;
+        self.defaults.load.check()?;
         grpc::check(
             system,
             matches!(self.protocol, Driver::Grpc | Driver::Grpcs),
@@ -156,7 +157,18 @@ impl SystemSpec {
             client.describe(system);
             self.replica = system.operation.remove("replica");
         }
-        self.external.check(system)
+        self.external.check(system)?;
+        if self
+            .deployment
+            .rejoin
+            .as_ref()
+            .is_some_and(|it| it.empty_disk || it.add_first)
+            && !self.can_change_members()
+        {
+            let message = "`empty_disk` and `add_first` need a way to change members: add `add` and `remove` to [membership]";
+            return Err(Problem::new("node", "rejoin", message));
+        }
+        Ok(())
     }
 
     fn use_settings_of(&mut self, variant: &str) {

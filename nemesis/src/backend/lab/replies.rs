@@ -1,0 +1,126 @@
+//! Loses replies between nodes: the switch replaces a TCP segment from a server by a reset.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+/// The shortest time between two lost replies of one node.
+const INTERVAL: Duration = Duration::from_millis(100);
+const TCP: u8 = 6;
+/// The length of an IPv4 or TCP header without options.
+const HEADER: usize = 20;
+const RST: u8 = 0x04;
+const SYN_ACK: u8 = 0x12;
+
+/// The state that the injector shares with the switch. Nodes are numbered from 0.
+#[derive(Debug, Default)]
+pub struct Replies {
+    is_active: AtomicBool,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The nodes and ports that have accepted a connection.
+    servers: BTreeSet<(usize, [u8; 2])>,
+    /// The targets of the fault, each with the earliest time at which its next reply is lost.
+    due: BTreeMap<usize, Instant>,
+    lost: BTreeMap<usize, u64>,
+}
+
+impl Replies {
+    /// Starts or stops losing the replies of a node.
+    pub(crate) fn set(&self, node: usize, loses: bool) {
+        let due = &mut self.state.lock().due;
+        if loses {
+            due.entry(node).or_insert_with(Instant::now);
+        } else {
+            due.remove(&node);
+        }
+        self.is_active.store(!due.is_empty(), Ordering::Relaxed);
+    }
+
+    /// How many replies of a node were lost.
+    pub(crate) fn lost(&self, node: usize) -> u64 {
+        self.state.lock().lost.get(&node).copied().unwrap_or(0)
+    }
+
+    /// Examines an IPv4 packet that the node `from` sends to another node. Returns the reset that replaces it, if any.
+    pub(super) fn intercept(&self, from: usize, packet: &[u8]) -> Option<[u8; 2 * HEADER]> {
+        let segment = packet.get(usize::from(packet[0] & 0xf) * 4..)?;
+        if packet[9] != TCP || segment.len() < HEADER {
+            return None;
+        }
+        let server = (from, [segment[0], segment[1]]);
+        if segment[13] & SYN_ACK == SYN_ACK {
+            self.state.lock().servers.insert(server);
+        }
+        if !self.is_active.load(Ordering::Relaxed) || segment.len() <= usize::from(segment[12] >> 4) * 4 {
+            return None;
+        }
+        let (state, now) = (&mut *self.state.lock(), Instant::now());
+        let due = state.due.get_mut(&from)?;
+        (*due <= now && state.servers.contains(&server)).then(|| {
+            *due = now + INTERVAL;
+            *state.lost.entry(from).or_default() += 1;
+            reset(packet, segment)
+        })
+    }
+}
+
+/// A reset with the addresses, ports and sequence number of `segment`. The receiver then resets the sender in turn.
+fn reset(packet: &[u8], segment: &[u8]) -> [u8; 2 * HEADER] {
+    let mut reset = [0; 2 * HEADER];
+    let (ip, tcp) = reset.split_at_mut(HEADER);
+    (ip[0], ip[3], ip[8], ip[9]) = (0x45, 2 * HEADER as u8, 64, TCP);
+    ip[12..].copy_from_slice(&packet[12..HEADER]);
+    let sum = checksum(ip);
+    ip[10..12].copy_from_slice(&sum);
+    tcp[..8].copy_from_slice(&segment[..8]);
+    (tcp[12], tcp[13]) = (0x50, RST);
+    let sum = checksum(&[&ip[12..], &[0, TCP, 0, HEADER as u8], &tcp[..]].concat());
+    tcp[16..18].copy_from_slice(&sum);
+    reset
+}
+
+/// The Internet checksum (RFC 1071) of an even number of bytes.
+fn checksum(bytes: &[u8]) -> [u8; 2] {
+    let words = bytes.chunks(2).map(|word| u16::from_be_bytes([word[0], word[1]]));
+    let sum = words.fold(0u16, |sum, word| {
+        let (sum, carry) = sum.overflowing_add(word);
+        sum + u16::from(carry)
+    });
+    (!sum).to_be_bytes()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn packet(port: u8, flags: u8, payload: &[u8]) -> Vec<u8> {
+        let ip = [0x45, 0, 0, 0, 0, 0, 0, 0, 64, TCP, 0, 0, 10, 0, 0, 1, 10, 0, 0, 2];
+        let tcp = [
+            0, port, 9, 9, 1, 2, 3, 4, 0, 0, 0, 0, 0x50, flags, 0, 0, 0, 0, 0, 0,
+        ];
+        [&ip[..], &tcp, payload].concat()
+    }
+
+    #[test]
+    fn only_data_from_a_listening_port_of_the_target_is_lost() {
+        let (replies, reply) = (Replies::default(), packet(80, 0x18, b"ok"));
+        for node in [0, 1] {
+            assert_eq!(replies.intercept(node, &packet(80, SYN_ACK, b"")), None);
+        }
+        assert_eq!(replies.intercept(0, &reply), None, "no fault is active");
+        replies.set(0, true);
+        assert_eq!(replies.intercept(1, &reply), None, "another node");
+        assert_eq!(replies.intercept(0, &packet(81, 0x18, b"get")), None, "a request");
+        assert_eq!(replies.intercept(0, &packet(80, 0x10, b"")), None, "no data");
+        let reset = replies.intercept(0, &reply).unwrap();
+        assert_eq!((&reset[12..28], reset[33]), (&reply[12..28], RST));
+        assert_eq!(checksum(&reset[..HEADER]), [0, 0]);
+        assert_eq!((replies.lost(0), replies.lost(1)), (1, 0));
+    }
+}

@@ -1,0 +1,32 @@
+"""A worker that runs the jobs of a Redis list. Usage: worker.py REDIS_ADDRESS NAME LOSSY"""
+import socket
+import sys
+import time
+
+address, name, lossy = sys.argv[1:]
+redis = socket.create_connection((address, 6379), timeout=5).makefile("rw", newline="\r\n")
+
+
+def call(command: str) -> str | None:
+    """Sends a command whose reply is a number, a string or nil."""
+    print(command, file=redis, flush=True)
+    reply = redis.readline().strip()
+    if not reply or reply.startswith("-"):
+        sys.exit(f"{command}: {reply or 'the connection was closed'}")
+    if reply.endswith("-1"):
+        return None
+    return redis.readline().strip() if reply.startswith("$") else reply[1:]
+
+
+call("PING")
+print("waiting for jobs", flush=True)
+while True:
+    # A job stays on the worker's own list until it has run, so the worker finds it again after a restart.
+    job = call(f"LINDEX {name} 0") or call(f"BLMOVE queue {name} LEFT RIGHT 1")
+    if job is None:
+        continue
+    if lossy == "yes":
+        call(f"LREM {name} 1 {job}")
+    time.sleep(0.05)
+    call(f"RPUSH done {job}")
+    call(f"LREM {name} 1 {job}")

@@ -1,0 +1,111 @@
+//! Background workers: restart policies, probes and the faults of roles; and members that rejoin.
+
+use std::fs;
+use std::path::Path;
+
+use crate::program::folder;
+use crate::services::{expect, read, results};
+
+/// Writes a template, with `old` replaced by `new` in its system file. Returns the flag that selects it.
+fn template(dir: &Path, name: &str, old: &str, new: &str) -> String {
+    let files = dir.join(name);
+    expect(dir, &format!("init {name} {}", files.display()), 0);
+    let path = files.join("system.toml");
+    let text = fs::read_to_string(&path).unwrap();
+    assert!(text.contains(old), "{old}");
+    fs::write(&path, text.replace(old, new)).unwrap();
+    format!("--system {}", path.display())
+}
+
+#[test]
+#[ignore = "needs redis"]
+fn jobs_template_loses_jobs_only_in_its_lossy_variant() {
+    let dir = folder();
+    let dir = dir.path();
+    // The workers are always busy, so every stop interrupts a job.
+    let system = template(dir, "jobs", "rate = 30", "rate = 45");
+    let faults = "--nemesis stop-worker,kill-redis,lost-reply-redis --time-limit 8s --seed 1";
+    let out = expect(dir, &format!("run {system} {faults}"), 0);
+    assert!(
+        out.contains("its supervisor restarts it") && out.contains("replies to other nodes are lost"),
+        "{out}"
+    );
+    results(dir);
+    assert!(read(dir, "test.toml").contains("rate = 45.0"));
+
+    let text = fs::read_to_string(dir.join("jobs/system.toml")).unwrap();
+    fs::write(
+        dir.join("jobs/system.toml"),
+        text.replace("rule.py\"]", "rule.py\"]\nsettle = \"8s\""),
+    )
+    .unwrap();
+    let out = expect(
+        dir,
+        &format!("run {system}:lossy --nemesis stop-worker --time-limit 5s --seed 1"),
+        1,
+    );
+    assert!(out.contains("of the accepted jobs never ran"), "{out}");
+}
+
+#[test]
+#[ignore = "needs redis"]
+fn role_that_never_logs_its_ready_line_gives_no_verdict() {
+    let dir = folder();
+    let (old, new) = (
+        "\"waiting for jobs\"\n\n[ready]",
+        "\"serving\"\n\n[ready]\nwithin_s = 5",
+    );
+    let system = template(dir.path(), "jobs", old, new);
+    let out = expect(dir.path(), &format!("run {system} --nemesis none"), 255);
+    assert!(out.contains("no line that matches `serving`"), "{out}");
+}
+
+#[test]
+fn failing_liveness_probe_is_a_finding_unless_the_role_is_restarted() {
+    // The probe succeeds until the runner has begun the history, and again after a restart.
+    let role = r#"[role.sidecar]
+nodes = "3"
+command = ["sleep", "1000"]
+alive = { shell = "test ! -s ../history.jsonl || grep -q restarting node.log", within_s = 1 }
+"#;
+    let flags = "--nemesis none --rate 100 --concurrency 4 --time-limit 6s --seed 1";
+    let dir = folder();
+    let system = template(dir.path(), "model", "[ready]", &format!("{role}[ready]"));
+    let system = format!("{system} {flags}");
+    let out = expect(dir.path(), &format!("run {system}"), 1);
+    assert!(out.contains("n3 runs, but has stopped working"), "{out}");
+    results(dir.path());
+
+    let dir = folder();
+    let role = role.replace("\"3\"", "\"2\"");
+    let system = template(
+        dir.path(),
+        "model",
+        "[ready]",
+        &format!("{role}restart = \"always\"\n[ready]"),
+    );
+    let out = expect(dir.path(), &format!("run {system} {flags}"), 0);
+    assert!(
+        out.contains("n2 exited, which is allowed because its supervisor"),
+        "{out}"
+    );
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn etcd_member_returns_after_a_removal_and_after_a_wipe() {
+    let dir = folder();
+    let dir = dir.path();
+    let plan = r#"{"seed": 1, "length": "6s", "steps": [
+        {"at": "1s", "fault": {"fault": "membership", "target": "n2", "change": "remove"}, "lasting": "1s", "recovery": "1s"},
+        {"at": "3s", "fault": {"fault": "wipe", "target": "n1"}, "lasting": "500ms", "recovery": "1s"}]}"#;
+    let path = dir.join("plan.json");
+    fs::write(&path, plan).unwrap();
+    let flags = "--system etcd --nodes 3 --workload register --rate 100 --concurrency 6 --seed 1";
+    let out = expect(dir, &format!("run {flags} --plan {}", path.display()), 0);
+    assert!(
+        out.contains("healed remove n2") && out.contains("healed wipe n1"),
+        "{out}"
+    );
+    assert!(read(dir, "history.jsonl").contains("replaced: members are n1, n2, n3"));
+}
