@@ -620,6 +620,31 @@ mod tests {
     }
 
     #[test]
+    fn load_comes_from_the_flags_then_the_file_then_its_operations() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("s.toml");
+        let load = |more: &str, flags: &str| {
+            let text = r#"
+                name = "s"
+                node = { command = ["true"], port = 1 }
+                ready.path = "/"
+                operation.get = { path = "/{key}", rules = [{ outcome = "ok", value = "" }] }
+                operation.set = { path = "/{key}/{value}", rules = [{ outcome = "ok" }] }
+            "#;
+            fs::write(&path, format!("{text}{more}")).expect("written");
+            let run = typed(&format!("run --system {}{flags}", path.display()));
+            (run.workload.name, run.rate, run.concurrency)
+        };
+        let usual = "load = { workload = 'register', rate = 7, concurrency = 2 }";
+        assert_eq!(load("", ""), ("register", 1500.0, 30));
+        assert_eq!(load(usual, ""), ("register", 7.0, 2));
+        assert_eq!(
+            load(usual, " --rate 1500 --concurrency 30"),
+            ("register", 1500.0, 30)
+        );
+    }
+
+    #[test]
     fn without_the_flag_the_system_file_decides_the_nodes_and_the_faults() {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("s.toml");

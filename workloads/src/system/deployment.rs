@@ -64,6 +64,16 @@ impl Deployment {
         internal.map(dependency).collect()
     }
 
+    /// Whether a role works in the background: it has no port and no clients, and `file` never names its addresses.
+    pub(super) fn has_workers(&self, file: &str) -> bool {
+        self.roles.iter().any(|(name, role)| {
+            let is_named = ["first", "members"]
+                .iter()
+                .any(|part| file.contains(&format!("{{{name}.{part}")));
+            !is_named && role.port.is_none() && !self.serves_clients(role.nodes.first - 1)
+        })
+    }
+
     /// Whether a role or a shell command is given the node's disk.
     pub(crate) fn uses_disk(&self) -> bool {
         let of_roles = self.roles.values().flat_map(Role::templates);
@@ -156,6 +166,23 @@ pub(crate) fn aimed_at_each(kind: &str, nodes: &[NodeId]) -> Option<Vec<FaultSpe
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn worker_is_a_role_that_nothing_connects_to() {
+        let has_workers = |more: &str, file| {
+            let roles = toml::from_str(&format!(
+                "app = {{ nodes = '1', clients = true }}\nb.nodes = '2'\n{more}"
+            ))
+            .unwrap();
+            Deployment {
+                roles,
+                ..Deployment::default()
+            }
+            .has_workers(file)
+        };
+        assert!(has_workers("", "{app.first}"));
+        assert!(!has_workers("", "{b.first}") && !has_workers("b.port = 1", ""));
+    }
 
     #[test]
     fn faults_name_roles_that_have_hyphens_too() {

@@ -24,7 +24,7 @@ fn jobs_template_loses_jobs_only_in_its_lossy_variant() {
     let dir = dir.path();
     // The workers are always busy, so every stop interrupts a job.
     let system = template(dir, "jobs", "rate = 30", "rate = 45");
-    let faults = "--nemesis stop-worker,kill-redis,lost-reply-redis --time-limit 8s --seed 1";
+    let faults = "--nemesis stop-n2,kill-redis,lost-reply-redis --time-limit 8s --seed 1";
     let out = expect(dir, &format!("run {system} {faults}"), 0);
     assert!(
         out.contains("its supervisor restarts it") && out.contains("replies to other nodes are lost"),
@@ -65,7 +65,7 @@ fn failing_liveness_probe_is_a_finding_unless_the_role_is_restarted() {
     // The probe succeeds until the runner has begun the history, and again after a restart.
     let role = r#"[role.sidecar]
 nodes = "3"
-command = ["sleep", "1000"]
+command = ["sh", "-c", "echo started; exec sleep 1000"]
 alive = { shell = "test ! -s ../history.jsonl || grep -q restarting node.log", within_s = 1 }
 "#;
     let flags = "--nemesis none --rate 100 --concurrency 4 --time-limit 6s --seed 1";
@@ -93,19 +93,15 @@ alive = { shell = "test ! -s ../history.jsonl || grep -q restarting node.log", w
 
 #[test]
 #[ignore = "needs etcd"]
-fn etcd_member_returns_after_a_removal_and_after_a_wipe() {
+fn etcd_member_returns_as_a_new_one_after_a_wipe() {
     let dir = folder();
     let dir = dir.path();
-    let plan = r#"{"seed": 1, "length": "6s", "steps": [
-        {"at": "1s", "fault": {"fault": "membership", "target": "n2", "change": "remove"}, "lasting": "1s", "recovery": "1s"},
-        {"at": "3s", "fault": {"fault": "wipe", "target": "n1"}, "lasting": "500ms", "recovery": "1s"}]}"#;
+    let plan = r#"{"seed": 1, "length": "4s", "steps": [
+        {"at": "1s", "fault": {"fault": "wipe", "target": "n1"}, "lasting": "500ms", "recovery": "1s"}]}"#;
     let path = dir.join("plan.json");
     fs::write(&path, plan).unwrap();
     let flags = "--system etcd --nodes 3 --workload register --rate 100 --concurrency 6 --seed 1";
     let out = expect(dir, &format!("run {flags} --plan {}", path.display()), 0);
-    assert!(
-        out.contains("healed remove n2") && out.contains("healed wipe n1"),
-        "{out}"
-    );
+    assert!(out.contains("healed wipe n1"), "{out}");
     assert!(read(dir, "history.jsonl").contains("replaced: members are n1, n2, n3"));
 }

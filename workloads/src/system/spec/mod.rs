@@ -22,6 +22,10 @@ pub(crate) use file::{CONSISTENCY_MODEL, Revisions};
 use file::{Driver, RunDefaults};
 pub(super) use file::{RawSystem, RawVariant};
 
+/// The default rate and concurrency of a system with background workers. A backlog does not slow the clients down, so
+/// the usual rate would queue far more work than the run can wait for.
+const WORKERS_LOAD: (f64, u16) = (30.0, 4);
+
 /// A system under test. It dereferences to the released [`System`], which holds the sections of the first release.
 #[derive(Debug, Clone)]
 pub(crate) struct SystemSpec {
@@ -110,6 +114,13 @@ impl SystemSpec {
             }
         }
         spec.check().map_err(|problem| problem.locate(path, text))?;
+        if !spec.workloads.is_empty() && spec.deployment.has_workers(text) {
+            let variants = spec.variant_settings.values_mut().map(|(defaults, _)| defaults);
+            for defaults in variants.chain([&mut spec.defaults]) {
+                defaults.load.rate.get_or_insert(WORKERS_LOAD.0);
+                defaults.load.concurrency.get_or_insert(WORKERS_LOAD.1);
+            }
+        }
         Ok(spec)
     }
 
