@@ -1,4 +1,4 @@
-"""Runs a Python object as an Ordeal workload program. The protocol is in docs/own-workloads.md.
+"""Runs a Python object as an Ordeal workload program. The protocol is in docs/reference/own-workloads.md.
 
 Subclass `Workload`, list its `functions`, override the methods that you need, and call `serve`. States, values and
 results are JSON values.
@@ -55,8 +55,14 @@ class Op:
 
     def expect(self, result: Any, reason: str = "") -> None:
         """Rejects the step if the operation returned another JSON value. An indeterminate operation passes."""
-        if self.ok and self.result != result and self.result != _as_json(result):
+        if not self.ok:
+            return
+        expected = result if self.result == result else _as_json(result)
+        if self.result != expected:
             raise Reject(reason or f"expected {json.dumps(result)}")
+        if _booleans_differ(self.result, expected):
+            wrong = f"expected {json.dumps(result, default=str)}, and in JSON a boolean is not a number"
+            raise Reject(f"{reason} ({wrong})" if reason else wrong)
 
 
 @dataclass(frozen=True)
@@ -140,18 +146,35 @@ class _Server:
         self.calls: Iterator[Call] = iter(())
         self.defined = [name for name in _OFFERS if _overrides(workload, name)]
         self.misnamed = dict(_misnamed(workload))
-        self.lost_updates = set(_lost_updates(_body(workload.step), last=True))
+        code = getattr(inspect.unwrap(workload.step), "__code__", None)
+        variables = [name for name in (*code.co_varnames[1:], *code.co_cellvars) if name != "_"] if code else []
+        self.lost_updates = set(_lost_updates(_body(workload.step), "|".join(variables), last=True))
+        for intended, name in self.misnamed.items():
+            if "ORDEAL_WARNED" not in os.environ:
+                print(f"warning: {_renaming(intended, name)}", file=sys.stderr)
+
+    def is_needed(self, method: str, f: str) -> bool:
+        """Whether the request `f` shows that the rule cannot work without a method."""
+        if method == "final":
+            return f == "generate" and _needs_final(self.workload)
+        return method in self.stand_ins and (method != "generate" or f == "generate")
+
+    @property
+    def stand_ins(self) -> list[str]:
+        """The misnamed methods that are offered anyway, so that a request can report them."""
+        checks = "step" in self.defined or "invariants" in self.defined
+        return [name for name in self.misnamed if name == "generate" or name in ("step", "invariants") and not checks]
 
     def greeting(self) -> Message:
         workload = self.workload
-        offers = [offer for name, offer in _OFFERS.items() if name in self.defined or name in self.misnamed]
+        offers = [offer for name, offer in _OFFERS.items() if name in self.defined or name in self.stand_ins]
         return {"ordeal": 1, "offers": offers, "functions": list(workload.functions), "reads": list(workload.reads)}
 
     def respond(self, request: Message) -> Message:
         f, workload = request["f"], self.workload
-        # Reported in a response, because a run shows those, while standard error only goes to a log.
         for intended, name in self.misnamed.items():
-            raise NameError(f"the method `{name}` is never called; rename it to `{intended}`, or else to `_{name}`")
+            if self.is_needed(intended, f):
+                raise NameError(_renaming(intended, name))
         if f == "step":
             return self.step(request["state"], Op(**_known(Op, request["operation"])))
         if f == "init":
@@ -228,6 +251,16 @@ def _as_json(value: Any) -> Any:
         return value
 
 
+def _booleans_differ(one: Any, other: Any) -> bool:
+    """Whether one of two equal values has a boolean where the other has a number."""
+    if isinstance(one, list) and isinstance(other, list):
+        return any(map(_booleans_differ, one, other))
+    if isinstance(one, dict) and isinstance(other, dict):
+        return any(_booleans_differ(value, other.get(key)) for key, value in one.items())
+    numbers = (int, float)
+    return isinstance(one, numbers) and isinstance(other, numbers) and isinstance(one, bool) != isinstance(other, bool)
+
+
 def _assertion(error: AssertionError) -> str:
     return str(error) or f"`{traceback.extract_tb(error.__traceback__)[-1].line or 'assert'}` failed"
 
@@ -257,6 +290,16 @@ def _misnamed(workload: Workload) -> Iterator[tuple[str, str]]:
                 yield similar[0], name
 
 
+def _renaming(intended: str, name: str) -> str:
+    return f"the method `{name}` is never called; rename it to `{intended}`, or else to `_{name}`"
+
+
+def _needs_final(workload: Workload) -> bool:
+    """Whether its invariants select the final operations."""
+    nodes = (node for statement in _body(workload.invariants) for node in ast.walk(statement))
+    return any(isinstance(node, ast.Attribute) and node.attr == "final" for node in nodes)
+
+
 def _source(module: Any) -> str:
     try:
         return inspect.getsource(module)
@@ -274,19 +317,20 @@ def _body(method: Callable[..., Any]) -> list[ast.stmt]:
     return []
 
 
-def _lost_updates(body: list[ast.stmt], last: bool) -> Iterator[int]:
+def _lost_updates(body: list[ast.stmt], variables: str, last: bool) -> Iterator[int]:
     """The lines that compute a state just before a bare `return`, or before the end of `body` if that is `last`."""
-    update = r"(?!self\b)\w+(\[.*\])?( [-+|]?= (?!None$)| [-+|] |\.(append|extend|insert|update)\()|sorted\(|[\[{]"
+    change = r"(\[.*\])?( [-+|]?= (?!None$)| [-+|] |\.(append|extend|insert|update)\()"
+    update = rf"(?!self\b)({variables}){change}|sorted\(|[\[{{]"
     for statement, following in itertools.zip_longest(body, body[1:]):
         exits = last if following is None else isinstance(following, ast.Return) and following.value is None
         if isinstance(statement, ast.If):
             # A trace cannot tell a branch from a condition on the same line.
             for branch in (statement.body, statement.orelse):
-                yield from set(_lost_updates(branch, exits)) - {statement.test.end_lineno}
+                yield from set(_lost_updates(branch, variables, exits)) - {statement.test.end_lineno}
         elif exits and re.match(update, ast.unparse(statement)):
             yield statement.lineno
         for case in getattr(statement, "cases", ()):
-            yield from set(_lost_updates(case.body, exits)) - {case.pattern.end_lineno}
+            yield from set(_lost_updates(case.body, variables, exits)) - {case.pattern.end_lineno}
 
 
 def _known(kind: type[Op], fields: Message) -> Message:

@@ -34,11 +34,16 @@ RULES = {
     "write without return": (model(put="state = op.value"), ERROR, "discards the result of line 6"),
     "read without return": (model(read="op.expect(state)"), ERROR, "add `return state`"),
     "misnamed invariants": ("def invariant(self, history): return []", ERROR, "rename it to `invariants`"),
-    "misnamed final": (model() + "def finals(self, keys): return []", ERROR, "rename it to `final`"),
+    "misnamed final": (model() + "def finals(self, keys): return []", VALID, "rename it to `final`"),
+    "released: unused invariant": (model() + "def invariant(self): pass", VALID, "warning: the method `invariant`"),
+    "released: finals and final": (model() + "def finals(self): pass\ndef final(self, keys): return []", VALID, ""),
+    "released: global updated last": (model(drop="SEEN.append(1)"), VALID, ""),
     "released: implicit None": (model(drop="op.expect(None)"), VALID, ""),
     "released: branch not taken": (model(drop="if op.value:\n   state += [1]"), VALID, ""),
     "released: similar helper": (model(drop="self.invariant()") + "def invariant(self): pass", VALID, ""),
-    "released: 1 for true": (model(put="op.expect(True); return op.value"), VALID, ""),
+    "true is not 1": (model(put="op.expect(True); return op.value"), INVALID, "a boolean is not a number"),
+    "nested true": (model(read="op.expect(state and [True, {'2': 3}]); return state"), INVALID, "not a number"),
+    "released: 1.0 for 1": (model(put="op.expect(1.0); return op.value"), VALID, ""),
     "released: Decimal": (model(put="import decimal; op.expect(decimal.Decimal(2), 'not 2')"), INVALID, "not 2"),
 }
 
@@ -46,7 +51,8 @@ RULES = {
 @pytest.mark.parametrize(("methods", "code", "message"), RULES.values(), ids=list(RULES))
 def test_rule_gets_its_verdict_or_error(tmp_path, methods, code, message):
     body = f"\nfunctions, reads = ['put', 'read', 'drop'], ['read']\n{methods}".replace("\n", "\n ")
-    (tmp_path / "rule.py").write_text(f"from ordeal_workload import *\nclass Rule(Workload):{body}\nserve(Rule())")
+    source = f"from ordeal_workload import *; SEEN = []\nclass Rule(Workload):{body}\nserve(Rule())"
+    (tmp_path / "rule.py").write_text(source)
     events = [
         {"process": 0, "type": kind, "f": f, "key": "k", "value": value}
         for f, *values in HISTORY
