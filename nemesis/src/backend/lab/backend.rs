@@ -73,20 +73,30 @@ impl LabBackend {
 }
 
 impl LabBackend {
+    /// An empty disk usually means that a node is misconfigured. The exception is a stateless node in front of a
+    /// database, which has no data by design.
+    fn is_stateless(&self, machine: &Machine) -> bool {
+        let has_data = |other: &Machine| other.with_disk(Disk::is_empty) != Some(true);
+        let mut all = self.lab.nodes().iter();
+        !machine.names_its_data() && all.any(|other| self.lab.machine(other).is_ok_and(|it| has_data(it)))
+    }
+
     fn change_disk(
         &self,
         node: &NodeId,
         faults: &[DiskFault],
         holds_fsyncs: bool,
     ) -> Result<Probe, BackendError> {
+        let machine = self.lab.machine(node)?;
+        let needs_data = !faults.is_empty() || holds_fsyncs && !self.is_stateless(machine);
         let set_and_try = |disk: &Disk| match disk.set_faults(faults, holds_fsyncs) {
             Ok(Some(flipped)) => (true, flipped),
             // A fault has no effect on an empty disk, so report that. When healing, an empty disk is fine.
-            Ok(None) if (holds_fsyncs || !faults.is_empty()) && disk.is_empty() => (false, UNUSED.to_owned()),
+            Ok(None) if needs_data && disk.is_empty() => (false, UNUSED.to_owned()),
             Ok(None) => disk.trial(),
             Err(why) => (false, why),
         };
-        let seen = self.lab.machine(node)?.with_disk(set_and_try);
+        let seen = machine.with_disk(set_and_try);
         let (as_wanted, seen) = seen.ok_or_else(|| BackendError::unsupported("lab", Ability::Disk, node))?;
         Ok(Probe::trial(node, seen, as_wanted))
     }
@@ -167,12 +177,7 @@ impl Backend for LabBackend {
 
     fn power_off(&mut self, node: &NodeId, torn: bool) -> Result<Probe, BackendError> {
         let machine = self.lab.machine(node)?;
-        let is_empty = |machine: &Machine| machine.with_disk(Disk::is_empty) == Some(true);
-        // An empty disk usually means that the node is misconfigured. The exception is a stateless node in front of a
-        // database, which has no data by design.
-        let has_data = |other: &NodeId| self.lab.machine(other).is_ok_and(|other| !is_empty(other));
-        let is_stateless = !machine.names_its_data() && self.lab.nodes().iter().any(has_data);
-        let unused = is_empty(machine) && !is_stateless;
+        let unused = machine.with_disk(Disk::is_empty) == Some(true) && !self.is_stateless(machine);
         // Wait for an fsync that the power failure can tear. The network stays up meanwhile, because an
         // isolated node would have little to write.
         if torn {
