@@ -1,6 +1,7 @@
 //! What only Ordeal's other crates need. It is not public API, and may change in any release.
 
 pub use crate::injector::action::PendingAction;
+pub use crate::injector::clients::pause_clients_with;
 pub use crate::injector::exits::detect_panics;
 pub use crate::injector::versions::is_forced_stop;
 pub use crate::os::node_log::{RESTART_LINE, mark_restart};

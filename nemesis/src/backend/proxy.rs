@@ -160,6 +160,7 @@ impl Shared {
             ClientFault::ConnectionReset if earlier % 2 == 1 => (Way::Response, INTERVAL),
             ClientFault::HangUp | ClientFault::ConnectionReset => (Way::Request, INTERVAL),
             ClientFault::LateRequest { .. } => (Way::Request, LATE_INTERVAL),
+            ClientFault::Pause => return None,
         };
         (affects == way).then(|| {
             *due = Instant::now() + interval;
@@ -198,7 +199,7 @@ impl Connection {
                 Err(_) => return self.reset(),
             };
             let sent = match shared.take_fault(way) {
-                None => to.write_all(bytes),
+                None | Some((ClientFault::Pause, _)) => to.write_all(bytes),
                 Some((ClientFault::LostReply, _)) => return self.close(),
                 Some((ClientFault::ConnectionReset, _)) => return self.reset(),
                 Some((ClientFault::HangUp, earlier)) => {

@@ -1,4 +1,4 @@
-//! Faults of the connections between clients and nodes.
+//! Faults of clients, and of their connections to nodes.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::duration::Span;
 
-/// What happens to some of the requests that clients send to a node.
+/// What happens to a node's clients, or to some of their requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
 #[non_exhaustive]
@@ -22,6 +22,8 @@ pub enum ClientFault {
         /// How long it is held.
         delay: Span,
     },
+    /// All client programs but one are stopped in the middle of their operations, and later go on.
+    Pause,
 }
 
 impl ClientFault {
@@ -32,6 +34,7 @@ impl ClientFault {
             Self::HangUp => "hang-up",
             Self::ConnectionReset => "connection-reset",
             Self::LateRequest { .. } => "late-request",
+            Self::Pause => "pause-client",
         }
     }
 }
@@ -43,6 +46,7 @@ impl fmt::Display for ClientFault {
             Self::HangUp => f.write_str("hang up in mid-request"),
             Self::ConnectionReset => f.write_str("connections are reset"),
             Self::LateRequest { delay } => write!(f, "requests are {delay} late"),
+            Self::Pause => f.write_str("all but one are paused"),
         }
     }
 }

@@ -142,9 +142,9 @@ impl Nemesis {
             }
             FaultKind::Clients {
                 target: Target::Named(nodes),
-                ..
+                clients,
             } if !nodes.is_empty() => {
-                seen.push(self.await_affected_request(nodes));
+                seen.push(self.await_affected_request(nodes, *clients));
             }
             _ => {}
         }

@@ -6,13 +6,21 @@ use std::time::{Duration, Instant};
 use super::{Nemesis, NemesisError};
 use crate::backend::proxy::Proxy;
 use crate::backend::{BackendError, Unsupported};
-use crate::fault::FaultKind;
 use crate::fault::node::NodeId;
 use crate::fault::probe::Probe;
 use crate::fault::target::Target;
+use crate::fault::{ClientFault, FaultKind};
 
 /// How long a new fault waits for a request to affect.
 const FIRST_REQUEST: Duration = Duration::from_secs(3);
+
+pub(super) type Pauser = Box<dyn Fn(&[SocketAddr]) -> usize + Send>;
+
+/// Enables [`ClientFault::Pause`]. `pause` gets the addresses of the proxies whose clients must be paused. It resumes
+/// all other clients, and returns how many processes are paused.
+pub fn pause_clients_with(nemesis: &mut Nemesis, pause: impl Fn(&[SocketAddr]) -> usize + Send + 'static) {
+    nemesis.pause_clients = Some(Box::new(pause));
+}
 
 impl Nemesis {
     /// Starts a proxy for the clients of `node`, which listens at `address`. Returns the address to which clients must
@@ -28,7 +36,13 @@ impl Nemesis {
         Ok(address)
     }
 
-    pub(super) fn can_reach_clients(&self) -> Result<(), Unsupported> {
+    pub(super) fn can_reach_clients(&self, fault: ClientFault) -> Result<(), Unsupported> {
+        if fault == ClientFault::Pause && self.pause_clients.is_none() && !self.proxies.is_empty() {
+            return Err(Unsupported::new(
+                "only a client program can be paused",
+                "use `driver = \"program\"` in the system file",
+            ));
+        }
         if !self.proxies.is_empty() {
             return Ok(());
         }
@@ -38,8 +52,9 @@ impl Nemesis {
         ))
     }
 
-    /// Gives each proxy the newest active fault that targets its node.
-    pub(super) fn enforce_clients(&self) {
+    /// Gives each proxy the newest active fault that targets its node. Returns how many clients are paused.
+    pub(super) fn enforce_clients(&self) -> usize {
+        let mut paused = Vec::new();
         for (node, proxy) in &self.proxies {
             let faults = self.desired().filter_map(|active| match &active.kind {
                 FaultKind::Clients {
@@ -48,12 +63,25 @@ impl Nemesis {
                 } if nodes.contains(node) => Some(*clients),
                 _ => None,
             });
-            proxy.set(faults.last());
+            let (pauses, others): (Vec<_>, Vec<_>) = faults.partition(|fault| *fault == ClientFault::Pause);
+            paused.extend(pauses.first().map(|_| proxy.address()));
+            proxy.set(others.last().copied());
         }
+        self.pause_clients.as_ref().map_or(0, |pause| pause(&paused))
     }
 
     /// Passes a new client fault to the proxies, and waits until it has affected a request to one of `nodes`.
-    pub(super) fn await_affected_request(&self, nodes: &[NodeId]) -> Probe {
+    pub(super) fn await_affected_request(&self, nodes: &[NodeId], fault: ClientFault) -> Probe {
+        if fault == ClientFault::Pause {
+            return match self.enforce_clients() {
+                0 => Probe::trial(
+                    &nodes[0],
+                    "no client was paused; use --concurrency 2 or more",
+                    false,
+                ),
+                count => Probe::trial(&nodes[0], format!("client programs stopped: {count}"), true),
+            };
+        }
         let counts = || {
             nodes
                 .iter()

@@ -2,7 +2,7 @@
 
 pub(crate) mod action;
 mod apply;
-mod clients;
+pub(crate) mod clients;
 mod dependencies;
 mod election;
 mod enforce;
@@ -141,6 +141,7 @@ pub struct Nemesis {
     has_panicked: exits::PanicDetector,
     /// The proxies through which clients reach the nodes.
     proxies: BTreeMap<NodeId, Proxy>,
+    pause_clients: Option<clients::Pauser>,
     dependencies: dependencies::Dependencies,
     /// Whether its cluster is being taken down.
     over: Arc<AtomicBool>,
@@ -251,6 +252,7 @@ impl Nemesis {
             actions: BTreeMap::new(),
             has_panicked: Box::new(|_, _| false),
             proxies: BTreeMap::new(),
+            pause_clients: None,
             dependencies: dependencies::Dependencies::default(),
             over: Arc::default(),
         };

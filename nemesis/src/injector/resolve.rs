@@ -44,7 +44,7 @@ impl Nemesis {
                 ))
             }
             FaultKind::Membership { change, .. } => self.can_change_member(*change),
-            FaultKind::Clients { .. } => self.can_reach_clients(),
+            FaultKind::Clients { clients, .. } => self.can_reach_clients(*clients),
             FaultKind::Stop { .. } => self.can_stop(1),
             FaultKind::Upgrade { .. } | FaultKind::Downgrade { .. } => self.can_stop(2),
             kind => self.can(kind.needs()),

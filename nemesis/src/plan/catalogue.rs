@@ -166,6 +166,7 @@ pub const LATER_FAULT_NAMES: &[&str] = &[
     "upgrade",
     "downgrade",
     "wipe",
+    "pause-client",
 ];
 
 impl Preset {
@@ -389,6 +390,7 @@ pub fn specs_named(name: &str) -> Option<Vec<FaultSpec>> {
         "late-request" => clients(ClientFault::LateRequest {
             delay: Span::from_secs(3),
         }),
+        "pause-client" => clients(ClientFault::Pause),
         "stop" => [Target::One, Target::Leader]
             .map(|target| FaultKind::Stop { target })
             .into(),

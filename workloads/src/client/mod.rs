@@ -240,6 +240,13 @@ impl Client {
         }
     }
 
+    /// Resumes the client programs that a fault has paused, and lets no fault pause them again.
+    pub(crate) fn end_pauses(&self) {
+        if let Some(session) = &self.program {
+            session.programs.end_pauses();
+        }
+    }
+
     /// Gives the client its own copy of the transport `grpc`.
     pub(crate) fn with_grpc(mut self, grpc: Option<&Grpc>) -> Self {
         self.grpc = grpc.map(|grpc| Arc::new(grpc.afresh(&self.tls)));

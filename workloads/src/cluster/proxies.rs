@@ -32,6 +32,10 @@ impl Cluster {
         let Some(programs) = &self.programs else {
             return Ok(());
         };
+        let paused = programs.clone();
+        nemesis::internal::pause_clients_with(&mut self.nemesis.lock(), move |nodes| {
+            paused.pause_clients_of(nodes)
+        });
         let mut system = system.clone();
         system.tls = self.tls.clone();
         let proxied = |member: &Member| Member {

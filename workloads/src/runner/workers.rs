@@ -266,6 +266,8 @@ impl Workers {
                 self.sleep_until(clock, until, &mut stop).await;
             }
         }
+        // The operations of paused clients are awaited, and faults are healed only after that.
+        self.client.end_pauses();
         // Ids are spaced by this phase's stride. The next phase may have more workers, so it starts above all of them.
         (process / stride + 1) * stride
     }

@@ -3,6 +3,7 @@
 //! [`Programs`] owns the processes and knows nothing about operations; [`Session`] sends operations through it.
 
 mod log;
+mod pause;
 mod process;
 mod session;
 
@@ -22,6 +23,7 @@ use tokio::time::Instant;
 
 use super::Lost;
 use log::Log;
+use pause::Pauses;
 pub(crate) use process::Launch;
 use process::{Failure, Process};
 pub(super) use session::Session;
@@ -87,6 +89,7 @@ pub(crate) struct Programs {
     start_limit: Duration,
     log: Arc<Log>,
     tree: ProcessTree,
+    pauses: Pauses,
     slots: Mutex<HashMap<(Owner, SocketAddr), SharedSlot>>,
     /// The id of the next request. It is not reset when a process restarts, or else a program that always returns the
     /// same id could match the first request after every restart.
@@ -112,6 +115,7 @@ impl Programs {
             start_limit,
             log: Arc::new(Log::create(PathBuf::from(log))?),
             tree: ProcessTree::default(),
+            pauses: Pauses::default(),
             slots: Mutex::default(),
             next_id: AtomicU64::new(1),
             responded: AtomicBool::new(false),
@@ -152,7 +156,12 @@ impl Programs {
         let process = match &mut slot.process {
             Some(process) => process,
             None => match self.start(slot.not_before, owner, launch).await {
-                Ok(process) => slot.process.insert(process),
+                Ok(process) => {
+                    if let Owner::Client(client) = owner {
+                        self.pauses.add(client, node, process.group());
+                    }
+                    slot.process.insert(process)
+                }
                 Err(failure) => return Err(self.kill(slot, owner, launch, &failure)),
             },
         };
@@ -175,6 +184,16 @@ impl Programs {
     /// Ends the processes of the clients, each after its current request.
     pub(crate) fn end_clients(&self) {
         self.slots.lock().retain(|(owner, _), _| *owner == Owner::Runner);
+    }
+
+    /// Pauses all clients of `nodes` but one, and resumes the others. Returns how many processes are paused.
+    pub(crate) fn pause_clients_of(&self, nodes: &[SocketAddr]) -> usize {
+        self.pauses.set(nodes)
+    }
+
+    /// Resumes all clients for good.
+    pub(crate) fn end_pauses(&self) {
+        self.pauses.end();
     }
 
     async fn start(
@@ -285,6 +304,7 @@ impl Programs {
     /// Closes every program's standard input, and soon afterwards kills whatever they have left running.
     pub(crate) fn stop(&self) {
         self.stopped.store(true, Ordering::Relaxed);
+        self.pauses.end();
         let slots = std::mem::take(&mut *self.slots.lock());
         let idle = slots
             .values()

@@ -10,7 +10,7 @@ use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{ChildStdin, ChildStdout, Command, Stdio};
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use nix::fcntl::{FcntlArg, OFlag, fcntl};
@@ -24,6 +24,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::Message;
 use super::log::Source;
+use super::pause::Group;
 
 /// The longest response.
 const LONGEST_LINE: usize = 16 << 20;
@@ -85,11 +86,9 @@ pub(super) enum Failure {
 /// A running process. Dropping it kills its process group.
 #[derive(Debug)]
 pub(super) struct Child {
-    pid: Pid,
+    group: Arc<Group>,
     /// Receives a description of how the process exited.
     exit: oneshot::Receiver<String>,
-    /// The process is not reaped while this sender exists, so `pid` cannot be reused for another process.
-    _unreaped: mpsc::Sender<()>,
 }
 
 impl Child {
@@ -109,9 +108,9 @@ impl Child {
 
 impl Drop for Child {
     fn drop(&mut self) {
-        let _ = killpg(self.pid, Signal::SIGKILL);
+        let _ = killpg(self.group.pid, Signal::SIGKILL);
         // Also kill the process itself, in case it has left its group.
-        let _ = kill(self.pid, Signal::SIGKILL);
+        let _ = kill(self.group.pid, Signal::SIGKILL);
     }
 }
 
@@ -164,6 +163,10 @@ impl Process {
         })
     }
 
+    pub(super) fn group(&self) -> &Arc<Group> {
+        &self.child.group
+    }
+
     /// Closes its pipes, which asks it to exit.
     pub(super) fn close(self) -> Child {
         self.child
@@ -192,6 +195,7 @@ impl Process {
             deadline: self.starting.is_none().then(|| Instant::now() + timeout),
         };
         self.pending = Some(pending);
+        self.child.group.sends();
         self.complete(pending).await
     }
 
@@ -205,6 +209,10 @@ impl Process {
                     return Err(Failure::Protocol(self.child.gone("output").await));
                 }
                 (Ok(Err(Broken::Other(why))), _) => return Err(Failure::Protocol(why)),
+                // A paused program must live to act on what it believed before the pause.
+                (Err(_), None) if self.child.group.was_paused_within(pending.timeout) => {
+                    pending.deadline = Some(Instant::now() + START_POLL);
+                }
                 (Err(_), None) => return Err(Failure::Timeout(pending.timeout)),
                 (Err(_), Some(_)) if !has_unread(&self.stdin) => {
                     pending.deadline = Some(Instant::now() + pending.timeout);
@@ -219,6 +227,7 @@ impl Process {
             }
         };
         (self.pending, self.starting) = (None, None);
+        self.child.group.responded();
         response(&line, pending.id).map_err(Failure::Protocol)
     }
 
@@ -333,9 +342,8 @@ fn supervise(mut command: Command, log: &Source, report: oneshot::Sender<Started
     let pid = Pid::from_raw(process.id().cast_signed());
     let ((exited, exit), (unreaped, dropped)) = (oneshot::channel(), mpsc::channel());
     let child = Child {
-        pid,
+        group: Group::new(pid, unreaped),
         exit,
-        _unreaped: unreaped,
     };
     let pipes = (
         process.stdin.take().expect("piped"),
