@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+use super::internal::Violation;
 use super::process::{Request, field};
 use super::{Offer, Program, ProgramError};
 use crate::explain::{own_terms, reported};
@@ -50,18 +51,43 @@ fn recorded(operation: Operation<'_>) -> String {
     serde_json::to_string(&recorded).expect("an operation is JSON")
 }
 
+fn request(history: &History) -> Request {
+    let operations: Vec<String> = history.operations().map(recorded).collect();
+    Request(format!(
+        r#""f":"invariants","operations":[{}]"#,
+        operations.join(",")
+    ))
+}
+
+fn parse(request: &Request, violation: &Value, history: &History) -> Result<Violation, ProgramError> {
+    let message = field(violation, "message").and_then(Value::as_str);
+    let message = message.ok_or_else(|| request.refuse("\"message\" must be a string", violation))?;
+    let id = |id: &Value| {
+        let id = id.as_int().and_then(|id| u32::try_from(id).ok());
+        let id = id.filter(|&id| (id as usize) < history.len()).map(OpId);
+        id.ok_or_else(|| request.refuse("\"operations\" must list ids from the request", violation))
+    };
+    let operations = request.list(violation, "operations")?.iter().map(id);
+    Ok(Violation {
+        message: message.to_owned(),
+        operations: operations.collect::<Result<_, _>>()?,
+    })
+}
+
 impl Program {
+    pub(super) fn violations(&mut self, history: &History) -> Result<Vec<Violation>, ProgramError> {
+        let request = request(history);
+        let response = self.first.call(&request)?;
+        let violations = request.list(&response, "violations")?.iter();
+        violations.map(|it| parse(&request, it, history)).collect()
+    }
+
     /// The first violation of the program's invariants, if it has invariants and one is violated.
     pub(super) fn violation(&mut self, history: &History) -> Result<Option<Counterexample>, ProgramError> {
         if !self.offers(Offer::Invariants) {
             return Ok(None);
         }
-        let operations: Vec<String> = history.operations().map(recorded).collect();
-        let request = Request(format!(
-            r#""f":"invariants","operations":[{}]"#,
-            operations.join(",")
-        ));
-        drop(operations);
+        let request = request(history);
         let response = self.first.call(&request)?;
         let violations = request.list(&response, "violations")?;
         let repeated = self.repeat(std::slice::from_ref(&request))?.remove(0);
@@ -73,20 +99,15 @@ impl Program {
         let Some(first) = violations.first() else {
             return Ok(None);
         };
-        let message = field(first, "message").and_then(Value::as_str);
-        let message = message.ok_or_else(|| request.refuse("\"message\" must be a string", first))?;
-        let id = |id: &Value| {
-            let id = id.as_int().and_then(|id| u32::try_from(id).ok());
-            let id = id.filter(|&id| (id as usize) < history.len()).map(OpId);
-            id.ok_or_else(|| request.refuse("\"operations\" must list ids from the request", first))
-        };
-        let involved = request.list(first, "operations")?.iter().map(id);
-        let involved = involved.collect::<Result<Vec<OpId>, _>>()?;
+        let Violation {
+            message,
+            operations: involved,
+        } = parse(&request, first, history)?;
         let mut keys = involved.iter().map(|&op| history.operation(op).key());
         let key = keys.next().flatten();
         let key = key.filter(|key| keys.all(|other| other.as_ref() == Some(key)));
         let sentence = match violations.len() {
-            1 => message.to_owned(),
+            1 => message,
             count => format!("{message} ({count} violations in all)"),
         };
         Ok(Some(reported(

@@ -1,11 +1,13 @@
 //! A user's own workload: a program that generates operations and checks them with a model, invariants or both.
 //!
-//! The protocol is in `docs/own-workloads.md`. A program that crashes, hangs or is not deterministic yields a
+//! The protocol is in `docs/reference/own-workloads.md`. A program that crashes, hangs or is not deterministic yields a
 //! [`ProgramError`], never a verdict: a second process must repeat every response that a verdict rests on.
 
 mod check;
 mod error;
 mod generate;
+#[doc(hidden)]
+pub mod internal;
 mod invariants;
 mod model;
 mod process;

@@ -25,6 +25,7 @@ mod numbers;
 mod recovery;
 mod restarts;
 pub(crate) mod revision_order;
+pub(crate) mod rule;
 mod summary;
 mod timeline;
 mod versions;

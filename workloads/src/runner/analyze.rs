@@ -22,9 +22,9 @@ use super::json;
 use super::node_logs;
 use super::signals::Signals;
 use super::suspicion;
-use crate::analysis::consistency;
 use crate::analysis::findings::CheckedRun;
 use crate::analysis::{Conduct, Coverage, Diagnosis, Finding, Note, Plan, Role, diagnose, doubts, incidents};
+use crate::analysis::{consistency, rule};
 use crate::finding::{self, KnownBug};
 use crate::record::folder::write_whole;
 use crate::record::results::{Validity, Violation};
@@ -174,7 +174,11 @@ fn assess(
         time_limit: Some(limit),
         ..CheckOptions::default()
     };
-    let (analysis, interrupted) = checked(history, options(check_limit), program, signals)?;
+    let (mut analysis, interrupted) = checked(history, options(check_limit), program, signals)?;
+    let mut rule_notes = Vec::new();
+    if let Some(command) = program.filter(|_| interrupted.is_none()) {
+        rule_notes = rule::review_violation(command, history, &mut analysis);
+    }
     let (mut metadata, unread) = RunMetadata::of(history.header());
     let conduct = Conduct::of(history);
     let coverage = Coverage::of(history);
@@ -223,6 +227,12 @@ fn assess(
             None => doubts.extend(suspicion::left(&analysis, violated)),
         }
     }
+    if let (Some(command), Verdict::Linearizable(_), []) = (program, &analysis.verdict, &doubts[..]) {
+        let is_interrupted = || signals.and_then(Signals::came).is_some();
+        let review = rule::review_pass(command, history, check_limit, &is_interrupted)?;
+        doubts.extend(review.doubt);
+        rule_notes.extend(review.notes);
+    }
     let has_findings = !anomalies.is_empty() || !doubts.is_empty();
     if has_findings && !is_suspicious {
         details.logs = node_logs::digests(dir, history, &conduct, None);
@@ -258,6 +268,7 @@ fn assess(
     let simulation = simulation::Record::read(dir)?;
     doubts.splice(..0, simulation.as_ref().and_then(|it| it.failure.clone()));
     details.follow_up = follow_up::of(dir, &findings, known, &doubts);
+    details.follow_up.notes.splice(..0, rule_notes);
     if let Some(simulation) = simulation {
         details
             .follow_up

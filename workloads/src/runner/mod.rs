@@ -48,6 +48,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use checker::broker::QueuePromise;
 use checker::history::{Header, Nanos};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 pub(crate) use analyze::analyze_with;
@@ -55,6 +56,7 @@ pub use analyze::{analyze, last_line};
 pub(crate) use simulated::run_to_stop;
 
 use crate::analysis::consistency::{self, Consistency};
+use crate::analysis::rule::Settling;
 use crate::analysis::{
     DEPENDENCIES, FEWEST_OPERATIONS, FINAL, LOAD, Minimum, Note, Plan, Violated, revision_order,
 };
@@ -620,7 +622,10 @@ impl Run<'_> {
         let load_lasted = Duration::from_nanos(recorder.now().0).min(self.config.longest_load());
         // The final reads have their own deadline, and need no stop signal.
         let (_running, never) = watch::channel(false);
-        recorder.start_final_phase();
+        let settling = (self.config.own.as_ref()).and_then(|own| Settling::of(own, &last(0)));
+        if settling.is_none() {
+            recorder.start_final_phase();
+        }
         let drain = async |workers: &mut Workers| {
             // A broker keeps a message from other consumers for as long as the one that received it is connected.
             workers.client.restart_workers();
@@ -648,6 +653,23 @@ impl Run<'_> {
             reads = reads.awaiting_nodes_until(Nanos(deadline.as_nanos() as u64));
         }
         let mut reads = workers.work(reads, never.clone()).await?;
+        // A node that did not respond in one round is unlikely to respond in the next.
+        let again = |earlier: &FinalReads| {
+            reading(if earlier.unread() > 0 {
+                READ_AGAIN
+            } else {
+                FINAL_READS
+            })
+        };
+        if let Some(settling) = settling {
+            let settling = Arc::new(Mutex::new(settling));
+            while let Some(pause) = self.pause_between_rounds(&settling, recorder).await {
+                tokio::time::sleep(pause).await;
+                reads = workers.work(again(&reads), never.clone()).await?;
+            }
+            recorder.start_final_phase();
+            reads = workers.work(again(&reads), never.clone()).await?;
+        }
         // A message can appear in a drained queue, as when an indeterminate publish takes effect late. The final reads
         // only count messages, so drain again.
         if is_drained && reads.unread() > 0 && drain(workers).await? {
@@ -657,13 +679,7 @@ impl Run<'_> {
             // A deposed leader may not have stepped down yet. Read again after it has, to distinguish a stale read from
             // a lost write.
             tokio::time::sleep(SETTLED).await;
-            // A node that did not respond in the first round is unlikely to respond now.
-            let patience = if reads.unread() > 0 {
-                READ_AGAIN
-            } else {
-                FINAL_READS
-            };
-            reads = workers.work(reading(patience), never.clone()).await?;
+            reads = workers.work(again(&reads), never.clone()).await?;
         }
         let patience = if hopeless { LEVEL_AGAIN } else { LEVEL };
         let replicas = self
@@ -674,6 +690,18 @@ impl Run<'_> {
             unread: reads.unread() as u64,
             replicas,
         })
+    }
+
+    /// Calls [`Settling::pause`] on another thread, so that a signal need not wait for the workload's program.
+    async fn pause_between_rounds(
+        &self,
+        settling: &Arc<Mutex<Settling>>,
+        recorder: &Recorder,
+    ) -> Option<Duration> {
+        recorder.flush().ok()?;
+        let (settling, history) = (settling.clone(), self.dir.join("history.jsonl"));
+        let pause = tokio::task::spawn_blocking(move || settling.lock().pause(&history));
+        pause.await.ok()?
     }
 
     fn header(&self) -> Header {

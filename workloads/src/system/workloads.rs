@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use checker::program::{Program, ProgramError};
+use nemesis::Span;
 use serde::{Deserialize, Serialize};
 
 use super::problem::Problem;
@@ -22,6 +24,10 @@ pub(crate) struct WorkloadProgram {
     /// How long the program may take for one response, in seconds.
     #[serde(default = "default_timeout_s")]
     timeout_s: u64,
+    /// How long the final reads wait for the invariants to hold.
+    settle: Option<Span>,
+    /// Whether a pass requires that the program objects to some change of the history. Default: true.
+    mutation_test: Option<bool>,
 }
 
 fn default_timeout_s() -> u64 {
@@ -34,6 +40,11 @@ pub(crate) struct ProgramCommand {
     pub(crate) words: Vec<String>,
     env: BTreeMap<String, String>,
     timeout_s: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) settle: Option<Span>,
+    /// False for a run that was recorded without the test, so that it keeps its verdict.
+    #[serde(default)]
+    pub(crate) mutation_test: bool,
     /// The working directory.
     #[serde(skip)]
     pub(crate) dir: PathBuf,
@@ -72,6 +83,8 @@ impl WorkloadProgram {
             words: self.command.iter().map(|word| word.fill(&bound)).collect(),
             env: self.env.iter().map(fill).collect(),
             timeout_s: self.timeout_s,
+            settle: self.settle,
+            mutation_test: self.mutation_test.unwrap_or(true),
             dir: dir.to_owned(),
         }
     }
@@ -86,16 +99,30 @@ pub(crate) fn is_workload_name(name: &str) -> bool {
 }
 
 impl ProgramCommand {
+    /// Starts the program for the first time in a run. Only this process prints warnings about its own code.
+    pub(crate) fn start_first(&self) -> Result<Program, ProgramError> {
+        self.start_with(|command| command)
+    }
+
     /// Starts the program.
     pub(crate) fn start(&self) -> Result<Program, ProgramError> {
+        self.start_with(|command| command.env("ORDEAL_WARNED", "1"))
+    }
+
+    /// Starts the program without its standard error, for histories that were altered.
+    pub(crate) fn start_silently(&self) -> Result<Program, ProgramError> {
+        self.start_with(|command| command.stderr(Stdio::null()))
+    }
+
+    fn start_with(&self, adjust: fn(&mut Command) -> &mut Command) -> Result<Program, ProgramError> {
         let this = self.clone();
         let command = move || {
             let first = this.words.first().map_or("", String::as_str);
             let mut command = match first.contains('/') {
-                true => std::process::Command::new(this.dir.join(first)),
-                false => std::process::Command::new(first),
+                true => Command::new(this.dir.join(first)),
+                false => Command::new(first),
             };
-            command
+            adjust(&mut command)
                 .args(this.words.iter().skip(1))
                 .envs(&this.env)
                 .current_dir(&this.dir);

@@ -75,6 +75,7 @@ pub(crate) struct OwnWorkload {
     pub(crate) command: ProgramCommand,
     /// The functions that never change the state.
     pub(crate) reads: Arc<[&'static str]>,
+    pub(crate) has_invariants: bool,
     shares: Vec<(&'static str, f64)>,
     /// The program's first error during the load.
     failure: OnceLock<String>,
@@ -92,11 +93,18 @@ impl OwnWorkload {
     }
 
     fn sample(command: ProgramCommand, system: &SystemSpec, seed: u64) -> Result<Self> {
-        let mut program = command.start()?;
+        let mut program = command.start_first()?;
         let greeting = program.greeting().clone();
         ensure!(
             (greeting.offers.iter()).any(|offer| matches!(offer, Offer::Model | Offer::Invariants)),
             "the workload program checks nothing; implement `step` or `invariants`"
+        );
+        let has_invariants = greeting.offers.contains(&Offer::Invariants);
+        ensure!(
+            command.settle.is_none_or(|limit| limit.0.is_zero())
+                || has_invariants && greeting.offers.contains(&Offer::Final),
+            "`settle` repeats the final operations until the invariants hold; implement `final` and `invariants`, or \
+             remove it"
         );
         if let Some(f) = greeting
             .functions
@@ -118,6 +126,7 @@ impl OwnWorkload {
         );
         Ok(Self {
             command,
+            has_invariants,
             reads: greeting.reads.iter().map(|f| interned(f)).collect(),
             shares: greeting.functions.iter().filter_map(share).collect(),
             failure: OnceLock::new(),

@@ -29,6 +29,7 @@ mod pacing;
 mod pods;
 mod released;
 mod results;
+mod rules;
 mod serve;
 mod services;
 mod simulation;

@@ -7,6 +7,8 @@ mod error_replies;
 mod next_step;
 mod node_count;
 mod program;
+mod roles;
+mod rule;
 mod transactions;
 mod trial;
 mod workloads;
@@ -171,7 +173,7 @@ pub(super) fn examine_system(args: &DoctorArgs, system: &SystemSpec, placement: 
 fn report(args: &DoctorArgs, system: &SystemSpec, findings: &[Finding]) -> u8 {
     let is_program = system.client.is_some();
     for finding in findings {
-        if is_program {
+        if is_program && !finding.operation.contains('.') {
             nemesis::say!("  ! [client] {}", finding.message);
             continue;
         }
@@ -194,6 +196,7 @@ async fn examine(system: &SystemSpec, args: &DoctorArgs, cluster: &Cluster) -> R
     let client = cluster.client(system, args.timeout)?;
     cluster.wait_ready(system, &client).await?;
     cluster.set_up(system, &client).await.context("setup failed")?;
+    let ready = Instant::now();
     let members = served_first(system, &client, cluster).await;
     let (node, others) = members.split_first().context("the cluster has no nodes")?;
     match members.len() {
@@ -208,8 +211,12 @@ async fn examine(system: &SystemSpec, args: &DoctorArgs, cluster: &Cluster) -> R
     findings.extend(no_load(system));
     findings.extend(on_a_node(system, &client, node.client).await);
     findings.extend(transactions::examine(system, &client, node.client).await);
-    let addresses: Vec<SocketAddr> = members.iter().map(|member| member.client).collect();
-    findings.extend(workloads::examine(system, &client, &addresses).await);
+    findings.extend(workloads::examine(system, &client, &members, cluster.folder()).await?);
+    let exited = roles::examine(system, cluster, ready).await?;
+    if !exited.is_empty() {
+        // An exit explains the other problems, and the remaining checks need the nodes.
+        return Ok([exited, findings].concat());
+    }
     if system.clients == Clients::All {
         findings.extend(through_the_others(system, &client, node, others).await);
     }

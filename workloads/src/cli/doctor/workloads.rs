@@ -1,23 +1,33 @@
 //! The doctor's trial of the workloads that use a system's own operations, such as a broker's or a user's.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
 
+use anyhow::Result;
 use checker::history::Nanos;
 
+use super::rule::RuleTrial;
 use super::{Finding, shown};
 use crate::client::Client;
+use crate::cluster::Member;
 use crate::config::unsupported_by;
 use crate::generator::{Context, Next};
 use crate::system::{ErrorCode, Outcome, SystemSpec, is_elsewhere};
-use crate::workload::{self, LoadOptions, OwnWorkload, Say, Workload};
+use crate::workload::{self, Load, LoadOptions, OwnWorkload, Say, Workload};
 
 /// How many operations of each workload are sent.
 const OPERATIONS: usize = 40;
 
-/// Sends the first operations of each such workload, one at a time. Every function must succeed at least once.
-pub(super) async fn examine(system: &SystemSpec, client: &Client, nodes: &[SocketAddr]) -> Vec<Finding> {
-    let mut findings = Vec::new();
+/// Sends the first operations of each such workload, one at a time. Every function must succeed at least once, and a
+/// user's rule must accept the history, which is written to `folder`.
+pub(super) async fn examine(
+    system: &SystemSpec,
+    client: &Client,
+    nodes: &[&Member],
+    folder: &Path,
+) -> Result<Vec<Finding>> {
+    let (mut findings, mut is_fresh) = (Vec::new(), true);
     let is_tried = |it: &&Workload| it.is_verbatim(system) && unsupported_by(it, system).is_none();
     for workload in workload::of(system).filter(is_tried) {
         let own = match OwnWorkload::examine(workload, system, 0) {
@@ -27,7 +37,15 @@ pub(super) async fn examine(system: &SystemSpec, client: &Client, nodes: &[Socke
                 continue;
             }
         };
-        for (f, outcome) in best_outcomes(workload, own, system, client, nodes).await {
+        let client = client.clone().verbatim(own.as_ref().map(|own| own.reads.clone()));
+        let mut load = match &own {
+            Some(own) => own.load(0),
+            None => workload.load_for(system, &LoadOptions::for_system(system, 0, 1, u32::MAX)),
+        };
+        let trial = |own: Arc<OwnWorkload>| RuleTrial::new(workload.name, own, folder);
+        let mut trial = own.map(trial).transpose()?;
+        let (best, node) = best_outcomes(workload, &mut *load, trial.as_mut(), system, &client, nodes).await;
+        for (f, outcome) in best {
             let is_ok = is_success(f, &outcome);
             let what = format!("{}: {f}", workload.name);
             nemesis::say!(
@@ -41,8 +59,13 @@ pub(super) async fn examine(system: &SystemSpec, client: &Client, nodes: &[Socke
             );
             findings.extend((!is_ok).then(|| Finding::new(f, message)));
         }
+        if let Some(trial) = trial {
+            let reads = load.final_reads(0);
+            findings.extend(trial.finish(&reads, is_fresh, system, &client, node).await);
+            is_fresh = false;
+        }
     }
-    findings
+    Ok(findings)
 }
 
 fn is_success(f: &str, outcome: &Outcome) -> bool {
@@ -50,19 +73,15 @@ fn is_success(f: &str, outcome: &Outcome) -> bool {
         || matches!(outcome, Outcome::Info { error } if crate::system::is_unconfirmed_ack(f, error))
 }
 
-/// For each function, its first success or else its last outcome.
-async fn best_outcomes(
+/// For each function, its first success or else its last outcome. Also returns the node that was used last.
+async fn best_outcomes<'a>(
     workload: &Workload,
-    own: Option<std::sync::Arc<OwnWorkload>>,
+    load: &mut dyn Load,
+    mut trial: Option<&mut RuleTrial>,
     system: &SystemSpec,
     client: &Client,
-    nodes: &[SocketAddr],
-) -> BTreeMap<&'static str, Outcome> {
-    let client = client.clone().verbatim(own.as_ref().map(|own| own.reads.clone()));
-    let mut load = match own {
-        Some(own) => own.load(0),
-        None => workload.load_for(system, &LoadOptions::for_system(system, 0, 1, u32::MAX)),
-    };
+    nodes: &[&'a Member],
+) -> (BTreeMap<&'static str, Outcome>, &'a Member) {
     let (mut best, mut node) = (BTreeMap::new(), 0);
     for _ in 0..OPERATIONS {
         let context = Context {
@@ -83,7 +102,10 @@ async fn best_outcomes(
         }
         let outcome = loop {
             match workload.say(system, &invocation, &answers) {
-                Say::Ask(request) => answers.push(client.invoke(system, nodes[node], &request).await),
+                Say::Ask(request) => answers.push(match &mut trial {
+                    Some(trial) => trial.invoke(system, client, nodes[node], &request).await,
+                    None => client.invoke(system, nodes[node].client, &request).await,
+                }),
                 Say::Over(outcome) => break outcome,
             }
         };
@@ -100,5 +122,5 @@ async fn best_outcomes(
             best.insert(invocation.f, outcome);
         }
     }
-    best
+    (best, nodes[node])
 }

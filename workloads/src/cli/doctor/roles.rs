@@ -1,0 +1,48 @@
+//! The doctor's check that the processes of every role keep running. A role without a port counts as ready as soon as
+//! it is started, even if its command is wrong.
+
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use tokio::task::block_in_place;
+
+use super::Finding;
+use crate::cluster::Cluster;
+use crate::system::SystemSpec;
+
+/// How long the processes must stay up after the cluster is ready.
+const WATCHED: Duration = Duration::from_secs(3);
+
+/// A finding for each role with a node that has exited since the cluster became `ready`.
+pub(super) async fn examine(system: &SystemSpec, cluster: &Cluster, ready: Instant) -> Result<Vec<Finding>> {
+    let (deployment, mut findings) = (&system.deployment, Vec::new());
+    if deployment.roles.is_empty() || cluster.outlives_run() {
+        return Ok(findings);
+    }
+    tokio::time::sleep(WATCHED.saturating_sub(ready.elapsed())).await;
+    let states = block_in_place(|| cluster.nemesis.lock().status())?.nodes;
+    for name in deployment.roles.keys() {
+        let nodes = deployment
+            .members(name, cluster.members.len())
+            .unwrap_or_default();
+        let exited = (states.iter()).find(|(node, state)| nodes.contains(node) && !state.is_alive());
+        let (mark, seen) = match exited {
+            Some((node, state)) => {
+                let status = state.end_status().map(|status| format!(" ({status})"));
+                let seen = format!(
+                    "node {node} exited soon after its start{}",
+                    status.unwrap_or_default()
+                );
+                let message = format!(
+                    "{seen}; check its `command`. Its last log lines:{}",
+                    cluster.log_tail(node)
+                );
+                findings.push(Finding::new(&format!("role.{name}"), message));
+                ("!", seen)
+            }
+            None => ("✓", "keeps running".to_owned()),
+        };
+        nemesis::say!("  {mark} {:<44} {seen}", format!("role {name}"));
+    }
+    Ok(findings)
+}

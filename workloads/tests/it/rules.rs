@@ -1,0 +1,113 @@
+//! A user's own rule on a live service: the mutation test, background work, paused clients and the doctor.
+
+use std::fs;
+use std::path::Path;
+
+use crate::program::{folder, said, workloads};
+
+const SYSTEM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/mocks/background/system.toml");
+const BRIEF: &str = "--nodes 2 --rate 40 --concurrency 2 --timeout 10s --ops 40 --nemesis none --seed 1";
+
+/// Runs a command line that must end with `code`, and print each of `texts`.
+fn expect(dir: &Path, line: &str, code: i32, texts: &[&str]) {
+    let (exit, out, errors) = said(&workloads(dir).args(line.split(' ')).output().expect("starts"));
+    let out = out + &errors;
+    assert_eq!(exit, Some(code), "{line}: {out}");
+    assert!(texts.iter().all(|text| out.contains(text)), "{texts:?}: {out}");
+}
+
+#[test]
+fn final_reads_wait_for_background_work() {
+    let dir = folder();
+    for (variant, workload, code, text) in [
+        (
+            "",
+            "await-jobs",
+            0,
+            "held only after the final reads were repeated",
+        ),
+        ("", "once", 1, "performed only once"),
+        (":slow", "briefly", 2, "still changing"),
+        (":lossy", "briefly", 1, "job 5 never ran"),
+    ] {
+        let line = format!("run --system {SYSTEM}{variant} --workload {workload} {BRIEF}");
+        expect(dir.path(), &line, code, &[text]);
+    }
+}
+
+#[test]
+fn run_of_a_blind_rule_is_unknown_also_when_analyzed_again() {
+    let (dir, texts) = (folder(), ["may be unable to fail"]);
+    expect(
+        dir.path(),
+        &format!("run --system {SYSTEM}:lossy --workload blind {BRIEF}"),
+        2,
+        &texts,
+    );
+    expect(dir.path(), "analyze --run-program", 2, &texts);
+}
+
+#[test]
+fn paused_lease_holder_overwrites_unless_it_is_fenced() {
+    let dir = folder();
+    // The pauses outlast the timeout, which must not end a paused client.
+    let flags = "--workload increments --nodes 2 --rate 40 --concurrency 4 --timeout 1s --nemesis pause-client \
+                 --fault-duration 1500ms --recovery 500ms --seed 1 --time-limit";
+    let line = |variant, time| format!("run --system {SYSTEM}{variant} {flags} {time}");
+    expect(dir.path(), &line("", "8s"), 0, &["all but one are paused"]);
+    expect(
+        dir.path(),
+        &line(":unfenced", "25s"),
+        1,
+        &["two clients counted to"],
+    );
+}
+
+#[test]
+fn doctor_runs_the_rule_and_watches_each_role() {
+    let dir = folder();
+    expect(
+        dir.path(),
+        &format!("doctor --system {SYSTEM} --timeout 10s"),
+        0,
+        &["may be unable to fail"],
+    );
+    let problems = [
+        "[role.worker] node n2 exited",
+        "no module named taks",
+        "[workload.await-jobs] the rule rejects",
+    ];
+    expect(
+        dir.path(),
+        &format!("doctor --system {SYSTEM}:typo --timeout 10s"),
+        1,
+        &problems,
+    );
+}
+
+#[test]
+fn doctor_reports_a_rule_that_raises() {
+    let dir = folder();
+    let files = dir.path().join("booking");
+    expect(dir.path(), &format!("init model {}", files.display()), 0, &[]);
+    let rule = fs::read_to_string(files.join("booking.py")).expect("the rule");
+    fs::write(files.join("booking.py"), rule.replace("state or []", "state[:]")).expect("written");
+    let doctor = format!("doctor --system {}/system.toml", files.display());
+    expect(dir.path(), &doctor, 1, &["[workload.seats]", "TypeError"]);
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn held_fsyncs_allow_stateless_nodes() {
+    let dir = folder();
+    let files = dir.path().join("booking");
+    expect(dir.path(), &format!("init model {}", files.display()), 0, &[]);
+    let flags =
+        "--nemesis hold-fsync --rate 100 --concurrency 4 --fault-duration 500ms --time-limit 15s --seed 1";
+    expect(
+        dir.path(),
+        &format!("run --system {}/system.toml {flags}", files.display()),
+        0,
+        &[],
+    );
+}
