@@ -2,6 +2,7 @@
 
 pub use crate::injector::action::PendingAction;
 pub use crate::injector::clients::lose_replies_with;
+pub use crate::injector::clients::pause_clients_with;
 pub use crate::injector::exits::detect_panics;
 pub use crate::injector::faults_if_calm;
 pub use crate::injector::membership::{Rejoin, set_rejoin};

@@ -22,6 +22,14 @@ pub fn lose_replies_with(nemesis: &mut Nemesis, replies: Option<Arc<Replies>>) {
     nemesis.replies = replies;
 }
 
+pub(super) type Pauser = Box<dyn Fn(&[SocketAddr]) -> usize + Send>;
+
+/// Enables [`ClientFault::Pause`]. `pause` gets the addresses of the proxies whose clients must be paused. It resumes
+/// all other clients, and returns how many processes are paused.
+pub fn pause_clients_with(nemesis: &mut Nemesis, pause: impl Fn(&[SocketAddr]) -> usize + Send + 'static) {
+    nemesis.pause_clients = Some(Box::new(pause));
+}
+
 impl Nemesis {
     /// Starts a proxy for the clients of `node`, which listens at `address`. Returns the address to which clients must
     /// connect for [`FaultKind::Clients`] to reach them.
@@ -45,6 +53,12 @@ impl Nemesis {
                 )
             });
         }
+        if fault == ClientFault::Pause && self.pause_clients.is_none() && !self.proxies.is_empty() {
+            return Err(Unsupported::new(
+                "only a client program can be paused",
+                "use `driver = \"program\"` in the system file",
+            ));
+        }
         if !self.proxies.is_empty() {
             return Ok(());
         }
@@ -55,7 +69,9 @@ impl Nemesis {
     }
 
     /// Gives each proxy the newest active fault that targets its node, and tells the switch whose replies to lose.
-    pub(super) fn enforce_clients(&self) {
+    /// Returns how many clients are paused.
+    pub(super) fn enforce_clients(&self) -> usize {
+        let mut paused = Vec::new();
         for (place, node) in self.backend.nodes().iter().enumerate() {
             let faults = self.desired().filter_map(|active| match &active.kind {
                 FaultKind::Clients {
@@ -64,19 +80,32 @@ impl Nemesis {
                 } if nodes.contains(node) => Some(*clients),
                 _ => None,
             });
-            let (to_nodes, to_clients): (Vec<_>, Vec<_>) =
-                faults.partition(|it| *it == ClientFault::LostReplyToNode);
+            let faults = Vec::from_iter(faults);
             if let Some(proxy) = self.proxies.get(node) {
-                proxy.set(to_clients.last().copied());
+                let is_of_requests =
+                    |it: &&ClientFault| !matches!(it, ClientFault::Pause | ClientFault::LostReplyToNode);
+                proxy.set(faults.iter().rfind(is_of_requests).copied());
+                paused.extend(faults.contains(&ClientFault::Pause).then(|| proxy.address()));
             }
             if let Some(replies) = &self.replies {
-                replies.set(place, !to_nodes.is_empty());
+                replies.set(place, faults.contains(&ClientFault::LostReplyToNode));
             }
         }
+        self.pause_clients.as_ref().map_or(0, |pause| pause(&paused))
     }
 
     /// Enforces a new fault, and waits until it has affected a request to one of `nodes`.
     pub(super) fn await_affected_request(&self, nodes: &[NodeId], fault: ClientFault) -> Probe {
+        if fault == ClientFault::Pause {
+            return match self.enforce_clients() {
+                0 => Probe::trial(
+                    &nodes[0],
+                    "no client was paused; use --concurrency 2 or more",
+                    false,
+                ),
+                count => Probe::trial(&nodes[0], format!("client programs stopped: {count}"), true),
+            };
+        }
         let count = |node: &NodeId| match fault {
             ClientFault::LostReplyToNode => Some(
                 self.replies

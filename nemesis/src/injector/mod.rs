@@ -145,6 +145,7 @@ pub struct Nemesis {
     proxies: BTreeMap<NodeId, Proxy>,
     /// The switch's filter for replies between nodes, if the cluster has one.
     replies: Option<Arc<Replies>>,
+    pause_clients: Option<clients::Pauser>,
     dependencies: dependencies::Dependencies,
     supervisor: supervisor::Supervisor,
     /// How a member returns, if the system file says so.
@@ -259,6 +260,7 @@ impl Nemesis {
             has_panicked: Box::new(|_, _| false),
             proxies: BTreeMap::new(),
             replies: None,
+            pause_clients: None,
             dependencies: dependencies::Dependencies::default(),
             supervisor: supervisor::Supervisor::default(),
             rejoin: None,

@@ -30,6 +30,7 @@ mod pods;
 mod released;
 mod results;
 mod roles;
+mod rules;
 mod serve;
 mod services;
 mod simulation;
