@@ -563,19 +563,22 @@ fn wipe_asks_first_and_spares_external_and_shared_volumes() {
         tempfile::tempdir().expect("a folder"),
         format!("nemesiswipe{}", std::process::id()),
     );
-    let setup = r#"echo "{services: {db: {image: $P, command: x, network_mode: none, volumes: ['data:/a', 'backups:/b', 'old:/c']}},
-        volumes: {data: {}, backups: {}, old: {external: true, name: ${P}_old}}}" >docker-compose.yml
+    let setup = r#"echo "{services: {db: {image: $P, command: x, network_mode: none,
+        volumes: ['data:/a', 'backups:/b', 'old:/c', 'later:/d']}},
+        volumes: {data: {}, backups: {}, old: {external: true, name: ${P}_old}, later: {}}}" >docker-compose.yml
+        echo 'volumes: {later: {external: true, name: "${P}_later"}}' >later.yml
         tar -c docker-compose.yml | docker import - $P
         docker volume create --label com.docker.compose.project=$P ${P}_old
         compose up --no-start
+        compose -f docker-compose.yml -f later.yml up --no-start --no-recreate
         docker create --name $P-other --volume ${P}_backups:/b $P x
-        for volume in data backups old; do printf "$volume " >"$(file $volume)"; done"#;
+        for volume in data backups old later; do printf "$volume " >"$(file $volume)"; done"#;
     let log = project.shell(setup, Stdio::null());
     let wipe = r#""$0" wipe db --project $P; echo "exit $?"
-        for volume in data backups old; do cat "$(file $volume)" 2>/dev/null; done"#;
+        for volume in data backups old later; do cat "$(file $volume)" 2>/dev/null; done"#;
     for (answer, end) in [
-        ("\n", "exit 254\ndata backups old "),
-        ("y\n", "exit 0\nbackups old "),
+        ("\n", "exit 254\ndata backups old later "),
+        ("y\n", "exit 0\nbackups old later "),
     ] {
         let terminal = nix::pty::openpty(None, None).expect("a terminal");
         nix::unistd::write(&terminal.master, answer.as_bytes()).expect("typed");
@@ -584,6 +587,7 @@ fn wipe_asks_first_and_spares_external_and_shared_volumes() {
         for line in [
             "delete everything in volume",
             "_old: it is external",
+            "_later: it is external in",
             "_backups: it is shared",
             "[y/N]",
         ] {

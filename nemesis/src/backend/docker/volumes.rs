@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
-use super::compose_files::external_volumes;
+use super::compose_files::ComposeFiles;
 use super::engine::{self, Container, PROJECT, Volume, docker};
 use super::{DockerError, node_of};
 use crate::fault::node::NodeId;
@@ -34,7 +34,7 @@ pub(super) struct Volumes {
 impl Volumes {
     /// `is_copy` says that the project is a run's private copy, whose other containers have nothing to lose.
     pub(super) fn of(project: &str, container: &Container, is_copy: bool) -> Result<Self, DockerError> {
-        let mut volumes = Self::default();
+        let (mut volumes, files) = (Self::default(), ComposeFiles::of(&container.labels));
         for volume in &container.volumes {
             let text = docker(&["volume", "inspect", "--format", "{{json .}}", &volume.name])?;
             let inspected: Inspected = serde_json::from_str(&text).map_err(|error| DockerError::Command {
@@ -57,7 +57,9 @@ impl Volumes {
                 let (id, name) = (words.next()?, words.next()?);
                 (id != container.id && !(is_copy && words.next() == Some(project))).then_some(name)
             });
-            match inspected.reason_to_spare(project, other, || external_volumes(&container.labels)) {
+            let nearby = || (!is_copy).then(|| files.objection_nearby(&volume.name))?;
+            let why = inspected.reason_to_spare(project, other);
+            match why.or_else(|| files.objection(&volume.name)).or_else(nearby) {
                 Some(why) => volumes.spared.push(format!("volume {}: {why}", volume.name)),
                 None => volumes.own.push(volume.clone()),
             }
@@ -92,12 +94,7 @@ pub(crate) fn wipe_lines(project: &str, node: &NodeId, is_copy: bool) -> Result<
 
 impl Inspected {
     /// `other` is another container that mounts the volume.
-    fn reason_to_spare(
-        &self,
-        project: &str,
-        other: Option<&str>,
-        external: impl FnOnce() -> Result<Vec<String>, String>,
-    ) -> Option<String> {
+    fn reason_to_spare(&self, project: &str, other: Option<&str>) -> Option<String> {
         // The `device` option names a host directory, a disk or a network share.
         if self.driver != "local"
             || self
@@ -113,13 +110,8 @@ impl Inspected {
         let is_anonymous =
             self.name.len() == ANONYMOUS_NAME && self.name.chars().all(|c| c.is_ascii_hexdigit());
         let owner = self.labels.as_ref().and_then(|labels| labels.get(PROJECT));
-        if !owner.map_or(is_anonymous, |owner| owner == project) {
-            return Some("the project did not create it".to_owned());
-        }
-        match external() {
-            Ok(names) => names.contains(&self.name).then(|| "it is external".to_owned()),
-            Err(why) => Some(format!("it may be external, because {why}")),
-        }
+        let is_own = owner.map_or(is_anonymous, |owner| owner == project);
+        (!is_own).then(|| "the project did not create it".to_owned())
     }
 }
 
@@ -139,7 +131,6 @@ mod tests {
             ("p_data", "local", ours, bind, None, "outside Docker"),
             ("p_data", "plugin", ours, null, None, "outside Docker"),
             ("p_data", "local", ours, null, Some("backup"), "container backup"),
-            ("p_kept", "local", ours, null, None, "is external"),
             ("q_data", "local", theirs, null, None, "did not create"),
             ("external", "local", null, null, None, "did not create"),
             (&anonymous, "local", null, null, None, "own"),
@@ -147,15 +138,10 @@ mod tests {
         ] {
             let volume = json!({"Name": name, "Driver": driver, "Labels": labels, "Options": options});
             let inspected = Inspected::deserialize(&volume).expect("what docker prints");
-            let why = inspected.reason_to_spare("p", other, || Ok(vec!["p_kept".to_owned()]));
+            let why = inspected.reason_to_spare("p", other);
             assert!(
                 why.as_deref().unwrap_or("own").contains(expected),
                 "{volume}: {why:?}"
-            );
-            assert!(
-                inspected
-                    .reason_to_spare("p", other, || Err("no file".to_owned()))
-                    .is_some()
             );
         }
     }
