@@ -7,16 +7,19 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use checker::history::{History, Nanos};
+use checker::history::{History, Nanos, Outcome};
 use serde::Serialize;
 
 use super::disk_loss::{DiskLoss, FileLoss, LossKind};
 use super::events::{Entry, Note};
+use super::incident::is_write;
 
 /// How much later than its acknowledgement a write may reach a file and still be matched with it, in nanoseconds.
 const WRITE_DELAY_NS: i64 = 250_000_000;
 /// Changes within this many nanoseconds count as a single write of a file.
 const WRITTEN_ONCE_NS: i64 = 100_000_000;
+/// The size of a page, which a memory map reports once however often it was changed.
+const PAGE: u64 = 4096;
 /// The most files that are named when several fit the clues equally well.
 const MOST_NAMED: usize = 4;
 
@@ -84,7 +87,7 @@ pub(crate) fn decisive_files(history: &History, at: Nanos, clues: Clues<'_>) -> 
     for (node, loss) in by_node {
         for file in &loss.files {
             let rank = match clues.writes {
-                Some(writes) => rank_by_writes(file, writes),
+                Some(writes) => rank_by_writes(history, file, writes),
                 None => rank_by_errors(file, &errors),
             };
             let Some(rank) = rank else { continue };
@@ -110,7 +113,11 @@ pub(crate) fn decisive_files(history: &History, at: Nanos, clues: Clues<'_>) -> 
 }
 
 /// How well a loss explains that these writes are gone; 0 is best.
-fn rank_by_writes(file: &FileLoss, (first_acknowledged, last_invoked): (Nanos, Nanos)) -> Option<u8> {
+fn rank_by_writes(
+    history: &History,
+    file: &FileLoss,
+    (first_acknowledged, last_invoked): (Nanos, Nanos),
+) -> Option<u8> {
     let late_by = file.from_ns - first_acknowledged.0 as i64;
     let has_data = file.bytes > 0 && !is_scratch(&file.path);
     let was_being_written = has_data && file.to_ns + WRITE_DELAY_NS >= last_invoked.0 as i64;
@@ -119,11 +126,23 @@ fn rank_by_writes(file: &FileLoss, (first_acknowledged, last_invoked): (Nanos, N
         LossKind::Deletion => None,
         // If a file's only name is lost, its data is lost too, even the data that was synced.
         LossKind::Rename | LossKind::Name => (late_by <= WRITE_DELAY_NS).then_some(2),
+        _ if was_being_written && late_by <= WRITE_DELAY_NS && is_too_small(history, file) => Some(4),
         _ if was_being_written && late_by <= 0 => Some(1),
         _ if was_being_written && late_by <= WRITE_DELAY_NS => Some(3),
-        LossKind::File if has_data && late_by <= 0 => Some(4),
+        LossKind::File if has_data && late_by <= 0 => Some(5),
         _ => None,
     }
+}
+
+/// Whether a file lost less than a byte for the key and a byte for the value of each write that was acknowledged while it
+/// was being written. Such a file can count the writes, but not hold them.
+fn is_too_small(history: &History, file: &FileLoss) -> bool {
+    let writes = history
+        .operations()
+        .filter(|it| it.outcome() == Outcome::Ok && is_write(*it));
+    let times = writes.filter_map(|it| it.completed_at());
+    let meanwhile = times.filter(|at| (file.from_ns..=file.to_ns).contains(&(at.0 as i64)));
+    file.bytes < PAGE && file.bytes < 2 * meanwhile.count() as u64
 }
 
 /// How well a loss explains that a node crashed or does not serve; 0 is best.
@@ -162,4 +181,42 @@ fn words(text: &str) -> String {
     let words = text.split(|letter: char| !letter.is_alphanumeric());
     let words = words.filter(|word| !word.is_empty());
     words.fold(" ".to_owned(), |all, word| all + &word.to_lowercase() + " ")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// The files that are named after 100 lost writes, of those that lost so many bytes meanwhile.
+    fn named(files: &[(&str, u64)]) -> Vec<String> {
+        let file = |(path, bytes): &(&str, u64)| json!({"path": path, "lost": "writes", "bytes": bytes, "from_ns": 0, "to_ns": 200});
+        let loss = json!({"event": "disk-loss", "node": "n1", "files": Vec::from_iter(files.iter().map(file)), "omitted": 0});
+        let mut text = "{\"ordeal\": 1}\n".to_owned();
+        for time in 0..=200 {
+            let mut event = match time {
+                200 => json!({"process": "nemesis", "type": "info", "f": "disk-loss", "value": loss}),
+                _ => {
+                    json!({"process": 0, "type": (["invoke", "ok"][time % 2]), "f": "set", "key": "k", "value": time / 2})
+                }
+            };
+            (event["index"], event["time"]) = (time.into(), time.into());
+            text += &format!("{event}\n");
+        }
+        let history = History::read(text.as_bytes(), None, &Default::default()).expect("a history");
+        let clues = Clues {
+            writes: Some((Nanos(1), Nanos(198))),
+            ..Clues::default()
+        };
+        let files = decisive_files(&history, Nanos(200), clues);
+        files.into_iter().map(|it| it.file.path).collect()
+    }
+
+    #[test]
+    fn file_too_small_for_the_writes_is_named_only_if_no_other_fits() {
+        assert_eq!(named(&[("count", 100), ("log", 600)]), ["log"]);
+        assert_eq!(named(&[("count", 100)]), ["count"]);
+        assert_eq!(named(&[("index", 400), ("log", 600)]), ["log", "index"]);
+    }
 }
