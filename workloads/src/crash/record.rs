@@ -101,8 +101,13 @@ pub(super) fn record(store: &mut Store<'_>, size: Size) -> Result<Recording> {
         load.notes.push(note.to_owned());
     }
     if load.batches.is_empty() {
-        load.notes
-            .push("not tested, because the load had one client: group commit".to_owned());
+        let why = match store.system.is_embedded() {
+            true => "an embedded store gets one request at a time",
+            false => "the load had one client",
+        };
+        (load.notes).push(format!(
+            "not tested, because {why}: concurrent writes and group commit"
+        ));
     }
     if load.acknowledged.is_empty() {
         let failure = "the store acknowledged no write; check the system file with `workloads doctor`";
