@@ -117,6 +117,8 @@ pub(crate) enum Note {
     },
     /// A fault that the user named was not completed when the load ended.
     Incomplete { why: String },
+    /// A fault of a plan took so long to inject or undo that another could not start or end on time.
+    Delayed { why: String },
     /// A node's reported role or term changed.
     Standing(Standing),
     /// Every node is ready again after a fault.

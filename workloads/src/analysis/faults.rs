@@ -77,6 +77,8 @@ pub(crate) struct FaultLog {
     begun: Option<Nanos>,
     /// The family of the next fault and the event that caused it, if an event did.
     trigger: Option<(String, String)>,
+    /// A sentence for each time that a fault of a plan was late.
+    delays: Vec<String>,
 }
 
 impl FaultLog {
@@ -102,6 +104,7 @@ impl FaultLog {
                 return Some(interval);
             }
             Entry::Note(Note::Begin {}) => self.begun = Some(at),
+            Entry::Note(Note::Delayed { why }) => self.delays.push(why.clone()),
             Entry::Note(Note::Triggered { fault, why }) => {
                 self.trigger = Some((fault.label(), why.clone()));
             }
@@ -133,7 +136,7 @@ impl FaultLog {
         place
     }
 
-    /// Lines for a run's summary: the stops that needed SIGKILL, and the versions of `nodes` if any changed.
+    /// Lines for a run's summary: the stops that needed SIGKILL, late faults, and the versions of `nodes` if any changed.
     pub(super) fn stop_summary(&self, nodes: &[String]) -> Vec<String> {
         let forced: Vec<&String> = self.intervals.iter().flat_map(|fault| &fault.forced).collect();
         let mut lines = Vec::from_iter(
@@ -141,6 +144,8 @@ impl FaultLog {
                 .first()
                 .map(|first| format!("Forced stops: {} (the first of {first})", forced.len())),
         );
+        let late = |first| format!("Late faults: {} (the first because {first})", self.delays.len());
+        lines.extend(self.delays.first().map(late));
         let count = |kind: &str, node: &str| {
             let faults = self.intervals.iter().filter(|fault| fault.record.kind == kind);
             faults

@@ -251,7 +251,8 @@ impl Reader {
             }
             Note::Standing(standing) => self.conduct.standings.push((at.0, standing)),
             Note::Begin {} | Note::Triggered { .. } | Note::Isolation(_) | Note::Measured(_) => {}
-            Note::Assertion(_) | Note::DiskLoss(_) | Note::Starved { .. } | Note::Incomplete { .. } => {}
+            Note::Assertion(_) | Note::DiskLoss(_) | Note::Starved { .. } => {}
+            Note::Incomplete { .. } | Note::Delayed { .. } => {}
             Note::Ready {} => {
                 self.recovering.clear();
                 self.changed(at);

@@ -271,13 +271,11 @@ fn crash_quotes_the_process_that_died() {
 }
 
 #[test]
-fn stop_that_needs_sigkill_is_reported() {
-    let (text, _) = run_exits(
-        folder().path(),
-        ":stubborn",
-        &[json!({"fault": "stop", "target": "n1"})],
-        0,
-    );
+fn stop_that_needs_sigkill_is_reported_with_the_fault_that_it_delays() {
+    let faults = ["stop", "pause"].map(|fault| json!({"fault": fault, "target": "n1"}));
+    let (text, _) = run_exits(folder().path(), ":stubborn", &faults, 0);
+    let late = "Late faults: 1 (the first because injecting `stop n1` delayed the start of `pause n1`";
+    assert!(text.contains(late), "{text}");
     assert!(
         text.contains("Forced stops: 1 (") && text.contains("n1: it needed SIGKILL"),
         "{text}"

@@ -40,6 +40,8 @@ const LEADERLESS: Duration = Duration::from_secs(3);
 const FRESH_WRITES: u64 = 10;
 /// Minimum downtime of a node to provoke a log line: long enough that it needs a snapshot to catch up.
 const LONG_ABSENCE: Duration = Duration::from_secs(3);
+/// The shortest delay of a plan's fault that is reported.
+const LATE: Duration = Duration::from_millis(250);
 
 /// The parts of the run that the driver uses.
 pub(super) struct Context<'a> {
@@ -296,6 +298,7 @@ impl<'a> Driver<'a> {
         self.number += 1;
         self.named.applied(&mut turn, &applied.0, applied.1.at);
         self.pacing.started(&turn, applied.1.at);
+        self.report_delay("injecting", fault, now);
         let step = self.add_step(applied.1.at, fault, turn.lasting);
         if !self.activate(turn, step, applied, suspect.is_some()) && self.is_calm() {
             self.recover(ready()).await;
@@ -391,6 +394,7 @@ impl<'a> Driver<'a> {
         };
         self.named.applied(&mut waiting.turn, &applied.0, applied.1.at);
         self.pacing.fired(&waiting.turn, applied.1.at);
+        self.report_delay("injecting", &fault, now);
         let turn = Turn {
             fault,
             ..waiting.turn
@@ -430,7 +434,8 @@ impl<'a> Driver<'a> {
 
     /// Undoes an active fault.
     async fn end(&mut self, place: usize) {
-        let ended = self.pacing.end(place, self.now());
+        let now = self.now();
+        let ended = self.pacing.end(place, now);
         self.record_end(&ended);
         let (nemesis, id) = (self.run.nemesis.clone(), ended.id);
         let undone = tokio::task::spawn_blocking(move || nemesis.lock().undo(id)).await;
@@ -438,6 +443,22 @@ impl<'a> Driver<'a> {
             tracing::warn!(%error, "cannot undo a fault; the final heal will try again");
         }
         self.run.events.ended(&ended.effect);
+        if let Some(step) = ended.step {
+            self.report_delay("undoing", &self.executed[step].fault, now);
+        }
+    }
+
+    /// Records the first fault of a plan that fell due while the driver was busy with `fault`, from `since` until now.
+    fn report_delay(&self, doing: &str, fault: &FaultSpec, since: Duration) {
+        let Some((due, edge, other)) = self.pacing.timetable().min_by_key(|(due, ..)| *due) else {
+            return;
+        };
+        let delay = self.now().saturating_sub(due.max(since));
+        if delay >= LATE {
+            let why = format!("{doing} `{fault}` delayed the {edge} of `{other}` by at least {delay:.1?}");
+            self.say(&why);
+            Note::Delayed { why }.record(&self.run.recorder, "delayed");
+        }
     }
 
     fn record_end(&mut self, ended: &Ended) {

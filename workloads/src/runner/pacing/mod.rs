@@ -224,6 +224,17 @@ impl<'a> Pacing<'a> {
             .chain([self.next_start])
     }
 
+    /// When each active fault is due to end and the next one to start, in a given plan. Paced faults have no fixed times.
+    pub(super) fn timetable(&self) -> impl Iterator<Item = (Duration, &'static str, &FaultSpec)> {
+        let ends = self.active.iter().map(|it| (it.due, "end", &it.turn.fault));
+        let start = self
+            .schedule
+            .turns
+            .front()
+            .map(|turn| (self.next_start, "start", &turn.fault));
+        ends.chain(start).filter(|_| !self.is_paced())
+    }
+
     fn is_serving(&self, now: Duration) -> bool {
         !self.observer.writers(now.saturating_sub(JUST_NOW)).is_empty()
     }
