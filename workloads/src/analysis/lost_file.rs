@@ -12,7 +12,6 @@ use serde::Serialize;
 
 use super::disk_loss::{DiskLoss, FileLoss, LossKind};
 use super::events::{Entry, Note};
-use super::incident::is_write;
 
 /// How much later than its acknowledgement a write may reach a file and still be matched with it, in nanoseconds.
 const WRITE_DELAY_NS: i64 = 250_000_000;
@@ -137,9 +136,10 @@ fn rank_by_writes(
 /// Whether a file lost less than a byte for the key and a byte for the value of each write that was acknowledged while it
 /// was being written. Such a file can count the writes, but not hold them.
 fn is_too_small(history: &History, file: &FileLoss) -> bool {
+    let always_writes = |f: &str| matches!(f, "set" | "write" | "append" | "add" | "enqueue" | "send");
     let writes = history
         .operations()
-        .filter(|it| it.outcome() == Outcome::Ok && is_write(*it));
+        .filter(|it| it.outcome() == Outcome::Ok && always_writes(it.f()));
     let times = writes.filter_map(|it| it.completed_at());
     let meanwhile = times.filter(|at| (file.from_ns..=file.to_ns).contains(&(at.0 as i64)));
     file.bytes < PAGE && file.bytes < 2 * meanwhile.count() as u64
