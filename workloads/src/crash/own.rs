@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use checker::history::{Event, EventKind, Header, History, Nanos, ProcessId, Value};
@@ -10,6 +11,7 @@ use checker::{CheckOptions, ModelName, Verdict};
 use parking_lot::Mutex;
 
 use super::workload::{Observed, Past, Read, Step, Symptom, Violation, Workload};
+use crate::analysis::rule::MutationTest;
 use crate::generator::Invocation;
 use crate::record::notation::IS_FINAL;
 use crate::system::{Durability, SystemSpec};
@@ -21,6 +23,8 @@ const SCRIPT: &str = "wwwwwwwmwwwwrwwwwmwwwmwwkwwwmwr";
 const GENERATED: usize = 1000;
 /// The most writes of the load, unless the user sets its size. The program checks all of them for each state.
 const WRITES: usize = 250;
+/// The time limit of the rule's mutation test.
+const MUTATION_LIMIT: Duration = Duration::from_secs(60);
 
 pub(super) struct Own {
     workload: Arc<OwnWorkload>,
@@ -95,41 +99,7 @@ impl Own {
         (done, sent): (usize, usize),
         recovered: &Observed,
     ) -> Result<Option<String>> {
-        let writes = (past.writes[..sent].iter().enumerate())
-            .map(|(place, write)| (write, past.results.get(place).filter(|_| place < done), false));
-        let reads = Vec::from_iter(
-            recovered
-                .iter()
-                .map(|((f, key, value), _)| Invocation::new(f, key, value.clone())),
-        );
-        let reads = reads
-            .iter()
-            .zip(recovered)
-            .map(|(read, (_, value))| (read, Some(value), true));
-        let mut events = Vec::new();
-        for (process, (invocation, result, is_final)) in (0..).zip(writes.chain(reads)) {
-            let completion = match result {
-                Some(result) => (EventKind::Ok, result),
-                None => (EventKind::Info, &invocation.value),
-            };
-            for (kind, value) in [(EventKind::Invoke, &invocation.value), completion] {
-                let index = events.len() as u64;
-                let mut event = Event::new(
-                    index,
-                    Nanos(index * 1_000_000),
-                    ProcessId(process),
-                    kind,
-                    invocation.f,
-                    value.clone(),
-                );
-                event.key = (!invocation.key.is_empty()).then(|| Value::from(invocation.key.as_str()));
-                event
-                    .other
-                    .extend(is_final.then(|| (IS_FINAL.to_owned(), true.into())));
-                events.push(event);
-            }
-        }
-        let history = History::from_events(Header::for_model(ModelName::Program.as_str()), events)?;
+        let history = history(past, (done, sent), recovered)?;
         match self
             .with_program(|program| program.check(&history, &CheckOptions::default()))?
             .verdict
@@ -171,6 +141,48 @@ impl Own {
             }),
         )
     }
+}
+
+/// The first `sent` writes, of which the first `done` succeeded, and then the final reads that found `recovered`.
+fn history(past: Past<'_>, (done, sent): (usize, usize), recovered: &Observed) -> Result<History> {
+    let writes = (past.writes[..sent].iter().enumerate())
+        .map(|(place, write)| (write, past.results.get(place).filter(|_| place < done), false));
+    let reads = Vec::from_iter(
+        recovered
+            .iter()
+            .map(|((f, key, value), _)| Invocation::new(f, key, value.clone())),
+    );
+    let reads = reads
+        .iter()
+        .zip(recovered)
+        .map(|(read, (_, value))| (read, Some(value), true));
+    let mut events = Vec::new();
+    for (process, (invocation, result, is_final)) in (0..).zip(writes.chain(reads)) {
+        let completion = match result {
+            Some(result) => (EventKind::Ok, result),
+            None => (EventKind::Info, &invocation.value),
+        };
+        for (kind, value) in [(EventKind::Invoke, &invocation.value), completion] {
+            let index = events.len() as u64;
+            let mut event = Event::new(
+                index,
+                Nanos(index * 1_000_000),
+                ProcessId(process),
+                kind,
+                invocation.f,
+                value.clone(),
+            );
+            event.key = (!invocation.key.is_empty()).then(|| Value::from(invocation.key.as_str()));
+            event
+                .other
+                .extend(is_final.then(|| (IS_FINAL.to_owned(), true.into())));
+            events.push(event);
+        }
+    }
+    Ok(History::from_events(
+        Header::for_model(ModelName::Program.as_str()),
+        events,
+    )?)
 }
 
 impl Workload for Own {
@@ -215,6 +227,19 @@ impl Workload for Own {
         _promise: Durability,
     ) -> Option<Violation> {
         None
+    }
+
+    /// Only the final reads see a recovered state, so the rule must object to a change of those.
+    fn doubt(&self, past: Past<'_>, found: &Observed) -> Result<Option<String>> {
+        let test = MutationTest {
+            command: &self.workload.command,
+            limit: MUTATION_LIMIT,
+            only_final: true,
+            is_interrupted: &|| false,
+        };
+        Ok(test
+            .run(&history(past, (past.acknowledged, past.writes.len()), found)?)?
+            .doubt)
     }
 
     fn own_reads(&self) -> Option<Arc<[&'static str]>> {

@@ -301,6 +301,8 @@ fn doubt(context: &Context<'_>, explored: &Explored, unchecked: &[String]) -> Op
     let mut unconfirmed = explored.unconfirmed.iter();
     Some(if let Some(failure) = &load.failure {
         format!("the load ended early: {failure}")
+    } else if let Some(doubt) = context.subject.doubt() {
+        doubt
     } else if let Some(violation) = unconfirmed.find(|violation| violation.symptom != Symptom::DoesNotOpen) {
         format!("once, but not again on the same state, {}", violation.text)
     } else if context.plan.interrupted.load(Relaxed) {

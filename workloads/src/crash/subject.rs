@@ -50,6 +50,11 @@ pub(super) trait Subject: Sync {
     /// A copy that has not been started. It rewrites files that all copies share, so none of them may be running.
     fn tester<'a>(&'a self, dir: &RunDir, handle: &'a LabHandle) -> Result<Box<dyn Tester + 'a>>;
 
+    /// Why its checks may be unable to fail. It is known after the calibration.
+    fn doubt(&self) -> Option<String> {
+        None
+    }
+
     /// The number of distinct states that have been tested.
     fn distinct_states(&self) -> usize;
 }

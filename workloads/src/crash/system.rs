@@ -46,6 +46,7 @@ pub(super) struct SystemSubject {
     /// How the store is started, except to confirm a failure.
     start: OnceLock<Start>,
     hangs: AtomicBool,
+    doubt: Mutex<Option<String>>,
 }
 
 /// Why the states of `system` cannot be explored, if they cannot.
@@ -148,6 +149,7 @@ impl SystemSubject {
             distinct: Mutex::default(),
             start: OnceLock::new(),
             hangs: AtomicBool::new(false),
+            doubt: Mutex::default(),
         })
     }
 }
@@ -218,6 +220,10 @@ impl Subject for SystemSubject {
         }
         let store = Store::new(cluster, handle, &self.system, &*self.workload)?;
         Ok(Box::new(StoreTester { subject: self, store }))
+    }
+
+    fn doubt(&self) -> Option<String> {
+        self.doubt.lock().clone()
     }
 
     fn distinct_states(&self) -> usize {
@@ -321,6 +327,13 @@ impl Tester for StoreTester<'_> {
             }
         }
         let subject = self.subject;
+        if worker == 0
+            && subject.system.defaults.durability != Durability::Opens
+            && let Some(state) = states.iter().max_by_key(|state| state.past.acknowledged)
+            && let Ok(found) = &self.recover(state, Attempt::Cached)?.first
+        {
+            *subject.doubt.lock() = subject.workload.doubt(state.past, found)?;
+        }
         subject.start.get_or_init(|| {
             let mut ends = states.iter().rev().take(2);
             if self.store.cluster.can_fork()

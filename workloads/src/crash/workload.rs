@@ -103,6 +103,11 @@ pub(super) trait Workload: Sync {
     /// and now holds `again`.
     fn check_again(&self, recovered: &Observed, again: &Observed, promise: Durability) -> Option<Violation>;
 
+    /// Why the checks may be unable to fail, given that they accept what an intact store held after `past`.
+    fn doubt(&self, _past: Past<'_>, _found: &Observed) -> Result<Option<String>> {
+        Ok(None)
+    }
+
     /// The read-only functions, if the operations are a user's own.
     fn own_reads(&self) -> Option<Arc<[&'static str]>> {
         None
