@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use crate::program::folder;
+use crate::program::{folder, said, workloads};
 use crate::services::{expect, read, results};
 
 /// Writes a template, with `old` replaced by `new` in its system file. Returns the flag that selects it.
@@ -36,7 +36,7 @@ fn jobs_template_loses_jobs_only_in_its_lossy_variant() {
     let text = fs::read_to_string(dir.join("jobs/system.toml")).unwrap();
     fs::write(
         dir.join("jobs/system.toml"),
-        text.replace("rule.py\"]", "rule.py\"]\nsettle = \"8s\""),
+        text.replace("rule.py\"]", "rule.py\"]\nsettle = \"12s\""),
     )
     .unwrap();
     let out = expect(
@@ -58,6 +58,25 @@ fn role_that_never_logs_its_ready_line_gives_no_verdict() {
     let system = template(dir.path(), "jobs", old, new);
     let out = expect(dir.path(), &format!("run {system} --nemesis none"), 255);
     assert!(out.contains("no line that matches `serving`"), "{out}");
+}
+
+#[test]
+#[ignore = "needs redis"]
+fn doctor_reports_a_role_that_its_supervisor_keeps_restarting() {
+    let dir = folder();
+    let system = template(dir.path(), "jobs", "worker.py", "failing.py");
+    let script = "import time\nprint('waiting for jobs', flush=True)\ntime.sleep(1)\nexit(3)";
+    fs::write(dir.path().join("jobs/failing.py"), script).unwrap();
+    let output = workloads(dir.path())
+        .arg("doctor")
+        .args(system.split(' '))
+        .output()
+        .unwrap();
+    let (code, out, errors) = said(&output);
+    assert!(
+        code != Some(0) && out.contains("exited soon after its start (exit code 3)"),
+        "{out}{errors}"
+    );
 }
 
 #[test]

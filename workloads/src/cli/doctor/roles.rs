@@ -4,6 +4,8 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use nemesis::node::EndStatus;
+use nemesis::{NodeState, Record};
 use tokio::task::block_in_place;
 
 use super::Finding;
@@ -19,8 +21,30 @@ pub(super) async fn examine(system: &SystemSpec, cluster: &Cluster, ready: Insta
     if deployment.roles.is_empty() || cluster.outlives_run() {
         return Ok(findings);
     }
-    tokio::time::sleep(WATCHED.saturating_sub(ready.elapsed())).await;
-    let states = block_in_place(|| cluster.nemesis.lock().status())?.nodes;
+    // A supervisor hides a failure by starting the node again, so watch for a whole period.
+    let is_supervised = deployment.roles.values().any(|role| role.restart.is_some());
+    let (sender, failures) = std::sync::mpsc::channel();
+    cluster.nemesis.lock().observe(move |record| {
+        if let Record::Ended { node, status, .. } = record
+            && *status != Some(EndStatus::Exited(0))
+        {
+            let _ = sender.send((
+                node.clone(),
+                NodeState::Dead {
+                    asked: false,
+                    status: *status,
+                },
+            ));
+        }
+    });
+    tokio::time::sleep(if is_supervised {
+        WATCHED
+    } else {
+        WATCHED.saturating_sub(ready.elapsed())
+    })
+    .await;
+    let mut states = block_in_place(|| cluster.nemesis.lock().status())?.nodes;
+    states.extend(failures.try_iter());
     for name in deployment.roles.keys() {
         let nodes = deployment
             .members(name, cluster.members.len())
