@@ -62,7 +62,7 @@ impl CheckedRun<'_> {
     }
 
     fn violation(&self, found: &Counterexample, diagnosis: &Diagnosis) -> Finding {
-        let mut signature = Signature::new(&diagnosis.summary.class);
+        let mut signature = diagnosis.signature.clone();
         if found.anomaly == Anomaly::Invariant {
             signature = signature.with_line(&rule(found));
         }
@@ -80,7 +80,7 @@ impl CheckedRun<'_> {
             .ok()?
             .options(self.options.clone());
         let named = |anomaly| match anomaly == first.anomaly {
-            true => Signature::new(&self.diagnosis.summary.class),
+            true => self.diagnosis.signature.clone(),
             false => Signature::new(&anomaly_name(anomaly)),
         };
         if model.is_transactional() {

@@ -3,6 +3,7 @@
 use checker::history::{History, Nanos, Operation, Outcome};
 
 use super::coverage::mutates;
+use crate::finding::IncidentKind;
 use crate::record::results::Finding;
 
 /// A finding, with the details that the report shows.
@@ -15,8 +16,13 @@ pub(crate) struct Incident {
 }
 
 impl Incident {
-    pub(super) fn new(kind: &str, headline: String, sentence: String, facts: Vec<(Nanos, String)>) -> Self {
-        let kind = kind.to_owned();
+    pub(super) fn new(
+        kind: IncidentKind,
+        headline: String,
+        sentence: String,
+        facts: Vec<(Nanos, String)>,
+    ) -> Self {
+        let kind = kind.name().to_owned();
         Self {
             finding: Finding { kind, sentence },
             headline,

@@ -13,6 +13,7 @@ use super::faults::FaultRecord;
 use super::incident::{Incident, is_write, last_write, node_of};
 use super::numbers::seconds;
 use super::summary::Conduct;
+use crate::finding::IncidentKind;
 use crate::system::{ErrorCode, is_elsewhere, is_reply};
 
 /// Families of faults after which a correct system may refuse to serve until it is repaired.
@@ -229,7 +230,7 @@ impl<'a> Healed<'a> {
             Some(nodes) => format!("No recovery of {nodes} after the faults were healed"),
             None => "No recovery after the faults were healed".to_owned(),
         };
-        Incident::new("no-recovery", headline, sentence, facts)
+        Incident::new(IncidentKind::NoRecovery, headline, sentence, facts)
     }
 
     fn slowest_ms(&self) -> u64 {

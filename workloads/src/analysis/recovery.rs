@@ -12,6 +12,7 @@ use super::liveness::Liveness;
 use super::revision_order;
 use super::summary::Conduct;
 use crate::cluster::divergences;
+use crate::finding::IncidentKind;
 use crate::system::is_lost;
 
 /// Everything that makes a run invalid whatever the checker says, and a reason to call it unknown if the system may not
@@ -52,7 +53,7 @@ fn failed_assertions(history: &History) -> impl Iterator<Item = Incident> {
         sentence.extend(assertion.details.map(|details| format!(", with {details}")));
         let facts = vec![(event.time, sentence.clone())];
         Some(Incident::new(
-            "assertion",
+            IncidentKind::Assertion,
             format!("An assertion failed on {node}"),
             sentence,
             facts,
@@ -72,7 +73,12 @@ fn crash(history: &History, node: &str, how: &str, last_line: Option<String>) ->
         .map_or_else(String::new, |line| format!("; {line}"));
     let sentence = format!("{node} exited unexpectedly ({how}){quote}");
     let facts = Vec::from_iter(event.map(|event| (event.time, sentence.clone())));
-    Incident::new("crash", format!("Node {node} crashed"), sentence, facts)
+    Incident::new(
+        IncidentKind::Crash,
+        format!("Node {node} crashed"),
+        sentence,
+        facts,
+    )
 }
 
 fn divergence(at: Nanos, index: u64, hashes: &[(String, String)]) -> Incident {
@@ -85,7 +91,7 @@ fn divergence(at: Nanos, index: u64, hashes: &[(String, String)]) -> Incident {
         )
     });
     Incident::new(
-        "divergence",
+        IncidentKind::Divergence,
         format!("Replicas differ at log index {index}"),
         format!("the replicas have different state hashes at applied index {index}: {each}"),
         facts.collect(),
@@ -107,7 +113,7 @@ fn reported_loss(history: &History) -> Option<Incident> {
     let operation = later.find(|it| it.error().is_some_and(is_lost))?;
     let (at, error) = error_of(operation)?;
     Some(Incident::new(
-        "data-lost",
+        IncidentKind::DataLost,
         format!("Data loss reported by {}", node_of(operation)),
         format!("at {at}, after writes had been acknowledged, {error}"),
         vec![last_write(history, operation.invoked_at())?, (at, error)],

@@ -10,6 +10,7 @@ use super::consistency::Consistency;
 use super::coverage::is_mutation;
 use super::incident::{Incident, node_of};
 use super::numbers::count;
+use crate::finding::IncidentKind;
 use crate::system::{Revisions, is_read, is_write};
 
 /// The field of a history's header that holds the system file's `revisions`.
@@ -153,7 +154,7 @@ pub(super) fn incident(history: &History) -> Option<Incident> {
         );
         let headline = "Two writes got the same revision".to_owned();
         return Some(Incident::new(
-            "revision-reused",
+            IncidentKind::RevisionReused,
             headline,
             sentence,
             facts([first, second]),
@@ -170,7 +171,7 @@ pub(super) fn incident(history: &History) -> Option<Incident> {
     );
     let headline = "Revisions went backwards".to_owned();
     Some(Incident::new(
-        "revision-decreased",
+        IncidentKind::RevisionDecreased,
         headline,
         sentence,
         facts([first, second]),

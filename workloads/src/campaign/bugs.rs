@@ -11,11 +11,17 @@ use crate::crash::RESULTS;
 use crate::finding::{Finding, KnownBug, Signature, principal, unseen};
 use crate::report::markdown;
 
+/// The limit of what `crash` shows about the fault that a finding needs.
+const ONE_LOAD: &str =
+    "In the recorded load, a kill at the same call does no harm. With other timing, a kill may be enough.";
+
 /// The findings that have one cause, as far as is known.
 #[derive(Debug, Serialize)]
 pub(super) struct Bug {
     pub(super) signature: Signature,
     pub(super) evidence: Vec<String>,
+    #[serde(skip)]
+    symptoms: Vec<Signature>,
     pub(super) known: Option<String>,
     /// The folders of its findings. The first is the one to replay.
     pub(super) folders: Vec<PathBuf>,
@@ -33,10 +39,31 @@ pub(super) struct Bugs {
 pub(super) fn crash_findings(folder: &Path) -> Vec<Finding> {
     #[derive(Deserialize)]
     struct CrashFile {
-        findings: Vec<Finding>,
+        findings: Vec<CrashFinding>,
     }
+    #[derive(Deserialize)]
+    struct CrashFinding {
+        #[serde(flatten)]
+        finding: Finding,
+        kill_is_enough: bool,
+    }
+    let explained = |CrashFinding {
+                         mut finding,
+                         kill_is_enough,
+                     }| {
+        let evidence = if kill_is_enough {
+            "A kill is enough."
+        } else {
+            ONE_LOAD
+        };
+        finding.evidence.push(evidence.to_owned());
+        finding
+    };
     let bytes = std::fs::read(folder.join(RESULTS)).unwrap_or_default();
-    serde_json::from_slice(&bytes).map_or_else(|_| Vec::new(), |file: CrashFile| file.findings)
+    serde_json::from_slice(&bytes).map_or_else(
+        |_| Vec::new(),
+        |file: CrashFile| file.findings.into_iter().map(explained).collect(),
+    )
 }
 
 impl Bugs {
@@ -76,6 +103,7 @@ impl Bugs {
                 None => bugs.push(Bug {
                     signature: finding.signature.clone(),
                     evidence: finding.evidence.clone(),
+                    symptoms: finding.all_symptoms(),
                     known: finding.known.clone(),
                     folders: vec![folder.clone()],
                     replay: command_on("replay", folder),
@@ -109,7 +137,8 @@ impl Bug {
         // The loss of one file may show in several ways.
         let has_same_cause = own.file.is_some() && own.file == other.file && own.needs == other.needs;
         let is_contradicted = own.needs.is_some() && other.needs.is_some() && own.needs != other.needs;
-        self.known == finding.known && (has_same_cause || finding.fits(own) && !is_contradicted)
+        let fits = self.symptoms.iter().any(|it| finding.fits(&own.showing_as(it)));
+        self.known == finding.known && (has_same_cause || fits && !is_contradicted)
     }
 
     /// How often it was found, and why it is accepted.
@@ -179,5 +208,25 @@ mod tests {
         );
         assert!(bugs.bugs[0].replay.ends_with("replay c"));
         assert_eq!(bugs.known_bugs_not_seen, ["Known bug not seen: duplicate (old)"]);
+    }
+
+    #[test]
+    fn another_symptom_joins_a_bug_only_after_experiments_and_with_its_fault() {
+        let finding = |signature: &str, fault: &str| {
+            let mut finding = Finding::from(signature.parse::<Signature>().expect(signature));
+            let around = &mut finding.circumstances;
+            (around.faults, around.nearest_faults) = ([fault.to_owned()].into(), [fault.to_owned()].into());
+            (PathBuf::from(format!("{signature} {fault}")), vec![finding])
+        };
+        let mut runs = [
+            finding("lost-write needs partition", "partition"),
+            finding("divergence", "partition"),
+            finding("divergence", "clock"),
+            finding("duplicate", "partition"),
+        ];
+        let sizes = |runs: &[_]| Vec::from_iter(Bugs::of(runs, &[]).bugs.iter().map(|bug| bug.folders.len()));
+        assert_eq!(sizes(&runs), [1, 2, 1]);
+        runs[0].1[0].symptoms = ["lost-write", "divergence"].map(Signature::new).into();
+        assert_eq!(sizes(&runs), [2, 1, 1]);
     }
 }

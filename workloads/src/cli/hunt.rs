@@ -59,7 +59,7 @@ pub(super) struct HuntFlags(ArgMatches);
 impl flags::Flags for HuntFlags {
     fn declare(command: clap::Command) -> clap::Command {
         HuntArgs::augment_args(command)
-            .mut_arg("reduce_budget", |flag| flag.default_value("2m"))
+            .mut_arg("reduce_budget", |flag| flag.default_value("3m"))
             .args(run_flags())
             .args(jobs::flags())
     }

@@ -4,7 +4,10 @@
 //! - A [`Signature`] holds no key, node, time or seed, so that two runs give one bug the same signature.
 //! - It names a fault or a file only if experiments showed that the bug needs it. Faults and files that were merely
 //!   there are the [`Circumstances`] of a finding.
+//! - Two symptoms are one bug only if experiments made them come and go together. A known bug accepts only the symptoms
+//!   that it lists.
 
+mod incident;
 mod known;
 mod signature;
 #[cfg(test)]
@@ -15,8 +18,9 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
+pub(crate) use incident::IncidentKind;
 pub(crate) use known::{KnownBug, unseen};
-pub(crate) use signature::{Signature, fault_kind, file_pattern, includes, weaker};
+pub(crate) use signature::{ANY, Signature, fault_kind, file_pattern, includes, weaker};
 
 /// Where `reduce` stores a run's finding with its evidence, in the run's folder.
 pub(crate) const EXPLAINED: &str = "reduced/finding.json";
@@ -28,6 +32,9 @@ pub(crate) struct Finding {
     /// The results of experiments, one sentence each.
     #[serde(default)]
     pub(crate) evidence: Vec<String>,
+    /// The symptoms that experiments tied to the bug, if there are several. That of this occurrence is the first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) symptoms: Vec<Signature>,
     /// Why the bug is accepted, if it is a known bug.
     pub(crate) known: Option<String>,
     #[serde(flatten)]
@@ -53,6 +60,7 @@ impl From<Signature> for Finding {
         Self {
             signature,
             evidence: Vec::new(),
+            symptoms: Vec::new(),
             known: None,
             circumstances: Circumstances::default(),
         }
@@ -63,6 +71,19 @@ impl Finding {
     /// The finding that `reduce` examined in the run in `folder`.
     pub(crate) fn explained(folder: &Path) -> Option<Self> {
         serde_json::from_slice(&std::fs::read(folder.join(EXPLAINED)).ok()?).ok()
+    }
+
+    /// Each known symptom of its bug, its own first.
+    pub(crate) fn all_symptoms(&self) -> Vec<Signature> {
+        match self.symptoms.is_empty() {
+            true => vec![self.signature.symptom()],
+            false => self.symptoms.clone(),
+        }
+    }
+
+    /// Whether it has one of these symptoms.
+    pub(crate) fn shows(&self, symptoms: &[Signature]) -> bool {
+        symptoms.iter().any(|symptom| self.fits(symptom))
     }
 
     /// Whether this can be the bug with that signature. Where experiments have not shown what it needs, its
@@ -80,7 +101,8 @@ impl Finding {
             None => around.lost_files.contains(file),
         });
         let has_line = (bug.line.iter()).all(|line| own.line.as_ref().is_some_and(|own| own.contains(line)));
-        bug.what.split('|').any(|what| what == own.what) && has_line && has_faults && has_file
+        let has_what = bug.what.split('|').any(|what| what == own.what || what == ANY);
+        has_what && has_line && has_faults && has_file
     }
 
     /// Its signature, and where the history shows it.

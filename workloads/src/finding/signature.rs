@@ -6,8 +6,13 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use super::IncidentKind;
+
 /// The most words that are kept of a line. Later ones are mostly values.
 const WORDS: usize = 12;
+/// In a known bug, it stands for every anomaly.
+pub(crate) const ANY: &str = "*";
+const LOST_WRITE: &str = "lost-write";
 const NO_FAULT: &str = "no fault";
 /// The words of timestamps, and log levels.
 const NOISE: &str = "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec Mon Tue Wed Thu Fri Sat Sun UTC GMT AM PM \
@@ -30,7 +35,7 @@ impl Signature {
     /// The signature of an anomaly. Names that depend only on which client noticed it are merged.
     pub(crate) fn new(anomaly: &str) -> Self {
         let what = match anomaly {
-            "lost-after-power-failure" | "lost" | "unseen" | "resurrected-value" => "lost-write",
+            "lost-after-power-failure" | "lost" | "unseen" | "resurrected-value" => LOST_WRITE,
             "reads-go-backwards" | "non-monotonic" => "stale-read",
             "duplicated" => "duplicate",
             other => other,
@@ -58,6 +63,25 @@ impl Signature {
     pub(crate) fn with_line(self, line: &str) -> Self {
         let line = Some(constant_words(line)).filter(|words| !words.is_empty());
         Self { line, ..self }
+    }
+
+    /// The same cause with another symptom.
+    pub(crate) fn showing_as(&self, symptom: &Self) -> Self {
+        Self {
+            what: symptom.what.clone(),
+            line: symptom.line.clone(),
+            ..self.clone()
+        }
+    }
+
+    /// The symptom that names a bug, whichever was seen first. A lost write explains most others.
+    pub(crate) fn leading(symptoms: &[Self]) -> Option<&Self> {
+        (symptoms.iter()).min_by_key(|it| (it.what != LOST_WRITE, &it.what, &it.line))
+    }
+
+    /// Whether a run shows it only by waiting for the recovery limit.
+    pub(crate) fn is_stall(&self) -> bool {
+        self.what == IncidentKind::NoRecovery.name()
     }
 
     /// What broke, without its cause.

@@ -89,6 +89,8 @@ fn known_bug_accepts_only_findings_with_its_faults_file_and_line() {
         ("crash in snapshot", false),
         ("crash: out of memory", false),
         ("lost-write", false),
+        ("* needs power-failure in wal.7", true),
+        ("* needs partition", false),
     ] {
         let known = [format!("{bug}=why").parse().expect(bug)];
         finding.accept(&known);

@@ -15,7 +15,7 @@ pub(super) fn add_experiments(dir: &Path, findings: &mut [Finding], diagnosis: &
     let Some(explained) = Finding::explained(dir) else {
         return;
     };
-    let symptom = explained.signature.symptom();
+    let symptom = explained.all_symptoms().remove(0);
     let is_it = |finding: &Finding| finding.known == explained.known && finding.fits(&symptom);
     let Some(place) = findings.iter().position(is_it) else {
         return;

@@ -120,7 +120,7 @@ fn analyze_reads(reads: &[Option<u64>], known: &[&str], cut_short: Option<&str>)
 #[test]
 fn known_bug_is_shown_and_hides_neither_another_bug_nor_an_early_end() {
     let (right, phantom, missing) = (Some(1), Some(9), None);
-    let (lost, unwritten) = ("lost-write|stale-read", "phantom-value");
+    let (lost, unwritten) = ("missing-write|stale-read", "phantom-value");
     for (reads, known, cut_short, code, text) in [
         (&[phantom, right][..], &[][..], None, 1, unwritten),
         (&[phantom, right], &[unwritten], None, 0, "reported"),

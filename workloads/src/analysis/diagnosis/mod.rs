@@ -27,6 +27,7 @@ use super::lost_file::DecisiveFile;
 use super::numbers::count;
 use super::summary::Conduct;
 use super::timeline::Timeline;
+use crate::finding::{IncidentKind, Signature};
 use crate::record::results::{Cause, Finding};
 
 /// How long before the first wrong read an indeterminate write counts as related to it, in nanoseconds.
@@ -39,6 +40,9 @@ pub(crate) struct Diagnosis {
     /// The violation's name and the cause in words, for `cause` in `results.json`.
     #[serde(skip)]
     pub(crate) summary: Cause,
+    /// Its symptom as a part of a signature.
+    #[serde(skip)]
+    pub(crate) signature: Signature,
     /// The causes that the facts and experiments do not exclude.
     candidates: Vec<Candidate>,
     #[serde(skip)]
@@ -201,8 +205,8 @@ impl<'a> Observations<'a> {
         self.missed.iter().filter(move |missed| missed.fate == fate)
     }
 
-    fn has_finding(&self, kind: &str) -> bool {
-        self.findings.iter().any(|finding| finding.kind == kind)
+    fn has_finding(&self, kind: IncidentKind) -> bool {
+        self.findings.iter().any(|finding| finding.kind == kind.name())
     }
 
     fn is_workload(&self, name: &str) -> bool {
@@ -244,10 +248,17 @@ impl<'a> Observations<'a> {
         let fitting = PREDICATES
             .iter()
             .filter_map(|&(cause, fits)| fits(&evidence).map(|support| Candidate { cause, support }));
+        let class = self.class(&evidence);
+        // Without a later read, a stale read looks the same. Experiments must not take it for a lost write.
+        let is_unproven = symptom == Missing
+            && evidence.power_failures().is_empty()
+            && (self.counterexample)
+                .is_some_and(|it| matches!(it.anomaly, Anomaly::LostWrite | Anomaly::ResurrectedValue));
         let mut diagnosis = Diagnosis {
+            signature: Signature::new(if is_unproven { "missing-write" } else { &class }),
             cause: CauseKind::CannotTell,
             summary: Cause {
-                class: self.class(&evidence),
+                class,
                 sentence: String::new(),
             },
             candidates: fitting.collect(),

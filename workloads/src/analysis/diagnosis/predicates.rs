@@ -14,6 +14,7 @@ use crate::analysis::fates::{Fate, MissedWrite};
 use crate::analysis::faults::FaultRecord;
 use crate::analysis::lost_file::{Clues, DecisiveFile, decisive_files, disk_losses};
 use crate::analysis::timeline::{Harm, Injection};
+use crate::finding::IncidentKind;
 
 /// How long a change of the leader may go unreported, in nanoseconds.
 const LEADER_LAG_NS: u64 = 1_000_000_000;
@@ -326,7 +327,8 @@ fn dropped_write(it: &Evidence<'_>) -> Option<Support> {
         false => "nothing shows that it needs a fault",
     };
     // A write with a reused revision may have gone to a second copy of its key.
-    let is_decisive = it.symptom == Lost && it.scope.is_quiet() && !it.run.has_finding("revision-reused");
+    let is_decisive =
+        it.symptom == Lost && it.scope.is_quiet() && !it.run.has_finding(IncidentKind::RevisionReused);
     (matches!(it.symptom, Lost | Missing) && !it.is_tied()).then(|| Support::new(fact, is_decisive))
 }
 
@@ -370,7 +372,7 @@ fn replica_divergence(it: &Evidence<'_>) -> Option<Support> {
         Diverged,
         "the nodes returned states that do not follow from each other",
     )?;
-    if it.run.has_finding("divergence") {
+    if it.run.has_finding(IncidentKind::Divergence) {
         support.fact = "state hashes differ at the same log index".to_owned();
     } else if let Some(skip) = it.run.skipped_write() {
         support.fact = format!("a node had later revisions, but not {}", describe(skip.write));
@@ -385,7 +387,7 @@ fn non_atomic_cas(it: &Evidence<'_>) -> Option<Support> {
     )?;
     // Racing writes to one copy of a key would still get a revision each.
     Some(Support {
-        is_decisive: !it.run.has_finding("revision-reused"),
+        is_decisive: !it.run.has_finding(IncidentKind::RevisionReused),
         ..support
     })
 }

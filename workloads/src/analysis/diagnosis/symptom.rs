@@ -17,6 +17,7 @@ use crate::analysis::fates::{Fate, MissedWrite};
 use crate::analysis::revision_order::given_twice;
 use crate::analysis::timeline::{Harm, Injection};
 use crate::analysis::versions::keys;
+use crate::finding::IncidentKind;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Symptom {
@@ -54,7 +55,7 @@ impl<'a> Observations<'a> {
             // Writes that a fault erased also look like races, gaps and divergence.
             (_, Some(loss)) if !loss.tied.is_empty() => (Lost, loss),
             (RacingCas | Isolation | Watch | Lease, _) => (named, self.proof_scope()),
-            _ if diverged.is_some() || self.has_finding("divergence") => {
+            _ if diverged.is_some() || self.has_finding(IncidentKind::Divergence) => {
                 (Diverged, diverged.unwrap_or_else(|| self.proof_scope()))
             }
             (_, Some(loss)) => (Lost, loss),
@@ -268,7 +269,7 @@ impl<'a> Observations<'a> {
             Some((node, since)) if has_final_reads && self.conduct.unread > 0 => {
                 (Symptom::Outage, scope(Some(node), since, at))
             }
-            _ if self.has_finding("no-recovery") || self.has_finding("data-lost") => {
+            _ if self.has_finding(IncidentKind::NoRecovery) || self.has_finding(IncidentKind::DataLost) => {
                 let last_write = self.history.operations().filter(is_acknowledged_write).last();
                 (
                     Symptom::Outage,

@@ -197,6 +197,56 @@ fn three_lost(nodes: usize) -> Run {
 }
 
 #[test]
+fn write_that_a_later_fault_lost_is_not_said_to_need_no_fault() {
+    // The first read already breaks the history. Only the reads after the kill show that a write is gone.
+    let mut run = Run::new("kv", 1);
+    run.set(1000, "n1", "a", 1)
+        .get(1100, "n1", "a", Value::Null)
+        .get(1200, "n1", "a", 1);
+    run.append(5900, "n1", "b", 1).get(5950, "n1", "b", "1,");
+    run.stop("kill", &["n1"], (6000, 7000)).load_over(19_000);
+    run.get(20_000, "n1", "a", 1).get(20_010, "n1", "b", Value::Null);
+    let (history, diagnosis) = (run.history(), run.diagnose_with(None).expect("an invalid run"));
+    let analysis = checker::check(&history, &CheckOptions::default()).expect("checked");
+    let Verdict::Illegal(found) = &analysis.verdict else {
+        panic!("{analysis:?}");
+    };
+    assert!(found.prefix.last_time < Nanos(6000 * MS as u64), "{found:?}");
+    let checked = crate::analysis::findings::CheckedRun {
+        history: &history,
+        analysis: &analysis,
+        conduct: &Conduct::of(&history),
+        coverage: &Coverage::of(&history),
+        anomalies: &[],
+        diagnosis: &diagnosis,
+        known: &[],
+        options: CheckOptions::default(),
+    };
+    let finding = checked.findings().0.remove(0);
+    assert_eq!(finding.signature.to_string(), "lost-write");
+    assert_eq!(Vec::from_iter(finding.circumstances.nearest_faults), ["kill"]);
+}
+
+#[test]
+fn signature_says_lost_only_if_a_later_read_shows_it() {
+    let mut read_once = Run::new("kv", 1);
+    read_once
+        .set(0, "n1", "k", 1)
+        .get(10, "n1", "k", Value::Null)
+        .load_over(19_000);
+    let signature = |mut run: Run| {
+        run.diagnose_with(None)
+            .expect("an invalid run")
+            .signature
+            .to_string()
+    };
+    assert_eq!(
+        [read_once, three_lost(1)].map(signature),
+        ["missing-write", "lost-write"]
+    );
+}
+
+#[test]
 fn a_valid_run_has_no_diagnosis() {
     let mut run = Run::new("kv", 1);
     assert!(

@@ -119,7 +119,7 @@ impl<'a> Exact<'a> {
             .branch = branch;
         let is_finished = |run: &PathBuf| matches!(Record::read(run), Ok(Some(Record { failure: None, .. })));
         Ok(executor.run(&job("the same seed", &config))?.map(|ran| {
-            let outcome = outcome(&ran, &self.subject.finding.signature);
+            let outcome = outcome(&ran, &self.subject.finding.all_symptoms(), &config.known_bugs());
             (outcome, ran.results.and(ran.folder).filter(is_finished))
         }))
     }
@@ -146,7 +146,10 @@ mod tests {
         assert_eq!(branch_fails(&inconclusive, Validity::Valid), Some(false));
         assert_eq!(branch_fails(&inconclusive, Validity::Unknown), None);
         assert_eq!(
-            branch_fails(&Outcome::AnotherBug(Signature::new("crash")), Validity::Valid),
+            branch_fails(
+                &Outcome::AnotherBug(vec![Signature::new("crash")]),
+                Validity::Valid
+            ),
             None
         );
     }

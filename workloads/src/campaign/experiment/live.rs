@@ -6,10 +6,10 @@ use std::time::Duration;
 use anyhow::Result;
 use rand::RngExt;
 
-use super::{Outcome, Recipe};
+use super::{Failure, Outcome, Recipe};
 use crate::campaign::{Executor, Job, Ran, Results, Verdict, bound, fits, forget};
-use crate::config::Settings;
-use crate::finding::Signature;
+use crate::config::{ClusterKind, Settings};
+use crate::finding::{ANY, Finding, KnownBug, Signature};
 use crate::record::folder::write_whole;
 
 /// The least time that a run takes in addition to its load.
@@ -18,22 +18,37 @@ const OVERHEAD: Duration = Duration::from_secs(1);
 const MORE_LOAD: Duration = Duration::from_secs(4);
 /// A slow system may extend a recipe's load to this multiple.
 const EXTENSION: u32 = 6;
+/// The checker's time limit in the first run of a recipe. It doubles after each inconclusive one.
+const CHECK_LIMIT: Duration = Duration::from_secs(8);
+/// A run is abandoned when it outlasts its load by this, and by three times as much as any finished run did. That
+/// doubles too.
+const OVERTIME: Duration = Duration::from_secs(25);
 
 pub(crate) struct LiveRunner<'a> {
     pub(crate) executor: Executor<'a>,
     pub(crate) config: &'a Settings,
-    bug: &'a Signature,
+    /// The symptoms that count as the finding.
+    symptoms: Vec<Signature>,
     /// The recipe of each inconclusive run so far.
     inconclusive: Vec<Recipe>,
+    /// Whether some recipe passed only with more load. Then all start with it.
+    needs_more_load: bool,
+    /// The recipes that another symptom has ended.
+    masked: Vec<Recipe>,
+    /// The most that a run with a verdict took in addition to its load.
+    overtime: Option<Duration>,
 }
 
 impl<'a> LiveRunner<'a> {
-    pub(crate) fn new(executor: Executor<'a>, config: &'a Settings, bug: &'a Signature) -> Self {
+    pub(crate) fn new(executor: Executor<'a>, config: &'a Settings, symptoms: Vec<Signature>) -> Self {
         Self {
             executor,
             config,
-            bug,
+            symptoms,
             inconclusive: Vec::new(),
+            needs_more_load: false,
+            masked: Vec::new(),
+            overtime: None,
         }
     }
 
@@ -82,7 +97,8 @@ impl<'a> LiveRunner<'a> {
             .filter(|it| *it == recipe)
             .take(3)
             .count();
-        let longer = recipe.lasting(recipe.length() + MORE_LOAD * retries as u32);
+        let longer =
+            recipe.lasting(recipe.length() + MORE_LOAD * retries.max(self.needs_more_load.into()) as u32);
         let (store, estimate) = (self.executor.store, longer.length() + OVERHEAD);
         if !fits(estimate, self.executor.deadline) {
             return Ok(None);
@@ -93,19 +109,52 @@ impl<'a> LiveRunner<'a> {
             simulation.timing_seed =
                 rand::make_rng::<rand::rngs::ChaCha12Rng>().random_range(1..1_000_000_000);
         }
-        let Some(mut ran) = self.executor.run(&job(label, &config))? else {
+        config.check_limit = config.check_limit.min(CHECK_LIMIT * (1 << retries));
+        // What shows without faults can show in every run.
+        if (self.masked.iter()).any(|it| it == recipe || it.plan.steps.is_empty()) {
+            config.known_bug.push(KnownBug {
+                signature: Signature::new(ANY),
+                reason: "this experiment looks for another symptom".to_owned(),
+            });
+        }
+        let mut job = job(label, &config);
+        if let Some(overtime) = self.overtime_limit() {
+            job.timeout = job.timeout.min(longer.length() + overtime * (1 << retries));
+        }
+        let Some(mut ran) = self.executor.run(&job)? else {
             return Ok(None);
         };
-        let outcome = outcome(&ran, self.bug);
-        nemesis::say!("  {}", nemesis::out::one_line(&format!("{label}: {outcome}")));
-        if matches!(outcome, Outcome::Inconclusive(_)) {
-            self.inconclusive.push(recipe.clone());
+        let outcome = match ran.code {
+            None if ran.took >= job.timeout => {
+                Outcome::Inconclusive(format!("abandoned after {:.0?}", ran.took))
+            }
+            _ => outcome(&ran, &self.symptoms, &self.config.known_bugs()),
+        };
+        if ran.results.is_some() {
+            self.overtime = self.overtime.max(Some(ran.took.saturating_sub(longer.length())));
         }
-        let is_kept = matches!(outcome, Outcome::Failed(_) | Outcome::AnotherBug(_));
+        let line = format!("{label}: {outcome} ({:.0} s)", ran.took.as_secs_f64());
+        nemesis::say!("  {}", nemesis::out::one_line(&line));
+        match outcome {
+            Outcome::Inconclusive(_) => self.inconclusive.push(recipe.clone()),
+            Outcome::Passed | Outcome::PassedDespite(_) => self.needs_more_load |= retries > 0,
+            Outcome::AnotherBug(_) => self.masked.push(recipe.clone()),
+            _ => {}
+        }
+        let is_kept = matches!(outcome, Outcome::Failed(_)) || !outcome.others().is_empty();
         if let Some(folder) = ran.folder.take_if(|_| !is_kept) {
             forget(store, &folder);
         }
         Ok(Some((outcome, ran.folder)))
+    }
+
+    /// How long a run may outlast its load, unless it must be waited for. Only the lab can be killed without a trace.
+    fn overtime_limit(&self) -> Option<Duration> {
+        let config = self.config;
+        let is_lab = config.cluster == ClusterKind::Lab && !config.placement.is_own();
+        let may_kill =
+            is_lab && config.simulation.is_none() && !self.symptoms.iter().any(Signature::is_stall);
+        may_kill.then_some(OVERTIME.max(self.overtime? * 3))
     }
 }
 
@@ -119,21 +168,23 @@ pub(super) fn job(label: &str, config: &Settings) -> Job {
     }
 }
 
-pub(super) fn outcome(ran: &Ran, bug: &Signature) -> Outcome {
+/// What a run shows about the finding with these `symptoms`. `known` are the bugs that the user accepts.
+pub(super) fn outcome(ran: &Ran, symptoms: &[Signature], known: &[KnownBug]) -> Outcome {
     let findings = ran.results.as_ref().map(Results::findings).unwrap_or_default();
-    if let Some(same) = findings.iter().find(|finding| finding.fits(&bug.symptom())) {
-        return Outcome::Failed(same.circumstances.lost_files.clone());
+    let is_other = |it: &&Finding| !it.shows(symptoms) && !known.iter().any(|bug| it.fits(&bug.signature));
+    let others = Vec::from_iter(findings.iter().filter(is_other).map(|it| it.signature.symptom()));
+    if let Some(same) = findings.iter().find(|finding| finding.shows(symptoms)) {
+        let lost_files = same.circumstances.lost_files.clone();
+        return Outcome::Failed(Failure { lost_files, others });
     }
-    match (
-        findings.into_iter().find(|finding| finding.known.is_none()),
-        ran.verdict(),
-    ) {
-        (Some(other), _) => Outcome::AnotherBug(other.signature),
-        (None, Verdict::Valid) => Outcome::Passed,
-        (None, Verdict::Illegal) => Outcome::AnotherBug(Signature::new("violation")),
-        (None, Verdict::Unknown(reasons)) => {
+    match (ran.verdict(), others.is_empty()) {
+        (Verdict::Valid, true) => Outcome::Passed,
+        (Verdict::Valid, false) => Outcome::PassedDespite(others),
+        (_, false) => Outcome::AnotherBug(others),
+        (Verdict::Illegal, true) => Outcome::AnotherBug(vec![Signature::new("violation")]),
+        (Verdict::Unknown(reasons), true) => {
             Outcome::Inconclusive(reasons.into_iter().next().unwrap_or_default())
         }
-        (None, Verdict::Broken(why)) => Outcome::Broken(why),
+        (Verdict::Broken(why), true) => Outcome::Broken(why),
     }
 }

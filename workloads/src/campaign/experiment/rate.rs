@@ -22,7 +22,7 @@ impl Rate {
     pub(in crate::campaign) fn of<'a>(outcomes: impl IntoIterator<Item = &'a Outcome>) -> Self {
         let count = |outcome: &Outcome| match outcome {
             Outcome::Failed(_) => Self { failed: 1, runs: 1 },
-            Outcome::Passed => Self { failed: 0, runs: 1 },
+            Outcome::Passed | Outcome::PassedDespite(_) => Self { failed: 0, runs: 1 },
             _ => Self::default(),
         };
         outcomes.into_iter().map(count).fold(Self::default(), Self::plus)

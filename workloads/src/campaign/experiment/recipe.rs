@@ -15,6 +15,8 @@ const SECOND: Duration = Duration::from_secs(1);
 const SHORTEST: Duration = Duration::from_secs(2);
 /// The load that follows a fault, in which its effect shows.
 const AFTERMATH: Duration = Duration::from_secs(2);
+/// The most that is added to a fault which the violation cut short.
+const MARGIN: Duration = Duration::from_secs(2);
 /// Faults are not repeated beyond this length.
 const LONGEST_REPEATED: Duration = Duration::from_secs(60);
 /// Faults that outlast their step. Closer together or repeated, they would break a correct system too.
@@ -52,6 +54,10 @@ fn end_of(step: &FaultStep) -> Duration {
     step.at.0 + step.recovery.0 + step.lasting.0
 }
 
+fn whole_millis(time: Duration) -> Duration {
+    Duration::from_millis(time.as_millis() as u64)
+}
+
 impl Recipe {
     pub(crate) fn length(&self) -> Duration {
         self.plan.length.0
@@ -68,6 +74,17 @@ impl Recipe {
         all.filter(|fault| seen.insert(fault.to_string())).collect()
     }
 
+    /// How many runs of `other` one run of this is worth, if it has the same faults and load and is no shorter.
+    pub(crate) fn multiple_of(&self, other: &Self) -> Option<f64> {
+        let setting = |it: &Self| (it.nodes, it.clients, it.keys, it.spare.clone());
+        let time = self.length().div_duration_f64(other.length());
+        let times = match other.plan.steps.len() {
+            0 => time,
+            steps => time.min(self.plan.steps.len() as f64 / steps as f64),
+        };
+        (times >= 1.0 && setting(self) == setting(other) && self.faults() == other.faults()).then_some(times)
+    }
+
     /// The part of an executed plan that can have caused a violation at `at`.
     pub(crate) fn until(&self, at: Duration) -> Self {
         let mut part = self.clone();
@@ -79,16 +96,23 @@ impl Recipe {
                 .and_then(|trigger| trigger.outcome.take());
             let injected = outcome.map_or(Some(step.at), |outcome| outcome.at);
             step.recovery.0 = injected.unwrap_or_default().0.saturating_sub(step.at.0);
+            // The run stopped at its violation. The next may need the fault for longer.
+            let needed = at.saturating_sub(step.at.0 + step.recovery.0);
+            if needed <= step.lasting.0 {
+                let margin = (needed / 2).min(MARGIN);
+                step.lasting = step.lasting.max(Span(whole_millis(needed + margin)));
+            }
             injected.is_some_and(|injected| injected.0 <= at)
         });
         let healed = part.plan.steps.iter().map(end_of).max().unwrap_or_default();
         let length = at.min(self.length()).mul_f64(1.25).max(healed) + SECOND;
-        part.lasting(Duration::from_secs_f64(length.as_secs_f64().ceil()).min(self.length()))
+        let longest = self.length().max(part.plan.calm_from().0);
+        part.lasting(Duration::from_secs_f64(length.as_secs_f64().ceil()).min(longest))
     }
 
     /// The recipe with a load of this length, and the faults that fit into it.
     pub(crate) fn lasting(&self, length: Duration) -> Self {
-        let length = Duration::from_millis(length.max(SHORTEST).as_millis() as u64);
+        let length = whole_millis(length.max(SHORTEST));
         let mut recipe = self.keeping(|_, step| step.at.0 + step.lasting.0 <= length);
         recipe.plan.length = Span(length);
         recipe

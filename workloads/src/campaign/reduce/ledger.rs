@@ -1,12 +1,24 @@
 //! The runs of a reduction, and what they prove about the finding's cause.
+//!
+//! One bug can show in several ways. Another symptom is a *companion* of the finding in a recipe if it has never appeared
+//! without that recipe's kinds of fault. Its runs then count as failures, but only in a recipe that has also shown the
+//! finding's own symptom. So the search never follows another bug.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use crate::campaign::experiment::{Change, Outcome, Rate, Recipe};
-use crate::finding::{Finding, includes, weaker};
+use crate::campaign::experiment::{Change, Outcome, Rate, Recipe, listed};
+use crate::finding::{Finding, Signature, includes, weaker};
 
 /// The most files that are spared, one at a time.
 const MOST_FILES: usize = 6;
+/// The most runs with a companion that count for each with the finding itself. A rare bug cannot borrow the evidence of a
+/// frequent one.
+const COMPANIONS: usize = 2;
+/// The fewest runs of a control that prove anything, however long they are.
+const FEWEST_PASSES: usize = 3;
+/// No fault is blamed before a run of this length without faults. A fault may only hasten what the load alone causes.
+pub(super) const LONG_CALM: Duration = Duration::from_secs(15);
 
 #[derive(Debug)]
 pub(super) struct Ledger {
@@ -54,8 +66,53 @@ impl Ledger {
         runs.map(|(_, outcome)| outcome)
     }
 
+    fn is_companion(&self, symptom: &Signature, recipe: &Recipe) -> bool {
+        let mut showing = (self.runs.iter()).filter(|(_, outcome)| outcome.others().contains(symptom));
+        let kinds = recipe.kinds();
+        !kinds.is_empty() && showing.all(|(other, _)| kinds.iter().all(|kind| has(other, kind)))
+    }
+
+    fn has_companion(&self, outcome: &Outcome, recipe: &Recipe) -> bool {
+        outcome.others().iter().any(|it| self.is_companion(it, recipe))
+    }
+
+    /// How often a recipe has shown the finding or its companions.
     pub(super) fn rate(&self, recipe: &Recipe) -> Rate {
-        Rate::of(self.outcomes(recipe))
+        let is_companion =
+            |it: &&Outcome| !matches!(it, Outcome::Failed(_)) && self.has_companion(it, recipe);
+        let (companions, others): (Vec<_>, Vec<_>) = self.outcomes(recipe).partition(is_companion);
+        let own = Rate::of(others);
+        let runs = companions.len().min(own.failed * COMPANIONS);
+        own.plus(Rate { failed: runs, runs })
+    }
+
+    /// The runs of a control and of its longer forms, and how many passes of the control they are worth.
+    pub(super) fn passes(&self, control: &Recipe) -> (Rate, usize) {
+        let (mut rate, mut worth) = (Rate::default(), 0.0);
+        for (recipe, outcome) in &self.runs {
+            let Some(times) = recipe.multiple_of(control) else {
+                continue;
+            };
+            rate = rate.plus(Rate::of([outcome]));
+            match outcome {
+                Outcome::Passed | Outcome::PassedDespite(_) => worth += times,
+                // It may have hidden the finding, so it cancels a pass.
+                Outcome::AnotherBug(_) => worth -= 1.0,
+                Outcome::Failed(_) | Outcome::Inconclusive(_) | Outcome::Broken(_) => {}
+            }
+        }
+        (
+            rate,
+            if rate.runs < FEWEST_PASSES {
+                0
+            } else {
+                worth as usize
+            },
+        )
+    }
+
+    pub(super) fn has_long_calm(&self) -> bool {
+        (self.runs.iter()).any(|(recipe, _)| recipe.plan.steps.is_empty() && recipe.length() >= LONG_CALM)
     }
 
     /// Whether most runs of a recipe say nothing about the finding, so that more would be wasted.
@@ -63,7 +120,9 @@ impl Ledger {
         let (rate, all) = (self.rate(recipe), self.outcomes(recipe).count());
         // The original has failed before.
         let credit = rate.runs + 2 * (rate.failed + usize::from(*recipe == self.adopted[0]));
-        all - rate.runs >= credit + 2
+        // A recipe that shows a companion may yet show the finding.
+        let is_close = self.outcomes(recipe).any(|it| self.has_companion(it, recipe));
+        all - rate.runs >= credit + if is_close { 4 } else { 2 }
     }
 
     /// The recipes that have shown the bug.
@@ -93,7 +152,7 @@ impl Ledger {
             .alike()
             .flat_map(|recipe| self.outcomes(recipe))
             .flat_map(|outcome| match outcome {
-                Outcome::Failed(files) => &files[..],
+                Outcome::Failed(failure) => &failure.lost_files[..],
                 _ => &[],
             });
         let files = lost.filter(|file| seen.insert(*file)).take(MOST_FILES);
@@ -121,37 +180,31 @@ impl Ledger {
     pub(super) fn survives(&self, change: &Change) -> bool {
         match change {
             Change::Without(kind) | Change::Weaker(kind) => {
-                let lacks_it = |recipe: &Recipe| !recipe.kinds().iter().any(|fault| includes(fault, kind));
-                if self.failing().any(lacks_it) {
+                if self.failing().any(|recipe| !has(recipe, kind)) {
                     return true;
                 }
             }
             Change::OneTarget(_) | Change::Untriggered(_) | Change::Spare(_) => {}
         }
+        let fails = |it: &Outcome| matches!(it, Outcome::Failed(_)) || self.has_companion(it, self.best());
         self.alike()
             .filter_map(|recipe| recipe.with(change))
-            .any(|control| self.rate(&control).failed > 0)
+            .any(|control| self.outcomes(&control).any(fails))
     }
 
     /// The rates without and with the change, if they show that it makes the bug go away.
     pub(super) fn cure(&self, change: &Change) -> Option<(Rate, Rate)> {
         let rates = |recipe: &Recipe| {
-            let control = recipe.with(change)?;
-            let (bug, cured) = (self.rate(recipe), self.rate(&control));
-            // Another symptom may be the same bug, so it cancels a pass.
-            let others = self
-                .outcomes(&control)
-                .filter(|it| matches!(it, Outcome::AnotherBug(_)))
-                .count();
-            let runs = cured.runs.checked_sub(others)?;
+            let (bug, (cured, runs)) = (self.rate(recipe), self.passes(&recipe.with(change)?));
             bug.rules_out(Rate { runs, ..cured }).then_some((bug, cured))
         };
-        self.alike().find_map(rates).filter(|_| !self.survives(change))
+        (self.alike().find_map(rates)).filter(|_| self.has_long_calm() && !self.survives(change))
     }
 
     /// The finding with the signature and the evidence that the runs support.
     pub(super) fn explain(&self, mut finding: Finding) -> Finding {
-        (finding.signature, finding.evidence) = (finding.signature.symptom(), Vec::new());
+        finding.signature = finding.all_symptoms().remove(0);
+        (finding.evidence, finding.symptoms) = (Vec::new(), Vec::new());
         let calm = self
             .runs
             .iter()
@@ -169,12 +222,47 @@ impl Ledger {
             finding
                 .evidence
                 .extend((calm.runs > 0).then(|| format!("Not seen without faults ({calm}).")));
+            self.add_symptoms(&mut finding);
         }
         let (best, rate) = (self.best(), self.rate(self.best()));
         finding
             .evidence
             .extend((rate.failed > 0).then(|| format!("Smallest failing run: {best} ({rate}).")));
         finding
+    }
+
+    /// Adds the symptoms that came and went with the needed faults, and names those that need less.
+    fn add_symptoms(&self, finding: &mut Finding) {
+        let best = self.best();
+        if finding.signature.needs != Some(best.kinds()) {
+            return;
+        }
+        let (mut symptoms, mut unrelated) = (vec![finding.signature.symptom()], Vec::new());
+        for (recipe, outcome) in &self.runs {
+            for other in outcome.others() {
+                let list = match self.is_companion(other, best) {
+                    true if self.alike().any(|it| it == recipe) => &mut symptoms,
+                    true => continue,
+                    false => &mut unrelated,
+                };
+                list.extend((!list.contains(other)).then(|| other.clone()));
+            }
+        }
+        if let ([_, _, ..], Some(leading)) = (&symptoms[..], Signature::leading(&symptoms)) {
+            finding.signature = finding.signature.showing_as(leading);
+            let others = symptoms.iter().filter(|it| *it != leading);
+            let others = Vec::from_iter(others.map(|it| finding.signature.showing_as(it)));
+            finding
+                .evidence
+                .push(format!("Also shows as {}.", listed(&others)));
+            finding.symptoms = symptoms;
+        }
+        if !unrelated.is_empty() {
+            let unrelated = listed(&unrelated);
+            finding.evidence.push(format!(
+                "Other runs showed {unrelated}, which may be another bug."
+            ));
+        }
     }
 
     fn add_evidence(&self, change: &Change, finding: &mut Finding) {
@@ -221,6 +309,11 @@ impl Ledger {
         };
         finding.evidence.push(sentence);
     }
+}
+
+/// Whether a recipe has a fault of this kind, or a stronger one.
+fn has(recipe: &Recipe, kind: &str) -> bool {
+    recipe.kinds().iter().any(|fault| includes(fault, kind))
 }
 
 /// A kind of fault as a noun.

@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 
 pub use released::{Answer, Candidate, Shrunk, shrink};
 
-use super::experiment::{Baseline, LiveRunner, Outcome, Recipe, Subject, fingerprint};
+use super::experiment::{Baseline, LiveRunner, Outcome, Rate, Recipe, Subject, fingerprint, listed};
 use super::{Attempts, Executor, Journal, Results, STOPPED, forget};
 use crate::config::{RunConfig, RunOptions, Settings, command_on, duration, is_in_scope, latest};
 use crate::finding::{EXPLAINED, Finding};
@@ -192,7 +192,8 @@ pub(crate) fn reduce_with(
         store: &out.join("runs"),
         deadline: Instant::now().checked_add(args.reduce_budget),
     };
-    let mut live = LiveRunner::new(executor, config, &subject.finding.signature);
+    // The ledger decides anew which other symptoms belong to the finding.
+    let mut live = LiveRunner::new(executor, config, subject.finding.all_symptoms()[..1].to_vec());
     let mut journal = Journal::<Tried>::open(&out.join(JOURNAL), &system)?;
     let onset = onset::find(
         &subject,
@@ -224,7 +225,11 @@ pub(crate) fn reduce_with(
         finding.evidence.extend(onset.map(|onset| onset.to_string()));
         write_whole(&folder.join(EXPLAINED), &serde_json::to_vec_pretty(&finding)?)?;
         let recipe = ledger.to_replay().clone();
-        let rates = [(system, ledger.rate(&recipe))].into();
+        let rate = match finding.symptoms.is_empty() {
+            true => Rate::of(ledger.outcomes(&recipe)),
+            false => ledger.rate(&recipe),
+        };
+        let rates = [(system, rate)].into();
         Baseline { recipe, rates }.write(folder)?;
     }
     if rate.failed > 0 || config.simulation.is_some() {
@@ -282,7 +287,7 @@ fn experiment(
     Ok((ledger, complete))
 }
 
-/// Deletes the runs in `store`, except for one of each other bug and a failure of `best`, which it returns.
+/// Deletes the runs in `store`, except for one with each other symptom and a failure of `best`, which it returns.
 fn keep_examples<'a>(runs: &'a [Tried], best: &Recipe, store: &Path) -> Option<&'a Path> {
     let (mut example, mut others) = (None, Vec::new());
     for tried in runs {
@@ -293,9 +298,11 @@ fn keep_examples<'a>(runs: &'a [Tried], best: &Recipe, store: &Path) -> Option<&
         };
         match &tried.outcome {
             Outcome::Failed(_) if tried.recipe == *best && example.is_none() => example = Some(folder),
-            Outcome::AnotherBug(other) if !others.contains(&other.symptom()) => {
-                nemesis::say!("  also found `{other}`: {}", folder.display());
-                others.push(other.symptom());
+            Outcome::AnotherBug(found) | Outcome::PassedDespite(found)
+                if found.iter().any(|it| !others.contains(&it)) =>
+            {
+                nemesis::say!("  also found {}: {}", listed(found), folder.display());
+                others.extend(found);
             }
             _ => forget(store, folder),
         }

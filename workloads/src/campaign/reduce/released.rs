@@ -85,7 +85,7 @@ pub fn shrink(
         };
         answers.push((recipe.clone(), answer));
         Ok(match answer {
-            Answer::Fails(_) => Some(Outcome::Failed(Vec::new())),
+            Answer::Fails(_) => Some(Outcome::Failed(Default::default())),
             Answer::Passes => Some(Outcome::Passed),
             Answer::Stop => None,
         })

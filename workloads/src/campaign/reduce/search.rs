@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use super::ledger::Ledger;
+use super::ledger::{LONG_CALM, Ledger};
 use crate::campaign::experiment::{Change, Rate, Recipe, Runner};
 
 /// The load before the first fault of a candidate, and the least that is tried.
@@ -16,10 +16,10 @@ const LEAD: Duration = Duration::from_millis(1500);
 const SHORTEST_LEAD: Duration = Duration::from_millis(500);
 /// The most that the first run without faults lasts.
 const SHORT_CALM: Duration = Duration::from_secs(10);
-/// The range of a later one. A fault may only hasten a failure that the load alone causes.
-const LONG_CALM: (Duration, Duration) = (Duration::from_secs(15), Duration::from_secs(30));
-/// The runs that each round adds to a control.
-const CONTROL_RUNS: usize = 4;
+/// The most that a later one lasts.
+const LONGEST_CALM: Duration = Duration::from_secs(30);
+/// The runs that a round spends on one control, with those of the best recipe.
+const CONTROL_RUNS: usize = 10;
 
 pub(super) struct Search<'a> {
     pub(super) runner: &'a mut dyn Runner,
@@ -36,23 +36,32 @@ impl Search<'_> {
     /// Runs experiments until none is open or fits the budget. Returns whether none is open.
     pub(super) fn run(mut self) -> Result<bool> {
         let original = self.ledger.adopted[0].clone();
-        let calm = original.without_faults(original.length().clamp(LONG_CALM.0, LONG_CALM.1));
+        let calm = original.without_faults(original.length().clamp(LONG_CALM, LONGEST_CALM));
         // The early rounds of a resumed search need no new runs.
-        let rounds = self.tries.max(self.ledger.runs.len());
+        let rounds = (self.tries + 1).max(self.ledger.runs.len());
         for round in 1.. {
             let before = (self.ledger.runs.len(), self.best());
-            while self.adopt_any(self.simpler(), round.min(self.patience()))? {}
+            while self.adopt_any(self.simpler(round), round.min(self.patience()))? {}
             self.raise_rate(round)?;
             // No fault is blamed before a long run without faults has been tried.
             if !self.best().plan.steps.is_empty() {
                 self.adopt_any(vec![calm.clone()], round.div_ceil(3).min(self.tries))?;
             }
-            if self.ledger.runs.iter().any(|(recipe, _)| *recipe == calm) && !self.is_provisional(round) {
-                self.run_controls(round)?;
+            if self.ledger.has_long_calm() && !self.is_provisional(round) {
+                self.run_controls()?;
             }
             if round >= rounds && before == (self.ledger.runs.len(), self.best()) {
                 break;
             }
+        }
+        // A weaker fault may cause the bug too, only less often.
+        let best = self.best();
+        let weaker = best
+            .kinds()
+            .into_iter()
+            .filter_map(|kind| best.with(&Change::Weaker(kind))?.repeated());
+        if self.adopt_any(weaker.collect(), self.tries.min(2))? {
+            return self.run();
         }
         self.shrink_load()?;
         if !self.best().plan.steps.is_empty() && self.adopt_any(vec![calm], self.tries)? {
@@ -67,14 +76,21 @@ impl Search<'_> {
 
     /// Runs a recipe while its rate is `open`, and returns that rate.
     fn sample(&mut self, recipe: &Recipe, open: impl Fn(Rate) -> bool) -> Result<Rate> {
-        while open(self.ledger.rate(recipe)) && !self.ledger.is_futile(recipe) {
-            let Some(outcome) = self.runner.run(recipe)? else {
-                self.is_cut_short = true;
-                break;
-            };
-            self.ledger.runs.push((recipe.clone(), outcome));
-        }
+        while open(self.ledger.rate(recipe)) && self.run_once(recipe)? {}
         Ok(self.ledger.rate(recipe))
+    }
+
+    /// Runs a recipe, unless that is futile or does not fit the budget. Returns whether it did.
+    fn run_once(&mut self, recipe: &Recipe) -> Result<bool> {
+        if self.ledger.is_futile(recipe) {
+            return Ok(false);
+        }
+        let Some(outcome) = self.runner.run(recipe)? else {
+            self.is_cut_short = true;
+            return Ok(false);
+        };
+        self.ledger.runs.push((recipe.clone(), outcome));
+        Ok(true)
     }
 
     /// Whether the best recipe has passed too.
@@ -96,29 +112,32 @@ impl Search<'_> {
     }
 
     /// The recipes with fewer or weaker faults than the best, boldest first.
-    fn simpler(&self) -> Vec<Recipe> {
+    fn simpler(&self, round: usize) -> Vec<Recipe> {
         let best = self.ledger.best();
         let (steps, faults, kinds) = (&best.plan.steps, best.faults(), best.kinds());
         let mut candidates = Vec::new();
-        let mut near = Vec::new();
         if self.ledger.adopted.len() == 1 && !steps.is_empty() {
             candidates.push(best.without_faults(best.length().min(SHORT_CALM)));
             let last = |count| best.keeping(|place, _| place + count >= steps.len());
             // A write may be lost long before a read misses it.
             let next = steps.partition_point(|step| step.at.0 < self.proof_start);
             let around_write = best.keeping(|place, _| place == next || place + 1 == next);
-            near = Vec::from_iter([last(1), last(3), around_write, last(8)].map(|it| it.compact(LEAD)));
-            near.retain(|recipe| {
-                recipe.plan.steps.len() < steps.len() || recipe.length() * 2 <= best.length()
-            });
+            let near = [last(1), around_write, last(3), last(8)].map(|it| it.compact(LEAD));
+            let is_smaller =
+                |it: &Recipe| it.plan.steps.len() < steps.len() || it.length() * 2 <= best.length();
+            // A repeated candidate stops at its first violation. It is tried before one with more kinds of fault.
+            let repeated = |place: usize| {
+                near[place]
+                    .repeated()
+                    .filter(|it| it.faults().len() < faults.len())
+            };
+            let once = |place: usize| Some(near[place].clone()).filter(is_smaller);
+            candidates.extend(
+                [once(0), repeated(0), once(1), once(2), once(3), repeated(2)]
+                    .into_iter()
+                    .flatten(),
+            );
         }
-        let repeated = Vec::from_iter(near.iter().take(2).filter_map(Recipe::repeated));
-        candidates.extend(near);
-        candidates.extend(
-            repeated
-                .into_iter()
-                .filter(|recipe| recipe.faults().len() < faults.len()),
-        );
         let alone = kinds.iter().map(|kind| best.only(kind).compact(LEAD));
         if kinds.len() > 1 && self.is_flaky() {
             candidates
@@ -126,27 +145,27 @@ impl Search<'_> {
         } else if kinds.len() > 2 {
             candidates.extend(alone);
         }
+        let mut smaller = Vec::new();
         if faults.len() > 3 {
             let (early, late) = faults.split_at(faults.len() / 2);
-            candidates.extend([late, early].map(|half| best.keeping(|_, step| half.contains(&&step.fault))));
+            smaller.extend([late, early].map(|half| best.keeping(|_, step| half.contains(&&step.fault))));
         }
-        if kinds.len() > 1 {
-            candidates.extend(
-                kinds
-                    .iter()
-                    .filter_map(|kind| best.with(&Change::Without(kind.clone()))),
-            );
+        for change in [Change::Without, Change::Weaker] {
+            smaller.extend(kinds.iter().filter_map(|kind| best.with(&change(kind.clone()))));
         }
-        candidates.extend(
-            kinds
-                .iter()
-                .filter_map(|kind| best.with(&Change::Weaker(kind.clone()))),
-        );
-        candidates.extend(
+        smaller.extend(
             faults
                 .iter()
                 .map(|fault| best.keeping(|_, step| step.fault != **fault)),
         );
+        candidates.extend(smaller.into_iter().filter_map(|recipe| match recipe {
+            recipe if self.ledger.rate(&recipe).failed > 0 => Some(recipe),
+            // The controls try that.
+            recipe if recipe.plan.steps.is_empty() => None,
+            // Most bugs do not need the idle time that the other faults leave.
+            recipe if kinds.len() > 1 && round <= self.tries => Some(recipe.compact(LEAD)),
+            recipe => Some(recipe),
+        }));
         // Shorter runs leave more of the budget for controls.
         candidates.extend(Some(best.compact(LEAD)).filter(|it| it.length() * 3 <= best.length() * 2));
         candidates
@@ -175,7 +194,9 @@ impl Search<'_> {
     fn raise_rate(&mut self, round: usize) -> Result<()> {
         let (best, tries) = (self.best(), self.tries);
         let rate = self.sample(&best, |rate| rate.failed < tries && rate.runs < tries * round)?;
-        if rate.failed * 2 > rate.runs || rate.runs == 0 || self.is_provisional(round) {
+        // Repeats of a short recipe cost little, and each pass costs the controls several runs.
+        let enough = if best.length() < SHORT_CALM { 3 } else { 2 };
+        if rate.failed * 4 > rate.runs * enough || rate.runs == 0 || self.is_provisional(round) {
             return Ok(());
         }
         // The repeated recipe begins with the best, so it fails at least as often.
@@ -189,29 +210,29 @@ impl Search<'_> {
     }
 
     /// Runs each control in turn with the best recipe, until it fails or is shown to remove the bug.
-    fn run_controls(&mut self, round: usize) -> Result<()> {
+    fn run_controls(&mut self) -> Result<()> {
         let best = self.best();
         for change in self.ledger.controls() {
             let is_due = self.ledger.rate(&best).failed > 0 && self.ledger.controls().contains(&change);
-            let Some(control) = best
-                .with(&change)
-                .filter(|_| is_due && !self.ledger.survives(&change))
-            else {
+            let Some(control) = best.with(&change).filter(|_| is_due) else {
                 continue;
             };
-            for runs in 1..=CONTROL_RUNS * round {
-                if self.ledger.cure(&change).is_some() {
+            let before = self.ledger.runs.len();
+            while !self.ledger.survives(&change) && self.ledger.cure(&change).is_none() {
+                // All controls share the runs of the best recipe, so it gets more unless it often passes.
+                let (rate, (_, passes)) = (self.ledger.rate(&best), self.ledger.passes(&control));
+                let is_control = passes == 0 || passes + 2 + rate.failed <= 2 * rate.runs;
+                if !self.run_once(if is_control { &control } else { &best })? {
                     break;
                 }
-                let rate = self.sample(&control, |rate| rate.failed == 0 && rate.runs < runs)?;
-                if rate.failed > 0 && matches!(change, Change::Without(_) | Change::Weaker(_)) {
-                    // The next round adopts it, which outdates the other controls.
+                let is_about_need = matches!(change, Change::Without(_) | Change::Weaker(_));
+                let is_spent = self.ledger.runs.len() >= before + CONTROL_RUNS;
+                // The next round adopts a control that has failed. Details wait until it is known what is needed.
+                if is_about_need && (is_spent || self.ledger.survives(&change)) {
                     return Ok(());
-                } else if rate.failed > 0 || rate.runs < runs {
+                } else if is_spent {
                     break;
                 }
-                // All controls share the runs of the best recipe, so it gets more.
-                self.sample(&best, |rate| rate.runs < runs + 2)?;
             }
         }
         Ok(())

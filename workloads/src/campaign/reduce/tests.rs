@@ -4,6 +4,7 @@ use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
+use crate::campaign::experiment::Failure;
 use crate::finding::{Signature, includes};
 
 const FAULTS: [&str; 8] = [
@@ -61,8 +62,11 @@ fn search(
 fn bug(seed: u64, chance: impl Fn(&Recipe) -> f64) -> impl FnMut(&Recipe) -> Outcome {
     let mut rng = ChaCha12Rng::seed_from_u64(seed);
     move |recipe| match rng.random_bool(chance(recipe)) {
-        true if count(recipe, "power-failure") > 0 => Outcome::Failed(vec!["stats".into(), "wal".into()]),
-        true => Outcome::Failed(Vec::new()),
+        true if count(recipe, "power-failure") > 0 => Outcome::Failed(Failure {
+            lost_files: vec!["stats".into(), "wal".into()],
+            others: Vec::new(),
+        }),
+        true => Outcome::Failed(Failure::default()),
         false => Outcome::Passed,
     }
 }
@@ -77,7 +81,7 @@ fn unsynced_log(recipe: &Recipe) -> f64 {
 
 #[test]
 fn certain_bug_gets_its_weakest_fault_and_its_file_within_three_minutes() {
-    let (finding, _) = search(&mut ledger(), 180.0, bug(1, unsynced_log));
+    let (finding, _) = search(&mut ledger(), 170.0, bug(1, unsynced_log));
     assert_eq!(
         finding.signature.to_string(),
         "lost-write needs power-failure in wal"
@@ -165,8 +169,8 @@ fn another_bug_is_neither_followed_nor_counted_as_a_pass() {
     let mut ledger = ledger();
     let (finding, _) = search(&mut ledger, 900.0, |recipe| {
         match count(recipe, "power-failure") {
-            0 => Outcome::AnotherBug(Signature::new("crash")),
-            _ => Outcome::Failed(Vec::new()),
+            0 => Outcome::AnotherBug(vec![Signature::new("crash")]),
+            _ => Outcome::Failed(Failure::default()),
         }
     });
     assert_eq!(Vec::from_iter(ledger.best().kinds()), ["power-failure"]);
@@ -178,4 +182,116 @@ fn bug_that_never_returns_uses_the_budget_and_has_no_evidence() {
     let (finding, left) = search(&mut ledger(), 2000.0, |_| Outcome::Passed);
     assert!(left < 46.0, "{left}");
     assert_eq!(finding, Signature::new("lost-write").into());
+}
+
+/// Searches for three minutes for a finding with the symptom `own`. Each fault of the kind `needed` causes the bug with
+/// this `chance`, as one of the `symptoms`. A run costs 3 s besides its load, and stops soon after its violation.
+fn explained(seed: u64, own: &str, needed: &str, chance: f64, symptoms: &[&str]) -> Finding {
+    let (mut rng, mut left) = (ChaCha12Rng::seed_from_u64(seed), 180.0);
+    let mut runner = |recipe: &Recipe| {
+        if recipe.length().as_secs_f64() + 1.0 > left {
+            return Ok(None);
+        }
+        let mut steps = recipe.plan.steps.iter();
+        let hit = steps.find(|step| includes(&step.fault.label(), needed) && rng.random_bool(chance));
+        left -= 3.0
+            + hit
+                .map_or(recipe.length(), |step| step.at.0 + step.lasting.0)
+                .as_secs_f64();
+        Ok(Some(
+            match hit.map(|_| symptoms[rng.random_range(0..symptoms.len())]) {
+                None => Outcome::Passed,
+                Some(symptom) if symptom == own => Outcome::Failed(Failure::default()),
+                Some(other) => Outcome::AnotherBug(vec![Signature::new(other)]),
+            },
+        ))
+    };
+    let mut ledger = Ledger::new(Recipe::example(&["pause", "clock", "kill", needed]));
+    let search = Search {
+        runner: &mut runner,
+        ledger: &mut ledger,
+        proof_start: Duration::from_secs(16),
+        tries: 3,
+        is_cut_short: false,
+    };
+    search.run().expect("no errors");
+    ledger.explain(Signature::new(own).into())
+}
+
+#[test]
+fn bug_that_needs_luck_or_has_several_symptoms_is_usually_explained_within_three_minutes() {
+    let several = ["lost-write", "divergence", "lost-write", "crash", "divergence"];
+    let mut counts = Vec::new();
+    for (own, needed, chance, symptoms) in [
+        ("lost-write", "partition", 0.6, &several[..1]),
+        ("lost-write", "power-failure", 0.6, &several[..1]),
+        ("lost-write", "power-failure", 1.0, &several),
+        ("divergence", "power-failure", 1.0, &several),
+        ("divergence", "partition", 0.8, &several),
+    ] {
+        let found =
+            Vec::from_iter((0..40).map(|seed| explained(seed, own, needed, chance, symptoms).signature));
+        let is_right = |it: &Signature| it.needs.iter().all(|needs| needs.iter().eq([needed]));
+        assert!(found.iter().all(is_right), "seeds 0..40: {found:?}");
+        let expected = format!("lost-write needs {needed}");
+        counts.push(found.iter().filter(|it| it.to_string() == expected).count());
+    }
+    assert!(counts.iter().all(|count| *count > 26), "seeds 0..40: {counts:?}");
+}
+
+/// A ledger in which one power failure had these outcomes, and a kill and no fault had that of `control` three times each.
+fn recorded(outcomes: &[Outcome], control: &Outcome) -> Finding {
+    let best = Recipe::example(&["power-failure"]);
+    let mut ledger = Ledger::new(best.clone());
+    ledger
+        .runs
+        .extend(outcomes.iter().map(|it| (best.clone(), it.clone())));
+    for recipe in [
+        Recipe::example(&["kill"]),
+        best.without_faults(Duration::from_secs(20)),
+    ] {
+        ledger.runs.extend(vec![(recipe, control.clone()); 3]);
+    }
+    ledger.explain(Signature::new("divergence").into())
+}
+
+#[test]
+fn symptom_belongs_to_the_bug_only_if_it_needs_the_same_faults() {
+    let lost = || vec![Signature::new("lost-write")];
+    let (own, other) = (Outcome::Failed(Failure::default()), Outcome::AnotherBug(lost()));
+    let mixed = |owns, others| [vec![own.clone(); owns], vec![other.clone(); others]].concat();
+
+    let one = recorded(&mixed(2, 3), &Outcome::Passed);
+    assert_eq!(one.signature.to_string(), "lost-write needs power-failure");
+    assert_eq!(one.symptoms, ["divergence", "lost-write"].map(Signature::new));
+    assert!(
+        one.evidence
+            .contains(&"Also shows as `divergence needs power-failure`.".to_owned())
+    );
+
+    let rare = recorded(&mixed(1, 20), &Outcome::Passed);
+    assert_eq!(
+        (rare.signature, rare.symptoms),
+        (Signature::new("divergence"), vec![])
+    );
+
+    let despite = Outcome::PassedDespite(lost());
+    assert_eq!(recorded(&mixed(2, 3), &despite).signature.needs, None);
+    let two = recorded(&mixed(5, 3), &despite);
+    assert_eq!(two.signature.to_string(), "divergence needs power-failure");
+    assert!(
+        two.symptoms.is_empty()
+            && two
+                .evidence
+                .concat()
+                .contains("`lost-write`, which may be another bug")
+    );
+}
+
+#[test]
+fn weaker_fault_that_rarely_causes_the_bug_is_tried_again_before_the_end() {
+    // Only the third kill in a row loses a write.
+    let rare = |it: &Recipe| f64::from(count(it, "power-failure") > 0 || count(it, "kill") >= 3);
+    let (finding, _) = search(&mut ledger(), 900.0, bug(1, rare));
+    assert_eq!(finding.signature.to_string(), "lost-write needs kill");
 }

@@ -114,7 +114,7 @@ mod tests {
         let mut rng = ChaCha12Rng::seed_from_u64(seed);
         side(name, move || {
             if rng.random_bool(rate) {
-                Outcome::Failed(Vec::new())
+                Outcome::Failed(Default::default())
             } else {
                 Outcome::Passed
             }
@@ -185,7 +185,7 @@ mod tests {
     fn only_valid_runs_count_as_passes() {
         let why = String::new;
         for outcome in [
-            Outcome::AnotherBug(Signature::new("crash")),
+            Outcome::AnotherBug(vec![Signature::new("crash")]),
             Outcome::Inconclusive(why()),
             Outcome::Broken(why()),
         ] {

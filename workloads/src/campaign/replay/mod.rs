@@ -14,7 +14,7 @@ use clap::Args;
 
 use super::bugs::crash_findings;
 use super::experiment::{
-    Baseline, Exact, LiveRunner, Outcome, Rate, Recipe, Subject, findings_of, fingerprint,
+    Baseline, Exact, LiveRunner, Outcome, Rate, Recipe, Subject, findings_of, fingerprint, listed,
 };
 use super::{Attempts, Executor};
 use crate::config::{Settings, duration, latest};
@@ -179,7 +179,7 @@ impl RunReplay {
             store: &store,
             deadline: Instant::now().checked_add(args.budget),
         };
-        let runner = |config| LiveRunner::new(executor, config, bug);
+        let runner = |config| LiveRunner::new(executor, config, self.subject.finding.all_symptoms());
         let mut target = side("run", runner(&self.target))?;
         nemesis::say!("replaying `{bug}`");
         if args.simulate {
@@ -271,13 +271,14 @@ fn conclusion(decision: Decision, target: &Side<'_>) -> (u8, String) {
     let other = target
         .outcomes
         .iter()
-        .find(|outcome| matches!(outcome, Outcome::AnotherBug(_)));
+        .map(Outcome::others)
+        .find(|it| !it.is_empty());
     let why = match (decision, other, target.outcomes.last()) {
         (Decision::Back, ..) => return (1, "REPRODUCED: the bug is still there.".to_owned()),
         (Decision::Gone, None, _) => {
             return (0, "GONE: with the bug still there, so many passes have a chance of less than 5%.".to_owned());
         }
-        (_, Some(other), _) => format!("this finding did not come back, but there is {other}. Fix that, or accept it with --known-bug"),
+        (_, Some(other), _) => format!("this finding did not come back, but there is another: {}. Fix that, or accept it with --known-bug", listed(other)),
         (_, _, Some(last)) if target.is_given_up() => format!("run after run tested nothing. The last: {last}"),
         (Decision::Undecided(Some(needed)), ..) => format!("it takes {needed} passes to show a fix. Increase --budget, or raise the rate with `workloads reduce`"),
         (Decision::Undecided(None), ..) => "the finding has never come back, so passes show nothing. Increase --budget, give --original, or run `workloads reduce` on the unfixed system".to_owned(),

@@ -1,0 +1,27 @@
+//! The anomalies that a run finds without the checker.
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum IncidentKind {
+    Assertion,
+    Crash,
+    DataLost,
+    Divergence,
+    NoRecovery,
+    RevisionDecreased,
+    RevisionReused,
+}
+
+impl IncidentKind {
+    /// Its name in `results.json` and in signatures.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Assertion => "assertion",
+            Self::Crash => "crash",
+            Self::DataLost => "data-lost",
+            Self::Divergence => "divergence",
+            Self::NoRecovery => "no-recovery",
+            Self::RevisionDecreased => "revision-decreased",
+            Self::RevisionReused => "revision-reused",
+        }
+    }
+}
