@@ -24,6 +24,10 @@ pub(super) enum Scenario {
     Default,
     /// No faults: races between clients.
     Quiet,
+    /// One fault of each basic family that the hunt has not injected yet, such as a graceful stop.
+    Survey,
+    /// The members of one role stall, stop and crash, while no other node restarts: lost jobs, and failed reconnections.
+    Role,
     /// The leader is isolated until another has taken over: stale reads and unreplicated writes.
     Failover,
     /// All nodes crash or lose power: writes that were acknowledged before they were durable.
@@ -71,6 +75,12 @@ pub(super) enum Scenario {
 impl Scenario {
     pub(super) fn name(self) -> String {
         format!("{self:?}").to_lowercase()
+    }
+
+    /// Whether it has a run to itself, with the load of `workloads run`. A role may never recover from the restart of
+    /// another, and any later fault that restarts it would hide that.
+    pub(super) fn is_alone(self) -> bool {
+        matches!(self, Self::Default | Self::Role)
     }
 }
 

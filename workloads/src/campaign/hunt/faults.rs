@@ -6,12 +6,12 @@
 use anyhow::Result;
 use nemesis::fault::{DiskFault, Event, MembershipChange, Side, Trigger};
 use nemesis::plan::{FaultStep, specs_named};
-use nemesis::{FaultKind, FaultSpec, NodeId, Shape, Target};
+use nemesis::{Ability, FaultKind, FaultSpec, NodeId, Shape, Target};
 
 use crate::cluster::ClusterSpec;
 pub(super) use crate::config::killed;
 use crate::config::triggers::unsupported;
-use crate::config::{Settings, is_excluded};
+use crate::config::{Settings, is_excluded, promises_recovery};
 use crate::system::DriverKind;
 
 /// Standard faults, each with its related faults. Wherever the standard fault is used, the related ones can be injected
@@ -37,6 +37,10 @@ pub(super) struct FaultSet {
     /// The names of a default run's faults, except those that the hunt must not use.
     pub(super) standard: Vec<String>,
     faults: Vec<FaultSpec>,
+    /// The graceful stops. They can take long, so no scenario overlaps them with other faults.
+    pub(super) stops: Vec<FaultSpec>,
+    /// For each role that only some nodes have, the process faults of each member.
+    pub(super) roles: Vec<Vec<FaultSpec>>,
     /// What the system does not promise to withstand.
     excluded: Vec<FaultSpec>,
     /// The names of the events that faults can wait for.
@@ -88,6 +92,8 @@ impl FaultSet {
             names,
             standard: Vec::new(),
             faults: Vec::new(),
+            stops: Vec::new(),
+            roles: Vec::new(),
             excluded,
         };
         for fault in all {
@@ -103,7 +109,39 @@ impl FaultSet {
                 set.faults.push(fault);
             }
         }
-        Ok(set)
+        let stop = |kill: &FaultSpec| {
+            let stop = FaultSpec::from(FaultKind::Stop {
+                target: killed(kill)?,
+            });
+            let is_kill = matches!(kill.kind, FaultKind::Kill { .. }) && kill.trigger.is_none();
+            // `[scope]` and `--except` may speak only of kills, and mean any loss of a process.
+            let is_promised =
+                |fault: &FaultSpec| set.permits(fault) && promises_recovery(&config.system, fault);
+            let is_fair = !chosen
+                && [kill, &stop, &aimed(&stop, Target::One)]
+                    .into_iter()
+                    .all(is_promised);
+            (is_kill && is_fair && spec.cannot(&stop).is_none()).then_some(stop)
+        };
+        let of_one = |fault: &&FaultSpec| {
+            config.nodes == 1 || matches!(target(fault), Some(Target::One | Target::Leader))
+        };
+        let stops = set.faults.iter().filter(of_one).filter_map(stop).collect();
+        let of_member = |node: &NodeId, has_disk: bool| {
+            let mut faults = set.named(&["pause-one", "kill-one", "power-failure"]);
+            faults.retain(|it| {
+                target(it) == Some(Target::One) && (has_disk || it.kind.needs() != Ability::PowerFailure)
+            });
+            let faults = faults.iter().map(|fault| at_node(fault, node));
+            let faults = faults.filter(|fault| set.permits(fault));
+            Vec::from_iter(faults.flat_map(|fault| stop(&fault).into_iter().chain([fault])))
+        };
+        let mut roles = Vec::new();
+        for (members, has_disk) in partial_roles(config).filter(|_| matches!(spec, ClusterSpec::Lab(_))) {
+            let faults = Vec::from_iter(members.iter().flat_map(|node| of_member(node, has_disk)));
+            roles.extend((!faults.is_empty() && !roles.contains(&faults)).then_some(faults));
+        }
+        Ok(Self { stops, roles, ..set })
     }
 
     pub(super) fn all(&self) -> &[FaultSpec] {
@@ -129,7 +167,12 @@ impl FaultSet {
     /// The set without some of its faults and events.
     pub(super) fn without(&self, faults: impl Fn(&FaultSpec) -> bool, events: impl Fn(&str) -> bool) -> Self {
         let mut set = self.clone();
-        set.faults.retain(|fault| !faults(fault));
+        for list in [&mut set.faults, &mut set.stops]
+            .into_iter()
+            .chain(&mut set.roles)
+        {
+            list.retain(|fault| !faults(fault));
+        }
         set.events.retain(|event| !events(event));
         set
     }
@@ -172,6 +215,20 @@ impl FaultSet {
         }
         kept
     }
+}
+
+/// The members of each role that only some nodes have, and whether they may keep files.
+fn partial_roles(config: &Settings) -> impl Iterator<Item = (Vec<NodeId>, bool)> {
+    let deployment = &config.system.deployment;
+    // Those with clients come first: the default run has faults for each of the others.
+    let mut roles = Vec::from_iter(&deployment.roles);
+    roles.sort_by_key(|(_, role)| !role.clients);
+    roles.into_iter().filter_map(|(name, role)| {
+        let members = deployment.members(name, config.nodes)?;
+        let mut words = role.command.iter().chain(role.env.values());
+        let has_disk = role.command.is_empty() || words.any(|word| word.names("data"));
+        (members.len() < config.nodes).then_some((members, has_disk))
+    })
 }
 
 /// The relatives of the `usual` faults, membership changes, and the file's own faults.

@@ -53,7 +53,7 @@ pub(super) fn styles(scenario: Scenario) -> &'static [Style] {
     use Style::{Contended, Flood, Plain, Readers, Sparse, Writes, WritesOnly};
     match scenario {
         Scenario::Quiet => &[Contended, Contended, Plain, Readers],
-        Scenario::Jitter => &[Contended, Plain, Writes, Readers],
+        Scenario::Survey | Scenario::Jitter => &[Contended, Plain, Writes, Readers],
         Scenario::Failover | Scenario::Elections => &[Readers, Readers, Plain, Writes],
         Scenario::Outage | Scenario::Tears | Scenario::Damage | Scenario::Disks => {
             &[Writes, Writes, WritesOnly, Plain]

@@ -47,7 +47,7 @@ use crash::CrashStage;
 use executed::Executed;
 use experiment::{Entry, Experiment, Faults, Scenario};
 use observe::{Behaviours, Observation};
-use search::{DEFAULT_RUN, Search};
+use search::{DEFAULT_RUN, DEFAULT_SHARE, Search};
 use space::Space;
 use summary::{End, Summary};
 use timeline::whole_millis;
@@ -233,7 +233,8 @@ impl Hunt {
             // A default run is extended until a slow system has had all its faults.
             None if experiment.scenario == Scenario::Default && experiment.length.0 == DEFAULT_RUN.0 => (
                 "extend-to",
-                (left / 6 * 5).clamp(DEFAULT_RUN.0, DEFAULT_RUN.0 * DEFAULT_EXTENSION),
+                (left.min(self.args.budget / DEFAULT_SHARE))
+                    .clamp(DEFAULT_RUN.0, DEFAULT_RUN.0 * DEFAULT_EXTENSION),
             ),
             None => ("time-limit", experiment.length.0),
         };

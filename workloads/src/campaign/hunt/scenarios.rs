@@ -20,6 +20,10 @@ use crate::config::triggers::holds_fsyncs;
 const OF_THE_LEADER: [&str; 3] = ["partition-leader", "pause-leader", "kill-leader"];
 /// The faults that make one node unavailable.
 const OF_ONE: [&str; 3] = ["partition-one", "pause-one", "kill-one"];
+/// The families that [`Scenario::Survey`] injects besides `stop`: those of a default run.
+const BASIC: [&str; 5] = ["kill", "power-failure", "pause", "torn-write", "partition"];
+/// The fewest faults in [`Scenario::Role`]. Some clients survive their first reconnection, and not their second.
+const OF_A_ROLE: usize = 4;
 /// How long a node is away in [`Scenario::Absence`].
 const ABSENCE: Range<Duration> = Duration::from_secs(10)..Duration::from_secs(20);
 /// The number of operations that the absent node should miss.
@@ -53,6 +57,8 @@ pub(super) fn draw(
             (Failover::After(_), Some(of_leader)) if faults.nodes > 1 => isolations(plan, &of_leader, round),
             _ => return failover(faults, pace, length, round),
         },
+        Scenario::Survey => survey(plan),
+        Scenario::Role => role(plan, round),
         Scenario::Stragglers => stragglers(plan, round),
         Scenario::Interruptions => triggered::interruptions(plan),
         Scenario::Upgrade => return upgrade(faults, pace, length),
@@ -120,6 +126,40 @@ fn upgrade(faults: &FaultSet, pace: &Pace, length: Duration) -> Option<(Faults, 
     let each = pace.takeover() + pace.restart;
     let length = length.max(each * u32::from(faults.nodes) * names.len() as u32 + AROUND_A_FAULT);
     (faults.all().iter().any(changes_version)).then(|| (Faults::Paced(names.join(",")), whole_millis(length)))
+}
+
+fn survey(plan: &mut Timeline<'_>) -> Option<()> {
+    let of_family = |family| plan.matching(|fault| fault.label() == family && !fault.needs_leader());
+    let stops = plan.usable(plan.faults.stops.clone());
+    for faults in Vec::from_iter(BASIC.into_iter().filter_map(of_family).chain(stops)) {
+        let fault = plan.pick(&faults);
+        plan.inject(fault);
+    }
+    (plan.count() > 0).then_some(())
+}
+
+fn role(plan: &mut Timeline<'_>, round: usize) -> Option<()> {
+    let roles = &plan.faults.roles;
+    let faults = roles.get(round.checked_rem(roles.len())?)?;
+    // One fault of each family comes before any is repeated, each on a random member.
+    let mut families = Vec::from_iter(faults.iter().map(FaultSpec::label));
+    families.sort();
+    families.dedup();
+    families.shuffle(plan.random);
+    for (turn, family) in families.iter().cycle().enumerate() {
+        if turn >= families.len().max(OF_A_ROLE) && !plan.has_time() {
+            break;
+        }
+        let of_family = faults.iter().filter(|fault| fault.label() == *family);
+        let (fault, lasting) = (
+            plan.pick(&Vec::from_iter(of_family.cloned())),
+            plan.millis(300..1500),
+        );
+        plan.inject_for(fault, lasting);
+        // A role without a port is ready at once. Let it start, and let the others connect to it again.
+        plan.wait(1500..3000);
+    }
+    Some(())
 }
 
 fn clients(plan: &mut Timeline<'_>) -> Option<()> {

@@ -25,8 +25,10 @@ use super::{avoid, load, scenarios};
 use crate::campaign::Verdict;
 
 /// The scenarios in the order of the sweep, each with its share of the time after it.
-const SCENARIOS: [(Scenario, f64); 22] = [
+const SCENARIOS: [(Scenario, f64); 24] = [
+    (Scenario::Role, 2.0),
     (Scenario::Quiet, 2.0),
+    (Scenario::Survey, 0.5),
     (Scenario::Failover, 2.0),
     (Scenario::Outage, 3.0),
     (Scenario::Membership, 2.0),
@@ -50,13 +52,15 @@ const SCENARIOS: [(Scenario, f64); 22] = [
     (Scenario::Disks, 1.0),
 ];
 /// The sweep starts with this many scenarios, and then alternates the others with the distinct workloads.
-const OPENING: usize = 3;
+const OPENING: usize = 5;
 /// The share of quiet runs is this much larger for transactions, whose anomalies need many interleavings and no fault.
 const TRANSACTIONS: f64 = 4.0;
 /// With `--keep-going`, a scenario is dropped after this many findings.
 const FINDINGS: usize = 3;
 /// The length of a default run's load, and the number of its nodes unless the system file lists sizes.
 pub(super) const DEFAULT_RUN: (Duration, u8) = (Duration::from_secs(30), 5);
+/// The load of a default run gets at most the budget divided by this.
+pub(super) const DEFAULT_SHARE: u32 = 3;
 /// The length of a scenario in the sweep, unless the system is slow.
 const SHORT: Duration = Duration::from_secs(4);
 /// A slow system gets the time for this many operations in a scenario.
@@ -123,6 +127,7 @@ impl<'a> Search<'a> {
             let took = experiment.length.0 + search.pace(experiment.nodes).overhead;
             let mut trial = last.trial.clone();
             (trial.verdict, trial.wall_s) = (Verdict::Valid, took.as_secs_f64());
+            trial.anomaly = None;
             time += took;
             past.push(Entry {
                 experiment,
@@ -241,6 +246,8 @@ impl<'a> Search<'a> {
                 }
                 // An absence is the longest scenario. Skip it here if the sweep runs it with the `long-watch` workload.
                 Scenario::Absence if has(LONG_WATCH).is_some() => {}
+                // It finds the least, and would delay the others.
+                Scenario::Jitter => {}
                 _ => sweep.push((scenario, main, usual)),
             }
             // Also run an outage on a single node, where no replica hides a write that was acknowledged before it was
@@ -254,6 +261,9 @@ impl<'a> Search<'a> {
             let same = |it: &Experiment| {
                 it.includes(*scenario) && it.workload == workload.workload.name && it.nodes == set.nodes
             };
+            if *scenario == Scenario::Role {
+                return self.runs(|it| it.includes(Scenario::Role)).count() < set.roles.len();
+            }
             // A scenario that its run did not reach gets one more chance.
             self.runs(same).count() < 2 && !self.runs(same).any(|entry| entry.reached(*scenario))
         };
@@ -262,7 +272,11 @@ impl<'a> Search<'a> {
         if matches!(self.pace(usual.nodes).failover, Failover::Unseen(stalled) if !stalled.is_zero())
             && self.runs(|it| it.scenario == Scenario::Failover).count() < 3
         {
-            sweep.insert(0, (Scenario::Failover, main, usual));
+            let survey = sweep.iter().position(|(it, ..)| *it == Scenario::Survey);
+            sweep.insert(
+                survey.map_or(0, |place| place + 1),
+                (Scenario::Failover, main, usual),
+            );
         }
         if self
             .runs(|it| it.scenario == Scenario::Default)
@@ -336,17 +350,16 @@ impl<'a> Search<'a> {
     ) -> Option<(Faults, Duration)> {
         let short = SHORT.max(pace.time_for(OPERATIONS, LONG));
         let (length, stretch) = match scenario {
-            // Use at most three quarters of the remaining budget. The rest is for the cluster's start and the final
-            // reads, whose durations are not known yet.
-            Scenario::Default => (DEFAULT_RUN.0.min(self.left / 4 * 3).max(SHORT / 2), 1.0),
+            Scenario::Default => (
+                DEFAULT_RUN.0.min(self.args.budget / DEFAULT_SHARE).max(SHORT / 2),
+                1.0,
+            ),
             _ if varied => (
                 short.mul_f64(random.random_range(1.0..2.0)),
                 log_uniform(0.4..3.0, random),
             ),
             // An action is over in an instant, so the scenario needs time for many before one races with an operation.
             Scenario::Actions => (short.max(LONG * 2 / 3), 1.0),
-            // These faults need no recovery, so they are the cheapest use of a cluster that was slow to start.
-            Scenario::Jitter => (short.max((pace.overhead * WORTHWHILE / 2).min(AGED)), 1.0),
             _ => (short, 1.0),
         };
         let length = self.space.length().unwrap_or(whole_millis(length));
@@ -355,7 +368,17 @@ impl<'a> Search<'a> {
             Scenario::Actions if !varied => 0,
             _ => self.past.iter().filter(|entry| entry.reached(scenario)).count(),
         };
-        scenarios::draw(scenario, faults, pace, (length, stretch), round, random)
+        let is_tried = |fault: &FaultSpec| {
+            let label = fault.label();
+            scenario == Scenario::Survey
+                && !varied
+                && self
+                    .past
+                    .iter()
+                    .any(|it| it.observation.faults.contains_key(&label))
+        };
+        let faults = faults.without(is_tried, |_| false);
+        scenarios::draw(scenario, &faults, pace, (length, stretch), round, random)
     }
 
     /// A run around the chosen scenario.
@@ -387,7 +410,7 @@ impl<'a> Search<'a> {
         };
         match (self.space.length(), &mut experiment.faults) {
             (Some(length), _) => experiment.end_at(length),
-            (None, Faults::Planned(steps)) if scenario != Scenario::Default => {
+            (None, Faults::Planned(steps)) if !scenario.is_alone() => {
                 let first = Link {
                     scenario,
                     steps: std::mem::take(steps),
@@ -401,7 +424,7 @@ impl<'a> Search<'a> {
             }
             _ => {}
         }
-        if scenario != Scenario::Default {
+        if !scenario.is_alone() {
             let rate = rate.max(FEWEST_OPERATIONS / experiment.length.0.as_secs_f64());
             let load = (style, rate, pace.throughput);
             experiment.load = load::draw(self.space, workload, load, set.nodes, varied, random);
@@ -436,11 +459,12 @@ impl<'a> Search<'a> {
         let due: Vec<Scenario> = due.filter(|scenario| *scenario != lead).collect();
         let mut others = self.scenarios_by_need(random);
         others.retain(|scenario| styles(*scenario).contains(&style) && !due.contains(scenario));
+        others.retain(|scenario| varied || ![Scenario::Survey, Scenario::Jitter].contains(scenario));
         let due = due.into_iter().filter(|scenario| styles(*scenario)[0] == style);
         let offers = (due.map(|scenario| (scenario, true)))
             .chain(others.repeat(4).into_iter().map(|scenario| (scenario, false)));
         let mut chain = Chain::new(&self.space.config.system, first);
-        for (scenario, is_due) in offers {
+        for (scenario, is_due) in offers.filter(|(scenario, _)| !scenario.is_alone()) {
             let wanted = if is_due { worthwhile.max(AGED) } else { worthwhile };
             // A trigger may never fire, so always add another scenario to a run that has only triggered faults.
             let is_gamble =

@@ -372,6 +372,12 @@ fn skipped(space: &Space, past: &[Entry], rest: &[Experiment]) -> Vec<String> {
     let planned = past.iter().map(|entry| &entry.experiment).chain(rest);
     let mut scenarios: BTreeSet<Scenario> =
         planned.flat_map(|run| run.scenarios_within(usize::MAX)).collect();
+    // It comes only after the sweep.
+    let has_jitter = space
+        .sizes
+        .iter()
+        .any(|set| !set.named(&["pause-one", "partition-one"]).is_empty());
+    scenarios.extend(has_jitter.then_some(Scenario::Jitter));
     scenarios.retain(|scenario| !conclusive().any(|entry| entry.reached(*scenario)));
     let has_fired =
         |event: &str| (conclusive().flat_map(|entry| &entry.executed)).any(|run| run.fired.contains(event));
@@ -386,7 +392,8 @@ fn skipped(space: &Space, past: &[Entry], rest: &[Experiment]) -> Vec<String> {
         .sizes
         .iter()
         .filter(|set| !has_run(&|it| it.nodes == set.nodes));
-    let faults: BTreeSet<String> = space.sizes[0].all().iter().map(FaultSpec::label).collect();
+    let faults = space.sizes[0].all().iter().chain(&space.sizes[0].stops);
+    let faults: BTreeSet<String> = faults.map(FaultSpec::label).collect();
     let tested = families(conclusive());
     let missed: [(&str, Vec<String>); 6] = [
         ("scenarios", scenarios.into_iter().map(Scenario::name).collect()),

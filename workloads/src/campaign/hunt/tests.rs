@@ -472,7 +472,7 @@ fn a_fault_that_was_in_no_conclusive_run_is_not_tested() {
 #[test]
 fn the_first_run_is_a_default_run() {
     for system in ["kvnode", "etcd", "zookeeper", "valkey"] {
-        let hunt = hunt(&format!("--system {system}")).expect(system);
+        let hunt = hunt(&format!("--system {system} --budget 1h")).expect(system);
         let first = simulate(&hunt, 1, |_| {}).remove(0).experiment;
         let configured = hunt.configure(&first, Path::new("unused"), Duration::from_secs(3600));
         let (seed, workload) = (first.seed.to_string(), first.workload);
@@ -493,6 +493,72 @@ fn the_first_run_is_a_default_run() {
         matches!(&first, Faults::Paced(names) if names.contains("kill-one") && !names.contains("kill-all") && !names.contains("power")),
         "{first:?}"
     );
+}
+
+#[test]
+fn default_run_gets_at_most_a_third_of_the_budget() {
+    for budget in [30, 90, 300] {
+        let hunt = hunt(&format!("--budget {budget}s")).expect("valid");
+        let first = spend(&hunt, 2).remove(0).experiment;
+        let config = hunt.configure(&first, Path::new("unused"), hunt.args.budget);
+        assert_eq!(config.expect("valid").longest_load().as_secs(), budget / 3);
+    }
+}
+
+#[test]
+fn second_run_has_each_family_that_the_default_run_missed_and_a_stop() {
+    let second = |flags: &str| {
+        let past = simulate(&hunt(flags).expect(flags), 2, |entry| {
+            entry.observation.faults = [("partition".to_owned(), 5), ("pause".to_owned(), 1)].into();
+            (entry.observation.failover_ms, entry.observation.stalled_ms) = (None, Some(5000));
+        });
+        let steps = turns(&past, Scenario::Survey).concat();
+        Vec::from_iter(steps.iter().map(|step| step.fault.label())).join(" ")
+    };
+    assert_eq!(second("--system etcd"), "kill power-failure torn-write stop");
+    assert_eq!(second("--system etcd --except stop,power-failure"), "kill");
+    assert_eq!(second("--system etcd --nemesis kill,pause"), "kill");
+    assert!(!second("--system etcd --except kill").contains("stop"));
+}
+
+#[test]
+fn each_role_has_an_early_run_in_which_no_other_node_restarts() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let (path, plan) = (folder.path().join("jobs.toml"), folder.path().join("plan"));
+    let text = r#"
+        name = "jobs"
+        scope.nodes = [3]
+        node = { program = "true", port = 1 }
+        role.queue = { nodes = "1", clients = true, command = ["true", "{data}"] }
+        role.worker = { nodes = "2-", command = ["true"] }
+        ready.path = "/"
+        operation.get = { path = "/{key}", rules = [{ outcome = "ok", value = "" }] }
+        operation.set = { path = "/{key}/{value}", rules = [{ outcome = "ok" }] }
+    "#;
+    fs::write(&path, text).expect("written");
+    let roles = |flags: &str| {
+        let hunt = hunt(&format!("--system {} {flags}", path.display())).expect(flags);
+        let mut past = simulate(&hunt, 5, |_| {});
+        past.retain(|entry| entry.experiment.includes(Scenario::Role));
+        let faults = |entry: &Entry| {
+            let config = hunt
+                .configure(&entry.experiment, &plan, Duration::MAX)
+                .expect("valid");
+            assert!(entry.experiment.later.is_empty() && entry.experiment.load.is_empty());
+            let faults = config.families.concat();
+            let faults = faults.iter().map(|fault| fault.to_string().replace("n3", "n2"));
+            Vec::from_iter(BTreeSet::from_iter(faults)).join(", ")
+        };
+        Vec::from_iter(past.iter().map(faults))
+    };
+    assert_eq!(
+        roles(""),
+        [
+            "kill n1, pause n1, power-failure n1, stop n1",
+            "kill n2, pause n2, stop n2"
+        ]
+    );
+    assert_eq!(roles("--except kill-worker")[1], "pause n2");
 }
 
 #[test]
@@ -561,9 +627,22 @@ fn sizes_rates_and_kinds_of_fault_vary() {
 }
 
 #[test]
-fn a_slow_store_meets_dozens_of_brief_faults_early() {
-    let past = spend(&hunt("--system zookeeper").expect("valid"), 10);
-    let steps = turns(&past[..2], Scenario::Jitter).remove(0);
+fn jitter_has_many_brief_faults_and_comes_only_after_the_sweep() {
+    let hunt = hunt("--system zookeeper --budget 1h").expect("valid");
+    let past = spend(&hunt, 10);
+    let has_jitter = |entry: &Entry| entry.experiment.includes(Scenario::Jitter);
+    let first = past.iter().position(has_jitter).expect("it is tried");
+    let (rest, _) = Search::new(&hunt.space, &hunt.args, &past[..first], Duration::MAX).forecast();
+    assert_eq!(rest, []);
+    assert!(untested(&hunt, &past[..first]).starts_with("scenarios jitter"));
+    let pace = Search::new(&hunt.space, &hunt.args, &past, Duration::MAX).pace(3);
+    let (set, length) = (&hunt.space.sizes[0], (Duration::from_secs(20), 1.0));
+    let mut random = rand::SeedableRng::seed_from_u64(1);
+    let Some((Faults::Planned(steps), _)) =
+        scenarios::draw(Scenario::Jitter, set, &pace, length, 0, &mut random)
+    else {
+        panic!("no plan");
+    };
     let (delays, brief): (Vec<_>, Vec<_>) = steps.iter().partition(|step| step.fault.label() == "delay");
     let end = |step: &FaultStep| step.at.0 + step.lasting.0;
     let is_covered = |step: &&FaultStep| delays[0].at <= step.at && end(step) < end(delays[0]);
@@ -745,6 +824,18 @@ fn runs_with_known_bugs_neither_fail_a_hunt_nor_pass_it() {
     assert_eq!(verdict(&past), Outcome::Valid);
     past[1].trial.verdict = Verdict::Illegal;
     assert_eq!(verdict(&past), Outcome::Invalid);
+}
+
+#[test]
+fn hunt_that_ends_at_a_finding_lists_the_rest_of_its_sweep_as_not_tested() {
+    let hunt = hunt("").expect("the default");
+    let past = simulate(&hunt, 1, |entry| {
+        (entry.trial.verdict, entry.trial.anomaly) = (Verdict::Illegal, Some("crash".to_owned()));
+        let (label, steps) = ("pause".to_owned(), 1);
+        entry.executed.as_mut().expect("it ran").suspect = Some(Suspect { label, steps });
+    });
+    let text = untested(&hunt, &past);
+    assert!(text.contains("outage") && text.contains("disks"), "{text}");
 }
 
 #[test]

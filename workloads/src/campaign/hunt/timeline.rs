@@ -76,7 +76,7 @@ impl<'a> Timeline<'a> {
     }
 
     /// Drops faults that remove the leader if the system never fails over: they would only make the run inconclusive.
-    fn usable(&self, mut faults: Vec<FaultSpec>) -> Option<Vec<FaultSpec>> {
+    pub(super) fn usable(&self, mut faults: Vec<FaultSpec>) -> Option<Vec<FaultSpec>> {
         faults.retain(|fault| self.pace.failover != Failover::Never || !removes_leader(fault));
         (!faults.is_empty()).then_some(faults)
     }
@@ -157,7 +157,7 @@ impl<'a> Timeline<'a> {
                 return self.millis(50..250);
             }
             FaultKind::Partition { .. } | FaultKind::Pause { .. } => self.chance(0.4),
-            FaultKind::Damage { .. } => false,
+            FaultKind::Damage { .. } | FaultKind::Stop { .. } => false,
             _ => return self.millis(800..1600),
         };
         match is_long {
@@ -170,6 +170,7 @@ impl<'a> Timeline<'a> {
     pub(super) fn recovery(&mut self, fault: &FaultSpec) -> Duration {
         let restart = match killed(fault) {
             Some(Target::All | Target::Majority) => self.pace.restart,
+            None if matches!(fault.kind, FaultKind::Stop { .. }) => self.pace.restart,
             None if !is_damage(fault) => Duration::ZERO,
             _ => self.pace.restart / 3,
         };
