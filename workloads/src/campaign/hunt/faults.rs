@@ -245,6 +245,10 @@ fn further(config: &Settings, spec: &ClusterSpec, nodes: &[NodeId], usual: &[Fau
     if config.system.driver != DriverKind::StdinJson {
         names.extend(OF_CLIENTS);
     }
+    // Only a user's own rule can be about what a client does while it holds a lock.
+    if config.own.is_some() && config.system.client.is_some() && !config.system.is_embedded() {
+        names.push("pause-client");
+    }
     if config.nodes >= 3 && has("kill-leader") && requests.leader.is_some() {
         names.push("kill-election");
     }

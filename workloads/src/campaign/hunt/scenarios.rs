@@ -170,8 +170,17 @@ fn clients(plan: &mut Timeline<'_>) -> Option<()> {
         if turn >= count && !plan.has_time() {
             break;
         }
-        let lasting = plan.millis(500..1000);
-        plan.inject_for(deck.next()?, lasting);
+        let fault = deck.next()?;
+        // A lease must have time to expire.
+        let is_pause = matches!(
+            fault.kind,
+            FaultKind::Clients {
+                clients: nemesis::fault::ClientFault::Pause,
+                ..
+            }
+        );
+        let lasting = plan.millis(if is_pause { 3000..6000 } else { 500..1000 });
+        plan.inject_for(fault, lasting);
     }
     Some(())
 }
