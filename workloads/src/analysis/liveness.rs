@@ -119,7 +119,7 @@ fn unresponsive(history: &History) -> Option<Incident> {
             (event.time, failure.clone()),
         ];
         Some(Incident::new(
-            "no-recovery",
+            IncidentKind::NoRecovery,
             format!("{node} runs, but has stopped working"),
             failure,
             facts,
