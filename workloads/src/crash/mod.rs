@@ -39,8 +39,8 @@ use crate::cluster;
 use crate::record::folder::{RunDir, write_whole};
 use crate::record::origin::{self, Consent};
 use crate::record::system_files::with_packed_scripts;
-use crate::runner::last_line;
 use crate::runner::signals::TerminationSignals;
+use crate::runner::{closing_line, last_line};
 pub(crate) use args::CrashArgs;
 use command::{CommandSubject, Commands};
 use explore::{Explored, Explorer, Plan};
@@ -110,8 +110,10 @@ impl Crash {
     pub(crate) fn run(&self) -> Result<u8> {
         self.subject.prepare()?;
         let handle = cluster::enter()?;
-        let code = match &self.saved {
-            Some((saved, folder)) => self.replay(saved, folder, &handle)?,
+        let (code, line) = match &self.saved {
+            Some((saved, folder)) => self
+                .replay(saved, folder, &handle)
+                .map(|code| (code, last_line(code)))?,
             None => {
                 let bug = self
                     .source
@@ -125,10 +127,12 @@ impl Crash {
                 let code = self.explore(&dir, &handle);
                 dir.finish()
                     .context("cannot update the links in the results directory")?;
-                code.with_context(|| format!("no verdict; the files are in {}", dir.path().display()))?
+                let code =
+                    code.with_context(|| format!("no verdict; the files are in {}", dir.path().display()))?;
+                (code, closing_line(code, dir.path()))
             }
         };
-        nemesis::say!("{}", last_line(code));
+        nemesis::say!("{line}");
         Ok(code)
     }
 

@@ -441,6 +441,18 @@ pub fn last_line(code: u8) -> &'static str {
     }
 }
 
+/// The last line of the run or exploration in `dir`, which may have had known bugs despite its exit code 0.
+pub(crate) fn closing_line(code: u8, dir: &Path) -> &'static str {
+    let has_findings = |name: &&str| {
+        let bytes = fs::read(dir.join(name)).unwrap_or_default();
+        serde_json::from_slice(&bytes).is_ok_and(|it: serde_json::Value| it["findings"][0].is_object())
+    };
+    match code == 0 && ["results.json", "crash.json"].iter().any(has_findings) {
+        true => "Only known bugs were found.",
+        false => last_line(code),
+    }
+}
+
 /// Checks a recorded run again, given its directory or its `history.jsonl`.
 ///
 /// # Errors
@@ -465,7 +477,7 @@ pub(crate) fn analyze_with(path: &Path, check_limit: Duration, runs_program: boo
     let program = runs_program.then(|| program_copy::open(dir)).transpose()?;
     let code = conclude(dir, check_limit, program.as_ref(), None)?;
     report_is_in(dir);
-    nemesis::say!("{}", last_line(code));
+    nemesis::say!("{}", closing_line(code, dir));
     Ok(code)
 }
 

@@ -54,6 +54,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 pub(crate) use analyze::analyze_with;
+pub(crate) use analyze::closing_line;
 pub use analyze::{analyze, last_line};
 pub(crate) use simulated::run_to_stop;
 
@@ -196,7 +197,7 @@ pub(crate) fn execute(config: &Settings) -> Result<u8> {
         nemesis::say!("{line}");
     }
     report_is_in(&folder);
-    nemesis::say!("{}", last_line(code));
+    nemesis::say!("{}", closing_line(code, &folder));
     // Do not wait for interrupted tasks; they end with the process.
     runtime.shutdown_background();
     Ok(code)

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use anyhow::{Context, Result};
 use nemesis::backend::kubernetes::PodsError;
 
-use super::analyze::{conclude, last_line, report_is_in};
+use super::analyze::{closing_line, conclude, report_is_in};
 use super::signals::TerminationSignals;
 use crate::cluster::kubernetes::{Kubernetes, Launch};
 use crate::config::Settings;
@@ -57,7 +57,7 @@ pub(super) fn run(config: &Settings) -> Result<u8> {
         None,
     )?;
     report_is_in(&folder);
-    nemesis::say!("{}", last_line(code));
+    nemesis::say!("{}", closing_line(code, &folder));
     Ok(code)
 }
 

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use anyhow::{Context, Result, bail};
 use checker::history::Header;
 
-use super::analyze::{conclude, last_line, report_is_in};
+use super::analyze::{closing_line, conclude, report_is_in};
 use super::pods::catch_signals;
 use crate::cluster::binary::{Binary, client_program, drivers, sha256};
 use crate::config::Settings;
@@ -20,7 +20,7 @@ pub(super) fn run(config: &Settings, options: &Simulation) -> Result<u8> {
     let program = config.own.as_ref().map(|own| &own.command);
     let code = conclude(dir.path(), config.check_limit, program, None)?;
     report_is_in(&dir.finish().unwrap_or_else(|_| dir.path().to_owned()));
-    nemesis::say!("{}", last_line(code));
+    nemesis::say!("{}", closing_line(code, dir.path()));
     Ok(code)
 }
 

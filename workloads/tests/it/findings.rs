@@ -126,6 +126,13 @@ fn known_bug_is_shown_and_hides_neither_another_bug_nor_an_early_end() {
         (&[phantom, right], &[unwritten], None, 0, "reported"),
         (
             &[phantom, right],
+            &[unwritten],
+            None,
+            0,
+            "Only known bugs were found.",
+        ),
+        (
+            &[phantom, right],
             &["phantom-value needs kill"],
             None,
             1,
