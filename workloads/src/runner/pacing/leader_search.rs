@@ -1,11 +1,18 @@
 //! Finds the leader of a system without `[leader]`, by aiming a single-node fault at each node in turn.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use nemesis::{FaultSpec, NodeId};
 
-use crate::config::schedule::aimed_at;
+use crate::config::schedule::{Turn, aimed_at};
 use crate::runner::sides::Nodes;
+
+/// Queues `turn` again, for another node. Each other family that is due comes first, since a search can take minutes.
+pub(super) fn retry(turn: &Turn, turns: &mut VecDeque<Turn>) {
+    let mut families = BTreeSet::from([turn.fault.kind.family()]);
+    let is_new = |other: &&Turn| other.owed && families.insert(other.fault.kind.family());
+    turns.insert(turns.iter().take_while(is_new).count(), turn.clone());
+}
 
 #[derive(Default)]
 pub(super) struct LeaderSearch {

@@ -502,7 +502,7 @@ impl<'a> Pacing<'a> {
                 let found = takeover.found_leader(self.schedule.short, now);
                 let has_time = self.spare_time(now) > active.turn.period + OVERHEAD;
                 if self.search.tried(&active.turn.fault, found) && has_time {
-                    self.schedule.turns.push_front(active.turn.clone());
+                    leader_search::retry(&active.turn, &mut self.schedule.turns);
                 }
             }
         }

@@ -198,6 +198,15 @@ fn only_a_hold_of_fsyncs_ends_in_a_power_failure() {
 }
 
 #[test]
+fn search_tries_its_next_node_after_the_other_families() {
+    let config = settings("--nemesis partition-one,kill-one,pause-one");
+    let mut turns = Schedule::of(&config).expect("long enough").turns;
+    let first = turns.pop_front().expect("a turn");
+    leader_search::retry(&first, &mut turns);
+    assert_eq!(turns.iter().position(|turn| turn.fault == first.fault), Some(2));
+}
+
+#[test]
 fn a_search_tries_the_writer_first_and_gives_up_after_every_node() {
     let nodes: Vec<NodeId> = (1..=3).map(NodeId::numbered).collect();
     let fault = FaultSpec::from(FaultKind::Kill { target: Target::One });
