@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use checker::history::{History, Nanos, OpId, Operation};
+use checker::history::{History, Nanos, OpId, Operation, Outcome};
 
 use super::timeline::Timeline;
 use super::versions::{Key, Read, keys};
@@ -90,6 +90,15 @@ fn trace<'a>(key: &Key<'a>, place: usize, timeline: &Timeline<'_>, load_end: Nan
     let mut finals: Vec<(&Read<'_>, bool)> = misses.iter().map(|read| (*read, false)).collect();
     finals.extend(sightings.iter().map(|read| (*read, true)));
     finals.retain(|(read, _)| start(read) >= load_end);
+    // A node that returns a newer value afterwards may only have been catching up.
+    let has_moved_on = |miss: &Read<'_>| {
+        let mut later = key
+            .reads
+            .iter()
+            .filter(|read| Some(start(read)) > miss.operation.completed_at());
+        later.any(|read| read.operation.node() == miss.operation.node() && !key.misses(read, place))
+    };
+    finals.retain(|(read, has)| *has || !has_moved_on(read));
     finals.sort_by_key(|(read, _)| start(read));
     let finals: BTreeMap<_, bool> = finals
         .iter()
@@ -112,11 +121,23 @@ fn trace<'a>(key: &Key<'a>, place: usize, timeline: &Timeline<'_>, load_end: Nan
             && finals.get(&node) != Some(&true)
             && seen_after(gap).is_some_and(|other| other != node)
     });
+    // If the cluster kept a later write of the node that was cut off, it may have kept this one too.
+    let kept_successor = || {
+        let sources = key
+            .reads
+            .iter()
+            .filter(is_connected)
+            .flat_map(|read| &read.sources);
+        let mut later = sources
+            .filter(|source| **source > place)
+            .map(|source| key.writes[*source].operation);
+        later.any(|it| it.outcome() == Outcome::Ok && it.node() == write.node() && timeline.is_cut_off(it))
+    };
     let fate = match misses.last() {
         _ if ends_with(true) && ends_with(false) || gap_at_one_node => Fate::Diverged,
         Some(last) if seen_after(last).is_some() => Fate::Hidden,
         Some(_) if ends_with(false) || gap.is_some() => Fate::Lost,
-        Some(_) if sightings.is_empty() && timeline.is_cut_off(write) => Fate::Lost,
+        Some(_) if sightings.is_empty() && timeline.is_cut_off(write) && !kept_successor() => Fate::Lost,
         // The write was seen after its first miss, so it survived. The later misses are put down to a lagging node.
         Some(_) if seen_after(misses[0]).is_some() => Fate::Hidden,
         None if !timeline.is_isolated(write) || !sightings.is_empty() => Fate::Hidden,

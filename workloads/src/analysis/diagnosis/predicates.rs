@@ -376,6 +376,11 @@ fn replica_divergence(it: &Evidence<'_>) -> Option<Support> {
         support.fact = "state hashes differ at the same log index".to_owned();
     } else if let Some(skip) = it.run.skipped_write() {
         support.fact = format!("a node had later revisions, but not {}", describe(skip.write));
+    } else if it.run.named_symptom() != Diverged && !it.run.has_overtaken_write() {
+        support = Support::new(
+            "some nodes ended without writes that others have, and may still have been catching up",
+            false,
+        );
     }
     (it.run.timeline.size > 1).then_some(support)
 }

@@ -54,6 +54,8 @@ impl<'a> Observations<'a> {
             (AppliedTwice | FailedButApplied | Garbage, _) => (named, self.proof_scope()),
             // Writes that a fault erased also look like races, gaps and divergence.
             (_, Some(loss)) if !loss.tied.is_empty() => (Lost, loss),
+            // A stale read can make two writes look as if they had raced.
+            (RacingCas, _) if self.has_stale_read_in_proof() => (Stale, self.proof_scope()),
             (RacingCas | Isolation | Watch | Lease, _) => (named, self.proof_scope()),
             _ if diverged.is_some() || self.has_finding(IncidentKind::Divergence) => {
                 (Diverged, diverged.unwrap_or_else(|| self.proof_scope()))
@@ -67,8 +69,43 @@ impl<'a> Observations<'a> {
         }
     }
 
+    /// Whether the counterexample has a read that missed a write which still existed.
+    fn has_stale_read_in_proof(&self) -> bool {
+        let mut misses = self.with_fate(Fate::Hidden).flat_map(|missed| &missed.misses);
+        misses.any(|miss| miss.f() != "cas" && self.proof.iter().any(|it| it.id() == miss.id()))
+    }
+
+    /// Whether a node that ends without a write had returned a later one before. A node that merely lags has not.
+    pub(super) fn has_overtaken_write(&self) -> bool {
+        let mut returned = Vec::new();
+        for key in keys(self.history) {
+            let invoked = |source: &usize| key.writes[*source].operation.invoked_at();
+            returned.extend(
+                key.reads
+                    .iter()
+                    .map(|read| (read.operation, read.sources.iter().map(invoked).max())),
+            );
+        }
+        self.with_fate(Fate::Diverged).any(
+            |MissedWrite {
+                 write,
+                 misses,
+                 left_gap,
+                 ..
+             }| {
+                let last = misses[misses.len() - 1];
+                let is_ahead = |(read, newest): &(Operation<'_>, Option<Nanos>)| {
+                    *newest > write.completed_at()
+                        && read.node() == last.node()
+                        && read.completed_at() < Some(last.invoked_at())
+                };
+                *left_gap || returned.iter().any(is_ahead)
+            },
+        )
+    }
+
     /// The symptom that the counterexample shows by itself.
-    fn named_symptom(&self) -> Symptom {
+    pub(super) fn named_symptom(&self) -> Symptom {
         let Some(found) = self.counterexample else {
             return Symptom::Other;
         };

@@ -437,6 +437,28 @@ fn a_write_that_only_some_nodes_keep_is_a_divergence() {
 }
 
 #[test]
+fn node_that_lags_at_the_final_reads_has_neither_lost_nor_skipped_writes() {
+    let mut run = Run::new("kv", 3);
+    run.set(10, "n1", "k", 1)
+        .set(20, "n1", "k", 2)
+        .set(30, "n1", "k", 3)
+        .set(40, "n1", "later", 1);
+    run.load_over(100).get(110, "n1", "k", 3).get(120, "n2", "k", 1);
+    run.clone().expect_open(&[CauseKind::ReplicaDivergence]);
+    run.clone()
+        .get(115, "n2", "later", 1)
+        .expect(CauseKind::ReplicaDivergence);
+
+    let mut run = Run::new("kv", 3);
+    run.set(10, "n1", "k", 1)
+        .set(20, "n1", "k", 2)
+        .get(25, "n2", "k", 1)
+        .set(30, "n1", "k", 3);
+    run.load_over(100).get(110, "n2", "k", 1).get(120, "n2", "k", 3);
+    assert_eq!(fates(&run.expect(CauseKind::StaleRead)), [0, 0, 1, 1]);
+}
+
+#[test]
 fn a_revision_that_is_returned_twice_across_a_failover_shows_a_loss() {
     let mut run = Run::new("kv", 3);
     run.header["revisions"] = "global".into();
