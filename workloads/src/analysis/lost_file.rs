@@ -140,7 +140,7 @@ fn is_too_small(history: &History, file: &FileLoss) -> bool {
     let writes = history
         .operations()
         .filter(|it| it.outcome() == Outcome::Ok && always_writes(it.f()));
-    let times = writes.filter_map(|it| it.completed_at());
+    let times = writes.filter_map(checker::history::Operation::completed_at);
     let meanwhile = times.filter(|at| (file.from_ns..=file.to_ns).contains(&(at.0 as i64)));
     file.bytes < PAGE && file.bytes < 2 * meanwhile.count() as u64
 }

@@ -27,16 +27,18 @@ pub(super) fn watch(
     for probe in cluster.liveness_probes().to_vec() {
         let (nemesis, recorder, stop) = (cluster.nemesis.clone(), recorder.clone(), stop.cloned());
         tasks.spawn(async move {
-            let mut why = await_failure(&probe, &nemesis).await;
-            while probe.is_supervised {
+            let why = loop {
+                let why = await_failure(&probe, &nemesis).await;
+                if !probe.is_supervised {
+                    break why;
+                }
                 let (locked, node) = (nemesis.clone(), probe.node.clone());
                 let restart =
                     tokio::task::spawn_blocking(move || restart_unresponsive(&mut locked.lock(), &node));
                 if let Ok(Err(error)) = restart.await {
                     tracing::warn!(%error, "cannot restart a node whose liveness probe fails");
                 }
-                why = await_failure(&probe, &nemesis).await;
-            }
+            };
             let note = Note::Unresponsive {
                 node: probe.node.to_string(),
                 lasted_ms: probe.within.as_millis() as u64,

@@ -291,11 +291,8 @@ impl<'a> Driver<'a> {
             .then(|| self.pacing.next_suspect(&turn.fault, now))
             .flatten();
         // A given plan keeps its targets: a later step may repair the node, or depend on its absence.
-        let absent = self
-            .pacing
-            .is_paced()
-            .then(|| self.run.cluster.absent())
-            .unwrap_or_default();
+        let mut absent = self.run.cluster.absent();
+        absent.retain(|_| self.pacing.is_paced());
         let fault = suspect.as_ref().unwrap_or(&turn.fault);
         let fault = &match absent::avoid(fault, &self.pacing.cluster.nodes, &absent, self.number) {
             Ok(fault) => fault,
