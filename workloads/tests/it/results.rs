@@ -372,14 +372,16 @@ fn fields(schema: &Value, into: &mut BTreeSet<String>) {
 
 #[test]
 fn every_field_has_its_line_in_the_docs() {
-    for (name, page) in [("results", "formats.md"), ("history-line", "formats.md")] {
-        let text = fs::read_to_string(Path::new(ROOT).join("docs").join(page)).expect("read");
+    for (name, page) in ["results", "history-line"].map(|name| (name, format!("reference/{name}-keys.md"))) {
+        let text = fs::read_to_string(Path::new(ROOT).join("docs").join(&page)).expect("read");
         let mut names = BTreeSet::new();
         fields(&crate::schema::published(name), &mut names);
         assert!(names.len() > 30, "{name}: {names:?}");
         let missing: Vec<_> = names
             .iter()
-            .filter(|field| !text.contains(&format!("`{field}`")))
+            .filter(|field| {
+                !text.contains(&format!("`{field}` |")) && !text.contains(&format!(".{field}` |"))
+            })
             .collect();
         assert!(missing.is_empty(), "docs/{page} does not name {missing:?}");
     }
