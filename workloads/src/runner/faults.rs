@@ -38,9 +38,17 @@ impl Watch {
         }
     }
 
-    /// Why the load was stopped, if a node crashed.
+    /// Why the load was stopped, if a node failed.
     pub(super) fn ended_by(&self) -> Option<String> {
         self.died.borrow().clone().filter(|_| self.stop.is_some())
+    }
+
+    /// Ends the load for this reason, unless the run is to keep going.
+    pub(super) fn node_failed(&self, why: String) {
+        self.died.send_replace(Some(why));
+        if let Some(stop) = &self.stop {
+            stop.send_replace(true);
+        }
     }
 
     /// Subscribes to the records and disk losses of `nemesis`.
@@ -98,10 +106,7 @@ impl Watch {
         };
         self.live.say(&format!("{:>6.1} s  {line}", now.as_seconds()));
         if let Record::Crashed { node, .. } = record {
-            self.died.send_replace(Some(format!("{node} died")));
-            if let Some(stop) = &self.stop {
-                stop.send_replace(true);
-            }
+            self.node_failed(format!("{node} died"));
         }
         let mut in_force = self.in_force.lock();
         match record {

@@ -357,8 +357,7 @@ impl Run<'_> {
         let inspector = Inspector::start(self.cluster, &recording.recorder, self.dir.path());
         let mut workers = self.workers(&client, &recording, signals);
         let leader_watch = self.watch_leaders(&client, &recording);
-        let stop_early = Some(&recording.stop).filter(|_| !self.config.keep_going);
-        let probes = probes::watch(self.cluster, &recording.recorder, stop_early);
+        let probes = probes::watch(self.cluster, &recording.recorder, &recording.faults);
         let pulse = Pulse::start(&recording.recorder, live, &workers.tally, recording.stop.clone())?;
         let mut driver = self.fault_driver(&workers, &recording, startup);
 

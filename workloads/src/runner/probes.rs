@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use nemesis::Nemesis;
 use nemesis::internal::restart_unresponsive;
 use parking_lot::Mutex;
-use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use super::faults::Watch;
 use crate::analysis::Note;
 use crate::cluster::{Cluster, LivenessProbe};
 use crate::record::recorder::Recorder;
@@ -17,15 +17,11 @@ use crate::record::recorder::Recorder;
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Starts the probes, which run until the result is dropped. A node that fails its probe for too long is restarted if it
-/// has a supervisor. Otherwise the failure is recorded, and `stop` ends the load.
-pub(super) fn watch(
-    cluster: &Cluster,
-    recorder: &Arc<Recorder>,
-    stop: Option<&watch::Sender<bool>>,
-) -> JoinSet<()> {
+/// has a supervisor. Otherwise the failure is recorded, and `faults` ends the load.
+pub(super) fn watch(cluster: &Cluster, recorder: &Arc<Recorder>, faults: &Watch) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     for probe in cluster.liveness_probes().to_vec() {
-        let (nemesis, recorder, stop) = (cluster.nemesis.clone(), recorder.clone(), stop.cloned());
+        let (nemesis, recorder, faults) = (cluster.nemesis.clone(), recorder.clone(), faults.clone());
         tasks.spawn(async move {
             let why = loop {
                 let why = await_failure(&probe, &nemesis).await;
@@ -45,7 +41,7 @@ pub(super) fn watch(
                 why,
             };
             note.record(&recorder, "unresponsive");
-            stop.map(|stop| stop.send_replace(true));
+            faults.node_failed(format!("{} failed its liveness probe", probe.node));
         });
     }
     tasks
