@@ -376,7 +376,7 @@ fn replica_divergence(it: &Evidence<'_>) -> Option<Support> {
         support.fact = "state hashes differ at the same log index".to_owned();
     } else if let Some(skip) = it.run.skipped_write() {
         support.fact = format!("a node had later revisions, but not {}", describe(skip.write));
-    } else if it.run.named_symptom() != Diverged && !it.run.has_overtaken_write() {
+    } else if it.run.with_fate(Fate::Diverged).next().is_some() && !it.run.has_overtaken_write() {
         support = Support::new(
             "some nodes ended without writes that others have, and may still have been catching up",
             false,

@@ -105,7 +105,7 @@ impl<'a> Observations<'a> {
     }
 
     /// The symptom that the counterexample shows by itself.
-    pub(super) fn named_symptom(&self) -> Symptom {
+    fn named_symptom(&self) -> Symptom {
         let Some(found) = self.counterexample else {
             return Symptom::Other;
         };

@@ -85,7 +85,11 @@ fn example(cause: CauseKind) -> Run {
         DroppedWrite => run.lost_appends(),
         EarlyAcknowledgement => run.stale_at("n1"),
         StaleRead => run.stale_at("n2"),
-        ReplicaDivergence => run.lost_appends().get(T + 5010, "n1", "a", "1,2,3,4,"),
+        ReplicaDivergence => {
+            run.lost_appends()
+                .get(T + 5010, "n1", "a", "1,2,3,4,")
+                .get(T + 5020, "n2", "a", "1,3,4,")
+        }
         DuplicateApply => run.append(T, "n1", "a", 1).get(T + 10, "n1", "a", "1,1,"),
         FailedWriteApplied => run
             .operation(T, "n1", ("set", "k"), json!(1), ("fail", json!(1)))
