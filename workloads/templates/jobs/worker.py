@@ -2,12 +2,10 @@
 import socket
 import sys
 import time
-
-address, name, lossy = sys.argv[1:]
-redis = socket.create_connection((address, 6379), timeout=5).makefile("rw", newline="\r\n")
+from typing import TextIO
 
 
-def call(command: str) -> str | None:
+def call(redis: TextIO, command: str) -> str | None:
     """Sends a command whose reply is a number, a string or nil."""
     print(command, file=redis, flush=True)
     reply = redis.readline().strip()
@@ -18,15 +16,21 @@ def call(command: str) -> str | None:
     return redis.readline().strip() if reply.startswith("$") else reply[1:]
 
 
-call("PING")
-print("waiting for jobs", flush=True)
-while True:
-    # A job stays on the worker's own list until it has run, so the worker finds it again after a restart.
-    job = call(f"LINDEX {name} 0") or call(f"BLMOVE queue {name} LEFT RIGHT 1")
-    if job is None:
-        continue
-    if lossy == "yes":
-        call(f"LREM {name} 1 {job}")
-    time.sleep(0.05)
-    call(f"RPUSH done {job}")
-    call(f"LREM {name} 1 {job}")
+def work(address: str, name: str, lossy: str) -> None:
+    redis = socket.create_connection((address, 6379), timeout=5).makefile("rw", newline="\r\n")
+    call(redis, "PING")
+    print("waiting for jobs", flush=True)
+    while True:
+        # A job stays on the worker's own list until it has run, so the worker finds it again after a restart.
+        job = call(redis, f"LINDEX {name} 0") or call(redis, f"BLMOVE queue {name} LEFT RIGHT 1")
+        if job is None:
+            continue
+        if lossy == "yes":
+            call(redis, f"LREM {name} 1 {job}")
+        time.sleep(0.05)
+        call(redis, f"RPUSH done {job}")
+        call(redis, f"LREM {name} 1 {job}")
+
+
+if __name__ == "__main__":
+    work(*sys.argv[1:])
