@@ -38,6 +38,10 @@ const POLL: Duration = Duration::from_millis(50);
 /// Finds the guest kernel.
 pub(crate) fn kernel() -> Result<PathBuf> {
     ensure!(cfg!(target_arch = "x86_64"), "--simulate works only on x86-64");
+    ensure!(
+        Path::new("/run").is_dir(),
+        "--simulate requires the folder /run; create it, even if it stays empty"
+    );
     let variable = |name| {
         std::env::var_os(name)
             .filter(|it| !it.is_empty())

@@ -30,7 +30,7 @@ const PRELOAD: &str = "/run/ordeal/preload.so";
 /// How often the history and the logs are copied out, in simulated time.
 const COPY_EVERY: Duration = Duration::from_millis(250);
 /// The files of /etc that differ between machines with the same software.
-const ETC: [(&str, &str); 12] = [
+const ETC: [(&str, &str); 13] = [
     (
         "passwd",
         "root:x:0:0::/tmp:/bin/sh\nuser:x:1000:1000::/tmp:/bin/sh\nnobody:x:65534:65534::/tmp:/bin/sh\n",
@@ -46,6 +46,7 @@ const ETC: [(&str, &str); 12] = [
     ("resolv.conf", ""),
     ("host.conf", ""),
     ("gai.conf", ""),
+    ("locale.alias", ""),
 ];
 
 /// Everything that the host tells the guest.
