@@ -192,7 +192,7 @@ pub(crate) fn reduce_with(
         store: &out.join("runs"),
         deadline: Instant::now().checked_add(args.reduce_budget),
     };
-    // The ledger decides anew which other symptoms belong to the finding.
+    // The ledger decides again which other symptoms belong to the finding.
     let mut live = LiveRunner::new(executor, config, subject.finding.all_symptoms()[..1].to_vec());
     let mut journal = Journal::<Tried>::open(&out.join(JOURNAL), &system)?;
     let onset = onset::find(
