@@ -6,6 +6,7 @@ from pathlib import Path
 from statistics import median
 
 from .causes import CauseScore, reported_cause
+from .detection import Detection, summary
 from .hunts import Hunt, Result, Settings
 from .rows import Finding, Row, Subject, read_file, read_table
 
@@ -29,14 +30,6 @@ class Score:
         if not (has_begin and has_end):
             raise ValueError(f"{page} needs the lines {BEGIN} and {END}")
         page.write_text(f"{before}{BEGIN}\n\n{self.public}\n\n{END}{after}")
-
-
-def total(name: str, outcomes: list[bool | None]) -> str:
-    """An outcome is whether a bug was found, or None if its hunts did not decide that."""
-    decided = [outcome for outcome in outcomes if outcome is not None]
-    text = f"found {sum(decided)} of {len(decided)}" if decided else "no score"
-    open_rows = len(outcomes) - len(decided)
-    return f"- {name}: {text}" + (f"; {open_rows} not run to the end." if open_rows else ".")
 
 
 def table(heading: list[str], lines: list[list[str]]) -> str:
@@ -108,21 +101,18 @@ def score_rows(rows: list[Row], hunts: list[Hunt], settings: Settings) -> Score:
     """A row is found if most of its hunts have a finding with its signature."""
     results = {hunt: hunt.result(settings) for hunt in hunts}
     lines, has_failed = [], False
-    outcomes: dict[Row, bool | None] = {}
+    detections: dict[Row, Detection] = {}
     for row in rows:
         affected = [result for hunt, result in results.items() if row in hunt.rows]
         control = [result for hunt, result in results.items() if (hunt.side, hunt.subject) == ("control", row.control)]
-        times = [finding.seconds for result in affected if (finding := result.first_of(row))]
-        is_found = 2 * len(times) > len(affected)
-        has_failed |= bool(affected) and not is_found and not row.is_known_miss
+        findings = [result.first_of(row) for result in affected]
+        detection = detections[row] = Detection(tuple(it.seconds if it else None for it in findings))
+        has_failed |= bool(affected) and not detection.is_found and not row.is_known_miss
         expected = ("valid", "invalid") if row.has_faulty_control else ("valid",)
         has_failed |= any(result.verdict not in expected for result in control)
         has_failed |= any(result.first_of(row) for result in control)
-        # A miss counts as slower than any finding.
-        middle = median(times + [float("inf")] * (len(affected) - len(times))) if is_found else None
         incomplete = [it for it in affected if not it.first_of(row) and (not it.is_finished or it.verdict == "error")]
-        outcomes[row] = is_found if is_found or (affected and not incomplete) else None
-        found = f"{len(times)} of {len(affected)}" + (f" ({verdicts(incomplete)})" if incomplete else "")
+        found = f"{detection.hits} of {len(affected)}" + (f" ({verdicts(incomplete)})" if incomplete else "")
         is_clean = bool(control) and all(result.verdict == "valid" for result in control)
         lines.append(
             [
@@ -130,7 +120,7 @@ def score_rows(rows: list[Row], hunts: list[Hunt], settings: Settings) -> Score:
                 "held out" if row.is_held_out else "tuning",
                 version(row.affected, affected),
                 "not run" if all(result.verdict == "not run" for result in affected) else found,
-                "-" if middle is None else f"{middle:.0f} s",
+                "-" if detection.median is None else f"{detection.median:.0f} s",
                 version(row.control, control) if row.control else "none",
                 verdicts(control),
             ]
@@ -155,19 +145,17 @@ def score_rows(rows: list[Row], hunts: list[Hunt], settings: Settings) -> Score:
         "",
         "† No clean control: the row has none, or not every hunt in it was valid.",
         "",
-        f"With a budget of {settings.budget_s} s for each hunt:",
+        f"With a budget of {settings.budget_s} s for each hunt, and with rows that were not run as misses:",
         "",
-        total("Rows for tuning", [outcome for row, outcome in outcomes.items() if not row.is_held_out]),
-        total("Rows held out", [outcome for row, outcome in outcomes.items() if row.is_held_out]),
+        f"- All bugs: {summary([*detections.values(), *(Detection(()) for _ in unmatched)])}.",
+        f"- Of these, held out: {summary([it for row, it in detections.items() if row.is_held_out])}.",
     ]
     if unmatched:
         links = ", ".join(f"[{name}]({report})" for name, report in unmatched.items())
         public.append(f"- Bugs that no signature identifies, and that count as misses: {links}.")
-    if unmatched and None not in outcomes.values():
-        public.append(total("All bugs", [*outcomes.values(), *(False for _ in unmatched)]))
-    public += control_table(results)
     text = [
         *public,
+        *control_table(results),
         "",
         str(causes),
         *listed("Findings in controls:", [it for it in others if it[0].side == "control"]),

@@ -119,7 +119,7 @@ class RealBugs(unittest.TestCase):
         self.assertEqual(self.run_with({}, "--report")[::2], (2, []))
         self.assertEqual(self.run_with({}, "--budget", "soon")[::2], (254, []))
 
-    def test_the_published_table_has_every_row_and_scores_only_those_that_ran(self):
+    def test_the_published_table_has_every_row_and_counts_those_that_did_not_run_as_misses(self):
         self.run_with(FOUND)
         (self.folder / "checker").touch(0o755)
         page = self.folder / "page.md"
@@ -130,9 +130,8 @@ class RealBugs(unittest.TestCase):
         self.assertEqual(done.returncode, 2, done.stderr)
         self.assertRegex(text, r"\[nats-cas\]\S+ \| tuning \| nats 1, `nats` \| 2 of 3 \|")
         self.assertRegex(text, r"\[etcd-revision-decrease\]\S+ † \| held out \| [^|]+ \| not run \|")
-        self.assertIn("- Rows for tuning: found 1 of 1; ", text)
-        self.assertIn("- Rows held out: no score; ", text)
-        self.assertNotIn("All bugs", text)
+        self.assertIn("- All bugs: found 1 of 27, in a median of 30 s.", text)
+        self.assertIn("- Of these, held out: found 0 of 2.", text)
         self.assertNotIn("stale |", text)
         self.assertNotIn(str(self.folder), text)
         self.assertEqual(self.run_with(FOUND, "--publish", page)[0], 254)
