@@ -24,9 +24,6 @@ use crate::os::scheduling::be_punctual;
 
 /// The maximum number of packets read from one port before moving to the next.
 const BURST: usize = 64;
-/// How long the switch busy-polls for the next packet before it sleeps. Most packets are responses that follow quickly,
-/// and waking a sleeping core would roughly double their latency.
-const BUSY_POLL: Duration = Duration::from_micros(20);
 /// The longest queueing delay on a bandwidth-limited link before it drops packets.
 const QUEUE: Duration = Duration::from_millis(200);
 /// The delay given to a link that reorders but has no delay of its own, because only a delayed packet can be overtaken.
@@ -178,9 +175,6 @@ impl Works {
             .map(|fd| PollFd::new(fd, PollFlags::POLLIN))
             .collect();
         let mut packet = vec![0u8; 65536];
-        // On one core, polling would only delay the sender of the next packet.
-        let polls = std::thread::available_parallelism().is_ok_and(|cores| cores.get() > 1);
-        let mut awake_until = Instant::now();
         while !stop.load(Ordering::Acquire) {
             if board.version() != self.version {
                 (self.version, self.rules) = board.current();
@@ -188,11 +182,7 @@ impl Works {
             }
             let now = Instant::now();
             let due = self.deliver_late(now);
-            let timeout = if polls && now < awake_until {
-                Some(Duration::ZERO)
-            } else {
-                due.map(|due| due.saturating_duration_since(now))
-            };
+            let timeout = due.map(|due| due.saturating_duration_since(now));
             if ppoll(&mut fds, timeout.map(TimeSpec::from_duration), None).unwrap_or(0) == 0 {
                 continue;
             }
@@ -203,7 +193,6 @@ impl Works {
                     let _ = board.wake.read();
                 }
             }
-            awake_until = Instant::now() + BUSY_POLL;
         }
     }
 
