@@ -15,7 +15,8 @@ pub mod cluster_file {
 /// The fault journal.
 pub mod journal {
     pub use crate::fault::record::FaultId;
-    pub use crate::injector::journal::*;
+    pub use crate::injector::journal::{Journal, JournalError};
+    pub use crate::injector::released::Entry;
 }
 
 /// Now [`crate::Ticker`].

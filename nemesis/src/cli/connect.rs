@@ -21,8 +21,9 @@ use super::{bad, state_folder};
 use crate::backend::docker::DockerError;
 use crate::control::attach::Site;
 use crate::control::cluster_file::{BackendKind, ClusterFile, ClusterFileError, FILE_NAME, JOURNAL_NAME};
+use crate::control::protocol::{Answer, Question};
 use crate::control::watchdog::Watchdog;
-use crate::control::{Answer, Client, ClientError, Question, Server};
+use crate::control::{Client, ClientError, Server};
 use crate::injector::Nemesis;
 use crate::injector::ticker::Ticker;
 use crate::os::current_exe::this_program;
@@ -170,7 +171,7 @@ impl Connection {
 
     /// Sends one request and waits for the response.
     pub(super) fn ask(&mut self, question: &Question) -> anyhow::Result<Answer> {
-        Ok(self.client.ask(question)?)
+        Ok(self.client.exchange(question)?)
     }
 }
 

@@ -7,10 +7,10 @@ use crate::backend::docker;
 use crate::backend::ssh::SshBackend;
 use crate::control::attach::Site;
 use crate::control::cluster_file::{BackendKind, ClusterFile};
-use crate::control::{Answer, Question};
+use crate::control::protocol::{Answer, Question};
+use crate::fault::FaultKind;
 use crate::fault::node::NodeId;
 use crate::fault::target::Target;
-use crate::fault::{FaultKind, FaultSpec};
 use crate::os::internal::confirm;
 use crate::plan::FaultPlan;
 
@@ -27,8 +27,7 @@ pub(super) fn confirm_fault(
     let (Question::Apply { fault, .. } | Question::Preview { fault }) = question else {
         return Ok(());
     };
-    let mut spec = FaultSpec::from(&*fault);
-    if !deletes_data(&spec.kind) || connection.site.is_none() {
+    if !deletes_data(&fault.kind) || connection.site.is_none() {
         return Ok(());
     }
     let effect = match connection.ask(&Question::Preview { fault: fault.clone() })? {
@@ -41,10 +40,9 @@ pub(super) fn confirm_fault(
         .chain(effect.members.into_keys())
         .collect();
     if confirm_nodes(args, connection, &nodes)?
-        && let Some(target) = spec.kind.target_mut()
+        && let Some(target) = fault.kind.target_mut()
     {
         *target = Target::Named(nodes);
-        *fault = (&spec).into();
     }
     Ok(())
 }

@@ -26,7 +26,7 @@ use clap::{CommandFactory, Parser};
 
 use crate::backend::doctor;
 use crate::backend::kubernetes::serve_agent;
-use crate::control::{Answer, Question};
+use crate::control::protocol::{Answer, Question};
 use crate::fault::FaultSpec;
 use crate::fault::duration::Span;
 use crate::injector::NemesisError;
@@ -143,7 +143,7 @@ fn run(args: &Args) -> anyhow::Result<bool> {
         Verb::Bench { parts } => return bench::run(parts, args.project.as_deref()),
         fault => {
             let (kind, lasting) = fault.fault().map_err(bad)?;
-            let fault = (&FaultSpec::from(kind)).into();
+            let fault = FaultSpec::from(kind);
             if args.dry_run {
                 Question::Preview { fault }
             } else {
@@ -298,7 +298,7 @@ fn play(args: &Args, file: &std::path::Path) -> anyhow::Result<bool> {
         return Ok(true);
     }
     let mut connection = Connection::reach(args, true)?;
-    let check = Question::Check { plan: (&plan).into() };
+    let check = Question::Check { plan: plan.clone() };
     finish(&check, connection.ask(&check)?, args.json)?;
     deletion::confirm_plan(args, &mut connection, &plan)?;
     let started = std::time::Instant::now();
@@ -307,7 +307,7 @@ fn play(args: &Args, file: &std::path::Path) -> anyhow::Result<bool> {
         std::thread::sleep(step.at.0.saturating_sub(started.elapsed()));
         let lasting = (step.lasting.0 > Duration::ZERO).then_some(step.lasting);
         let question = Question::Apply {
-            fault: (&step.fault).into(),
+            fault: step.fault.clone(),
             lasting,
         };
         // A step can fail, for example if there is no leader. Still run the remaining steps and heal.

@@ -1,19 +1,19 @@
 //! Human-readable output.
 
 use crate::backend::doctor::Finding;
-use crate::control::{Answer, Question};
+use crate::control::protocol::{Answer, Question};
 use crate::fault::duration::Span;
 use crate::fault::effect::{Effect, ProcessChange, Rhythm};
+use crate::fault::events::{InForce, Status};
 use crate::fault::node::{NodeId, NodeState, join};
 use crate::fault::probe::Probe;
-use crate::fault::record::{InForce, Status};
-use crate::fault::{FaultKind, FaultSpec, MembershipChange};
+use crate::fault::{FaultKind, MembershipChange};
 
 /// Prints a response and its probes.
 pub(super) fn answer(question: &Question, answer: &Answer) {
     let (kind, lasting) = match question {
-        Question::Apply { fault, lasting } => (Some(FaultSpec::from(fault).kind), *lasting),
-        Question::Preview { fault } => (Some(FaultSpec::from(fault).kind), None),
+        Question::Apply { fault, lasting } => (Some(fault.kind.clone()), *lasting),
+        Question::Preview { fault } => (Some(fault.kind.clone()), None),
         _ => (None, None),
     };
     match answer {

@@ -8,9 +8,11 @@ use std::time::Duration;
 use nix::sys::socket::getsockopt;
 use nix::sys::socket::sockopt::PeerCredentials;
 use nix::unistd::Pid;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use crate::control::cluster_file::SOCKET_NAME;
-use crate::control::{Answer, Question, short_path};
+use crate::control::short_path;
 
 /// Default response timeout. Killing and probing take seconds at worst.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -80,10 +82,10 @@ impl Client {
     }
 
     /// Sends one request and waits for the response.
-    ///
-    /// # Errors
-    /// If no response arrives. A refusal is a response, not an error.
-    pub fn ask(&mut self, question: &Question) -> Result<Answer, ClientError> {
+    pub(crate) fn exchange<A: DeserializeOwned>(
+        &mut self,
+        question: &impl Serialize,
+    ) -> Result<A, ClientError> {
         let broken = |error: &dyn std::fmt::Display| ClientError::Broken(error.to_string());
         let mut text = serde_json::to_vec(question).expect("questions are plain data");
         text.push(b'\n');

@@ -12,7 +12,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 
 use crate::control::cluster_file::SOCKET_NAME;
-use crate::control::{Answer, Question, short_path};
+use crate::control::protocol::{Answer, Question};
+use crate::control::short_path;
 use crate::injector::{Nemesis, NemesisError};
 
 /// Maximum request size in bytes. Even a partition that names every node is far smaller.
@@ -162,19 +163,17 @@ fn serve(caller: &UnixStream, nemesis: &Mutex<Nemesis>) {
 /// Executes one request.
 pub(super) fn answer(question: &Question, nemesis: &mut Nemesis) -> Answer {
     let answer = match question {
-        Question::Status => nemesis.status().map(Answer::Status),
-        Question::Apply { fault, lasting: None } => nemesis.apply(fault).map(Answer::Applied),
-        Question::Apply {
-            fault,
-            lasting: Some(lasting),
-        } => nemesis.apply_for(fault, lasting.0).map(Answer::Applied),
+        Question::Status => nemesis.survey().map(Answer::Status),
+        Question::Apply { fault, lasting } => nemesis
+            .apply_fault(fault, lasting.map(|it| it.0))
+            .map(Answer::Applied),
         Question::Preview { fault } => nemesis
-            .preview(fault)
+            .resolve(fault)
             .map(|(effect, sentence)| Answer::Preview { effect, sentence }),
-        Question::Check { plan } => nemesis.check(plan).map(|()| Answer::Able),
-        Question::Undo { id } => nemesis.undo(*id).map(Answer::Undone),
+        Question::Check { plan } => nemesis.check_plan(plan).map(|()| Answer::Able),
+        Question::Undo { id } => nemesis.undo_fault(*id).map(Answer::Undone),
         Question::Resume { target } => nemesis.resume(target).map(|seen| Answer::Resumed { seen }),
-        Question::Heal => nemesis.heal().map(Answer::Healed),
+        Question::Heal => nemesis.undo_all().map(Answer::Healed),
     };
     answer.unwrap_or_else(|error| {
         let bad_input = matches!(

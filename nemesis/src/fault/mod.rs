@@ -4,6 +4,7 @@ mod ability;
 mod client;
 pub mod duration;
 pub mod effect;
+pub(crate) mod events;
 pub mod grudge;
 mod kind;
 pub mod link;

@@ -1,6 +1,6 @@
 //! The adapter between [`FaultSpec`] and the released [`Fault`], whose variants are frozen.
 //!
-//! Released records and signatures hold a [`Fault`]. A newer fault with no variant there is encoded as the variant that
+//! Released types and signatures hold a [`Fault`]. A newer fault with no variant there is encoded as the variant that
 //! is scheduled the same way, with a target that is not a valid node name: its label, a space and its JSON. Only this
 //! file knows the encoding, and no other file matches on a [`Fault`]. JSON and messages show the decoded fault.
 

@@ -8,9 +8,9 @@ use parking_lot::Mutex;
 use super::{Nemesis, NemesisError, millis};
 use crate::backend::{BackendError, Unsupported};
 use crate::fault::effect::Effect;
+use crate::fault::events::{Applied, Record};
 use crate::fault::node::{NodeId, join};
 use crate::fault::probe::Probe;
-use crate::fault::record::{Applied, Record};
 use crate::fault::{FaultKind, FaultSpec};
 
 /// Performs an action on a node, or returns why it failed.
@@ -109,7 +109,7 @@ impl PendingAction {
             return Err(failure(&self.fault, reasons.join("; ")));
         }
         // There is nothing to undo, but fault IDs come from the journal.
-        let (fault, effect, description) = ((&self.fault).into(), Effect::default(), join(&self.nodes));
+        let (fault, effect, description) = (self.fault, Effect::default(), join(&self.nodes));
         let instances = nemesis.backend.instances();
         let id = nemesis
             .journal

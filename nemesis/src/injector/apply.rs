@@ -6,19 +6,20 @@ use std::time::{Duration, Instant};
 use super::action::PendingAction;
 use super::{Active, KILLED, Nemesis, NemesisError, millis, since_1970_ms};
 use crate::fault::effect::{Effect, ProcessChange};
+use crate::fault::events::{Applied, Record};
 use crate::fault::node::NodeId;
 use crate::fault::probe::Probe;
-use crate::fault::record::{Applied, FaultId, Record};
+use crate::fault::record::FaultId;
 use crate::fault::target::Target;
 use crate::fault::{DiskFault, FaultKind, FaultSpec};
 
 impl Nemesis {
-    /// Applies `fault` and verifies that it took effect. It stays until it is undone, which [`Nemesis::tick`] does after
-    /// `lasting`.
-    ///
-    /// # Errors
-    /// A [`NemesisError`]; the fault is then not active.
-    pub fn inject(&mut self, fault: &FaultSpec, lasting: Option<Duration>) -> Result<Applied, NemesisError> {
+    /// See [`Nemesis::inject`].
+    pub(crate) fn apply_fault(
+        &mut self,
+        fault: &FaultSpec,
+        lasting: Option<Duration>,
+    ) -> Result<Applied, NemesisError> {
         if fault.kind.action().is_some() && fault.trigger.is_none() {
             return PendingAction::prepare(self, fault)?.perform().finish(self);
         }
@@ -32,9 +33,9 @@ impl Nemesis {
         self.choices += 1;
         let until = lasting.map(|lasting| Instant::now() + lasting);
         let until_ms = lasting.map(|lasting| since_1970_ms().saturating_add(millis(lasting)));
-        let entry =
-            self.journal
-                .begin_on(instances.clone(), &fault.into(), &effect, &description, until_ms)?;
+        let entry = self
+            .journal
+            .begin_on(instances.clone(), fault, &effect, &description, until_ms)?;
         let id = entry.id;
         // Snapshot the nodes and links, to decide later whether the fault could have any effect.
         let (mut states, links) = (BTreeMap::new(), self.desired_links());
@@ -90,7 +91,7 @@ impl Nemesis {
         }
         let applied = Applied {
             id,
-            fault: fault.into(),
+            fault: fault.clone(),
             description,
             effect,
             seen,

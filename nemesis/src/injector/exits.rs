@@ -1,9 +1,9 @@
 //! Detects nodes that exit by themselves, and decides whether a fault explains it.
 
 use super::{DiskState, KILLED, LAST_WORDS, Nemesis};
+use crate::fault::events::Record;
 use crate::fault::node::{EndStatus, NodeId, NodeState};
 use crate::fault::probe::Probe;
-use crate::fault::record::Record;
 
 /// Whether a node that has just exited with this status logged a panic.
 pub(super) type PanicDetector = Box<dyn Fn(&NodeId, Option<EndStatus>) -> bool + Send>;

@@ -3,7 +3,6 @@
 use std::time::{Duration, Instant};
 
 use super::{Active, KILLED, Nemesis, NemesisError, since_1970_ms};
-use crate::fault::FaultSpec;
 use crate::fault::effect::ProcessChange;
 use crate::fault::node::{NodeId, NodeState};
 use crate::injector::journal::Begun;
@@ -39,7 +38,7 @@ impl Nemesis {
                 self.held.insert(node.clone(), state);
             }
         }
-        let kind = FaultSpec::from(&entry.fault).kind;
+        let kind = entry.fault.kind.clone();
         for node in entry.effect.disks.keys() {
             self.disks.entry(node.clone()).or_default().add(&kind);
         }

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use nix::fcntl::{Flock, FlockArg};
 use serde::{Deserialize, Serialize};
 
-use crate::fault::Fault;
+use crate::fault::FaultSpec;
 use crate::fault::effect::Effect;
 use crate::fault::node::NodeId;
 use crate::fault::record::FaultId;
@@ -22,19 +22,16 @@ pub(crate) type Instances = BTreeMap<NodeId, String>;
 
 /// A fault as recorded in the journal.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Entry {
-    /// The fault's ID.
-    pub id: FaultId,
-    /// The requested fault.
-    pub fault: Fault,
+pub(crate) struct Entry {
+    pub(crate) id: FaultId,
+    pub(crate) fault: FaultSpec,
     /// The fault resolved to specific nodes and links.
-    pub effect: Effect,
+    pub(crate) effect: Effect,
     /// A description of the affected nodes.
-    pub sentence: String,
-    /// When the fault expires, in milliseconds since the Unix epoch. A process that takes over the journal honours
-    /// this deadline.
+    pub(crate) sentence: String,
+    /// When the fault expires, in milliseconds since the Unix epoch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub until_ms: Option<u64>,
+    pub(crate) until_ms: Option<u64>,
 }
 
 /// A fault, and the instances that the nodes ran on when it was applied.
@@ -93,15 +90,6 @@ pub struct Journal {
 }
 
 impl Journal {
-    /// Opens or creates the journal at `path`, and returns its faults that have begun and not ended.
-    ///
-    /// # Errors
-    /// If another process has it open, it cannot be written, or is damaged.
-    pub fn open(path: &Path) -> Result<(Journal, Vec<Entry>), JournalError> {
-        let (journal, held) = Journal::open_with_instances(path)?;
-        Ok((journal, held.into_iter().map(|begun| begun.entry).collect()))
-    }
-
     /// As [`Journal::open`], with the instances that each fault was applied to.
     pub(crate) fn open_with_instances(path: &Path) -> Result<(Journal, Vec<Begun>), JournalError> {
         let io = |source| JournalError::Io {
@@ -150,7 +138,7 @@ impl Journal {
     /// # Errors
     /// Those of [`Journal::open`].
     pub fn is_free(path: &Path) -> Result<(), JournalError> {
-        Journal::open(path).map(drop)
+        Journal::open_with_instances(path).map(drop)
     }
 
     /// The ID of the next fault.
@@ -163,25 +151,11 @@ impl Journal {
         &self.path
     }
 
-    /// Records that a fault is about to be applied. Returns once the record is on disk.
-    ///
-    /// # Errors
-    /// If it could not be written: then the fault must not be applied.
-    pub fn begin(
-        &mut self,
-        fault: &Fault,
-        effect: &Effect,
-        sentence: &str,
-        until_ms: Option<u64>,
-    ) -> Result<Entry, JournalError> {
-        self.begin_on(Instances::new(), fault, effect, sentence, until_ms)
-    }
-
     /// As [`Journal::begin`], for a fault that applies to these instances only.
     pub(crate) fn begin_on(
         &mut self,
         instances: Instances,
-        fault: &Fault,
+        fault: &FaultSpec,
         effect: &Effect,
         sentence: &str,
         until_ms: Option<u64>,
@@ -267,12 +241,11 @@ fn replay(text: &[u8]) -> Result<(Vec<Begun>, u64), (usize, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fault::Fault;
     use crate::fault::target::Target;
 
     fn kill() -> Fault {
-        Fault::from(&crate::FaultSpec::from(crate::FaultKind::Kill {
-            target: Target::One,
-        }))
+        Fault::from(&FaultSpec::from(crate::FaultKind::Kill { target: Target::One }))
     }
 
     #[test]

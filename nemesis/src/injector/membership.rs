@@ -9,9 +9,9 @@ use super::{Active, LEADER_TIMEOUT, Nemesis, NemesisError};
 use crate::backend::Unsupported;
 use crate::backend::admin::AdminClient;
 use crate::fault::effect::Effect;
+use crate::fault::events::Record;
 use crate::fault::node::{NodeId, join};
 use crate::fault::probe::Probe;
-use crate::fault::record::Record;
 use crate::fault::{Ability, FaultKind, MembershipChange};
 
 /// Interval for polling the member list, and for retrying to add a node that is still starting.

@@ -13,7 +13,7 @@ pub(crate) mod journal;
 mod losses;
 pub(crate) mod membership;
 mod periodic;
-mod released;
+pub(crate) mod released;
 mod resolve;
 pub(crate) mod supervisor;
 pub(crate) mod ticker;
@@ -34,12 +34,13 @@ use crate::backend::lab::replies::Replies;
 use crate::backend::proxy::Proxy;
 use crate::backend::{Backend, BackendError, DiskTrap, OnDiskCall, Unsupported};
 use crate::fault::effect::Effect;
+use crate::fault::events::{Applied, InForce, Record, Status};
 use crate::fault::grudge::ShapeError;
 use crate::fault::link::LinkMatrix;
 use crate::fault::node::{NodeId, NodeState};
 use crate::fault::probe::Probe;
-use crate::fault::record::{FaultId, InForce, Record, Status};
-use crate::fault::{Ability, ClockFault, DiskFault, FaultKind, Trigger};
+use crate::fault::record::FaultId;
+use crate::fault::{Ability, ClockFault, DiskFault, FaultKind, FaultSpec, Trigger};
 use crate::injector::journal::{Entry, Instances, Journal, JournalError};
 
 /// The state of a process that the nemesis killed.
@@ -285,10 +286,8 @@ impl Nemesis {
         self.member_timeout = timeout;
     }
 
-    /// Calls `observer` with every [`Record`], whether a schedule, the control socket or a timer caused it. Nodes
-    /// that crashed earlier and are still dead are reported immediately. The observer runs with the nemesis locked
-    /// and must not call back into it.
-    pub fn observe(&mut self, mut observer: impl FnMut(&Record) + Send + 'static) {
+    /// See [`Nemesis::observe`].
+    pub(crate) fn add_observer(&mut self, mut observer: impl FnMut(&Record) + Send + 'static) {
         for (node, state) in &self.crashed {
             let node = node.clone();
             let status = state.end_status();
@@ -347,8 +346,7 @@ impl Nemesis {
         rng
     }
 
-    /// The active faults.
-    pub fn in_force(&self) -> Vec<InForce> {
+    fn active_faults(&self) -> Vec<InForce> {
         let now = Instant::now();
         self.active
             .iter()
@@ -364,11 +362,8 @@ impl Nemesis {
             .collect()
     }
 
-    /// Probes every process and every link, and finds the leader.
-    ///
-    /// # Errors
-    /// If the cluster cannot be probed.
-    pub fn status(&mut self) -> Result<Status, NemesisError> {
+    /// See [`Nemesis::status`].
+    pub(crate) fn survey(&mut self) -> Result<Status, NemesisError> {
         self.notice_removals()?;
         let nodes = self.backend.nodes().to_vec();
         let states = nodes
@@ -383,7 +378,7 @@ impl Nemesis {
             nodes: states,
             links,
             reach,
-            faults: self.in_force(),
+            faults: self.active_faults(),
         })
     }
 
@@ -420,6 +415,16 @@ impl Nemesis {
         let wanted = self.active.iter().filter(|active| wanted(active));
         wanted.map(|active| active.entry.id).collect()
     }
+}
+
+/// As [`Nemesis::inject`], with Ordeal's own record.
+pub fn inject(nemesis: &mut Nemesis, fault: &FaultSpec) -> Result<Applied, NemesisError> {
+    nemesis.apply_fault(fault, None)
+}
+
+/// As [`Nemesis::observe`], with Ordeal's own records.
+pub fn observe(nemesis: &mut Nemesis, observer: impl FnMut(&Record) + Send + 'static) {
+    nemesis.add_observer(observer);
 }
 
 /// A number that grows with each fault, or `None` while a fault is active.

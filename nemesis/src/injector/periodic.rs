@@ -77,7 +77,7 @@ impl Nemesis {
 
     /// Undoes an expired fault. A failure is reported, and retried later.
     fn end(&mut self, id: FaultId) {
-        if let Err(error) = self.undo(id) {
+        if let Err(error) = self.undo_fault(id) {
             self.trouble(format!("could not undo {id}: {error}"));
         }
     }

@@ -101,7 +101,7 @@ impl Nemesis {
     }
 
     /// What `fault` would do if it were applied now.
-    pub(super) fn resolve(&self, fault: &FaultSpec) -> Result<(Effect, String), NemesisError> {
+    pub(crate) fn resolve(&self, fault: &FaultSpec) -> Result<(Effect, String), NemesisError> {
         self.effect_for(&self.narrow(fault)?)
     }
 

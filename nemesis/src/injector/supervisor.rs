@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use serde::Deserialize;
 
 use super::{KILLED, Nemesis, NemesisError};
+use crate::fault::events::Record;
 use crate::fault::node::{EndStatus, NodeId};
-use crate::fault::record::Record;
 
 /// The time from an exit to the next start.
 const DELAY: Duration = Duration::from_millis(500);

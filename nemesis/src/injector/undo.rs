@@ -5,9 +5,10 @@ use std::time::Instant;
 use super::{AGAIN, Active, Nemesis, NemesisError, all_pairs};
 use crate::fault::FaultKind;
 use crate::fault::effect::{Effect, ProcessChange};
+use crate::fault::events::{Healed, Record, Undone};
 use crate::fault::node::{NodeId, NodeState};
 use crate::fault::probe::Probe;
-use crate::fault::record::{FaultId, Healed, Record, Undone};
+use crate::fault::record::FaultId;
 use crate::fault::target::Target;
 use crate::injector::journal::Entry;
 
@@ -81,12 +82,8 @@ impl Nemesis {
         nodes.iter().map(|node| self.look_at_process(node)).collect()
     }
 
-    /// Undoes one fault and verifies the result.
-    ///
-    /// # Errors
-    /// If it is not active, or cannot be fully undone. In the latter case it is no longer enforced, and the undo is
-    /// retried later.
-    pub fn undo(&mut self, id: FaultId) -> Result<Undone, NemesisError> {
+    /// See [`Nemesis::undo`].
+    pub(crate) fn undo_fault(&mut self, id: FaultId) -> Result<Undone, NemesisError> {
         // Detect exits while the fault that may explain them is still active.
         self.notice_crashes();
         let active = self.find(id).ok_or(NemesisError::NotInForce(id))?;
@@ -183,11 +180,8 @@ impl Nemesis {
         Ok(())
     }
 
-    /// Undoes every active fault, including those found in the journal, and verifies the whole cluster.
-    ///
-    /// # Errors
-    /// The first error, after every fault has been tried.
-    pub fn heal(&mut self) -> Result<Healed, NemesisError> {
+    /// See [`Nemesis::heal`].
+    pub(crate) fn undo_all(&mut self) -> Result<Healed, NemesisError> {
         self.notice_removals()?;
         let mut undone = Vec::new();
         let mut failed = None;
@@ -197,7 +191,7 @@ impl Nemesis {
         };
         let (of_members, others) = (self.ids(changes_members), self.ids(|it| !changes_members(it)));
         for id in others.into_iter().rev().chain(of_members.into_iter().rev()) {
-            match self.undo(id) {
+            match self.undo_fault(id) {
                 Ok(one) => undone.push(one),
                 Err(error) => failed = failed.or(Some(error)),
             }

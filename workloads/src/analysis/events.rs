@@ -3,7 +3,8 @@
 use std::fmt;
 
 use checker::history::{Event, History, Nanos, Value};
-use nemesis::{FaultSpec, Record};
+use nemesis::FaultSpec;
+use nemesis::internal::Record;
 use serde::{Deserialize, Serialize};
 
 use super::disk_loss::DiskLoss;
@@ -11,6 +12,7 @@ use crate::cluster::ReplicaState;
 use crate::record::recorder::Recorder;
 
 /// A nemesis event, parsed.
+#[expect(clippy::large_enum_variant, reason = "entries are read one at a time")]
 pub(crate) enum Entry {
     Record(Record),
     Note(Note),

@@ -6,8 +6,9 @@ use checker::history::Nanos;
 use nemesis::backend::kubernetes::DELETE_POD;
 use nemesis::effect::Effect;
 use nemesis::internal::is_forced_stop;
+use nemesis::internal::{Applied, Record};
 use nemesis::probe::Probe;
-use nemesis::{Applied, FaultId, FaultSpec, Record};
+use nemesis::{FaultId, FaultSpec};
 use serde::Serialize;
 
 use super::events::{Entry, Note};
@@ -188,7 +189,7 @@ impl Interval {
         // A manual fault has no `Begin` note, and is recorded only after its probes have run. So derive its start from
         // the time that it took.
         let injected = Nanos(at.0.saturating_sub(applied.took_ms.saturating_mul(1_000_000)));
-        let fault = FaultSpec::from(&applied.fault);
+        let fault = applied.fault.clone();
         // If actions overlap, the last `Begin` note may be that of a later one.
         let begun = begun.filter(|begun| fault.kind.action().is_none() || *begun < injected);
         Self {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use checker::history::{History, Nanos, Operation, Outcome};
-use nemesis::Record;
+use nemesis::internal::Record;
 
 use super::coverage::Coverage;
 use super::events::{Entry, Note};

@@ -6,7 +6,8 @@ use std::time::Duration;
 use checker::history::{Event, History, Nanos, Operation, Outcome};
 use nemesis::effect::{Effect, ProcessChange};
 use nemesis::fault::MembershipChange;
-use nemesis::{FaultKind, FaultSpec, LinkMatrix, NodeId, Record};
+use nemesis::internal::Record;
+use nemesis::{FaultKind, LinkMatrix, NodeId};
 use serde::Serialize;
 
 use super::availability::{Availability, Reach};
@@ -211,7 +212,7 @@ impl Reader {
                 }
                 self.led |= applied.fault.needs_leader();
                 let stays = |change| change == MembershipChange::Transfer;
-                if let FaultKind::Membership { change, .. } = FaultSpec::from(&applied.fault).kind {
+                if let FaultKind::Membership { change, .. } = applied.fault.kind {
                     self.conduct.member_changes += u64::from(applied.bit && !stays(change));
                 }
             }

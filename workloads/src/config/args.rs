@@ -10,7 +10,7 @@ use nemesis::Span;
 use crate::generator::{Arrivals, KeyChoice};
 use crate::system::planted_bugs::Bug;
 use crate::system::{WEEK, is_workload_name};
-use crate::workload::{Phase, Reserved, Weighed, Workload};
+use crate::workload::{AnyWorkload, Phase, Reserved, Weighed, Workload};
 
 // The headings of `--help`. They are printed in the order of their first flags, after the common flags, which have none.
 pub(super) const FAULTS: &str = "Faults";
@@ -137,7 +137,7 @@ pub(crate) fn latest() -> PathBuf {
 
 /// A built-in workload, or one that the system file must define.
 pub(crate) fn workload(name: &str) -> Result<&'static Workload, String> {
-    let own = || is_workload_name(name).then(|| Workload::own(name));
+    let own = || is_workload_name(name).then(|| AnyWorkload::own(name).released());
     (Workload::named(name).or_else(own)).ok_or_else(|| "unknown workload; see `workloads list`".to_owned())
 }
 

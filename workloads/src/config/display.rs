@@ -95,7 +95,7 @@ impl Settings {
         let cluster = self.placement.name(self.cluster);
         let mut settings = vec![
             ("system", self.system.name.clone()),
-            ("workload", self.workload.name.to_owned()),
+            ("workload", self.workload.name().to_owned()),
             ("faults", faults),
             (
                 "cluster",
@@ -120,7 +120,11 @@ impl Settings {
         if !self.weights.is_empty() {
             settings.push(("operations by weight", joined(&self.weights)));
         }
-        if self.workload.is_over_cas(&self.system) {
+        if self
+            .workload
+            .built_in()
+            .is_some_and(|it| it.is_over_cas(&self.system))
+        {
             let how = "emulated with cas on a single key, because the system file has no [operation.txn]";
             settings.push(("transactions", how.to_owned()));
         }
@@ -172,7 +176,7 @@ impl Settings {
         let mut words = vec!["run".to_owned()];
         let mut option = |name: &str, value: String| words.extend([format!("--{name}"), value]);
         option("system", self.system_name.clone());
-        option("workload", self.workload.name.to_owned());
+        option("workload", self.workload.name().to_owned());
         match &self.plan {
             Some((path, _)) => option("plan", path.display().to_string()),
             None if self.nemesis.is_empty() => option("nemesis", "none".to_owned()),
@@ -249,7 +253,7 @@ impl Settings {
     pub(crate) fn to_toml(&self) -> String {
         let file = TestFile {
             system: &self.system_name,
-            workload: self.workload.name,
+            workload: self.workload.name(),
             nemesis: &self.nemesis,
             plan: self.plan.as_ref().map(|(path, _)| path.as_path()),
             cluster: self.placement.name(self.cluster),

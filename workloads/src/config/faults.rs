@@ -22,7 +22,7 @@ use crate::cluster::kubernetes::pod_deletion;
 use crate::system::{
     Bindings, Dependency, DriverKind, Durability, System, SystemSpec, aimed_at_each, nearest,
 };
-use crate::workload::Workload;
+use crate::workload::AnyWorkload;
 
 /// The default faults. A run uses those that its cluster supports, together with those of the system file. In
 /// measurements, these catch the most planted bugs in the least time (docs/evidence.md). They target leaders, and are
@@ -108,8 +108,13 @@ pub(super) fn planned(path: &Path, load: Option<Duration>) -> Result<(PathBuf, F
 }
 
 /// The default faults for this run, and the reasons for those that are skipped.
-pub(super) fn usual(args: &RunArgs, system: &SystemSpec, spec: &ClusterSpec) -> (Vec<String>, Vec<LeftOut>) {
-    standard_set(args.workload, args.cluster, args.nodes.into(), system, spec)
+pub(super) fn usual(
+    workload: AnyWorkload,
+    args: &RunArgs,
+    system: &SystemSpec,
+    spec: &ClusterSpec,
+) -> (Vec<String>, Vec<LeftOut>) {
+    standard_set(workload, args.cluster, args.nodes.into(), system, spec)
 }
 
 impl Settings {
@@ -138,7 +143,7 @@ impl Settings {
 }
 
 fn standard_set(
-    workload: &Workload,
+    workload: AnyWorkload,
     cluster: ClusterKind,
     nodes: usize,
     system: &SystemSpec,
@@ -147,7 +152,7 @@ fn standard_set(
     let leaderless = !can_find_leader(system);
     let at_leaders =
         |name: &str| specs_named(name).is_some_and(|faults| faults.iter().all(FaultSpec::needs_leader));
-    let mut names = match workload.faults {
+    let mut names = match workload.built_in().and_then(|it| it.faults) {
         Some(names) => names.to_vec(),
         None if !matches!(spec, ClusterSpec::Lab(_)) => DEFAULT_FAULTS.to_vec(),
         None => {

@@ -27,7 +27,7 @@ use crate::generator::{Arrivals, KeyChoice, Pace};
 use crate::simulation::{self, Simulation};
 use crate::system::{CONSISTENCY_MODEL, DurationRange, SystemSpec, is_write};
 use crate::workload::{
-    DEFAULT, Load, LoadOptions, OwnWorkload, Phase, Reserved, Timing, Weighed, Workload, reserve, weigh,
+    AnyWorkload, Load, LoadOptions, OwnWorkload, Phase, Reserved, Timing, Weighed, Workload, reserve, weigh,
 };
 use schedule::Schedule;
 
@@ -58,7 +58,7 @@ pub(crate) struct Settings {
     /// The system as the user named it: a built-in name or a path.
     pub(crate) system_name: String,
     pub(crate) system: SystemSpec,
-    pub(crate) workload: &'static Workload,
+    pub(crate) workload: AnyWorkload,
     /// The program of the workload, if the system file defines it.
     pub(crate) own: Option<Arc<OwnWorkload>>,
     /// The consistency model to check, if the flag or the file names one.
@@ -161,10 +161,14 @@ impl Settings {
             .or(system.defaults.consistency.clone());
         let args = &options.with_usual_load(args, &system)?;
         let [is_omitted, ..] = options.picks_load;
-        let workload = fitting_workload(args.workload, is_omitted, consistency.as_deref(), &system)?;
+        let workload = fitting_workload(
+            AnyWorkload::from_released(args.workload),
+            is_omitted,
+            consistency.as_deref(),
+            &system,
+        )?;
         let spec = options.placement.spec(args.cluster, args.net, &system)?;
         let mut args = placement::fitted(args, &spec)?;
-        args.workload = workload;
         let is_alone = system.scope.nodes.is_empty() && !system.is_clustered();
         let picks_nodes = options.picks_nodes && matches!(spec, ClusterSpec::Lab(_));
         if picks_nodes && (is_alone || !system.scope.nodes.is_empty()) {
@@ -185,7 +189,7 @@ impl Settings {
         let (typed, mut left_out) = match &plan {
             Some(_) => (Vec::new(), Vec::new()),
             None if args.nemesis.is_empty() && spec.is_faultless() => (Vec::new(), vec![LeftOut::Everything]),
-            None if args.nemesis.is_empty() => usual(args, &system, &spec),
+            None if args.nemesis.is_empty() => usual(workload, args, &system, &spec),
             None => (args.nemesis.clone(), Vec::new()),
         };
         let (mut families, at_once, leaderless) = match &plan {
@@ -222,11 +226,11 @@ impl Settings {
             );
         }
         let changes_members = |fault: &FaultSpec| matches!(fault.kind, FaultKind::Membership { .. });
-        if args.workload.is_about_members() && !families.iter().flatten().any(changes_members) {
+        if workload.is_about_members() && !families.iter().flatten().any(changes_members) {
             let why = left_out.iter().find(|left| left.fault() == Some("membership"));
             bail!(
                 "the {} workload needs membership changes, but the run has no such fault: {}",
-                args.workload.name,
+                workload.name(),
                 why.map_or(
                     "add `membership` to --nemesis, or omit --nemesis".to_owned(),
                     LeftOut::to_string
@@ -234,7 +238,7 @@ impl Settings {
             );
         }
         let at_once = args.at_once.map_or(at_once, usize::from);
-        if let Some(why) = unsupported_by(args.workload, &system) {
+        if let Some(why) = unsupported_by(workload, &system) {
             bail!(why);
         }
         if matches!(spec, ClusterSpec::BuiltInCompose) {
@@ -299,7 +303,7 @@ impl Settings {
             simulation: options.simulation(),
             system_name: args.system.clone(),
             system,
-            workload: args.workload,
+            workload,
             nemesis: typed.into_iter().filter(|name| *name != "none").collect(),
             left_out,
             families,
@@ -312,7 +316,7 @@ impl Settings {
             rate: args.rate,
             phases: args.phases.clone(),
             pace: if args.open_loop { Pace::Open } else { Pace::Closed },
-            arrivals: args.workload.arrivals(args.arrivals),
+            arrivals: (workload.built_in()).map_or(args.arrivals, |it| it.arrivals(args.arrivals)),
             concurrency: usize::from(args.concurrency),
             reserve: args.reserve.clone(),
             weights: args.weights.clone(),
@@ -390,9 +394,12 @@ impl Settings {
             ..LoadOptions::for_system(&self.system, self.seed, self.keys, self.operations_per_key)
         };
         let flawed = |flag: &'static str, typed: String| move |why: String| format!("{flag} {typed}: {why}");
-        let load = match &self.own {
-            Some(own) => own.load(self.seed),
-            None => self.workload.load_for(&self.system, &options),
+        let load = match (self.workload, &self.own) {
+            (AnyWorkload::BuiltIn(workload), _) => workload.load_for(&self.system, &options),
+            (AnyWorkload::Own(_), Some(own)) => own.load(self.seed),
+            (AnyWorkload::Own(name), None) => {
+                return Err(format!("the program of [workload.{name}] was not started"));
+            }
         };
         let load = weigh(load, &self.weights, self.seed ^ WEIGHTS_STREAM)
             .map_err(flawed("--weights", joined(&self.weights)))?;
@@ -431,7 +438,7 @@ impl Settings {
 
     /// The name of the test, which is its directory in the results directory: `kvnode-register`.
     pub(crate) fn test_name(&self) -> String {
-        let mut name = format!("{}-{}", self.system.name, self.workload.name);
+        let mut name = format!("{}-{}", self.system.name, self.workload.name());
         if let Some(bug) = &self.bug {
             name.push_str(&format!("-bug-{bug}"));
         }
@@ -447,13 +454,14 @@ fn joined(words: &[impl ToString]) -> String {
 
 /// The workload to run: the given one, unless it is the default and cannot test this system or consistency model.
 fn fitting_workload(
-    given: &'static Workload,
+    given: AnyWorkload,
     is_omitted: bool,
     consistency: Option<&str>,
     system: &SystemSpec,
-) -> Result<&'static Workload> {
+) -> Result<AnyWorkload> {
     let consistency = Consistency::named(consistency)?;
-    let named = |name| Workload::named(name).expect("a built-in workload");
+    let built_in = |name| Workload::named(name).expect("a built-in workload");
+    let named = |name| AnyWorkload::BuiltIn(built_in(name));
     if let Some(name) = system
         .workloads
         .keys()
@@ -465,45 +473,46 @@ fn fitting_workload(
         );
     }
     let is_usable =
-        |workload: &&Workload| workload.is_verbatim(system) && unsupported_by(workload, system).is_none();
-    let own_first = crate::workload::of(system)
+        |workload: &AnyWorkload| workload.is_verbatim(system) && unsupported_by(*workload, system).is_none();
+    let own_first = AnyWorkload::all_of(system)
         .filter(is_usable)
-        .min_by_key(|workload| !workload.is_own());
-    let workload = match named("list-append") {
-        _ if given != DEFAULT => given,
+        .min_by_key(|workload| workload.built_in().is_some());
+    let workload = match built_in("list-append") {
+        _ if !given.is_default() => given,
         _ if matches!(consistency, Consistency::Queue(_)) => named("broker"),
         // The default workload overwrites its values, so it cannot show that every write has survived.
         _ if consistency == Consistency::Durable => named("set"),
         // The client program runs transactions but has no `get`, so it cannot run the default workload.
-        lists if lists.is_interactive(system) && !system.operation.contains_key("get") => lists,
+        lists if lists.is_interactive(system) && !system.operation.contains_key("get") => {
+            AnyWorkload::BuiltIn(lists)
+        }
         _ => own_first
             .or_else(|| {
                 let simpler = ["cas-register", "register"].map(named).into_iter();
                 simpler
                     .filter(|_| is_omitted)
-                    .find(|it| unsupported_by(it, system).is_none())
+                    .find(|it| unsupported_by(*it, system).is_none())
             })
             .filter(|_| unsupported_by(given, system).is_some())
             .unwrap_or(given),
     };
-    consistency.require_fit(workload.name, workload.model)?;
+    consistency.require_fit(workload.name(), workload.model())?;
     Ok(workload)
 }
 
 /// Why `system` cannot run `workload`, if it cannot.
-pub(crate) fn unsupported_by(workload: &Workload, system: &SystemSpec) -> Option<String> {
-    if workload.is_own() {
-        return (!system.workloads.contains_key(workload.name)).then(|| {
-            let names: Vec<&str> = crate::workload::of(system)
-                .map(|workload| workload.name)
-                .collect();
-            format!(
-                "unknown workload `{}`; choose from {}",
-                workload.name,
-                names.join(", ")
-            )
-        });
+pub(crate) fn unsupported_by(workload: AnyWorkload, system: &SystemSpec) -> Option<String> {
+    match workload {
+        AnyWorkload::BuiltIn(workload) => missing_operation(workload, system),
+        AnyWorkload::Own(name) => (!system.workloads.contains_key(name)).then(|| {
+            let names = Vec::from_iter(AnyWorkload::all_of(system).map(AnyWorkload::name));
+            format!("unknown workload `{name}`; choose from {}", names.join(", "))
+        }),
     }
+}
+
+/// What the file of `system` lacks for a built-in workload.
+fn missing_operation(workload: &Workload, system: &SystemSpec) -> Option<String> {
     if workload.is_interactive(system) || workload.is_native(system) {
         return None;
     }
@@ -633,7 +642,7 @@ mod tests {
             "#;
             fs::write(&path, format!("{text}{more}")).expect("written");
             let run = typed(&format!("run --system {}{flags}", path.display()));
-            (run.workload.name, run.rate, run.concurrency)
+            (run.workload.name(), run.rate, run.concurrency)
         };
         let usual = "load = { workload = 'register', rate = 7, concurrency = 2 }";
         assert_eq!(load("", ""), ("register", 1500.0, 30));

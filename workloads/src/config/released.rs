@@ -6,10 +6,10 @@ use std::time::Duration;
 use anyhow::Result;
 use nemesis::{Fault, Plan};
 
-use super::{ClusterKind, LeftOut, RunArgs, RunOptions, Settings, unsupported_by};
+use super::{ClusterKind, LeftOut, RunArgs, RunOptions, Settings, missing_operation, unsupported_by};
 use crate::generator::{Arrivals, KeyChoice, Pace};
 use crate::system::{System, SystemSpec};
-use crate::workload::{Load, OwnWorkload, Phase, Reserved, Timing, Weighed, Workload};
+use crate::workload::{AnyWorkload, Load, OwnWorkload, Phase, Reserved, Timing, Weighed, Workload};
 
 /// All settings of a run. Written to `test.toml`.
 #[derive(Debug, Clone)]
@@ -79,7 +79,6 @@ macro_rules! with_shared_fields {
     ($from:ident => $type:ident { $($others:tt)* }) => {
         $type {
             system_name: $from.system_name.clone(),
-            workload: $from.workload,
             nemesis: $from.nemesis.clone(),
             at_once: $from.at_once,
             cluster: $from.cluster,
@@ -117,6 +116,7 @@ impl From<&Settings> for RunConfig {
     fn from(settings: &Settings) -> Self {
         with_shared_fields!(settings => Self {
             system: System::clone(&settings.system),
+            workload: settings.workload.released(),
             left_out: settings.left_out.iter().map(LeftOut::to_string).collect(),
             families: converted(&settings.families),
             plan: settings.plan.as_ref().map(|(path, plan)| (path.clone(), plan.into())),
@@ -129,7 +129,7 @@ impl Settings {
     pub(crate) fn from_released(config: &RunConfig, options: &RunOptions) -> Result<Self> {
         let system = SystemSpec::from_released(&config.system)?;
         Ok(Self {
-            own: OwnWorkload::examine(config.workload, &system, config.seed)?,
+            own: OwnWorkload::examine(AnyWorkload::from_released(config.workload), &system, config.seed)?,
             ..Self::assemble(system, config, options)
         })
     }
@@ -142,6 +142,7 @@ impl Settings {
     fn assemble(mut system: SystemSpec, config: &RunConfig, options: &RunOptions) -> Self {
         system.defaults.spare.clone_from(&options.spare);
         with_shared_fields!(config => Self {
+            workload: AnyWorkload::from_released(config.workload),
                     left_out: config.left_out.iter().cloned().map(LeftOut::Note).collect(),
                     families: converted(&config.families),
                     plan: config.plan.as_ref().map(|(path, plan)| (path.clone(), plan.into())),
@@ -230,5 +231,8 @@ impl RunConfig {
 #[must_use]
 pub fn unspeakable(workload: &Workload, system: &System) -> Option<String> {
     let spec = SystemSpec::from_released(system).unwrap_or_else(|_| SystemSpec::bare(system));
-    unsupported_by(workload, &spec)
+    match workload.own_name() {
+        Some(name) => unsupported_by(AnyWorkload::Own(name), &spec),
+        None => missing_operation(workload, &spec),
+    }
 }

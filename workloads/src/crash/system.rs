@@ -125,7 +125,7 @@ impl SystemSubject {
         };
         let workload: Box<dyn Workload> = match &own {
             Some(SavedWorkload { name, seed }) => {
-                let program = OwnWorkload::examine(crate::workload::Workload::own(name), &system, *seed)?;
+                let program = OwnWorkload::examine(crate::workload::AnyWorkload::own(name), &system, *seed)?;
                 let missing = || format!("the file of system {} has no [workload.{name}]", system.name);
                 Box::new(Own::new(program.with_context(missing)?, &system, *seed, writes)?)
             }

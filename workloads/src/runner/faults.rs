@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use checker::history::Nanos;
+use nemesis::internal::Record;
 use nemesis::internal::{detect_panics, is_forced_stop};
-use nemesis::{FaultId, Nemesis, NodeId, Record};
+use nemesis::{FaultId, Nemesis, NodeId};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -61,7 +62,7 @@ impl Watch {
             read(node).is_some_and(|log| log.has_panicked(status))
         });
         let watch = self.clone();
-        nemesis.observe(move |record| watch.notice(record, &log_of));
+        nemesis::internal::observe(nemesis, move |record| watch.notice(record, &log_of));
         let recorder = self.recorder.clone();
         nemesis.observe_losses(move |node, files, unmodelled| {
             let loss = DiskLoss::new(node, files, unmodelled, recorder.instant(Nanos(0)));
@@ -77,8 +78,8 @@ impl Watch {
             value["quote"] = log.quote().into();
         }
         let f = match record {
-            Record::Applied(applied) => applied.fault.name(),
-            Record::Undone(undone) => undone.fault.name(),
+            Record::Applied(applied) => applied.fault.kind.name(),
+            Record::Undone(undone) => undone.fault.kind.name(),
             Record::Crashed { .. } => "crash",
             Record::Ended { .. } => "end",
             Record::Trouble { .. } => "trouble",
@@ -113,7 +114,7 @@ impl Watch {
             Record::Applied(applied) if !applied.over => {
                 in_force.insert(
                     applied.id,
-                    format!("{} {}", applied.fault.name(), applied.description),
+                    format!("{} {}", applied.fault.kind.name(), applied.description),
                 );
             }
             Record::Undone(undone) => {

@@ -398,7 +398,12 @@ impl Run<'_> {
             self.cluster.wait_ready(system, client).await?;
             self.cluster.set_up(system, client).await?;
             let startup = self.launched.elapsed();
-            if let Some(request) = self.config.workload.preparation(system) {
+            if let Some(request) = self
+                .config
+                .workload
+                .built_in()
+                .and_then(|it| it.preparation(system))
+            {
                 self.cluster.prepare(system, client, &request).await?;
             }
             let nodes: Vec<_> = self
@@ -638,7 +643,8 @@ impl Run<'_> {
             let drain = Drain::new(last(0), recorder.now());
             anyhow::Ok(workers.work(drain, never.clone()).await?.is_complete())
         };
-        let is_drained = *self.config.workload == BROKER && !hopeless && drain(workers).await?;
+        let is_drained =
+            self.config.workload.built_in() == Some(&BROKER) && !hopeless && drain(workers).await?;
         let reading = |patience: Duration| {
             let now = recorder.now();
             let in_all = patience.max(self.config.time_limit).max(load_lasted);
@@ -722,9 +728,9 @@ impl Run<'_> {
                 .iter()
                 .map(|member| member.id.to_string())
                 .collect(),
-            ..Header::for_model(config.workload.model)
+            ..Header::for_model(config.workload.model())
         };
-        for (name, value) in config.workload.header {
+        for (name, value) in config.workload.built_in().iter().flat_map(|it| it.header) {
             header.other.insert((*name).to_owned(), (*value).into());
         }
         match (

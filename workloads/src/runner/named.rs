@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use nemesis::effect::ProcessChange;
-use nemesis::{Applied, FaultKind, FaultSpec, NodeId};
+use nemesis::internal::Applied;
+use nemesis::{FaultKind, FaultSpec, NodeId};
 
 use crate::config::Settings;
 use crate::config::schedule::{Schedule, Turn, changes_version};
@@ -171,7 +172,7 @@ mod tests {
                 Effect::of(&(&fault).into(), &nodes, nodes.first(), &mut rng).expect("it fits");
             let applied = Applied {
                 id: nemesis::FaultId(1),
-                fault: (&fault).into(),
+                fault: fault.clone(),
                 description,
                 effect,
                 seen: Vec::new(),

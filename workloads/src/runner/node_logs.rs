@@ -5,7 +5,7 @@ use std::fs::File;
 use std::path::Path;
 
 use checker::history::{History, Nanos};
-use nemesis::Record;
+use nemesis::internal::Record;
 
 use crate::analysis::{Conduct, Entry, Timeline};
 use crate::report::{LogDigest, Moments};

@@ -125,5 +125,5 @@ fn end_history(path: &Path, config: &Settings) -> Result<()> {
             .set_len(last as u64 + 1)?);
     }
     let _ = fs::remove_file(path);
-    Ok(Recorder::create(path, &Header::for_model(config.workload.model), None).map(drop)?)
+    Ok(Recorder::create(path, &Header::for_model(config.workload.model()), None).map(drop)?)
 }

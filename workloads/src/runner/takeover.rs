@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use nemesis::{Applied, NodeId};
+use nemesis::NodeId;
+use nemesis::internal::Applied;
 
 use super::observer::Observer;
 use super::sides::{Nodes, quorum_side};

@@ -26,7 +26,7 @@ use crate::client::Client;
 use crate::generator::{Context, Generator, Invocation, Next};
 use crate::record::recorder::Recorder;
 use crate::system::{ErrorCode, Outcome, System, is_elsewhere, is_reply};
-use crate::workload::{Say, Workload};
+use crate::workload::{AnyWorkload, Say};
 
 /// How long a worker pauses after a failed operation.
 const REFUSED_PAUSE: Duration = Duration::from_millis(20);
@@ -44,7 +44,7 @@ pub(super) struct Workers {
     /// Sends requests to the nodes.
     pub(super) client: Client,
     /// Translates operations into requests.
-    pub(super) workload: &'static Workload,
+    pub(super) workload: AnyWorkload,
     /// Records invocations and completions.
     pub(super) recorder: Arc<Recorder>,
     /// Counts the outcomes.

@@ -5,6 +5,7 @@
 //! into those that a system file describes. For example, a set is grown by `append` and read by `get`, so the set
 //! workload can test any system that has those two.
 
+mod any;
 mod append;
 mod bank;
 mod broker;
@@ -26,6 +27,7 @@ mod own;
 mod queue;
 mod random_steps;
 mod registers;
+mod released;
 mod rw_register;
 mod set;
 mod shape;
@@ -39,6 +41,7 @@ use std::fmt;
 
 use checker::history::Value;
 
+pub(crate) use any::AnyWorkload;
 pub(crate) use broker::{BROKER, Drain};
 pub(crate) use own::{OwnWorkload, invocation_of};
 pub use shape::reserve::{Reserved, reserve};
@@ -48,7 +51,7 @@ pub use shape::weigh::{Weighed, weigh};
 use optimistic::Means;
 
 use crate::generator::{Arrivals, Generator, Invocation, KeyChoice};
-use crate::system::{Operation, Outcome, System, SystemSpec};
+use crate::system::{Operation, Outcome, System};
 
 /// A transaction that writes.
 pub(crate) const WRITING_TXN: &str = "txn that writes";
@@ -96,11 +99,6 @@ pub static WORKLOADS: [&Workload; 16] = *ALL.first_chunk().expect("no workload i
 /// Every workload, the default first.
 pub(crate) fn all() -> impl Iterator<Item = &'static Workload> {
     ALL.iter().copied()
-}
-
-/// Every workload, and then those that the file of `system` defines.
-pub(crate) fn of(system: &SystemSpec) -> impl Iterator<Item = &'static Workload> {
-    all().chain(system.workloads.keys().map(|name| Workload::own(name)))
 }
 
 /// The operations that clients perform, and the model that checks them.

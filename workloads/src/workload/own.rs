@@ -4,11 +4,10 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use checker::ModelName;
 use checker::program::{Generated, Offer, Program, ProgramError};
 use parking_lot::Mutex;
 
-use super::{Load, Workload, plainly};
+use super::{AnyWorkload, Load};
 use crate::generator::{Context, Generator, Invocation, Next, at_once};
 use crate::system::{ProgramCommand, SystemSpec};
 
@@ -19,38 +18,8 @@ const SAMPLE: usize = 1000;
 /// The part of a function's operations that is expected to succeed. The system may rightly refuse many.
 const SUCCESSES: f64 = 0.25;
 
-impl Workload {
-    /// The workload that a system file defines under this name. It generates nothing by itself; see [`OwnWorkload`].
-    pub(crate) fn own(name: &str) -> &'static Workload {
-        static KNOWN: Mutex<Vec<&'static Workload>> = Mutex::new(Vec::new());
-        let mut known = KNOWN.lock();
-        if let Some(workload) = known.iter().find(|workload| workload.name == name) {
-            return workload;
-        }
-        let workload = &*Box::leak(Box::new(Workload {
-            name: interned(name),
-            about: "defined by the system file",
-            finds: "violations of its own rules",
-            often: "every change",
-            model: ModelName::Program.as_str(),
-            header: &[],
-            needs: &[],
-            faults: None,
-            load: |_| Box::new(Nothing),
-            speak: plainly,
-        }));
-        known.push(workload);
-        workload
-    }
-
-    /// Whether a system file defines it.
-    pub(crate) fn is_own(&self) -> bool {
-        self.model == ModelName::Program.as_str()
-    }
-}
-
 /// Names of workloads and functions are `'static` in the public API, so each is leaked once.
-fn interned(name: &str) -> &'static str {
+pub(super) fn interned(name: &str) -> &'static str {
     static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
     let mut names = NAMES.lock();
     names.get(name).copied().unwrap_or_else(|| {
@@ -83,11 +52,18 @@ pub(crate) struct OwnWorkload {
 
 impl OwnWorkload {
     /// Starts the program of `workload` briefly, to check that it works and fits `system`. `None` for a built-in one.
-    pub(crate) fn examine(workload: &Workload, system: &SystemSpec, seed: u64) -> Result<Option<Arc<Self>>> {
-        let Some(table) = system.workloads.get(workload.name).filter(|_| workload.is_own()) else {
+    pub(crate) fn examine(
+        workload: AnyWorkload,
+        system: &SystemSpec,
+        seed: u64,
+    ) -> Result<Option<Arc<Self>>> {
+        let AnyWorkload::Own(name) = workload else {
             return Ok(None);
         };
-        let section = || format!("[workload.{}] of system {}", workload.name, system.name);
+        let Some(table) = system.workloads.get(name) else {
+            return Ok(None);
+        };
+        let section = || format!("[workload.{name}] of system {}", system.name);
         let own = Self::sample(table.command(system), system, seed).with_context(section)?;
         Ok(Some(Arc::new(own)))
     }
@@ -210,24 +186,5 @@ impl Load for OwnLoad {
 
     fn shares(&self) -> Vec<(&'static str, f64)> {
         self.workload.shares.clone()
-    }
-}
-
-/// A load without operations.
-struct Nothing;
-
-impl Generator for Nothing {
-    fn next(&mut self, _context: Context) -> Next {
-        Next::Done
-    }
-}
-
-impl Load for Nothing {
-    fn final_reads(&self, _node: usize) -> Vec<Invocation> {
-        Vec::new()
-    }
-
-    fn shares(&self) -> Vec<(&'static str, f64)> {
-        Vec::new()
     }
 }

@@ -11,6 +11,7 @@ use crate::campaign::{Executor, Job, Ran, Results, Verdict, bound, fits, forget}
 use crate::config::{ClusterKind, Settings};
 use crate::finding::{ANY, Finding, KnownBug, Signature};
 use crate::record::folder::write_whole;
+use crate::workload::{AnyWorkload, DEFAULT};
 
 /// The least time that a run takes in addition to its load.
 const OVERHEAD: Duration = Duration::from_secs(1);
@@ -70,6 +71,10 @@ impl<'a> LiveRunner<'a> {
                 .map(|limit| limit.max(recipe.length() * EXTENSION)),
             ..self.config.clone()
         };
+        // `churn` is the default load with membership changes, and refuses to run without them.
+        if config.workload.is_about_members() && !recipe.kinds().contains("membership") {
+            config.workload = AnyWorkload::BuiltIn(DEFAULT);
+        }
         let spare = recipe.spare.as_deref().map(str::parse).transpose();
         config.system.defaults.spare = spare.map_err(anyhow::Error::msg)?;
         if config

@@ -80,7 +80,7 @@ pub(super) fn choose(
         _ if varied && random.random_bool(0.5) => log_uniform(RATES, random),
         // The number of clients limits the number of watches. So keep the rate low, or most deletions would get no
         // watch that starts at their revision.
-        _ if workload.workload.name == WATCH_DELETE => 150.0,
+        _ if workload.workload.name() == WATCH_DELETE => 150.0,
         Style::Plain | Style::Readers => 1500.0,
         _ => 2500.0,
     };
@@ -123,13 +123,13 @@ pub(super) fn draw(
     load.set("keys", &[keys]);
     if style == Style::Contended {
         // The create workload has bursts of its own.
-        if workload.workload.name != "create" {
+        if workload.workload.name() != "create" {
             load.set("arrivals", &["burst:10", "burst:30", "even", "stagger"]);
         }
     } else {
         load.set("key-distribution", &["uniform", "uniform", "zipf"]);
     }
-    if RANDOM.contains(&workload.workload.name) {
+    if RANDOM.contains(&workload.workload.name()) {
         // Retiring keys early makes it less likely that a lost write is overwritten.
         let appends = workload.operations.iter().any(|f| matches!(*f, "append" | "add"));
         let operations = match style {

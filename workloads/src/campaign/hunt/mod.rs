@@ -289,7 +289,7 @@ impl<'a> Session<'a> {
 
     fn announce(&self) {
         let (hunt, space) = (self.hunt, &self.hunt.space);
-        let workloads: Vec<&str> = space.workloads.iter().map(|it| it.workload.name).collect();
+        let workloads: Vec<&str> = space.workloads.iter().map(|it| it.workload.name()).collect();
         let sizes: Vec<String> = space.sizes.iter().map(|set| set.nodes.to_string()).collect();
         nemesis::say!(
             "hunting in {} for {}: seed {}, {}",

@@ -10,7 +10,8 @@ use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 
 use checker::history::{History, Nanos, Operation};
-use nemesis::{FaultSpec, Record, Target};
+use nemesis::Target;
+use nemesis::internal::Record;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -159,12 +160,12 @@ impl Observation {
         for event in history.nemesis_events() {
             match Entry::of(event) {
                 Entry::Record(Record::Applied(applied)) if applied.bit => {
-                    *self.faults.entry(applied.fault.label().to_owned()).or_default() += 1;
-                    faults.push((event.time, applied.fault.label().to_owned()));
+                    *self.faults.entry(applied.fault.label()).or_default() += 1;
+                    faults.push((event.time, applied.fault.label()));
                 }
                 Entry::Record(Record::Undone(undone)) => {
                     healed = Some(event.time);
-                    if killed(&FaultSpec::from(&undone.fault)) == Some(Target::All) {
+                    if killed(&undone.fault) == Some(Target::All) {
                         restarts.extend(millis_to_success(history, event.time));
                     }
                 }

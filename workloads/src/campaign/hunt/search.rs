@@ -179,7 +179,7 @@ impl<'a> Search<'a> {
     fn workloads(&self) -> Vec<&'a Supported> {
         let sizes = self.sizes();
         let is_open = |supported: &&Supported| {
-            let of_it = |it: &Experiment| it.workload == supported.workload.name;
+            let of_it = |it: &Experiment| it.workload == supported.workload.name();
             let mut findings = self.runs(of_it).filter(|entry| entry.is_finding());
             let starts = |it: &Experiment| sizes.iter().any(|set| set.nodes == it.nodes);
             !findings.any(avoid::is_inherent) && !self.never_works(2, |it| of_it(it) && starts(it))
@@ -214,7 +214,7 @@ impl<'a> Search<'a> {
         let largest = sizes.iter().copied().max_by_key(|set| set.nodes).unwrap_or(usual);
         // Operator actions rarely hide a race between clients, so one run looks for both.
         let has_actions = usual.all().iter().any(|fault| fault.kind.action().is_some());
-        let scenario_for = |workload: &Supported| match workload.workload.name {
+        let scenario_for = |workload: &Supported| match workload.workload.name() {
             LONG_WATCH if usual.nodes > 1 => Scenario::Absence,
             // Not `Actions`: a compaction would remove most of the events that the watches should see.
             "watch" if usual.nodes > 1 => Scenario::Lagging,
@@ -224,7 +224,7 @@ impl<'a> Search<'a> {
         let has = |name: &str| {
             workloads
                 .iter()
-                .find(|it| it.is_distinct && it.workload.name == name)
+                .find(|it| it.is_distinct && it.workload.name() == name)
         };
         // list-append finds most of what the other transactional workloads find, so they wait until after the sweep.
         let transactions = has("list-append");
@@ -259,7 +259,7 @@ impl<'a> Search<'a> {
         sweep.extend(distinct);
         let is_due = |(scenario, workload, set): &Choice<'a>| {
             let same = |it: &Experiment| {
-                it.includes(*scenario) && it.workload == workload.workload.name && it.nodes == set.nodes
+                it.includes(*scenario) && it.workload == workload.workload.name() && it.nodes == set.nodes
             };
             if *scenario == Scenario::Role {
                 return self.runs(|it| it.includes(Scenario::Role)).count() < set.roles.len();
@@ -313,14 +313,14 @@ impl<'a> Search<'a> {
             .ok()?;
         let weight = |supported: &&Supported| {
             let workload = supported.workload;
-            let breadth = match workload.name {
+            let breadth = match workload.name() {
                 _ if workload == workloads[0].workload => 8.0,
                 // Their reads show every earlier write.
                 "append" | "list-append" => 4.0,
                 _ if supported.is_distinct => 2.0,
                 _ => 0.5,
             };
-            let runs = self.runs(|it| it.includes(scenario) && it.workload == workload.name);
+            let runs = self.runs(|it| it.includes(scenario) && it.workload == workload.name());
             breadth / (1 + runs.count()) as f64
         };
         let workload = workloads.choose_weighted(random, weight).ok()?;
@@ -333,7 +333,7 @@ impl<'a> Search<'a> {
         let mut off: BTreeSet<String> = set.all().iter().map(|fault| plain(fault).label()).collect();
         let is_swarm = varied && random.random_bool(0.7);
         off.retain(|_| is_swarm && random.random_bool(0.5));
-        let workloads = [workload, &self.space.workloads[0]].map(|supported| supported.workload.name);
+        let workloads = [workload, &self.space.workloads[0]].map(|supported| supported.workload.name());
         let suspects = avoid::suspects(self.past, &workloads);
         let is_off =
             |fault: &FaultSpec| off.contains(&plain(fault).label()) || avoid::is_among(fault, &suspects);
@@ -401,7 +401,7 @@ impl<'a> Search<'a> {
         let mut experiment = Experiment {
             scenario,
             later: Vec::new(),
-            workload: workload.workload.name.to_owned(),
+            workload: workload.workload.name().to_owned(),
             nodes: set.nodes,
             seed: random.random_range(0..1_000_000),
             load: Flags::new(),

@@ -12,7 +12,7 @@ use super::args::{Flags, HuntArgs, configure};
 use super::faults::{FaultSet, is_damage};
 use crate::config::{LeftOut, Settings, duration, of_a_dependency};
 use crate::system::{SystemSpec, nearest};
-use crate::workload::{self, LoadOptions, Workload};
+use crate::workload::{AnyWorkload, LoadOptions, Workload};
 
 /// The workloads that most runs use, in order of preference. They expose the most effects of faults.
 const MAIN: [&str; 6] = ["mix", "append", "cas-register", "register", "list-append", "set"];
@@ -27,7 +27,7 @@ pub(super) const WATCH_DELETE: &str = "watch-delete";
 /// A workload that the system can run.
 #[derive(Debug, Clone)]
 pub(super) struct Supported {
-    pub(super) workload: &'static Workload,
+    pub(super) workload: AnyWorkload,
     /// The operations of its history.
     pub(super) operations: Vec<&'static str>,
     /// Whether it tests a feature that the main workload does not, such as watches or transactions.
@@ -36,8 +36,12 @@ pub(super) struct Supported {
 
 impl Supported {
     pub(super) fn is_transactional(&self) -> bool {
-        self.workload.needs.contains(&"txn")
-            && self.workload.model.parse().is_ok_and(ModelName::is_transactional)
+        self.workload.needs("txn")
+            && self
+                .workload
+                .model()
+                .parse()
+                .is_ok_and(ModelName::is_transactional)
     }
 }
 
@@ -147,7 +151,7 @@ fn standard_faults(set: &FaultSet, flags: &Flags, config: &Settings) -> Vec<Stri
     let is_allowed_alone = |name: &String| {
         let mut flags = flags.clone();
         flags.insert("nemesis".to_owned(), name.clone());
-        run_of(&config.system, &flags, config.workload.name).is_ok_and(|run| is_allowed(&run))
+        run_of(&config.system, &flags, config.workload.name()).is_ok_and(|run| is_allowed(&run))
     };
     let mut names = config.nemesis.clone();
     if !is_allowed(config) {
@@ -171,7 +175,7 @@ fn excluded_faults(names: &[String], config: &Settings) -> Result<Vec<FaultSpec>
         let Some(faults) = found.or_else(|| of_a_dependency(name, &dependencies)) else {
             let known = FAULT_NAMES
                 .into_iter()
-                .chain(workload::of(system).map(|it| it.name));
+                .chain(AnyWorkload::all_of(system).map(|it| -> &str { it.name() }));
             let meant = nearest(name, known.chain(deployment.faults.keys().map(String::as_str)));
             bail!(
                 "cannot exclude `{name}`: it is neither a fault nor a workload{}; see `workloads list`",
@@ -184,7 +188,7 @@ fn excluded_faults(names: &[String], config: &Settings) -> Result<Vec<FaultSpec>
 }
 
 fn is_workload(name: &str, system: &SystemSpec) -> bool {
-    workload::of(system).any(|workload| workload.name == name)
+    AnyWorkload::all_of(system).any(|workload| workload.name() == name)
 }
 
 /// The values of `--nodes` to try; `None` leaves the flag unchanged.
@@ -213,9 +217,12 @@ fn main_run(system: &SystemSpec, flags: &Flags, except: &[String]) -> Result<Set
     if let Some(name) = usual.filter(|name| !except.iter().any(|it| it == name)) {
         return run_of(system, flags, name);
     }
-    for name in MAIN.into_iter().chain(workload::of(system).map(|it| it.name)) {
+    for name in MAIN
+        .into_iter()
+        .chain(AnyWorkload::all_of(system).map(AnyWorkload::name))
+    {
         match run_of(system, flags, name) {
-            Ok(run) if !except.iter().any(|it| it == run.workload.name) => return Ok(run),
+            Ok(run) if !except.iter().any(|it| it == run.workload.name()) => return Ok(run),
             Ok(_) => {}
             Err(error) => refusal = refusal.or(Some(error)),
         }
@@ -228,28 +235,28 @@ fn main_run(system: &SystemSpec, flags: &Flags, except: &[String]) -> Result<Set
 
 fn workloads(flags: &Flags, main: &Settings, except: &[String]) -> Vec<Supported> {
     let system = &main.system;
-    let runs = |workload: &&'static Workload| {
+    let runs = |workload: &AnyWorkload| {
         !flags.contains_key("workload")
             && *workload != main.workload
             // Membership workloads are not needed: the search adds membership changes to every workload.
             && !workload.is_about_members()
-            && !except.iter().any(|name| name == workload.name)
-            && run_of(system, flags, workload.name).is_ok_and(|config| config.workload == *workload)
+            && !except.iter().any(|name| name == workload.name())
+            && run_of(system, flags, workload.name()).is_ok_and(|config| config.workload == *workload)
     };
-    let supported = |workload: &'static Workload| {
-        let load = workload.load_for(
-            system,
-            &LoadOptions::for_system(system, 0, main.keys, main.operations_per_key),
-        );
+    let supported = |workload: AnyWorkload| {
+        let options = LoadOptions::for_system(system, 0, main.keys, main.operations_per_key);
+        let shares = workload
+            .built_in()
+            .map(|it| it.load_for(system, &options).shares());
+        let tests_more =
+            |it: &Workload| !it.is_over_cas(system) && it.needs.iter().any(|f| !BASIC.contains(f));
         Supported {
             workload,
-            operations: load.shares().into_iter().map(|(f, _)| f).collect(),
-            is_distinct: workload != main.workload
-                && !workload.is_over_cas(system)
-                && (workload.is_own() || workload.needs.iter().any(|f| !BASIC.contains(f))),
+            operations: shares.into_iter().flatten().map(|(f, _)| f).collect(),
+            is_distinct: workload != main.workload && workload.built_in().is_none_or(tests_more),
         }
     };
-    let others = workload::of(system).filter(runs);
+    let others = AnyWorkload::all_of(system).filter(runs);
     let mut all: Vec<Supported> = std::iter::once(main.workload)
         .chain(others)
         .map(supported)

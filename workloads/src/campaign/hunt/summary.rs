@@ -382,9 +382,9 @@ fn skipped(space: &Space, past: &[Entry], rest: &[Experiment]) -> Vec<String> {
     let has_fired =
         |event: &str| (conclusive().flat_map(|entry| &entry.executed)).any(|run| run.fired.contains(event));
     let events = space.sizes[0].events().iter().filter(|event| !has_fired(event));
-    let suspects = avoid::suspects(past, &[space.workloads[0].workload.name]);
+    let suspects = avoid::suspects(past, &[space.workloads[0].workload.name()]);
     let has_run = |wanted: &dyn Fn(&Experiment) -> bool| conclusive().any(|it| wanted(&it.experiment));
-    let workloads = space.workloads.iter().map(|it| it.workload.name);
+    let workloads = space.workloads.iter().map(|it| it.workload.name());
     let workloads = workloads
         .filter(|name| !has_run(&|it| it.workload == *name))
         .map(str::to_owned);

@@ -321,7 +321,7 @@ fn typed_flags_hold_for_every_run() {
             .configure(&entry.experiment, &folder.path().join("plan"), Duration::MAX)
             .expect("valid");
         assert_eq!(
-            (config.workload.name, config.nodes, config.rate),
+            (config.workload.name(), config.nodes, config.rate),
             ("append", 5, 77.0)
         );
         assert!(

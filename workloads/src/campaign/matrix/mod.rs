@@ -18,7 +18,7 @@ use crate::config::{
 };
 use crate::record::folder::write_whole;
 use crate::system::SystemSpec;
-use crate::workload::Workload;
+use crate::workload::{AnyWorkload, Workload};
 use table::{Cell, Table};
 
 /// Flags of `matrix`.
@@ -44,7 +44,7 @@ pub struct MatrixArgs {
 /// One combination.
 struct Combination {
     system: String,
-    workload: &'static Workload,
+    workload: AnyWorkload,
     nemesis: String,
     /// The settings of its run, or the reason that it is skipped.
     run: Result<Settings, String>,
@@ -84,13 +84,13 @@ impl Matrix {
         };
         let found = systems.iter().map(|name| Ok((name, SystemSpec::find(name)?)));
         let found: Vec<(&String, SystemSpec)> = found.collect::<Result<_>>()?;
-        let mut workloads = args.workloads.clone();
-        let known = || found.iter().flat_map(|(_, system)| crate::workload::of(system));
+        let mut workloads = Vec::from_iter(args.workloads.iter().map(|it| AnyWorkload::from_released(it)));
+        let known = || found.iter().flat_map(|(_, system)| AnyWorkload::all_of(system));
         if let Some(unknown) = workloads
             .iter()
             .find(|workload| !known().any(|it| it == **workload))
         {
-            bail!(unsupported_by(unknown, &found[0].1).unwrap_or_default());
+            bail!(unsupported_by(*unknown, &found[0].1).unwrap_or_default());
         }
         for workload in known().filter(|_| args.workloads.is_empty()) {
             if !workloads.contains(&workload) {
@@ -122,11 +122,11 @@ impl Matrix {
                 Some(error) if system.node.cargo.is_some() => return Err(error),
                 missing => missing.map(|error| format!("{error:#}")),
             };
-            for workload in &workloads {
+            for &workload in &workloads {
                 for nemesis in &nemeses {
                     let args = RunArgs {
                         system: (*name).clone(),
-                        workload,
+                        workload: workload.released(),
                         nemesis: nemesis.clone(),
                         ..run.clone()
                     };
@@ -184,7 +184,7 @@ impl Matrix {
             let trials: Vec<&Trial> = tasks.filter_map(|task| campaign.trial_of(&task)).collect();
             Cell {
                 system: one.system.clone(),
-                workload: one.workload.name,
+                workload: one.workload.name(),
                 nemesis: one.nemesis.clone(),
                 skipped: one.run.as_ref().err().cloned(),
                 tally: Tally::of(trials.iter().copied()),
@@ -218,7 +218,9 @@ impl Combination {
         Some(NamedRun {
             name: format!(
                 "{} {} {} seed {seed}",
-                self.system, self.workload.name, self.nemesis
+                self.system,
+                self.workload.name(),
+                self.nemesis
             ),
             config: Settings {
                 seed,

@@ -2,11 +2,11 @@
 
 use crate::config::{Placement, unsupported_by};
 use crate::system::{SystemSpec, quoted};
-use crate::workload::{DEFAULT, Workload};
+use crate::workload::AnyWorkload;
 
 /// The default workload if the system supports it, or else the first that it supports.
-pub(super) fn first_workload(system: &SystemSpec) -> Option<&'static Workload> {
-    crate::workload::of(system).find(|workload| unsupported_by(workload, system).is_none())
+pub(super) fn first_workload(system: &SystemSpec) -> Option<AnyWorkload> {
+    AnyWorkload::all_of(system).find(|workload| unsupported_by(*workload, system).is_none())
 }
 
 /// Prints a command that tests the system, which the user named as `typed`, on `nodes` nodes.
@@ -22,8 +22,8 @@ pub(super) fn suggest(typed: &str, system: &SystemSpec, nodes: u8, placement: &P
     for (flag, value) in placement.values().chain([nodes_flag]) {
         command.extend(value.map(|value| format!(" --{flag} {}", quoted(&value))));
     }
-    if workload != DEFAULT {
-        command += &format!(" --workload {}", workload.name);
+    if !workload.is_default() {
+        command += &format!(" --workload {}", workload.name());
     }
     if !placement.is_own() && !system.uses_disk() {
         nemesis::say!("[node] does not use {{data}}, so this command kills no node: its data would be lost");

@@ -4,8 +4,9 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use nemesis::NodeState;
+use nemesis::internal::Record;
 use nemesis::node::EndStatus;
-use nemesis::{NodeState, Record};
 use tokio::task::block_in_place;
 
 use super::Finding;
@@ -24,7 +25,7 @@ pub(super) async fn examine(system: &SystemSpec, cluster: &Cluster, ready: Insta
     // A supervisor hides a failure by starting the node again, so watch for a whole period.
     let is_supervised = deployment.roles.values().any(|role| role.restart.is_some());
     let (sender, failures) = std::sync::mpsc::channel();
-    cluster.nemesis.lock().observe(move |record| {
+    nemesis::internal::observe(&mut cluster.nemesis.lock(), move |record| {
         if let Record::Ended { node, status, .. } = record
             && *status != Some(EndStatus::Exited(0))
         {

@@ -14,7 +14,7 @@ use crate::cluster::Member;
 use crate::config::unsupported_by;
 use crate::generator::{Context, Next};
 use crate::system::{ErrorCode, Outcome, SystemSpec, is_elsewhere};
-use crate::workload::{self, Load, LoadOptions, OwnWorkload, Say, Workload};
+use crate::workload::{AnyWorkload, Load, LoadOptions, OwnWorkload, Say};
 
 /// How many operations of each workload are sent.
 const OPERATIONS: usize = 40;
@@ -28,8 +28,8 @@ pub(super) async fn examine(
     folder: &Path,
 ) -> Result<Vec<Finding>> {
     let (mut findings, mut is_fresh) = (Vec::new(), true);
-    let is_tried = |it: &&Workload| it.is_verbatim(system) && unsupported_by(it, system).is_none();
-    for workload in workload::of(system).filter(is_tried) {
+    let is_tried = |it: &AnyWorkload| it.is_verbatim(system) && unsupported_by(*it, system).is_none();
+    for workload in AnyWorkload::all_of(system).filter(is_tried) {
         let own = match OwnWorkload::examine(workload, system, 0) {
             Ok(own) => own,
             Err(error) => {
@@ -38,16 +38,17 @@ pub(super) async fn examine(
             }
         };
         let client = client.clone().verbatim(own.as_ref().map(|own| own.reads.clone()));
-        let mut load = match &own {
-            Some(own) => own.load(0),
-            None => workload.load_for(system, &LoadOptions::for_system(system, 0, 1, u32::MAX)),
+        let mut load = match (&own, workload.built_in()) {
+            (Some(own), _) => own.load(0),
+            (None, Some(it)) => it.load_for(system, &LoadOptions::for_system(system, 0, 1, u32::MAX)),
+            (None, None) => continue,
         };
-        let trial = |own: Arc<OwnWorkload>| RuleTrial::new(workload.name, own, folder);
+        let trial = |own: Arc<OwnWorkload>| RuleTrial::new(workload.name(), own, folder);
         let mut trial = own.map(trial).transpose()?;
         let (best, node) = best_outcomes(workload, &mut *load, trial.as_mut(), system, &client, nodes).await;
         for (f, outcome) in best {
             let is_ok = is_success(f, &outcome);
-            let what = format!("{}: {f}", workload.name);
+            let what = format!("{}: {f}", workload.name());
             nemesis::say!(
                 "  {} {what:<44} {}",
                 if is_ok { "✓" } else { "!" },
@@ -75,7 +76,7 @@ fn is_success(f: &str, outcome: &Outcome) -> bool {
 
 /// For each function, its first success or else its last outcome. Also returns the node that was used last.
 async fn best_outcomes<'a>(
-    workload: &Workload,
+    workload: AnyWorkload,
     load: &mut dyn Load,
     mut trial: Option<&mut RuleTrial>,
     system: &SystemSpec,
@@ -95,10 +96,10 @@ async fn best_outcomes<'a>(
         let mut answers = Vec::new();
         let original = invocation.clone();
         // Keeps the workloads from sharing keys.
-        if !workload.is_own() {
+        if workload.built_in().is_some() {
             invocation
                 .key
-                .insert_str(0, &format!("doctor-{}-", workload.name));
+                .insert_str(0, &format!("doctor-{}-", workload.name()));
         }
         let outcome = loop {
             match workload.say(system, &invocation, &answers) {

@@ -40,7 +40,7 @@ use crate::generator::{Pace, Paced, TimeLimit};
 use crate::record::folder::RunDir;
 use crate::record::recorder::Recorder;
 use crate::system::{System, SystemSpec};
-use crate::workload::{Load, LoadOptions, Workload};
+use crate::workload::{AnyWorkload, Load, LoadOptions, Workload};
 use processors::Usage;
 use stand_in::{Seen, StandIns};
 
@@ -231,7 +231,7 @@ impl Bench<'_> {
             system: Arc::new(System::clone(&self.system)),
             nodes: nodes.into(),
             client: Client::new(TIMEOUT)?,
-            workload,
+            workload: AnyWorkload::BuiltIn(workload),
             recorder: recorder.clone(),
             tally: tally.clone(),
             observer: Arc::default(),

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use nemesis::backend::kubernetes::DELETE_POD;
+use nemesis::internal::Applied;
 use nemesis::internal::PendingAction;
-use nemesis::{Applied, FaultSpec, NodeId};
+use nemesis::{FaultSpec, NodeId};
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::{Before, Driver, LEADERLESS, Turn, Waiting};

@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use nemesis::fault::{Event, Trigger};
 use nemesis::grudge::ShapeError;
+use nemesis::internal::Applied;
 use nemesis::plan::FaultStep;
-use nemesis::{Applied, FaultPlan, FaultSpec, Nemesis, NemesisError, Span};
+use nemesis::{FaultPlan, FaultSpec, Nemesis, NemesisError, Span};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -604,7 +605,7 @@ impl<'a> Driver<'a> {
     ) -> Option<(Applied, Before)> {
         let applied = self
             .attempt(fault, number, deadline, |nemesis, fault| {
-                nemesis.inject(fault, None)
+                nemesis::internal::inject(nemesis, fault)
             })
             .await?;
         self.note_overlap(&applied.0);

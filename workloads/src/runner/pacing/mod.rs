@@ -14,7 +14,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use nemesis::effect::Effect;
-use nemesis::{Applied, FaultId, FaultKind, FaultSpec, NodeId, Target};
+use nemesis::internal::Applied;
+use nemesis::{FaultId, FaultKind, FaultSpec, NodeId, Target};
 
 use super::held_fsync::{Hold, bystanders};
 use super::observer::Observer;
@@ -248,7 +249,7 @@ impl<'a> Pacing<'a> {
     fn is_over(&self, active: &Active, now: Duration) -> bool {
         let is_held = |takeover: &Takeover| {
             let dwell = self.config.timeout.min(SETTLE);
-            let waits = self.config.workload.needs.contains(&"lock");
+            let waits = self.config.workload.needs("lock");
             // Stop holding the fault if overlapping faults have left no quorum that could take over.
             !takeover.is_complete(&self.observer, dwell, waits, now)
                 && !self.quorum().is_disjoint(&takeover.others)

@@ -70,9 +70,10 @@ impl<'a> Simulation<'a> {
     }
 
     fn inject(&mut self, turn: Turn) {
-        let (fault, nodes) = ((&turn.fault).into(), &self.pacing.cluster.nodes);
+        let (fault, nodes) = (turn.fault.clone(), &self.pacing.cluster.nodes);
         let mut random = rand::rngs::ChaCha12Rng::seed_from_u64(1);
-        let (effect, description) = Effect::of(&fault, nodes, nodes.first(), &mut random).expect("it fits");
+        let (effect, description) =
+            Effect::of(&(&fault).into(), nodes, nodes.first(), &mut random).expect("it fits");
         let applied = Applied {
             id: FaultId(1),
             fault,

@@ -1,0 +1,73 @@
+//! A workload of either kind: built in, or defined by a system file.
+
+use checker::ModelName;
+
+use super::own::interned;
+use super::{DEFAULT, Say, Workload, all, plainly};
+use crate::generator::Invocation;
+use crate::system::{Outcome, System, SystemSpec};
+
+/// The workload that a run uses.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum AnyWorkload {
+    BuiltIn(&'static Workload),
+    /// The name of a `[workload.NAME]` table. [`OwnWorkload`](super::OwnWorkload) runs its program.
+    Own(&'static str),
+}
+
+impl AnyWorkload {
+    pub(crate) fn own(name: &str) -> Self {
+        Self::Own(interned(name))
+    }
+
+    /// Every built-in workload, and then those that the file of `system` defines.
+    pub(crate) fn all_of(system: &SystemSpec) -> impl Iterator<Item = Self> {
+        (all().map(Self::BuiltIn)).chain(system.workloads.keys().map(|name| Self::own(name)))
+    }
+
+    pub(crate) fn built_in(self) -> Option<&'static Workload> {
+        match self {
+            Self::BuiltIn(workload) => Some(workload),
+            Self::Own(_) => None,
+        }
+    }
+
+    pub(crate) fn is_default(self) -> bool {
+        self == Self::BuiltIn(DEFAULT)
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::BuiltIn(workload) => workload.name,
+            Self::Own(name) => name,
+        }
+    }
+
+    /// The model that checks its histories.
+    pub(crate) fn model(self) -> &'static str {
+        self.built_in().map_or(ModelName::Program.as_str(), |it| it.model)
+    }
+
+    /// Whether it is built in, and needs the operation `f`.
+    pub(crate) fn needs(self, f: &str) -> bool {
+        self.built_in().is_some_and(|it| it.needs.contains(&f))
+    }
+
+    /// See [`Workload::is_about_members`].
+    pub(crate) fn is_about_members(self) -> bool {
+        self.built_in().is_some_and(Workload::is_about_members)
+    }
+
+    /// See [`Workload::is_verbatim`].
+    pub(crate) fn is_verbatim(self, system: &System) -> bool {
+        self.built_in().is_none_or(|it| it.is_verbatim(system))
+    }
+
+    /// See [`Workload::say`].
+    pub(crate) fn say(self, system: &System, invocation: &Invocation, answers: &[Outcome]) -> Say {
+        match self {
+            Self::BuiltIn(workload) => workload.say(system, invocation, answers),
+            Self::Own(_) => plainly(invocation, answers),
+        }
+    }
+}
