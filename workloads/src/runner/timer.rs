@@ -138,14 +138,9 @@ impl Shared {
 
 async fn wake(shared: Arc<Shared>) {
     while let Ok(mut ready) = shared.timer.readable().await {
-        // The read would block if the timer was rearmed after it expired.
-        let read = ready.try_io(|timer| {
-            let mut times = [0; 8];
-            Ok(nix::unistd::read(timer.get_ref().0.as_fd(), &mut times)?)
-        });
-        if read.is_ok() {
-            shared.ring();
-        }
+        // Each expiry is a new edge, so the timer need not be read.
+        ready.clear_ready();
+        shared.ring();
     }
 }
 

@@ -175,6 +175,7 @@ impl Works {
             .map(|fd| PollFd::new(fd, PollFlags::POLLIN))
             .collect();
         let mut packet = vec![0u8; 65536];
+        let mut last_port = None;
         while !stop.load(Ordering::Acquire) {
             if board.version() != self.version {
                 (self.version, self.rules) = board.current();
@@ -183,12 +184,15 @@ impl Works {
             let now = Instant::now();
             let due = self.deliver_late(now);
             let timeout = due.map(|due| due.saturating_duration_since(now));
-            if ppoll(&mut fds, timeout.map(TimeSpec::from_duration), None).unwrap_or(0) == 0 {
+            let ready = ppoll(&mut fds, timeout.map(TimeSpec::from_duration), None).unwrap_or(0);
+            if ready == 0 {
                 continue;
             }
             for (place, _) in fds.iter().enumerate().filter(|(_, fd)| fd.any() == Some(true)) {
                 if place < ports.len() {
-                    self.drain(place, &mut packet);
+                    // Most packets come alone, and a second read would find nothing.
+                    let is_burst = last_port.replace(place) == Some(place) || ready > 1;
+                    self.drain(place, if is_burst { BURST } else { 1 }, &mut packet);
                 } else {
                     let _ = board.wake.read();
                 }
@@ -196,8 +200,8 @@ impl Works {
         }
     }
 
-    fn drain(&mut self, from: usize, buffer: &mut [u8]) {
-        for _ in 0..BURST {
+    fn drain(&mut self, from: usize, most: usize, buffer: &mut [u8]) {
+        for _ in 0..most {
             let Ok(length) = (&self.ports[from].device).read(buffer) else {
                 return;
             };
