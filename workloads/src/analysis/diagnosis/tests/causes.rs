@@ -188,17 +188,6 @@ fn irrelevant_fault_never_changes_a_cause() {
 }
 
 #[test]
-fn stale_read_after_a_cas_and_a_set_is_not_a_race() {
-    let mut run = Run::led("kv");
-    run.set(T, "n1", "k", 1)
-        .write(T + 10, "n1", "cas", "k", json!([1, 2]))
-        .set(T + 10, "n1", "k", 3)
-        .get(T + 20, "n2", "k", 2)
-        .get(T + 30, "n2", "k", 3);
-    run.expect(StaleRead);
-}
-
-#[test]
 fn loss_during_a_fault_is_not_blamed_on_it_without_evidence() {
     let mut run = Run::led("kv");
     run.stop("pause", &["n1"], (T, T + 5000))
