@@ -8,8 +8,8 @@ use crate::backend::kubernetes::{PodFlags, Role};
 use crate::backend::lab::Net;
 use crate::fault::FilePattern;
 use crate::fault::duration::Span;
+use crate::fault::events::FaultId;
 use crate::fault::link::{Bandwidth, Distribution, Probability};
-use crate::fault::record::FaultId;
 use crate::fault::target::Target;
 
 /// Inject faults into a running cluster, verify that they took effect, and undo them.

@@ -5,9 +5,8 @@ use serde::{Deserialize, Serialize};
 use crate::fault::FaultSpec;
 use crate::fault::duration::Span;
 use crate::fault::effect::Effect;
-use crate::fault::events::{Applied, Healed, Status, Undone};
+use crate::fault::events::{Applied, FaultId, Healed, Status, Undone};
 use crate::fault::probe::Probe;
-use crate::fault::record::FaultId;
 use crate::fault::target::Target;
 use crate::plan::FaultPlan;
 

@@ -9,7 +9,17 @@ use crate::fault::effect::Effect;
 use crate::fault::link::LinkMatrix;
 use crate::fault::node::{EndStatus, NodeId, NodeState};
 use crate::fault::probe::{LinkProbe, Probe};
-use crate::fault::record::FaultId;
+
+/// Number of a fault within its journal, counted from 1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct FaultId(pub u64);
+
+impl fmt::Display for FaultId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "#{}", self.0)
+    }
+}
 
 /// An event in the cluster: a fault applied or undone, a node exit, or a failure of the nemesis.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -12,16 +12,7 @@ use crate::fault::node::{EndStatus, NodeId, NodeState};
 use crate::fault::probe::{LinkProbe, Probe};
 use crate::fault::{Fault, events};
 
-/// Number of a fault within its journal, counted from 1.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct FaultId(pub u64);
-
-impl fmt::Display for FaultId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "#{}", self.0)
-    }
-}
+pub use events::FaultId;
 
 /// An event in the cluster: a fault applied or undone, a node exit, or a failure of the nemesis.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -6,10 +6,9 @@ use std::time::{Duration, Instant};
 use super::action::PendingAction;
 use super::{Active, KILLED, Nemesis, NemesisError, millis, since_1970_ms};
 use crate::fault::effect::{Effect, ProcessChange};
-use crate::fault::events::{Applied, Record};
+use crate::fault::events::{Applied, FaultId, Record};
 use crate::fault::node::NodeId;
 use crate::fault::probe::Probe;
-use crate::fault::record::FaultId;
 use crate::fault::target::Target;
 use crate::fault::{DiskFault, FaultKind, FaultSpec};
 

@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::fault::FaultSpec;
 use crate::fault::effect::Effect;
+use crate::fault::events::FaultId;
 use crate::fault::node::NodeId;
-use crate::fault::record::FaultId;
 
 /// See [`Backend::instances`](crate::Backend::instances).
 pub(crate) type Instances = BTreeMap<NodeId, String>;

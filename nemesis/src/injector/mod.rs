@@ -34,12 +34,11 @@ use crate::backend::lab::replies::Replies;
 use crate::backend::proxy::Proxy;
 use crate::backend::{Backend, BackendError, DiskTrap, OnDiskCall, Unsupported};
 use crate::fault::effect::Effect;
-use crate::fault::events::{Applied, InForce, Record, Status};
+use crate::fault::events::{Applied, FaultId, InForce, Record, Status};
 use crate::fault::grudge::ShapeError;
 use crate::fault::link::LinkMatrix;
 use crate::fault::node::{NodeId, NodeState};
 use crate::fault::probe::Probe;
-use crate::fault::record::FaultId;
 use crate::fault::{Ability, ClockFault, DiskFault, FaultKind, FaultSpec, Trigger};
 use crate::injector::journal::{Entry, Instances, Journal, JournalError};
 

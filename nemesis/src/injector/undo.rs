@@ -5,10 +5,9 @@ use std::time::Instant;
 use super::{AGAIN, Active, Nemesis, NemesisError, all_pairs};
 use crate::fault::FaultKind;
 use crate::fault::effect::{Effect, ProcessChange};
-use crate::fault::events::{Healed, Record, Undone};
+use crate::fault::events::{FaultId, Healed, Record, Undone};
 use crate::fault::node::{NodeId, NodeState};
 use crate::fault::probe::Probe;
-use crate::fault::record::FaultId;
 use crate::fault::target::Target;
 use crate::injector::journal::Entry;
 

@@ -1,8 +1,10 @@
 //! A workload of either kind: built in, or defined by a system file.
 
-use checker::ModelName;
+use std::collections::BTreeSet;
 
-use super::own::interned;
+use checker::ModelName;
+use parking_lot::Mutex;
+
 use super::{DEFAULT, Say, Workload, all, plainly};
 use crate::generator::Invocation;
 use crate::system::{Outcome, System, SystemSpec};
@@ -70,4 +72,15 @@ impl AnyWorkload {
             Self::Own(_) => plainly(invocation, answers),
         }
     }
+}
+
+/// Names of workloads and functions are `'static` in the public API, so each is leaked once.
+pub(super) fn interned(name: &str) -> &'static str {
+    static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
+    let mut names = NAMES.lock();
+    names.get(name).copied().unwrap_or_else(|| {
+        let name = &*name.to_owned().leak();
+        names.insert(name);
+        name
+    })
 }

@@ -7,7 +7,8 @@ use anyhow::{Context as _, Result, bail, ensure};
 use checker::program::{Generated, Offer, Program, ProgramError};
 use parking_lot::Mutex;
 
-use super::{AnyWorkload, Load};
+use super::Load;
+use super::any::{AnyWorkload, interned};
 use crate::generator::{Context, Generator, Invocation, Next, at_once};
 use crate::system::{ProgramCommand, SystemSpec};
 
@@ -17,17 +18,6 @@ const BATCH: usize = 256;
 const SAMPLE: usize = 1000;
 /// The part of a function's operations that is expected to succeed. The system may rightly refuse many.
 const SUCCESSES: f64 = 0.25;
-
-/// Names of workloads and functions are `'static` in the public API, so each is leaked once.
-pub(super) fn interned(name: &str) -> &'static str {
-    static NAMES: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());
-    let mut names = NAMES.lock();
-    names.get(name).copied().unwrap_or_else(|| {
-        let name = &*name.to_owned().leak();
-        names.insert(name);
-        name
-    })
-}
 
 /// The invocation of an operation that a program generated.
 pub(crate) fn invocation_of(generated: Generated) -> Invocation {
