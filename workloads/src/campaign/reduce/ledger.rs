@@ -125,6 +125,15 @@ impl Ledger {
         all - rate.runs >= credit + if is_close { 4 } else { 2 }
     }
 
+    /// The same for a control. It is meant to pass, so a pass despite another symptom tells as much as any.
+    pub(super) fn is_futile_control(&self, control: &Recipe) -> bool {
+        let (telling, all) = (
+            Rate::of(self.outcomes(control)).runs,
+            self.outcomes(control).count(),
+        );
+        self.is_futile(control) && all - telling >= telling + 2
+    }
+
     /// The recipes that have shown the bug.
     fn failing(&self) -> impl Iterator<Item = &Recipe> {
         let failed = self
@@ -139,7 +148,7 @@ impl Ledger {
         let change = Change::Weaker(kind.to_owned());
         match self.best().with(&change) {
             // Where a pause is not possible, no fault is the next weaker thing to a kill.
-            Some(control) if kind != "kill" || !self.is_futile(&control) => change,
+            Some(control) if kind != "kill" || !self.is_futile_control(&control) => change,
             _ => Change::Without(kind.to_owned()),
         }
     }

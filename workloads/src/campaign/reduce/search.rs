@@ -76,15 +76,12 @@ impl Search<'_> {
 
     /// Runs a recipe while its rate is `open`, and returns that rate.
     fn sample(&mut self, recipe: &Recipe, open: impl Fn(Rate) -> bool) -> Result<Rate> {
-        while open(self.ledger.rate(recipe)) && self.run_once(recipe)? {}
+        while open(self.ledger.rate(recipe)) && !self.ledger.is_futile(recipe) && self.run_once(recipe)? {}
         Ok(self.ledger.rate(recipe))
     }
 
-    /// Runs a recipe, unless that is futile or does not fit the budget. Returns whether it did.
+    /// Runs a recipe, unless it does not fit the budget. Returns whether it did.
     fn run_once(&mut self, recipe: &Recipe) -> Result<bool> {
-        if self.ledger.is_futile(recipe) {
-            return Ok(false);
-        }
         let Some(outcome) = self.runner.run(recipe)? else {
             self.is_cut_short = true;
             return Ok(false);
@@ -222,7 +219,11 @@ impl Search<'_> {
                 // All controls share the runs of the best recipe, so it gets more unless it often passes.
                 let (rate, (_, passes)) = (self.ledger.rate(&best), self.ledger.passes(&control));
                 let is_control = passes == 0 || passes + 2 + rate.failed <= 2 * rate.runs;
-                if !self.run_once(if is_control { &control } else { &best })? {
+                let (recipe, is_futile) = match is_control {
+                    true => (&control, self.ledger.is_futile_control(&control)),
+                    false => (&best, self.ledger.is_futile(&best)),
+                };
+                if is_futile || !self.run_once(recipe)? {
                     break;
                 }
                 let is_about_need = matches!(change, Change::Without(_) | Change::Weaker(_));

@@ -4,7 +4,7 @@ use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
-use crate::campaign::experiment::Failure;
+use crate::campaign::experiment::{Change, Failure};
 use crate::finding::{Signature, includes};
 
 const FAULTS: [&str; 8] = [
@@ -294,4 +294,27 @@ fn weaker_fault_that_rarely_causes_the_bug_is_tried_again_before_the_end() {
     let rare = |it: &Recipe| f64::from(count(it, "power-failure") > 0 || count(it, "kill") >= 3);
     let (finding, _) = search(&mut ledger(), 900.0, bug(1, rare));
     assert_eq!(finding.signature.to_string(), "lost-write needs kill");
+}
+
+#[test]
+fn control_that_passes_despite_another_symptom_is_run_until_it_is_conclusive() {
+    let best = Recipe::example(&["torn-write"]).compact(Duration::from_millis(1500));
+    let control = best
+        .with(&Change::Weaker("torn-write".into()))
+        .expect("a power failure");
+    let other = || vec![Signature::new("divergence")];
+    let mut ledger = Ledger::new(best);
+    // After the first run, the other symptom is accepted and the load goes on.
+    ledger.runs.push((control.clone(), Outcome::AnotherBug(other())));
+    ledger
+        .runs
+        .extend(vec![(control.clone(), Outcome::PassedDespite(other())); 3]);
+    let (finding, _) = search(&mut ledger, 60.0, |recipe| {
+        match (count(recipe, "torn-write"), count(recipe, "power-failure")) {
+            (0, 0) => Outcome::Passed,
+            (0, _) => Outcome::PassedDespite(other()),
+            _ => Outcome::Failed(Failure::default()),
+        }
+    });
+    assert_eq!(finding.signature.to_string(), "lost-write needs torn-write");
 }
