@@ -312,13 +312,17 @@ fn admin_operation(it: &Evidence<'_>) -> Option<Support> {
     let faults = it.scope.faults.iter().copied();
     let faults = faults
         .filter(|it| it.harm == Harm::Administration || matches!(&*it.record.kind, "upgrade" | "downgrade"));
-    it.after(faults)
-        .filter(|_| matches!(it.symptom, Lost | Missing | Other) || it.is_node_failure())
+    match it.symptom {
+        // A node that was removed may go on serving, in a group of its own.
+        Stale => it.after(faults.filter(|it| it.record.kind == "membership")),
+        Lost | Missing | Other => it.after(faults),
+        _ => it.after(faults).filter(|_| it.is_node_failure()),
+    }
 }
 
 fn clock_dependence(it: &Evidence<'_>) -> Option<Support> {
     it.after(it.scope.with_harm(Harm::Clock))
-        .filter(|_| matches!(it.symptom, Lost | Missing | Lease | Other))
+        .filter(|_| matches!(it.symptom, Lost | Missing | Lease | RacingCas | Other))
 }
 
 fn dropped_write(it: &Evidence<'_>) -> Option<Support> {

@@ -188,6 +188,20 @@ fn irrelevant_fault_never_changes_a_cause() {
 }
 
 #[test]
+fn skewed_clock_may_explain_a_racing_cas() {
+    let mut run = example(NonAtomicCas);
+    let open = (run.inject("clock", "n1", (T - 500, T + 500))).expect_open(&[ClockDependence, NonAtomicCas]);
+    assert_eq!(narrowed(&open, &[]), NonAtomicCas);
+}
+
+#[test]
+fn membership_change_may_explain_a_stale_read() {
+    let mut run = example(StaleRead);
+    let open = (run.inject("membership", "n2", (T - 500, T + 500))).expect_open(&[AdminOperation, StaleRead]);
+    assert_eq!(narrowed(&open, &[]), StaleRead);
+}
+
+#[test]
 fn loss_during_a_fault_is_not_blamed_on_it_without_evidence() {
     let mut run = Run::led("kv");
     run.stop("pause", &["n1"], (T, T + 5000))
