@@ -93,3 +93,54 @@ impl Client {
         self.exchange(question)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::control::protocol;
+    use crate::fault::events;
+    use crate::plan::{FaultPlan, FaultStep, specs_named};
+
+    fn sent<B: serde::de::DeserializeOwned>(message: &impl Serialize) -> B {
+        serde_json::from_str(&serde_json::to_string(message).expect("plain data")).expect("understood")
+    }
+
+    #[test]
+    fn released_clients_and_the_server_understand_each_other() {
+        // `Fault` has no variant for a wipe.
+        let (spec, second) = (
+            specs_named("wipe").expect("a fault").remove(0),
+            Span::from_millis(1000),
+        );
+        let (fault, lasting) = (Fault::from(&spec), Some(second));
+        let apply: protocol::Question = sent(&Question::Apply { fault, lasting });
+        assert_eq!(
+            apply,
+            protocol::Question::Apply {
+                fault: spec.clone(),
+                lasting
+            }
+        );
+
+        let mut plan = FaultPlan::calm(1, second.0 * 5);
+        plan.steps.push(FaultStep::new(second.0, spec.clone(), second.0));
+        let check: protocol::Question = sent(&Question::Check {
+            plan: Plan::from(&plan),
+        });
+        assert_eq!(check, protocol::Question::Check { plan });
+
+        let applied = events::Applied {
+            id: FaultId(1),
+            fault: spec,
+            description: "n1".to_owned(),
+            effect: Effect::default(),
+            seen: Vec::new(),
+            bit: false,
+            idle: true,
+            over: true,
+            took_ms: 7,
+        };
+        let answer: Answer = sent(&protocol::Answer::Applied(applied.clone()));
+        assert_eq!(answer, Answer::Applied(applied.released()));
+    }
+}
