@@ -34,7 +34,7 @@ pub use crate::record::results::{Cause, Finding};
 pub use availability::{Availability, Reach};
 pub(crate) use coverage::{Coverage, DEPENDENCIES, FEWEST_OPERATIONS, SKIPPED, is_mutation};
 pub use diagnosis::cause;
-pub(crate) use diagnosis::{Diagnosis, anomaly_name, diagnose};
+pub(crate) use diagnosis::{Diagnosis, OPERATORS, anomaly_name, diagnose};
 pub(crate) use disk_loss::DiskLoss;
 pub(crate) use events::{Assertion, Entry, Isolation, Measurements, Note};
 pub use events::{Role, Standing, Violated};

@@ -61,7 +61,7 @@ pub(crate) use simulated::run_to_stop;
 use crate::analysis::consistency::{self, Consistency};
 use crate::analysis::rule::Settling;
 use crate::analysis::{
-    DEPENDENCIES, FEWEST_OPERATIONS, FINAL, LOAD, Minimum, Note, Plan, Violated, revision_order,
+    DEPENDENCIES, FEWEST_OPERATIONS, FINAL, LOAD, Minimum, Note, OPERATORS, Plan, Violated, revision_order,
 };
 use crate::client::Client;
 use crate::cluster::kubernetes::Link;
@@ -763,6 +763,16 @@ impl Run<'_> {
             let dependencies = self.cluster.dependencies.iter();
             let nodes = dependencies.map(|it| (it.name.clone(), serde_json::json!(it.nodes)));
             header.other.insert(DEPENDENCIES.to_owned(), nodes.collect());
+        }
+        let operators = config
+            .system
+            .deployment
+            .roles
+            .iter()
+            .filter(|(_, role)| role.operator);
+        let operators = Vec::from_iter(operators.map(|(name, _)| name.as_str()));
+        if !operators.is_empty() {
+            header.other.insert(OPERATORS.to_owned(), operators.into());
         }
         let mut versions = vec![("ordeal", env!("CARGO_PKG_VERSION").to_owned())];
         versions.extend(self.provisioner.versions());

@@ -28,6 +28,9 @@ pub(crate) struct Role {
     /// If any role sets it, clients use only the nodes of such roles.
     #[serde(default)]
     pub(crate) clients: bool,
+    /// Whether it performs an operator's actions for the whole run, such as moving shards.
+    #[serde(default)]
+    pub(crate) operator: bool,
     pub(crate) before_start: Option<Template>,
     pub(crate) after_start: Option<Template>,
     pub(crate) restart: Option<RestartPolicy>,

@@ -30,6 +30,8 @@ use super::timeline::Timeline;
 use crate::finding::{IncidentKind, Signature};
 use crate::record::results::{Cause, Finding};
 
+/// The field of a history's header that lists the roles with `operator = true`.
+pub(crate) const OPERATORS: &str = "operators";
 /// How long before the first wrong read an indeterminate write counts as related to it, in nanoseconds.
 const NEAR_NS: u64 = 5_000_000_000;
 
@@ -218,6 +220,11 @@ impl<'a> Observations<'a> {
         settings.any(|setting| setting[0] == "workload" && setting[1] == name)
     }
 
+    /// A role that performs an operator's actions. The history does not record when.
+    fn operator(&self) -> Option<&str> {
+        self.history.header().other.get(OPERATORS)?.get(0)?.as_str()
+    }
+
     /// Whether the operations read and write the values of keys.
     fn is_about_values(&self) -> bool {
         !(self.history.header().model.as_deref()).is_some_and(crate::workload::is_checked_at_the_end)
@@ -387,6 +394,14 @@ impl Diagnosis {
             support.is_decisive |= is_shown;
             fits
         });
+        // If the failure needs a clock fault or a membership change, the race or the stale read is only its symptom.
+        let fits = |cause| self.candidates.iter().any(|it| it.cause == cause);
+        let superseded = match self.symptom {
+            Symptom::RacingCas if fits(CauseKind::ClockDependence) => Some(CauseKind::NonAtomicCas),
+            Symptom::Stale if fits(CauseKind::AdminOperation) => Some(CauseKind::StaleRead),
+            _ => None,
+        };
+        self.candidates.retain(|it| Some(it.cause) != superseded);
         self.conclude();
     }
 

@@ -315,7 +315,14 @@ fn admin_operation(it: &Evidence<'_>) -> Option<Support> {
     match it.symptom {
         // A node that was removed may go on serving, in a group of its own.
         Stale => it.after(faults.filter(|it| it.record.kind == "membership")),
-        Lost | Missing | Other => it.after(faults),
+        Lost | Missing | Other => match it.run.operator().filter(|_| !it.is_tied()) {
+            // Its actions go on in every experiment, so this cause must not depend on a fault.
+            Some(role) => Some(Support::new(
+                format!("the role `{role}` performs an operator's actions during the whole run"),
+                false,
+            )),
+            None => it.after(faults),
+        },
         _ => it.after(faults).filter(|_| it.is_node_failure()),
     }
 }

@@ -192,6 +192,8 @@ fn skewed_clock_may_explain_a_racing_cas() {
     let mut run = example(NonAtomicCas);
     let open = (run.inject("clock", "n1", (T - 500, T + 500))).expect_open(&[ClockDependence, NonAtomicCas]);
     assert_eq!(narrowed(&open, &[]), NonAtomicCas);
+    assert_eq!(narrowed(&open, &["partition"]), NonAtomicCas);
+    assert_eq!(narrowed(&open, &["clock"]), ClockDependence);
 }
 
 #[test]
@@ -199,6 +201,22 @@ fn membership_change_may_explain_a_stale_read() {
     let mut run = example(StaleRead);
     let open = (run.inject("membership", "n2", (T - 500, T + 500))).expect_open(&[AdminOperation, StaleRead]);
     assert_eq!(narrowed(&open, &[]), StaleRead);
+    assert_eq!(narrowed(&open, &["partition"]), StaleRead);
+    assert_eq!(narrowed(&open, &["membership"]), AdminOperation);
+}
+
+#[test]
+fn operator_role_may_explain_a_loss_that_no_fault_does() {
+    let with_operator = |cause| {
+        let mut run = example(cause);
+        run.header[OPERATORS] = json!(["mover"]);
+        run
+    };
+    let open = with_operator(DroppedWrite).expect_open(&[AdminOperation, DroppedWrite]);
+    assert_eq!(narrowed(&open, &[]), CannotTell);
+    for cause in [UnsyncedData, AdminOperation, StaleRead, DuplicateApply] {
+        with_operator(cause).expect(cause);
+    }
 }
 
 #[test]
