@@ -6,11 +6,13 @@ import subprocess
 import sys
 import threading
 import time
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Literal
+from typing import Any, Literal
 
+from .causes import REDUCE_BUDGET_S, reduction
 from .install import InstallError, install
 from .rows import ROOT, Finding, Row, Subject
 
@@ -55,6 +57,14 @@ class Result:
         return next((finding for finding in in_time if row.signature.matches(finding)), None)
 
 
+def crash_findings(summary: dict[str, Any], checker: Path) -> tuple[Finding, ...]:
+    """The new findings of a hunt's `crash` stage. Their time is the end of the stage, when the hunt reports them."""
+    if "crash" not in summary:
+        return ()
+    stage = json.loads(Path(summary["crash"]["report"]).with_name("crash.json").read_text())
+    return tuple(Finding.of_crash(it, stage["seconds"], checker) for it in stage["findings"] if not it["known"])
+
+
 @dataclass(frozen=True)
 class Hunt:
     subject: Subject
@@ -81,7 +91,7 @@ class Hunt:
             return Result()
         summary = json.loads((folder / "hunt/hunt.json").read_text())
         checker = settings.checker
-        findings = tuple(
+        findings = crash_findings(summary, checker) + tuple(
             Finding(it["seconds"], it["workload"], it["anomaly"], ",".join(it["faults"]), Path(it["folder"]), checker)
             for it in summary["findings"]
         )
@@ -94,6 +104,9 @@ class Hunt:
         result = self.result(settings)
         return bool(self.rows) and all(result.first_of(row) for row in self.rows)
 
+    def log(self, outcome: str) -> None:
+        print(f"{self.side} {self.subject.name}, seed {self.seed}: {outcome}", file=sys.stderr, flush=True)
+
 
 def stop(process: "subprocess.Popen[bytes]") -> None:
     process.send_signal(signal.SIGTERM)
@@ -103,19 +116,21 @@ def stop(process: "subprocess.Popen[bytes]") -> None:
         process.kill()
 
 
-def search(hunt: Hunt, settings: Settings, interrupted: threading.Event) -> str | None:
-    """Runs or resumes the hunt. Returns an error message if it could not be run."""
+def execute(
+    hunt: Hunt, settings: Settings, command: list[str | Path], budget_s: int, is_over: Callable[[], bool]
+) -> str | None:
+    """Runs a command on the hunt's store until it exits or `is_over`. Returns an error message, if any."""
     folder = hunt.folder(settings)
     try:
         installed = install(hunt.subject.build, settings.cache)
     except InstallError as error:
         return str(error)
     (folder / "version.txt").write_text(installed.version)
-    deadline = time.monotonic() + settings.budget_s + OVERTIME_S
+    deadline = time.monotonic() + budget_s + OVERTIME_S
     with (
         open(folder / "output.log", "ab") as log,
         subprocess.Popen(
-            hunt.command(settings),
+            command,
             cwd=ROOT,
             env=installed.environment(hunt.subject.jars),
             stdin=subprocess.DEVNULL,
@@ -125,31 +140,49 @@ def search(hunt: Hunt, settings: Settings, interrupted: threading.Event) -> str 
     ):
         try:
             while process.poll() is None:
-                if interrupted.wait(1) or hunt.has_found_all(settings):
+                if is_over():
                     return None
                 if time.monotonic() > deadline:
-                    return f"the hunt still ran {OVERTIME_S} s after its budget; see {log.name}"
+                    return f"`{command[1]}` still ran {OVERTIME_S} s after its budget; see {log.name}"
         finally:
             stop(process)
     if process.returncode in (0, 1, 2):
         return None
     last_lines = "\n".join((folder / "output.log").read_text(errors="replace").splitlines()[-5:])
-    return f"the hunt exited with code {process.returncode}:\n{last_lines}"
+    return f"`{command[1]}` exited with code {process.returncode}:\n{last_lines}"
 
 
-def run_one(hunt: Hunt, settings: Settings, interrupted: threading.Event) -> None:
+def search(hunt: Hunt, settings: Settings, interrupted: threading.Event) -> None:
+    """Runs or resumes the hunt."""
     folder = hunt.folder(settings)
-    (folder / "error.txt").unlink(missing_ok=True)
-    if interrupted.is_set() or hunt.result(settings).is_finished or hunt.has_found_all(settings):
-        return
     folder.mkdir(parents=True, exist_ok=True)
     started = time.monotonic()
-    if error := search(hunt, settings, interrupted):
+
+    def is_over() -> bool:
+        return interrupted.wait(1) or hunt.has_found_all(settings)
+
+    if error := execute(hunt, settings, hunt.command(settings), settings.budget_s, is_over):
         (folder / "error.txt").write_text(error)
     result = hunt.result(settings)
     findings = "".join(f"; {it.anomaly} in {it.workload} at {it.seconds:.0f} s" for it in result.findings)
-    outcome = error or f"{result.verdict} after {time.monotonic() - started:.0f} s{findings}"
-    print(f"{hunt.side} {hunt.subject.name}, seed {hunt.seed}: {outcome}", file=sys.stderr, flush=True)
+    hunt.log(error or f"{result.verdict} after {time.monotonic() - started:.0f} s{findings}")
+
+
+def explain(hunt: Hunt, settings: Settings, interrupted: threading.Event) -> None:
+    """Reduces each scored finding whose run does not tell its cause, as a hunt without --no-reduce would."""
+    for row in hunt.rows:
+        finding = hunt.result(settings).first_of(row)
+        if finding and (words := reduction(finding.folder)) and not interrupted.is_set():
+            command: list[str | Path] = [settings.workloads, *words]
+            error = execute(hunt, settings, command, REDUCE_BUDGET_S, lambda: interrupted.wait(1))
+            hunt.log(error or f"{finding.cause.name} after a reduction of {row.name}")
+
+
+def run_one(hunt: Hunt, settings: Settings, interrupted: threading.Event) -> None:
+    (hunt.folder(settings) / "error.txt").unlink(missing_ok=True)
+    if not (interrupted.is_set() or hunt.result(settings).is_finished or hunt.has_found_all(settings)):
+        search(hunt, settings, interrupted)
+    explain(hunt, settings, interrupted)
 
 
 def run_all(hunts: list[Hunt], settings: Settings, jobs: int) -> None:

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from .causes import Cause
 from .histories import all_cases, loses_commit_in_crash
 from .install import Build
 
@@ -48,6 +49,20 @@ class Finding:
     faults: str
     folder: Path
     checker: Path
+    # Set for a finding of the `crash` stage, which has no run.
+    crash_cause: Cause | None = None
+
+    @staticmethod
+    def of_crash(finding: dict[str, Any], seconds: float, checker: Path) -> "Finding":
+        """Gives a finding of `crash.json` the words of a run's, so that one signature serves both."""
+        symptom, _, fault, *_ = finding["signature"].split()
+        lost = "lost-write" if fault == "kill" else "lost-after-power-failure"
+        anomaly = {"lost-write": lost, "does-not-open": "no-recovery"}.get(symptom, symptom)
+        return Finding(seconds, "crash", anomaly, fault, Path(finding["folder"]), checker, Cause.of_crash(finding))
+
+    @property
+    def cause(self) -> Cause:
+        return self.crash_cause or Cause.of_run(self.folder)
 
     @property
     def history(self) -> Path:

@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from statistics import median
 
-from .causes import CauseScore, reported_cause
+from .causes import CauseScore
 from .detection import Detection, summary
 from .hunts import Hunt, Result, Settings
 from .rows import Finding, Row, Subject, read_file, read_table
@@ -126,7 +126,7 @@ def score_rows(rows: list[Row], hunts: list[Hunt], settings: Settings) -> Score:
             ]
         )
     causes = CauseScore.of(
-        (row.name, reported_cause(finding.folder), row.causes)
+        (row.name, finding.cause, row.causes)
         for hunt, result in results.items()
         for row in hunt.rows
         if (finding := result.first_of(row))

@@ -10,7 +10,7 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 
-from causes import CauseScore  # noqa: E402
+from causes import Cause, CauseScore  # noqa: E402
 from histories import loses_commit_in_crash  # noqa: E402
 
 SCRIPT = Path(__file__).resolve().parents[1] / "real-bugs"
@@ -19,7 +19,14 @@ STAND_IN = """#!/usr/bin/env python3
 import json, pathlib, sys
 here, flag = pathlib.Path(__file__).parent, lambda name: sys.argv[sys.argv.index(name) + 1]
 print(*sys.argv[1:], file=open(here / "calls", "a"))
-anomalies = json.loads((here / "script.json").read_text()).get(flag("--system") + " " + flag("--seed"), [])
+script = json.loads((here / "script.json").read_text())
+if sys.argv[1] == "reduce":
+    run = pathlib.Path(sys.argv[2])
+    (run / "results.json").write_text(json.dumps({"diagnosis": {"cause": script["reduced"]}}))
+    (run / "reduced").mkdir()
+    (run / "reduced/reduced.json").touch()
+    sys.exit(1)
+anomalies = script.get(flag("--system") + " " + flag("--seed"), [])
 if anomalies is None:
     print("no node started")
     sys.exit(255)
@@ -30,7 +37,10 @@ summary = {"verdict": "invalid" if anomalies else "valid", "finished": True, "ru
 summary |= {"budget_s": int(flag("--budget")[:-1]), "findings": [common | {"anomaly": it} for it in anomalies]}
 summary["faults"] = {"kill": 2, "pause": 2 if sys.argv[0].endswith("older") else 2 * int(flag("--seed")) ** 2}
 summary["scenario_tally"] = {"conclusive": 7, "valid_in_part": 2, "inconclusive": 1}
-(out / "results.json").write_text(json.dumps({"diagnosis": {"cause": "".join(anomalies[:1])}}))
+(out / "results.json").write_text(json.dumps({"diagnosis": {"cause": script.get("cause", "".join(anomalies[:1]))}}))
+if "crash" in script:
+    summary["crash"] = {"report": str(out / "report.html")}
+    (out / "crash.json").write_text(json.dumps({"seconds": 7, "findings": script["crash"]}))
 (out / "next.json").write_text(json.dumps(summary))
 (out / "next.json").rename(out / "hunt.json")
 sys.exit(bool(anomalies))
@@ -47,11 +57,11 @@ class RealBugs(unittest.TestCase):
             (self.folder / build).mkdir()
             (self.folder / build / "versions.txt").write_text(version)
 
-    def run_with(self, script, *words):
+    def run_with(self, script, *words, row="nats-cas"):
         (self.folder / "script.json").write_text(json.dumps(script))
         (self.folder / "calls").write_text("")
         paths = ["--workloads", self.folder / "workloads", "--cache", self.folder, "--out", self.folder / "out"]
-        done = subprocess.run([SCRIPT, "nats-cas", "--jobs", "6", *paths, *words], capture_output=True, text=True)
+        done = subprocess.run([SCRIPT, row, "--jobs", "6", *paths, *words], capture_output=True, text=True)
         return done.returncode, done.stdout + done.stderr, (self.folder / "calls").read_text().splitlines()
 
     def test_two_of_three_is_found_and_a_second_call_runs_nothing(self):
@@ -79,10 +89,39 @@ class RealBugs(unittest.TestCase):
         output = self.run_with(FOUND, "--only", "affected")[1]
         self.assertIn("2 findings: 1 right, 1 wrong, 0 cannot tell.\n- nats-cas: crash, not non-atomic-cas", output)
 
+    def test_a_finding_is_reduced_once_if_its_run_does_not_tell_the_cause(self):
+        script = FOUND | {"cause": "cannot-tell"}
+        for reduced, score in [
+            ("non-atomic-cas", "1 right (1 only after a reduction), 0 wrong, 0 cannot tell."),
+            ("stale-read", "0 right, 1 wrong, 0 cannot tell."),
+            ("cannot-tell", "0 right, 0 wrong, 1 cannot tell.\n- nats-cas: cannot-tell"),
+        ]:
+            flags = ["--only", "affected", "--seeds", "1"]
+            _, output, calls = self.run_with(script | {"reduced": reduced}, *flags, "--fresh")
+            self.assertIn(score, output)
+            self.assertEqual([call.split()[0] for call in calls], ["hunt", "reduce"])
+            self.assertEqual(self.run_with({}, *flags)[2], [])
+
+    def test_a_finding_of_the_crash_stage_counts_if_it_is_new_and_has_the_signature(self):
+        (self.folder / "conda-redis-server-7.4.0").mkdir()
+        (self.folder / "conda-redis-server-7.4.0/versions.txt").write_text("redis")
+
+        def score(signature, known=None):
+            finding = {"signature": signature, "known": known, "cause": "", "folder": "", "files": [{"lost": "data"}]}
+            flags = ["--only", "affected", "--seeds", "1", "--fresh"]
+            return self.run_with({"crash": [finding]}, *flags, row="redis-waitaof")[1]
+
+        output = score("lost-write needs power-failure in aof")
+        self.assertIn("| 1 of 1 | 7 s |", output)
+        self.assertIn("1 right, 0 wrong", output)
+        self.assertIn("| 0 of 1 |", score("lost-write needs power-failure in aof", known="accepted"))
+        self.assertIn("| 0 of 1 |", score("lost-write needs kill in aof"))
+        self.assertIn("| 0 of 1 |", score("does-not-open needs power-failure in aof"))
+
     def test_cannot_tell_is_neither_right_nor_wrong_and_has_a_limit_of_its_own(self):
         def has_failed(right, wrong, undecided):
             causes = ["a"] * right + ["b"] * wrong + ["cannot-tell"] * undecided
-            return CauseScore.of(("bug", cause, ["a"]) for cause in causes).has_failed
+            return CauseScore.of(("bug", Cause(cause), ["a"]) for cause in causes).has_failed
 
         self.assertFalse(has_failed(10, 0, 2))
         self.assertTrue(has_failed(20, 1, 0))

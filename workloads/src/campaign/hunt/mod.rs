@@ -111,6 +111,7 @@ impl Hunt {
             .filter(|_| session.journal.entries().is_empty())
         {
             CrashStage::run(arguments, &attempts, &out)?;
+            page::write(&session.summary(), &out)?;
         }
         let executor = Executor {
             attempts: &attempts,
