@@ -1,8 +1,8 @@
 //! The causes that a diagnosis can report. Their names appear in `results.json`, so their meanings must not change.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum CauseKind {
     UnsyncedData,

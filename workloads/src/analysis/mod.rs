@@ -32,6 +32,7 @@ mod versions;
 
 pub use crate::record::results::{Cause, Finding};
 pub use availability::{Availability, Reach};
+pub(crate) use cause::CauseKind;
 pub(crate) use coverage::{Coverage, DEPENDENCIES, FEWEST_OPERATIONS, SKIPPED, is_mutation};
 pub use diagnosis::cause;
 pub(crate) use diagnosis::{Diagnosis, OPERATORS, anomaly_name, diagnose};

@@ -405,6 +405,15 @@ impl Diagnosis {
         self.conclude();
     }
 
+    /// Excludes the causes that do not fit another run of the same bug. `causes` are those that do. If the runs have
+    /// none in common, they may show different bugs, and nothing is excluded.
+    pub(crate) fn keep_common(&mut self, causes: &[CauseKind]) {
+        if self.candidates.iter().any(|it| causes.contains(&it.cause)) {
+            self.candidates.retain(|it| causes.contains(&it.cause));
+            self.conclude();
+        }
+    }
+
     /// States the cause if a single one is left, and blames a fault if all that are left need it.
     fn conclude(&mut self) {
         self.cause = match &self.candidates[..] {

@@ -354,7 +354,7 @@ impl fmt::Display for Size {
             many(self.faults, "fault"),
             many(self.keys, "key"),
             many(self.clients, "client"),
-            self.time_limit_s
+            (self.time_limit_s * 1e3).round() / 1e3
         )
     }
 }

@@ -206,6 +206,23 @@ fn membership_change_may_explain_a_stale_read() {
 }
 
 #[test]
+fn another_run_of_the_bug_excludes_causes_but_proves_none() {
+    let mut run = example(NonAtomicCas);
+    let open = (run.inject("clock", "n1", (T - 500, T + 500))).expect_open(&[ClockDependence, NonAtomicCas]);
+    let after = |causes: &[CauseKind]| {
+        let mut diagnosis = open.clone();
+        diagnosis.keep_common(causes);
+        (diagnosis.cause, candidates(&diagnosis))
+    };
+    assert_eq!(
+        after(&[NonAtomicCas, BadRecovery]),
+        (NonAtomicCas, vec![NonAtomicCas])
+    );
+    assert_eq!(after(&[ClockDependence]), (CannotTell, vec![ClockDependence]));
+    assert_eq!(after(&[StaleRead]), (CannotTell, candidates(&open)));
+}
+
+#[test]
 fn operator_role_may_explain_a_loss_that_no_fault_does() {
     let with_operator = |cause| {
         let mut run = example(cause);
