@@ -91,7 +91,7 @@ class Signature:
         return (
             all(re.search(getattr(self, it), getattr(finding, it)) for it in ("workload", "anomaly", "faults"))
             and finding.contains("results.json", self.results)
-            and finding.contains("*/node.log", self.log)
+            and finding.contains("store.log" if finding.crash_cause else "*/node.log", self.log)
             and (not self.cases or bool(re.search(self.cases, all_cases(finding.checker, finding.history))))
             and (not self.loses_commit_in_crash or loses_commit_in_crash(finding.history))
         )

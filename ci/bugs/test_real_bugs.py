@@ -103,13 +103,15 @@ class RealBugs(unittest.TestCase):
             self.assertEqual(self.run_with({}, *flags)[2], [])
 
     def test_a_finding_of_the_crash_stage_counts_if_it_is_new_and_has_the_signature(self):
-        (self.folder / "conda-redis-server-7.4.0").mkdir()
-        (self.folder / "conda-redis-server-7.4.0/versions.txt").write_text("redis")
+        for build in ["conda-redis-server-7.4.0", "conda-valkey-server-9.0.3"]:
+            (self.folder / build).mkdir()
+            (self.folder / build / "versions.txt").write_text(build)
 
-        def score(signature, known=None):
-            finding = {"signature": signature, "known": known, "cause": "", "folder": "", "files": [{"lost": "data"}]}
+        def score(signature, known=None, row="redis-waitaof", log=""):
+            (self.folder / "store.log").write_text(log)
+            finding = {"signature": signature, "known": known, "cause": "", "files": [{"lost": "data"}]}
             flags = ["--only", "affected", "--seeds", "1", "--fresh"]
-            return self.run_with({"crash": [finding]}, *flags, row="redis-waitaof")[1]
+            return self.run_with({"crash": [finding | {"folder": str(self.folder)}]}, *flags, row=row)[1]
 
         output = score("lost-write needs power-failure in aof")
         self.assertIn("| 1 of 1 | 7 s |", output)
@@ -117,6 +119,8 @@ class RealBugs(unittest.TestCase):
         self.assertIn("| 0 of 1 |", score("lost-write needs power-failure in aof", known="accepted"))
         self.assertIn("| 0 of 1 |", score("lost-write needs kill in aof"))
         self.assertIn("| 0 of 1 |", score("does-not-open needs power-failure in aof"))
+        for log, found in [("Truncating the AOF", "| 1 of 1 |"), ("Bad file format", "| 0 of 1 |")]:
+            self.assertIn(found, score("does-not-open needs torn-write in aof", row="valkey-torn-multi", log=log))
 
     def test_cannot_tell_is_neither_right_nor_wrong_and_has_a_limit_of_its_own(self):
         def has_failed(right, wrong, undecided):
