@@ -12,8 +12,9 @@ MOST_UNDECIDED = 0.2
 FEWEST_FINDINGS = 10
 # The time for the experiments on one finding.
 REDUCE_BUDGET_S = 180
-# The cause that a finding of `workloads crash` states, by what its files have lost.
-CRASH_CAUSES = {"data": "unsynced-data", "torn": "torn-write", "metadata": "unsynced-name", "nothing": "bad-recovery"}
+# The cause that a finding of `workloads crash` states, by what its files have lost. Lost metadata may be a name, a
+# length or an attribute, so it gives none.
+CRASH_CAUSES = {"data": "unsynced-data", "torn": "torn-write", "nothing": "bad-recovery"}
 
 
 @dataclass(frozen=True)
@@ -31,7 +32,7 @@ class Cause:
 
     @staticmethod
     def of_crash(finding: dict[str, Any]) -> "Cause":
-        names = {CRASH_CAUSES[file["lost"]] for file in finding["files"]}
+        names = {CRASH_CAUSES.get(file["lost"], CANNOT_TELL) for file in finding["files"]}
         return Cause(names.pop() if len(names) == 1 and not finding["cause"].startswith("cannot") else CANNOT_TELL)
 
 

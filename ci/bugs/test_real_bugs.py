@@ -122,6 +122,14 @@ class RealBugs(unittest.TestCase):
         for log, found in [("Truncating the AOF", "| 1 of 1 |"), ("Bad file format", "| 0 of 1 |")]:
             self.assertIn(found, score("does-not-open needs torn-write in aof", row="valkey-torn-multi", log=log))
 
+    def test_a_crash_finding_has_a_cause_only_if_its_files_show_one(self):
+        def cause(sentence, *losses):
+            return Cause.of_crash({"cause": sentence, "files": [{"lost": lost} for lost in losses]}).name
+
+        self.assertEqual(cause("", "torn", "torn"), "torn-write")
+        for unclear in [("", "metadata"), ("", "data", "torn"), ("",), ("cannot tell the cause", "data")]:
+            self.assertEqual(cause(*unclear), "cannot-tell", unclear)
+
     def test_cannot_tell_is_neither_right_nor_wrong_and_has_a_limit_of_its_own(self):
         def has_failed(right, wrong, undecided):
             causes = ["a"] * right + ["b"] * wrong + ["cannot-tell"] * undecided
