@@ -20,9 +20,18 @@ def needing(*needs, program="true"):
 class Selection(unittest.TestCase):
     def test_each_test_is_run_or_listed_with_a_reason(self):
         plain, go, etcd, root = tests = [needing(), needing("go"), needing("go", "etcd"), needing("root")]
-        left_out = {"needs etcd (install it)": [etcd], "in `ci/test --suite system`": [root]}
+        left_out = {"needs etcd (install it)": [etcd]}
         self.assertEqual(script.select(tests, "main", [], False), ([plain, go], left_out))
         self.assertEqual(script.select(tests, "system", [], True), ([root], {}))
+
+    def test_quick_suite_has_only_the_named_live_tests(self):
+        def suite(name, *needs):
+            return script.Test(*name.split(), "true", Path("/"), needs).suite()
+
+        self.assertEqual(suite("checker search::a"), "quick")
+        self.assertEqual(suite("workloads::it main_uses::a", "TUN"), "quick")
+        self.assertEqual(suite("workloads::it hunt::a", "TUN"), "long")
+        self.assertEqual(suite("kvnode::cluster api::a"), "long")
 
     def test_strict_fails_for_a_missing_tool(self):
         with self.assertRaisesRegex(SystemExit, "crate name needs etcd"):

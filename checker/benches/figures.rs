@@ -1,32 +1,37 @@
-//! Benchmarks of the documented histories, from a loaded history to a verdict.
+//! Times the documented histories, from a loaded history to a verdict: `cargo bench -p checker --bench figures [NAME]`.
 
-use std::time::Duration;
+use std::hint::black_box;
+use std::time::{Duration, Instant};
 
 use checker::generate::benchmarks::figures;
 use checker::{CheckOptions, Explain, check};
-use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 
-fn verdicts(criterion: &mut Criterion) {
-    let mut group = criterion.benchmark_group("verdict");
-    group.sample_size(10).measurement_time(Duration::from_secs(5));
+const SAMPLES: usize = 9;
+
+fn main() {
+    // Cargo passes `--bench`.
+    let filter = std::env::args().skip(1).find(|word| !word.starts_with('-'));
     let options = CheckOptions {
         explain: Explain::Nothing,
         time_limit: Some(Duration::from_secs(10)),
         ..CheckOptions::default()
     };
+    println!("{:>10} {:>10} {:>10}  history", "median", "fastest", "slowest");
     for figure in figures() {
+        if filter.as_ref().is_some_and(|word| !figure.name.contains(word)) {
+            continue;
+        }
         let history = figure.simulation.history().expect("simulations are valid");
-        group.throughput(Throughput::Elements(figure.simulation.operations));
-        group.bench_with_input(
-            BenchmarkId::from_parameter(figure.name),
-            &history,
-            |bencher, history| {
-                bencher.iter(|| check(history, &options).expect("the model is known"));
-            },
+        let mut times = [(); SAMPLES].map(|()| {
+            let start = Instant::now();
+            black_box(check(&history, &options).expect("the model is known"));
+            start.elapsed()
+        });
+        times.sort();
+        let (median, [fastest, .., slowest]) = (times[SAMPLES / 2], times);
+        println!(
+            "{median:>10.1?} {fastest:>10.1?} {slowest:>10.1?}  {}",
+            figure.name
         );
     }
-    group.finish();
 }
-
-criterion_group!(benches, verdicts);
-criterion_main!(benches);

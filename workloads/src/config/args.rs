@@ -63,7 +63,8 @@ pub struct RunArgs {
     /// Number of clients, spread over the nodes. The system file can set another default
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u16).range(1..=4096), value_name = "N")]
     pub concurrency: u16,
-    /// Operations per second, across all clients. With --simulate, the default is 200. The system file can set another
+    /// Operations per second, across all clients. The default is 200 with --simulate, and 300 for an unoptimised kvnode.
+    /// The system file can set another
     #[arg(long, default_value_t = 1500.0, default_value_if("simulate", "true", "200"), value_parser = positive, value_name = "N")]
     pub rate: f64,
     /// Seed for the operations and the faults. Default: random

@@ -297,6 +297,7 @@ fn command(arguments: &[String]) -> String {
     let words: Vec<String> = arguments.iter().map(from_here).collect();
     // Suggest cargo only if it started this process; otherwise the source may not be available.
     let program = match std::env::var_os("CARGO_MANIFEST_DIR") {
+        Some(_) if cfg!(debug_assertions) => "cargo run -p workloads --".to_owned(),
         Some(_) => "cargo run --release -p workloads --".to_owned(),
         // In CI, the command is copied to another machine, where this program's path is meaningless.
         None if std::env::var_os("CI").is_some() => "workloads".to_owned(),

@@ -644,6 +644,11 @@ mod tests {
             let run = typed(&format!("run --system {}{flags}", path.display()));
             (run.workload.name(), run.rate, run.concurrency)
         };
+        let bundled = if cfg!(debug_assertions) { 300.0 } else { 1500.0 };
+        assert_eq!(
+            (typed("run").rate, typed("run --rate 1500").rate),
+            (bundled, 1500.0)
+        );
         let usual = "load = { workload = 'register', rate = 7, concurrency = 2 }";
         assert_eq!(load("", ""), ("register", 1500.0, 30));
         assert_eq!(load(usual, ""), ("register", 7.0, 2));

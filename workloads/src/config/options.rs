@@ -80,6 +80,9 @@ pub struct RunOptions {
     pub(crate) jobs: Option<JobOptions>,
 }
 
+/// The default rate for an unoptimised kvnode. Five nodes can serve it on two cores.
+const UNOPTIMISED_RATE: f64 = 300.0;
+
 impl RunOptions {
     /// Reads the flags, and notes which of those of `run` were omitted.
     pub(crate) fn read(matches: &ArgMatches) -> Result<Self, clap::Error> {
@@ -100,6 +103,10 @@ impl RunOptions {
         if let Some(name) = usual.workload.as_ref().filter(|_| picks_workload) {
             args.workload =
                 workload(name).map_err(|why| anyhow!("`workload = {name:?}` in [load]: {why}"))?;
+        }
+        // A node that cargo builds has the profile of this program.
+        if picks_rate && cfg!(debug_assertions) && system.node.cargo.is_some() {
+            args.rate = args.rate.min(UNOPTIMISED_RATE);
         }
         args.rate = usual.rate.filter(|_| picks_rate).unwrap_or(args.rate);
         args.concurrency = usual

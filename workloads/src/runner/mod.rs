@@ -220,6 +220,9 @@ fn create_folder(config: &Settings) -> Result<RunDir> {
         config.seed,
         dir.path().display()
     );
+    if cfg!(debug_assertions) {
+        nemesis::say!("  this build is unoptimised: use --release or an installation for real hunts");
+    }
     config.left_out.iter().for_each(|note| nemesis::say!("  {note}"));
     let longest = config.longest_load();
     if longest > config.time_limit {

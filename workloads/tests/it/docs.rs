@@ -191,6 +191,7 @@ fn typed(line: &str) -> Option<Vec<String>> {
     let line = line.split("   ").next().unwrap_or(line);
     let line = line.split(" # ").next().unwrap_or(line);
     let rest = [
+        "cargo run -p workloads",
         "cargo run --release -p workloads",
         "cargo run --profile dist -p workloads",
         "target/dist/workloads",

@@ -24,6 +24,7 @@ mod hunt;
 mod inert;
 mod jobs;
 mod loads;
+mod main_uses;
 mod many;
 mod pacing;
 mod pods;

@@ -165,12 +165,13 @@ fn crate_arrows_point_one_way() {
 }
 
 /// The libraries that a build of these packages compiles, each with its features.
-fn libraries(packages: &[&str]) -> BTreeSet<String> {
+fn libraries(packages: &[&str], edges: &str) -> BTreeSet<String> {
     let output = Command::new(env!("CARGO"))
         .args([
             "tree",
             "--locked",
-            "--edges=normal,build",
+            "--edges",
+            edges,
             "--prefix=none",
             "--format={p} [{f}]",
         ])
@@ -190,15 +191,15 @@ fn libraries(packages: &[&str]) -> BTreeSet<String> {
 }
 
 #[test]
-fn the_first_run_compiles_each_dependency_once() {
+fn first_run_and_quick_tests_compile_each_dependency_once() {
     let programs = ["kvnode", "nemesis", "workloads"];
-    let together = libraries(&programs);
+    let together = libraries(&["checker", "kvnode", "nemesis", "workloads"], "normal,build,dev");
     for program in programs {
-        let alone = libraries(&[program]);
+        let alone = libraries(&[program], "normal,build");
         let twice: Vec<_> = alone.difference(&together).collect();
         assert!(
             twice.is_empty(),
-            "{program} alone has other features than with the rest; add what they lack to shared-features/Cargo.toml: {twice:#?}"
+            "{program} alone has other features than with the rest and their tests; add what they lack to shared-features/Cargo.toml: {twice:#?}"
         );
     }
 }
