@@ -36,10 +36,11 @@ pub(crate) enum Call {
         inode: Inode,
         length: u64,
     },
-    /// `sync_file_range` from this page on. It makes nothing durable, but lets pages overtake earlier ones.
+    /// `sync_file_range` with its flags. It lets pages overtake earlier ones, and makes nothing durable by itself.
     WriteRange {
         inode: Inode,
-        page: u64,
+        pages: Range<u64>,
+        flags: u32,
     },
     /// `sync` or `syncfs`.
     SyncAll,

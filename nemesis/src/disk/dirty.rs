@@ -47,13 +47,11 @@ impl Model {
 
     /// The first lost change of the journal on which a file's later allocations depend, or `usize::MAX`.
     pub(super) fn first_lost_for(&self, inode: Inode, is_lost: &dyn Fn(&Pending) -> bool) -> usize {
-        let matters = |Pending { change, .. }: &Pending| {
-            self.rules == Rules::Journaled || change.inode() == inode && !change.discarded().is_empty()
+        let first = match self.rules {
+            // The lost changes are the end of the journal.
+            Rules::Journaled => self.journal.get(self.journal.partition_point(|pending| !is_lost(pending))),
+            Rules::Posix => self.changes_of(inode).find(|pending| !pending.change.discarded().is_empty() && is_lost(pending)),
         };
-        let first = self
-            .journal
-            .iter()
-            .find(|pending| matters(pending) && is_lost(pending));
         first.map_or(usize::MAX, |pending| pending.call)
     }
 
@@ -65,10 +63,9 @@ impl Model {
         survivors: &Survivors,
     ) -> Pages {
         let mut file = self.durable.file(inode).cloned().unwrap_or_default();
-        let is_own = |pending: &&Pending| pending.change.inode() == inode;
         let cut = self.first_lost_for(inode, is_lost);
         let cut = cut.min(survivors.unallocated_from.unwrap_or(usize::MAX));
-        let mut changes = self.journal.iter().filter(is_own).peekable();
+        let mut changes = self.changes_of(inode).peekable();
         let mut versions: Vec<(u64, &Version)> = self
             .dirty(inode)
             .flat_map(|(number, page)| page.versions.iter().map(move |version| (number, version)))

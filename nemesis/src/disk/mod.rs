@@ -13,6 +13,8 @@
 //! - A write that allocates space or extends the file is visible only through the journal, so it survives only together
 //!   with every earlier journaled change. An overwrite needs nothing from the journal.
 //! - Appended data survives as a prefix, with the two exceptions of `Model::needed_beyond`.
+//! - Pages that `sync_file_range` has written and waited for become durable at a later sync of any file. If they needed
+//!   space, that sync must commit a later part of the journal.
 //! - A failed sync marks its pages clean without writing them (Rebello et al., ATC 2020).
 //! - The journal is committed after 5 seconds, and a dirty file is written back after 30.
 

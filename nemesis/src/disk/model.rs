@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use nix::libc::{SYNC_FILE_RANGE_WAIT_AFTER, SYNC_FILE_RANGE_WAIT_BEFORE, SYNC_FILE_RANGE_WRITE};
 use rand::RngExt;
 
 use super::Rules;
@@ -36,6 +37,14 @@ pub(crate) struct Model {
     pub(super) durable: Image,
     /// The changes that `durable` lacks, oldest first.
     pub(super) journal: VecDeque<Pending>,
+    /// An index of the journal: the inode and the call of each change.
+    journaled: BTreeSet<(Inode, usize)>,
+    /// The call up to which the journal is durable.
+    committed: usize,
+    /// The pages whose latest version `sync_file_range` has sent to the device, and the call that waited for each.
+    submitted: BTreeMap<(Inode, u64), Option<usize>>,
+    /// Whether such a page has become durable without a sync of its own file.
+    pub(super) relies_on_write_range: bool,
     pub(super) files: BTreeMap<Inode, Status>,
     /// Inodes that may have no name left.
     orphans: BTreeSet<Inode>,
@@ -91,7 +100,7 @@ impl Model {
             last_sync: 0,
             calls: 0,
             durable: image.clone(),
-            journal: VecDeque::new(),
+            journal: VecDeque::new(), journaled: BTreeSet::new(), committed: 0, submitted: BTreeMap::new(), relies_on_write_range: false,
             files: image.nodes.keys().map(|inode| (*inode, status.clone())).collect(),
             orphans: BTreeSet::new(),
             next_inode: image.nodes.keys().max().map_or(1, |last| last + 1),
@@ -160,7 +169,7 @@ impl Model {
             Call::Write {
                 inode, offset, data, ..
             } => self.write(*inode, *offset, data, now),
-            Call::Sync { inode, began, scope } => self.sync(*inode, *began, scope),
+            Call::Sync { inode, began, scope } => { self.sync(*inode, *began, scope); self.flush_device(*began); }
             Call::FailedSync { inode } => {
                 let status = self.status(*inode);
                 status.sync_failed |= !status.dirty.is_empty();
@@ -178,16 +187,8 @@ impl Model {
                     status.reordered = self.calls;
                 }
             }
-            Call::WriteRange { inode, page } => {
-                if self
-                    .dirty(*inode)
-                    .next()
-                    .is_some_and(|(lowest, _)| lowest < *page)
-                {
-                    self.status(*inode).reordered = self.calls;
-                }
-            }
-            Call::SyncAll => {
+            Call::WriteRange { inode, pages, flags } => self.write_range(*inode, pages, *flags),
+Call::SyncAll => {
                 self.commit(self.calls);
                 for inode in Vec::from_iter(self.files.keys().copied()) {
                     self.sync(inode, self.calls, &SyncScope::All);
@@ -197,6 +198,7 @@ impl Model {
             Call::WriteBack { inode } => {
                 self.commit(self.files.get(inode).map_or(0, |status| status.reshaped));
                 self.write_out(*inode, ALL_PAGES, self.calls, 0);
+self.submitted.retain(|(file, _), _| file != inode);
             }
         }
         if call.is_sync() {
@@ -219,6 +221,12 @@ impl Model {
             .into_iter()
             .chain(write_backs)
             .collect()
+    }
+
+    /// The changes of one inode in the journal, oldest first.
+    pub(super) fn changes_of(&self, inode: Inode) -> impl Iterator<Item = &Pending> {
+        let calls = self.journaled.range((inode, 0)..=(inode, usize::MAX));
+        calls.map(|(_, call)| &self.journal[self.journal.partition_point(|pending| pending.call < *call)])
     }
 
     fn status(&mut self, inode: Inode) -> &mut Status {
@@ -256,7 +264,8 @@ impl Model {
         if shape(&self.live) != before || !discarded.is_empty() && discarded.start < before.0 {
             self.status(inode).reshaped = call;
         }
-        self.journal.push_back(Pending {
+        self.journaled.insert((inode, call));
+self.journal.push_back(Pending {
             call,
             at: now,
             change,
@@ -306,7 +315,8 @@ impl Model {
     /// Adds the visible contents of a page to its versions. The file's length was `before` until this call.
     fn note_version(&mut self, inode: Inode, number: u64, before: u64, overwrites: bool) {
         let Ok(live) = self.live.file(inode) else { return };
-        let clamp = |length: u64| length.clamp(number * PAGE as u64, (number + 1) * PAGE as u64);
+        self.submitted.remove(&(inode, number));
+let clamp = |length: u64| length.clamp(number * PAGE as u64, (number + 1) * PAGE as u64);
         let mut version = Version {
             call: self.calls,
             bytes: live.snapshot(number),
@@ -353,6 +363,38 @@ impl Model {
             Rules::Posix => self.commit_only(inode),
         }
         self.write_out(inode, pages, began, began);
+    }
+
+    fn write_range(&mut self, inode: Inode, pages: &Range<u64>, flags: u32) {
+        let status = self.files.entry(inode).or_default();
+        if status.dirty.keys().next().is_some_and(|lowest| *lowest < pages.start) {
+            status.reordered = self.calls;
+        }
+        for (page, _) in status.dirty.range(pages.clone()).filter(|_| self.rules == Rules::Journaled) {
+            if let Some(waited) = self.submitted.get_mut(&(inode, *page)) {
+                let waits = flags & (SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WAIT_AFTER) != 0;
+                *waited = waited.or(waits.then_some(self.calls));
+            } else if flags & SYNC_FILE_RANGE_WRITE != 0 {
+                let waits = flags & SYNC_FILE_RANGE_WAIT_AFTER != 0;
+                self.submitted.insert((inode, *page), waits.then_some(self.calls));
+            }
+        }
+    }
+
+    /// Makes the pages durable that were in the device's cache when call `began` ended, if the journal locates them.
+    fn flush_device(&mut self, began: usize) {
+        for ((inode, number), waited) in std::mem::take(&mut self.submitted) {
+            let (Some(status), Ok(durable)) = (self.files.get(&inode), self.durable.file(inode)) else { continue };
+            let Some(page) = status.dirty.get(&number) else { continue };
+            let is_in_place = durable.has(number) && page.end() <= durable.length();
+            let is_located = |call| status.reshaped <= self.committed && (is_in_place || call <= self.committed);
+            if waited.is_some_and(|call| call <= began && is_located(call)) {
+                self.write_out(inode, number..number + 1, began, 0);
+                self.relies_on_write_range = true;
+            } else {
+                self.submitted.insert((inode, number), waited);
+            }
+        }
     }
 
     /// Makes durable each page in `pages` that was already dirty when call `began` ended. Under the journaled rules, also
@@ -402,6 +444,7 @@ impl Model {
 
     /// Makes the journal durable up to and including this call.
     fn commit(&mut self, call: usize) {
+self.committed = self.committed.max(call);
         while let Some(pending) = self
             .journal
             .pop_front_if(|oldest| oldest.call <= call || oldest.is_synced)
@@ -413,6 +456,7 @@ impl Model {
     /// Applies a change to the durable image, and removes the bytes that it discards from the older versions of pages.
     fn make_durable(&mut self, pending: &Pending) {
         let (inode, bytes) = (pending.change.inode(), pending.change.discarded());
+self.journaled.remove(&(inode, pending.call));
         let is_resize = matches!(pending.change, Change::Resize { .. });
         let grows = is_resize
             && self

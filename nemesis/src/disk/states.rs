@@ -1,6 +1,6 @@
 //! The states that a power failure can leave, each described by how it differs from "everything persisted".
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::discriminant;
 use std::path::PathBuf;
 
@@ -100,6 +100,13 @@ fn loses(state: &[Deviation], pending: &Pending) -> bool {
     !pending.is_synced && state.iter().any(loses_it)
 }
 
+/// The deviations of the journal in `state`, and that of each file.
+fn split(state: &[Deviation]) -> (Vec<Deviation>, BTreeMap<Inode, Deviation>) {
+    let journal = state.iter().copied().filter(|it| it.inode().is_none());
+    let files = state.iter().rev().filter_map(|it| Some((it.inode()?, *it)));
+    (journal.collect(), files.collect())
+}
+
 /// Dirty pages that reach the disk together: one, unless the atomic unit is larger.
 struct Unit {
     pages: Vec<u64>,
@@ -196,9 +203,9 @@ impl Model {
         let (start, unit) = (page * PAGE as u64, self.atomic_write.0);
         let end = durable.length().min(start + PAGE as u64);
         let discards_it = |pending: &Pending| {
-            pending.change.inode() == inode && pending.change.discarded().contains(&(end - 1))
+            pending.change.discarded().contains(&(end - 1))
         };
-        if !durable.has(page) || self.journal.iter().any(discards_it) {
+        if !durable.has(page) || self.changes_of(inode).any(discards_it) {
             return Vec::new();
         }
         let sectors = durable
@@ -239,11 +246,7 @@ impl Model {
             .flat_map(|(_, page)| &page.versions)
             .map(|version| version.growth.end)
             .chain(self.files[&inode].extra_lengths.values().copied());
-        let own = self
-            .journal
-            .iter()
-            .filter(|pending| pending.change.inode() == inode);
-        let cuts = own
+        let cuts = self.changes_of(inode)
             .map(|pending| pending.change.discarded())
             .filter(|bytes| bytes.end == u64::MAX);
         let least = cuts
@@ -268,11 +271,11 @@ impl Model {
             return Vec::new();
         };
         let has_name = |image: &Image| image.node(inode).is_ok_and(|node| node.links > 0);
-        let is_journaled = || self.journal.iter().any(|pending| pending.change.inode() == inode);
+        let is_journaled = || self.changes_of(inode).next().is_some();
         if status.dirty.is_empty() || !(has_name(&self.live) || has_name(&self.durable) || is_journaled()) {
             return Vec::new();
         }
-        let is_reshaped = self.journal.iter().any(|pending| pending.call == status.reshaped);
+        let is_reshaped = self.changes_of(inode).any(|pending| pending.call == status.reshaped);
         let differs = |number, version: &Version| {
             is_reshaped
                 || version.growth.end > durable.length()
@@ -291,17 +294,17 @@ impl Model {
     /// Returns `state` with its implied losses spelled out: a file whose data depends on a lost journal change gets a
     /// deviation of its own.
     pub(crate) fn explicit(&self, state: &[Deviation]) -> Vec<Deviation> {
-        let mut explicit = state.to_vec();
-        for inode in self.files.keys().copied() {
-            let call = self.first_lost_for(inode, &|pending| loses(state, pending));
+        let (mut explicit, (journal, files)) = (state.to_vec(), split(state));
+for inode in self.files.keys().copied() {
+let call = self.first_lost_for(inode, &|pending| loses(&journal, pending));
             let is_later = |page: &DirtyPage| page.versions.iter().any(|version| version.call >= call);
-            if state.iter().any(|other| other.inode() == Some(inode))
+            if files.contains_key(&inode)
                 || !self.changed_pages(inode).iter().any(|(_, page)| is_later(page))
             {
                 continue;
             }
             let data = Deviation::Data { inode };
-            let loses_all = self.file(inode, state) == self.file(inode, &[state, &[data]].concat());
+            let loses_all = self.file(inode, &journal, None) == self.file(inode, &journal, Some(data));
             explicit.push(if loses_all {
                 data
             } else {
@@ -313,8 +316,8 @@ impl Model {
 
     /// The contents of the disk in `state`.
     pub(crate) fn image(&self, state: &[Deviation]) -> Image {
-        let mut image = self.durable.clone();
-        let (lost, kept): (Vec<_>, Vec<_>) = self.journal.iter().partition(|pending| loses(state, pending));
+        let (mut image, (journal, files)) = (self.durable.clone(), split(state));
+        let (lost, kept): (Vec<_>, Vec<_>) = self.journal.iter().partition(|pending| loses(&journal, pending));
         kept.iter().for_each(|pending| image.apply(&pending.change));
         for (inode, time) in lost.iter().rev().flat_map(|pending| &pending.former_times) {
             image
@@ -328,21 +331,17 @@ impl Model {
             .iter()
             .filter(|(_, status)| !status.dirty.is_empty() || status.sync_failed)
         {
-            image.change_file(*inode, |file| *file = self.file(*inode, state));
+            image.change_file(*inode, |file| *file = self.file(*inode, &journal, files.get(inode).copied()));
         }
         image
     }
 
-    /// The contents of one file in `state`.
-    fn file(&self, inode: Inode, state: &[Deviation]) -> Pages {
-        let deviation = state
-            .iter()
-            .copied()
-            .find(|deviation| deviation.inode() == Some(inode));
+    /// The contents of one file, with these deviations of the journal and its own.
+fn file(&self, inode: Inode, journal: &[Deviation], deviation: Option<Deviation>) -> Pages {
         let survivors = deviation
             .map(|deviation| self.survivors(inode, deviation))
             .unwrap_or_default();
-        let mut file = self.contents(inode, &|pending| loses(state, pending), &survivors);
+        let mut file = self.contents(inode, &|pending| loses(journal, pending), &survivors);
         if let (Some(Deviation::Sector { page, bytes, .. }), Ok(durable)) =
             (deviation, self.durable.file(inode))
         {

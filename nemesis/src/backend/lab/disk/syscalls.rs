@@ -148,7 +148,7 @@ impl Interceptor {
     /// Handles an intercepted call and returns its result; `None` lets the kernel perform it.
     fn perform(&self, listener: &OwnedFd, request: &libc::seccomp_notif) -> Option<Result<i64, Errno>> {
         let process = PathBuf::from(format!("/proc/{}", request.pid));
-        let [first, second, ..] = request.data.args;
+        let [first, second, third, fourth, ..] = request.data.args;
         match libc::c_long::from(request.data.nr) {
             libc::SYS_sync => {
                 // `sync` cannot report an error.
@@ -181,7 +181,10 @@ impl Interceptor {
                     .live()
                     .find(file.strip_prefix(&self.path).ok()?)
                     .ok()?;
-                state.perform(disk::Call::WriteRange { inode, page });
+                // A length of 0 means the rest of the file.
+let end = if third == 0 { u64::MAX } else { second.checked_add(third)? };
+let (pages, flags) = (page..end.div_ceil(PAGE as u64), fourth as u32);
+state.perform(disk::Call::WriteRange { inode, pages, flags });
                 None
             }
             _ => self.open_unnamed(listener, request, &process),
