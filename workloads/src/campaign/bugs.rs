@@ -1,19 +1,15 @@
 //! Groups the findings of many runs into bugs.
 
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::experiment::findings_of;
 use crate::config::command_on;
-use crate::crash::RESULTS;
+use crate::crash::findings as crash_findings;
 use crate::finding::{Finding, KnownBug, Signature, principal, unseen};
 use crate::report::markdown;
-
-/// The limit of what `crash` shows about the fault that a finding needs.
-const ONE_LOAD: &str =
-    "In the recorded load, a kill at the same call does no harm. With other timing, a kill may be enough.";
 
 /// The findings that have one cause, as far as is known.
 #[derive(Debug, Serialize)]
@@ -33,37 +29,6 @@ pub(super) struct Bug {
 pub(super) struct Bugs {
     pub(super) bugs: Vec<Bug>,
     pub(super) known_bugs_not_seen: Vec<String>,
-}
-
-/// The findings in a folder of `crash`, in order. An older folder has none.
-pub(super) fn crash_findings(folder: &Path) -> Vec<Finding> {
-    #[derive(Deserialize)]
-    struct CrashFile {
-        findings: Vec<CrashFinding>,
-    }
-    #[derive(Deserialize)]
-    struct CrashFinding {
-        #[serde(flatten)]
-        finding: Finding,
-        kill_is_enough: bool,
-    }
-    let explained = |CrashFinding {
-                         mut finding,
-                         kill_is_enough,
-                     }| {
-        let evidence = if kill_is_enough {
-            "A kill is enough."
-        } else {
-            ONE_LOAD
-        };
-        finding.evidence.push(evidence.to_owned());
-        finding
-    };
-    let bytes = std::fs::read(folder.join(RESULTS)).unwrap_or_default();
-    serde_json::from_slice(&bytes).map_or_else(
-        |_| Vec::new(),
-        |file: CrashFile| file.findings.into_iter().map(explained).collect(),
-    )
 }
 
 impl Bugs {

@@ -97,6 +97,11 @@ impl Restartable {
         Ok(self.dirs().iter().map(load).collect::<Result<_, _>>()?)
     }
 
+    /// What the nodes will run when they are first started.
+    pub(crate) fn specs_mut(&mut self) -> impl Iterator<Item = &mut NodeSpec> {
+        self.specs.iter_mut().map(|(spec, _)| spec)
+    }
+
     fn start_lab(&mut self, handle: LabHandle, record_limit: Option<u64>) -> Result<()> {
         for (_, extras) in &mut self.specs {
             extras.record_limit = record_limit;

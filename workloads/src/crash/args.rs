@@ -31,7 +31,7 @@ pub(crate) struct CrashArgs {
     /// A workload of the system file. Default: sets, appends and transactions on a few keys, or else the file's first
     #[arg(long, value_name = "NAME")]
     pub(super) workload: Option<String>,
-    /// Test this shell command instead of a system. It runs once, in a simulated folder
+    /// Test this shell command instead of a system. It runs in a simulated folder, and once more after a finding
     #[arg(long, value_name = "CMD", value_parser = command, requires = "check", conflicts_with_all = OF_SYSTEMS)]
     pub(super) run: Option<String>,
     /// Shell command that must exit with 0 in each state of that folder. Its input is what --run had printed by then
@@ -71,6 +71,15 @@ pub(crate) struct CrashArgs {
     /// terminal if it came from elsewhere
     #[arg(long, value_name = "DIR", conflicts_with_all = ["workload", "writes", "known_bug", "budget", "nodes", "seed", "disk", "skip_creation", "jobs"])]
     pub(super) replay: Option<PathBuf>,
+    /// Run the programs of a bundle. Use this only for bundles that you trust
+    #[arg(long, requires = "replay")]
+    pub(super) run_program: bool,
+    /// For `hunt`: a limit that also covers the recording, the reductions and the stacks
+    #[arg(long, hide = true, value_parser = duration)]
+    pub(super) within: Option<Duration>,
+    /// For `replay`: stop after the required states and this many in all. Record no stacks
+    #[arg(long, hide = true)]
+    pub(super) enough: Option<u64>,
     /// Results directory
     #[arg(long, default_value = "store", env = "ORDEAL_STORE", value_name = "DIR")]
     pub(super) store: PathBuf,

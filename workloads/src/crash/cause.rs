@@ -4,10 +4,14 @@ use std::collections::BTreeSet;
 
 use nemesis::disk::TracedCall;
 use nemesis::disk::internal::tear;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::timeline::{Disks, Loss, Timeline};
-use crate::finding::file_pattern;
+use super::names::pattern;
+use super::workload::Violation;
+
+/// The most losses that are listed of one state.
+const LISTED: usize = 8;
 
 /// The event that makes a loss harmful.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,7 +23,7 @@ pub(super) enum Trigger {
 }
 
 /// What a file lacks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Lost {
     /// All of its unsynced data.
@@ -33,7 +37,7 @@ pub(super) enum Lost {
 }
 
 /// One loss of a failing state.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct LostFile {
     /// The node's number, from 1.
     pub(super) node: usize,
@@ -71,7 +75,7 @@ pub(super) struct Group {
     is_before_acknowledgement: bool,
     is_early: bool,
     is_delayed: bool,
-}
+check: Option<(String, String)>, }
 
 impl Cause {
     /// The cause of `state`, which must be minimal and must fail on `disks`.
@@ -91,7 +95,7 @@ impl Cause {
             disks.point
         };
         let mut files: Vec<LostFile> = state
-            .iter()
+            .iter().take(LISTED)
             .map(|loss| lost_file(timeline, disks, *loss, harmful_from))
             .collect();
         if let (Some(Trigger::Call(call)), []) = (trigger, &state[..]) {
@@ -136,7 +140,8 @@ impl Cause {
         let subjects = Vec::from_iter(cause.files.iter().map(|file| subject(timeline, file)));
         let loss = match &subjects[..] {
             [] => "nothing".to_owned(),
-            subjects => format!("what is unsynced of {}", subjects.join(", ")),
+            subjects if subjects.len() < cause.state.len() => format!("what is unsynced of {} and more", subjects.join(", ")),
+subjects => format!("what is unsynced of {}", subjects.join(", ")),
         };
         Self {
             sentence: format!(
@@ -148,9 +153,8 @@ impl Cause {
         }
     }
 
-    /// The key by which failures of one bug are grouped. `is_delayed` is whether the violation showed only after the
-    /// further writes.
-    pub(super) fn group(&self, is_delayed: bool) -> Group {
+    /// The key by which failures of one bug are grouped.
+pub(super) fn group(&self, violation: &Violation) -> Group {
         let has = |condition: fn(&LostFile) -> bool| self.files.iter().any(condition);
         Group {
             files: self.patterns().collect(),
@@ -159,8 +163,25 @@ impl Cause {
             is_early: self.is_early,
             // An incomplete file can expose two bugs. Misreading it shows at once, and appending to it shows only after
             // further writes.
-            is_delayed: is_delayed && has(|file| matches!(file.lost, Lost::Torn | Lost::Nothing)),
+            is_delayed: violation.is_delayed && has(|file| matches!(file.lost, Lost::Torn | Lost::Nothing)),
+check: violation.check_key(),
         }
+    }
+
+    /// The weakest fault that leaves its state.
+    pub(super) fn fault(&self) -> &'static str {
+        match self.kill_is_enough {
+            true => "kill",
+            false if self.state.iter().any(|loss| loss.is_torn()) => "torn-write",
+            false => "power-failure",
+        }
+    }
+
+    /// The calls to look up in the code: those that are lost, and the one that makes their loss harmful.
+    pub(super) fn calls(&self) -> BTreeSet<usize> {
+        let harmful = Some(self.harmful_from).filter(|_| !self.is_before_acknowledgement);
+        let calls = self.files.iter().map(|file| file.first_call).chain(harmful);
+        calls.filter(|call| self.is_reduced && *call > 0).collect()
     }
 
     fn patterns(&self) -> impl Iterator<Item = (String, Lost)> {
@@ -319,45 +340,3 @@ fn kill_sentence(timeline: &Timeline<'_>, trigger: Trigger, mapped: Option<&Trac
     }
 }
 
-/// A path in which `*` replaces each number, hash, id or random name.
-pub(super) fn pattern(path: &str) -> String {
-    let general = |name: &str| {
-        let (stem, slash) = name.split_at(name.trim_end_matches('/').len());
-        let is_fan_out =
-            !slash.is_empty() && stem.len() == 2 && stem.bytes().all(|byte| byte.is_ascii_hexdigit());
-        // mkstemp(3) and its relatives end a name with at least six random letters and digits.
-        let suffix = stem.rsplit(['.', '-', '_']).next().unwrap_or_default();
-        let has = |class: fn(&u8) -> bool| suffix.as_bytes()[1..].iter().any(class);
-        let kept = match stem.find("tmp") {
-            _ if is_fan_out => 0,
-            Some(at) if stem.len() >= at + 9 => at + 3,
-            _ if suffix.len() >= 6 && has(u8::is_ascii_uppercase) && has(u8::is_ascii_lowercase) => {
-                stem.len() - suffix.len()
-            }
-            _ => return name.to_owned(),
-        };
-        format!("{}*{slash}", &stem[..kept])
-    };
-    file_pattern(&String::from_iter(path.split_inclusive('/').map(general)))
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn numbers_and_ids_do_not_distinguish_files() {
-        let patterns = ["wal/000012.log", "seg7.dat", "snap-00a3f1.db", "db-wal"].map(super::pattern);
-        assert_eq!(patterns, ["wal/*.log", "seg*.dat", "snap-*.db", "db-wal"]);
-    }
-
-    #[test]
-    fn random_names_do_not_distinguish_files() {
-        let patterns = [
-            "objects/ab/tmp_obj_qwerty",
-            "conf.aXbYcz",
-            "snapshot.tmp",
-            "CURRENT",
-        ]
-        .map(super::pattern);
-        assert_eq!(patterns, ["objects/*/tmp*", "conf.*", "snapshot.tmp", "CURRENT"]);
-    }
-}

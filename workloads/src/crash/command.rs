@@ -1,13 +1,15 @@
 //! Any command as the subject: `--run` is the load, its output the acknowledgements, and `--check` the oracle.
 
+use std::collections::{BTreeSet, HashSet};
 use std::fs::{self, File};
 use std::io::Read;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use nemesis::disk::internal::{Spoil, spoiled};
 use nemesis::disk::{Image, Rules};
 use nemesis::lab::internal::before_each_call;
 use nemesis::lab::{Lab, LabHandle, LabOptions, NodeExtras, NodeSpec};
@@ -18,8 +20,14 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::recording::{CrashState, LIMIT, Load, Recording};
-use super::subject::{Attempt, Cache, Profile, Subject, Tester, with_quote};
-use super::workload::{Symptom, Violation};
+use super::subject::{Attempt, Cache, Place, Profile, Rerun, Subject, Tester, with_quote};
+use super::stacks::Tracer;
+use super::timeline::Timeline;
+use crate::finding::Signature;
+use crate::record::program_copy::with_its_kind;
+use crate::record::system_files::is_separator;
+use crate::runner::exit_log::ExitLog;
+use super::workload::{CheckFailure, Symptom, Violation};
 use crate::record::folder::RunDir;
 
 /// What `crash.json` and `finding.json` give as the system.
@@ -29,6 +37,8 @@ const LEAST_TIME: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(1);
 /// The most bytes that the command may print.
 const MOST_OUTPUT: usize = 64 << 20;
+/// To test the check, this many of the first and of the last files are also damaged one at a time.
+const SPOILED_ALONE: usize = 4;
 
 /// The shell commands of `--setup`, `--run` and `--check`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -42,7 +52,9 @@ pub(super) struct CommandSubject {
     commands: Commands,
     rules: Rules,
     /// How the check failed on each state, if it did.
-    cache: Cache<Option<String>>,
+    cache: Cache<Option<Violation>>,
+/// The words that a message of the check may have taken from the data.
+data_words: OnceLock<HashSet<String>>,
 }
 
 impl CommandSubject {
@@ -50,9 +62,13 @@ impl CommandSubject {
         let cache = Cache::new();
         Self {
             commands,
-            rules,
-            cache,
-        }
+            rules, cache, data_words: OnceLock::new() } }
+
+    fn shell<'a>(&'a self, dir: &RunDir, handle: &'a LabHandle) -> Result<Shell<'a>> {
+        let node = NodeId::numbered(1);
+        let dir = dir.node(node.as_str())?.canonicalize()?;
+        fs::create_dir_all(dir.join("data"))?;
+        Ok(Shell { subject: self, handle, node, dir, checker: None, tracer: None })
     }
 }
 
@@ -66,18 +82,56 @@ impl Subject for CommandSubject {
         }
     }
 
-    fn tester<'a>(&'a self, dir: &RunDir, handle: &'a LabHandle) -> Result<Box<dyn Tester + 'a>> {
-        let node = NodeId::numbered(1);
-        let dir = dir.node(node.as_str())?.canonicalize()?;
-        fs::create_dir_all(dir.join("data"))?;
-        Ok(Box::new(Shell {
-            subject: self,
-            handle,
-            node,
-            dir,
-            checker: None,
-        }))
+    fn tester<'a>(&'a self, dir: &RunDir, handle: &'a LabHandle) -> Result<Box<dyn Tester + 'a>> { Ok(Box::new(self.shell(dir, handle)?)) }
+
+    fn files(&self) -> Result<Vec<PathBuf>> {
+        let (Commands { setup, run, check }, path) = (&self.commands, std::env::var_os("PATH").unwrap_or_default());
+        let words = setup.iter().chain([run, check]).flat_map(|it| it.split(is_separator).chain(it.split(['"', '\''])));
+        // Joining leaves an absolute path as it is.
+        let find = |word| std::env::split_paths(&path).map(|folder| folder.join(word)).find(|file| file.is_file());
+        Ok(words.filter_map(find).flat_map(|file| with_its_kind(&file)).collect())
     }
+
+    /// Tests the check itself. If it has failed, it must still pass on the intact folder. Otherwise it must fail on a
+    /// damaged one.
+    fn doubt(&self, (dir, handle): Place<'_>, timeline: &Timeline<'_>, has_failed: bool) -> Result<Option<String>> {
+        let (mut shell, end) = (self.shell(dir, handle)?, timeline.calls.len());
+        let [before, after] = [0, end].map(|point| timeline.state(&timeline.at(point), &[], end));
+        let mut check = |image: &Image| shell.check(image, after.past.output, after.generous_limit());
+        let (before, after) = (&before.data[0], &after.data[0]);
+        if has_failed {
+            let Some(how) = check(after)? else { return Ok(None) };
+            bail!(
+                "without any crash, --check now {}\nIt passed on the same files before: make it independent of its earlier runs",
+                shell.quote(how)
+            );
+        }
+        let changed = |least_bytes| {
+            let calls = timeline.calls.iter().filter(|(_, call)| !call.is_sync && call.bytes >= least_bytes);
+            Vec::from_iter(BTreeSet::from_iter(calls.filter_map(|(_, call)| call.inode)))
+        };
+        let (inodes, damages, what) = match spoiled(after, &changed(1), Spoil::Empty) {
+            Some(_) => (changed(1), [(after, Spoil::Empty), (after, Spoil::Garble)], "wrote are emptied or damaged"),
+            None => (changed(0), [(after, Spoil::Remove), (before, Spoil::Remove)], "changed are removed"),
+        };
+        let mut damaged = damages.into_iter().flat_map(|(image, how)| {
+            let alone = inodes.chunks(1).filter_map(move |inode| spoiled(image, inode, how));
+            let ends = alone.clone().take(SPOILED_ALONE).chain(alone.rev().take(SPOILED_ALONE));
+            spoiled(image, &inodes, how).into_iter().chain(ends)
+        }).chain([before.clone()]);
+        let mut seen = HashSet::new();
+        while let Some(image) = damaged.find(|image| seen.insert(image.digest())) {
+            if check(&image)?.is_some() {
+                return Ok(None);
+            }
+        }
+        Ok(Some(format!(
+            "the check cannot fail: it passes even if the files that --run {what}. Make --check read them, and keep the \
+             data in the working directory"
+        )))
+    }
+
+    fn forget(&self) { self.cache.clear(); }
 
     fn distinct_states(&self) -> usize {
         self.cache.count()
@@ -92,6 +146,7 @@ struct Shell<'a> {
     dir: PathBuf,
     /// The lab whose node is the check.
     checker: Option<Lab>,
+tracer: Option<Arc<Tracer>>,
 }
 
 /// Reads the command's standard output. The disk does so before each call, which orders the two exactly.
@@ -123,7 +178,7 @@ impl Shell<'_> {
     /// Starts `command` in the data directory. `redirection` is relative to the directory above it.
     fn start(&self, handle: LabHandle, command: &str, redirection: &str, records: bool) -> Result<Lab> {
         let script = format!("exec {redirection} && cd ./data && exec sh -c \"$0\"");
-        let spec = NodeSpec {
+        let mut spec = NodeSpec {
             id: self.node.clone(),
             program: "/bin/sh".into(),
             args: vec!["-c".into(), script.into(), command.into()],
@@ -134,7 +189,8 @@ impl Shell<'_> {
             log: self.dir.join("node.log"),
             forward: Vec::new(),
         };
-        let (mut extras, mut options) = (NodeExtras::default(), LabOptions::default());
+        if let Some(tracer) = self.tracer.as_ref().filter(|_| records) { tracer.wrap(&mut spec); }
+let (mut extras, mut options) = (NodeExtras::default(), LabOptions::default());
         (extras.disk_rules, extras.record_limit) = (self.subject.rules, Some(LIMIT));
         options.simulated_disks = records;
         Ok(Lab::start_with(handle, &options, vec![(spec, extras)])?)
@@ -159,22 +215,31 @@ impl Shell<'_> {
             } => format!("fails with {status}"),
             _ => format!("does not finish within {limit:.0?}"),
         };
-        Ok(Some(with_quote(how, &self.dir.join("node.log"))))
+        Ok(Some(how)) }
+
+    fn quote(&self, how: String) -> String { with_quote(how, &self.dir.join("node.log")) }
+
+    fn require_success(&self, what: &str, failure: Option<String>) -> Result<()> {
+        let Some(how) = failure.map(|how| self.quote(how)) else { return Ok(()) };
+        bail!(
+            "without any crash, {what} {how}\nThe commands run in a new folder, without a network: prepare it with --setup, \
+             and give your own files by their absolute paths"
+        )
     }
 
-    fn run(&self, limit: Duration) -> Result<Recording> {
+    fn run(&self, limit: Duration, must_finish: bool) -> Result<Recording> {
         let (commands, pipe) = (&self.subject.commands, self.dir.join("stdout"));
         if let Some(setup) = &commands.setup {
             let lab = self.start(self.handle.isolate_thread(&[])?, setup, "", false)?;
-            require_success("--setup", self.wait(&lab, limit, || Ok(()))?)?;
+            self.require_success("--setup", self.wait(&lab, limit, || Ok(()))?)?;
             fs::rename(self.dir.join("node.log"), self.dir.join("setup.log"))?;
         }
         nix::unistd::mkfifo(&pipe, Mode::S_IRWXU)
             .with_context(|| format!("cannot create {}", pipe.display()))?;
         let lab = self.start(self.handle.isolate_thread(&[])?, &commands.run, ">stdout", true)?;
         let output = Arc::new(Mutex::new(Output::default()));
-        let hook = output.clone();
-        before_each_call(&lab, Arc::new(move |_| hook.lock().drain()));
+        let (hook, tracer) = (output.clone(), self.tracer.clone());
+before_each_call(&lab, Arc::new(move |_| { tracer.iter().for_each(|tracer| tracer.before_call()); hook.lock().drain(); }));
         // The shell starts the command only when the pipe has a reader.
         let mut reader = output.lock();
         reader.pipe = Some(
@@ -196,7 +261,7 @@ impl Shell<'_> {
         };
         let failure = self.wait(&lab, limit, poll);
         fs::remove_file(pipe)?;
-        require_success("--run", failure?)?;
+        self.require_success("--run", failure?.filter(|_| must_finish))?;
         poll()?;
         let load = std::mem::take(&mut output.lock().load);
         Recording::new(Vec::from_iter(lab.take_trace(&self.node)), Vec::new(), load)
@@ -222,18 +287,32 @@ impl Shell<'_> {
     }
 }
 
-fn require_success(what: &str, failure: Option<String>) -> Result<()> {
-    let Some(how) = failure else { return Ok(()) };
-    bail!(
-        "without any crash, {what} {how}\nThe commands run in a new folder, without a network: prepare it with --setup, \
-         and give your own files by their absolute paths"
-    )
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|c| is_separator(c) || "[]{}`".contains(c)).map(|word| word.trim_end_matches('.'))
+}
+
+/// The names that the command gave to files, and the words in which the lines of its output differ.
+fn data_words(timeline: &Timeline<'_>) -> HashSet<String> {
+    let output = timeline.recording.load.output.concat();
+    let output = String::from_utf8_lossy(&output);
+    let mut printed = HashSet::<_>::from_iter(words(&output));
+    printed.retain(|word| !output.lines().all(|line| line.contains(word)));
+    timeline.new_names().chain(printed).map(str::to_owned).collect()
+}
+
+/// The words of an error message, with placeholders for numbers, paths, quoted values and `data`.
+fn constant_words(line: &str, data: Option<&HashSet<String>>) -> String {
+    let quoted = regex_lite::Regex::new(r#"(^|[\s(\[{=])b?('[^']*'|"[^"]*")"#).expect("valid");
+    let line = quoted.replace_all(line, " * ");
+let is_data = |word: &str| !word.is_empty() && !word.contains(char::is_numeric) && data.is_some_and(|data| data.contains(word));
+let kept = Vec::from_iter(words(&line).map(|word| if is_data(word) { "*" } else { word }));
+Signature::new("").with_message(&kept.join(" ")).line.unwrap_or_default()
 }
 
 impl Tester for Shell<'_> {
     fn record(&mut self, budget: Duration) -> Result<Recording> {
         let limit = budget.max(LEAST_TIME);
-        let mut recording = self.run(limit)?;
+        let mut recording = self.run(limit, true)?;
         let (trace, load) = (&recording.traces[0], &mut recording.load);
         ensure!(
             trace.describe().iter().any(|call| !call.is_sync),
@@ -244,7 +323,7 @@ impl Tester for Shell<'_> {
             replay.advance_to(calls);
             let started = Instant::now();
             let failure = self.check(&replay.image(&[]), input, limit)?;
-            require_success(&format!("on the folder as it is {when} --run, --check"), failure)?;
+            self.require_success(&format!("on the folder as it is {when} --run, --check"), failure)?;
             load.startup = load.startup.max(started.elapsed());
         }
         load.notes
@@ -256,16 +335,29 @@ impl Tester for Shell<'_> {
         Ok(recording)
     }
 
+    fn record_again(&mut self, rerun: &Rerun) -> Result<Recording> {
+        self.tracer.clone_from(&rerun.tracer);
+        self.run(rerun.limit, false)
+    }
+
+    fn calibrate(&mut self, timeline: &Timeline<'_>, _: usize) -> Result<()> {
+        self.subject.data_words.get_or_init(|| data_words(timeline));
+        Ok(())
+    }
+
     fn test(&mut self, state: &CrashState<'_>, attempt: Attempt) -> Result<Option<Violation>> {
-        let (cache, input) = (&self.subject.cache, state.past.output);
-        let check = || self.check(&state.data[0], input, state.generous_limit());
-        Ok(cache
-            .get(&state.data, input.len(), attempt, check)?
-            .map(|how| Violation {
+        let (subject, input) = (self.subject, state.past.output);
+        subject.cache.get(&state.data, input.len(), attempt, || {
+            let Some(status) = self.check(&state.data[0], input, state.generous_limit())? else { return Ok(None) };
+            let line = ExitLog::read(&self.dir.join("node.log")).and_then(ExitLog::line).unwrap_or_default();
+            let words = constant_words(&line, subject.data_words.get());
+            Ok(Some(Violation {
                 symptom: Symptom::CheckFailed,
-                text: format!("the check {how}"),
+                text: format!("the check {}", self.quote(status.clone())),
                 is_delayed: false,
+                check: Some(CheckFailure { status, line, words }),
             }))
+        })
     }
 
     fn log(&self, lines: usize) -> String {
@@ -277,5 +369,20 @@ impl Tester for Shell<'_> {
             .filter(|line| line != nemesis::internal::RESTART_LINE)
             .map(|line| line + "\n")
             .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn message_of_a_check_loses_its_data() {
+        let data = ["seg_qwerty", "alice"].map(String::from).into();
+        for (line, words) in [
+            ("cannot read seg_qwerty.", "cannot read *"),
+            ("user alice: 3 rows are lost", "user * rows are lost"),
+            ("ValueError: bad record b'pa' in [\"x y\"]", "ValueError bad record * in *"),
+        ] {
+            assert_eq!(super::constant_words(line, Some(&data)), words);
+        }
     }
 }

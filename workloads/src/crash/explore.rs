@@ -7,61 +7,26 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use nemesis::disk::{Deviation, Image, Trace};
-use parking_lot::Mutex;
+use nemesis::disk::{Deviation, Trace};
+use parking_lot::{Mutex, RwLock};
 
-use super::cause::{Cause, Group, Trigger, pattern};
+use super::cause::{Cause, Group, Trigger};
+use super::findings::FailureGroup;
+use super::names::pattern;
 use super::points::{Points, kind};
 use super::rounds::{self, COUNTLESS, Round};
 use super::subject::{Attempt, Profile, Tester};
 use super::timeline::{Disks, Loss, Timeline};
 use super::workload::{Symptom, Violation};
-use crate::finding::{Finding, KnownBug, Signature};
+
 
 /// A failure may be reduced for at least this long after the budget has ended.
 const LEAST_OVERTIME: Duration = Duration::from_secs(20);
 /// The lines of each node's log that a finding keeps.
 const LOG_LINES: usize = 100;
+/// How many groups of failures are printed when they are found. Many may turn out to be one bug.
+const ANNOUNCED: usize = 3;
 
-/// The failures that have one cause.
-pub(super) struct FailureGroup {
-    /// The cause of the one failure that is kept as the example.
-    pub(super) cause: Cause,
-    pub(super) violation: Violation,
-    pub(super) images: Vec<Image>,
-    pub(super) log: String,
-    /// When it was found.
-    pub(super) after: Duration,
-    /// The number of failing states.
-    pub(super) states: u64,
-    pub(super) symptoms: BTreeSet<Symptom>,
-    /// For a failure during a recovery: the point of the first power failure, and the calls that `cause` refers to.
-    pub(super) recovery: Option<(usize, Arc<[Trace]>)>,
-}
-
-impl FailureGroup {
-    /// The finding, with the symptom by which it is known, if there is one.
-    pub(super) fn finding(&self, known: &[KnownBug]) -> Finding {
-        let fault = match &self.cause {
-            cause if cause.kill_is_enough => "kill",
-            cause if cause.state.iter().any(|loss| loss.is_torn()) => "torn-write",
-            _ => "power-failure",
-        };
-        let file = self.cause.files.iter().map(|file| pattern(&file.path)).min();
-        let findings = self.symptoms.iter().map(|symptom| {
-            let mut signature = Signature::new(&symptom.label().replace(' ', "-")).needing([fault]);
-            signature.file = file
-                .clone()
-                .filter(|file| self.cause.is_reduced && !file.is_empty());
-            let mut finding = Finding::from(signature);
-            finding.accept(known);
-            finding
-        });
-        findings
-            .min_by_key(|finding| finding.known.is_none())
-            .expect("a failure has a symptom")
-    }
-}
 
 /// The inputs of an exploration.
 #[derive(Clone, Copy)]
@@ -73,6 +38,13 @@ pub(super) struct Plan<'a> {
     pub(super) started: Instant,
     pub(super) deadline: Instant,
     pub(super) interrupted: &'a AtomicBool,
+/// When even a reduction must stop.
+pub(super) limit: Option<Instant>,
+/// The number of states after which the optional ones are left out.
+pub(super) enough: Option<u64>,
+pub(super) jobs: usize,
+/// Every test holds it, and a confirmation holds it alone.
+pub(super) turn: &'a RwLock<()>,
 }
 
 /// The results of an exploration.
@@ -80,9 +52,19 @@ pub(super) struct Plan<'a> {
 pub(super) struct Explored {
     pub(super) findings: Vec<FailureGroup>,
     pub(super) checked: u64,
+/// How many of those lose something.
+pub(super) lossy: u64,
+/// The number of states that were not checked because a simpler one fails.
+pub(super) implied: u64,
+/// The points that fail without any loss.
+pub(super) masked: BTreeSet<usize>,
+/// Whether the time ended before some failure was reduced.
+pub(super) has_unreduced: bool,
+/// Whether it stopped because a check failed only while others ran.
+pub(super) is_disturbed: bool,
     /// The number of states, up to [`COUNTLESS`].
     pub(super) total: u64,
-    /// The points at which at least both extremes were checked.
+    /// The points at which at least the likeliest states were checked.
     pub(super) points: BTreeSet<usize>,
     /// The number of recoveries that were recorded, and of the states that were checked during them.
     pub(super) recoveries: (usize, u64),
@@ -119,8 +101,8 @@ impl<'a> Explorer<'a> {
     pub(super) fn new(plan: Plan<'a>) -> Self {
         let tasks = rounds::schedule(plan.points, plan.timeline.first_failure.is_none());
         let budget = plan.deadline.saturating_duration_since(Instant::now());
-        Self {
-            reduce_until: plan.deadline + budget.max(LEAST_OVERTIME),
+        let overtime = plan.deadline + budget.max(LEAST_OVERTIME);
+Self { reduce_until: plan.limit.map_or(overtime, |limit| limit.min(overtime)),
             plan,
             tasks,
             next: AtomicUsize::new(0),
@@ -173,16 +155,14 @@ impl<'a> Explorer<'a> {
         explored.recoveries.0 += 1;
         explored.recoveries_left += usize::from(is_partial);
         explored.recoveries.1 += second.checked;
-        explored.unconfirmed.extend(second.unconfirmed);
+        explored.has_unreduced |= second.has_unreduced;
+explored.unconfirmed.extend(second.unconfirmed);
     }
 
     fn has_new_finding(&self) -> bool {
-        let known = &self.plan.profile.known_bugs;
-        self.findings
-            .lock()
-            .values()
-            .any(|group| group.finding(known).known.is_none())
-    }
+        let findings = self.findings.lock();
+let is_explained = |new| findings.values().any(|one| !one.known.is_empty() && one.explains(new));
+findings.values().any(|group| group.known.is_empty() && !is_explained(group)) }
 
     pub(super) fn finish(self) -> Explored {
         let (mut disks, mut total) = (self.plan.timeline.at(0), 0);
@@ -192,7 +172,7 @@ impl<'a> Explorer<'a> {
                 total = COUNTLESS.min(total + rounds::count(&self.choices(&disks)));
             }
         }
-        let findings = merged(self.findings.into_inner().into_values().collect());
+        let findings = self.findings.into_inner().into_values().collect();
         let explored = self.explored.into_inner();
         Explored {
             recoveries_left: explored.recoveries_left + self.survived.into_inner().values().flatten().count(),
@@ -203,7 +183,11 @@ impl<'a> Explorer<'a> {
     }
 
     fn is_over(&self) -> bool {
-        Instant::now() > self.plan.deadline || self.is_stopped()
+        let has_covered = |enough| {
+let explored = self.explored.lock();
+explored.checked >= enough && self.plan.points.representatives.iter().all(|point| explored.points.contains(point))
+};
+Instant::now() > self.plan.deadline || self.is_stopped() || self.plan.enough.is_some_and(has_covered)
     }
 
     fn may_reduce(&self) -> bool {
@@ -211,7 +195,7 @@ impl<'a> Explorer<'a> {
     }
 
     fn is_stopped(&self) -> bool {
-        self.plan.interrupted.load(Relaxed)
+        self.plan.interrupted.load(Relaxed) || self.explored.lock().is_disturbed
     }
 
     /// The possible losses, without those that only a fault excluded by `except` of `[scope]` can cause.
@@ -235,29 +219,46 @@ impl<'a> Explorer<'a> {
             if let [loss, ..] = state[..]
                 && (self.fails(tester, disks, &[])?
                     || state.len() == 1 && loss.is_torn() && self.fails(tester, disks, &[whole(loss)])?)
-            {
-                continue;
-            }
+            { self.explored.lock().implied += 1; continue; }
             let violation = self.check(tester, disks, &state, disks.point)?;
             self.explored.lock().checked += 1;
+self.explored.lock().lossy += u64::from(!state.is_empty());
             if violation.is_none() && !self.plan.timeline.is_early(disks.point) {
                 self.note_survival(disks, &state);
             }
-            // A diagnosis needs further starts of the store. So after the budget has ended, a failure is diagnosed only
-            // if there is no finding yet.
-            let is_late = self.is_over() && self.has_new_finding();
-            if let Some(violation) = violation.filter(|_| !is_late) {
-                self.diagnose(tester, disks, &state, violation.symptom)?;
-            }
+            if violation.is_some() {
+self.explored.lock().masked.extend(state.is_empty().then_some(disks.point));
+self.examine(tester, disks, state)?;
+}
         }
         self.explored
             .lock()
             .points
-            .extend((round == Round::Extremes).then_some(disks.point));
+            .extend((round == Round::Likeliest).then_some(disks.point));
         Ok(())
     }
 
-    fn note_survival(&self, disks: &Disks<'_>, state: &[Loss]) {
+    /// Diagnoses a failing state. If the cause is a known bug, checks the state again with that bug's files spared.
+fn examine(&self, tester: &mut dyn Tester, disks: &Disks<'_>, mut state: Vec<Loss>) -> Result<()> {
+    let timeline = self.plan.timeline;
+    let file = |loss: &Loss| loss.deviation.inode().map(|_| pattern(&timeline.call(timeline.first_lost_call(disks, *loss)).path));
+    // A diagnosis needs further starts of the store. So after the budget has ended, a failure is diagnosed only
+    // if there is no new finding yet.
+    while !(self.is_over() && self.has_new_finding()) {
+        let minimal = self.minimise(tester, disks, &state)?;
+        let (spared, before) = (BTreeSet::from_iter(minimal.iter().filter_map(file)), state.len());
+        if !self.diagnose(tester, disks, minimal)? {
+            break;
+        }
+        state.retain(|loss| file(loss).is_some_and(|file| !spared.contains(&file)));
+        if state.len() == before || !self.fails(tester, disks, &state)? {
+            break;
+        }
+    }
+    Ok(())
+}
+
+fn note_survival(&self, disks: &Disks<'_>, state: &[Loss]) {
         let (timeline, point, last) = (self.plan.timeline, disks.point, state.last());
         let place = match last {
             Some(loss) => pattern(&timeline.call(timeline.first_lost_call(disks, *loss)).path),
@@ -291,7 +292,8 @@ impl<'a> Explorer<'a> {
         state: &[Loss],
         point: usize,
     ) -> Result<Option<Violation>> {
-        let violation = tester.test(&self.plan.timeline.state(disks, state, point), Attempt::Cached)?;
+        let _shared = self.plan.turn.read();
+let violation = tester.test(&self.plan.timeline.state(disks, state, point), Attempt::Cached)?;
         Ok(violation.filter(|violation| !self.is_excused(violation, state)))
     }
 
@@ -301,17 +303,13 @@ impl<'a> Explorer<'a> {
         violation.symptom == Symptom::DoesNotOpen && state.iter().any(|loss| covers(faults, *loss))
     }
 
-    /// Adds a failing state to the finding of its cause. The first state of a finding is confirmed by another recovery.
-    fn diagnose(
-        &self,
-        tester: &mut dyn Tester,
-        disks: &Disks<'_>,
-        state: &[Loss],
-        symptom: Symptom,
-    ) -> Result<()> {
-        let timeline = self.plan.timeline;
-        let state = self.minimise(tester, disks, state)?;
-        let trigger = self.trigger(tester, disks, &state)?;
+    /// Adds a minimal failing state to the group of its cause, and returns whether that is a known bug. The first state
+/// of a group is confirmed by another recovery, while no other test runs.
+fn diagnose(&self, tester: &mut dyn Tester, disks: &Disks<'_>, state: Vec<Loss>) -> Result<bool> {
+let timeline = self.plan.timeline;
+// Another thread may have failed to confirm it meanwhile.
+let Some(violation) = self.check(tester, disks, &state, disks.point)? else { return Ok(false) };
+let trigger = self.trigger(tester, disks, &state, &violation)?;
         // If losing a call is harmful as soon as it is made, the store was already broken just before it.
         if let Some(Trigger::Call(call)) = trigger
             && timeline.is_early(call - 1) == timeline.is_early(disks.point)
@@ -319,49 +317,48 @@ impl<'a> Explorer<'a> {
             let is_older = |loss: &Loss| timeline.first_lost_call(disks, *loss) < call;
             let older: Vec<Loss> = state.iter().copied().filter(is_older).collect();
             if older.len() < state.len() && self.reduces_to(tester, &timeline.at(call - 1), &older)? {
-                return self.diagnose(tester, &timeline.at(call - 1), &older, symptom);
-            }
-        }
-        let violation = self.check(tester, disks, &state, disks.point)?;
-        let cause = if self.may_reduce() {
-            Cause::new(timeline, disks, state, trigger)
-        } else if self.findings.lock().is_empty() {
-            Cause::unreduced(timeline, disks, state)
-        } else {
-            return Ok(());
-        };
-        let group = cause.group(violation.as_ref().is_some_and(|violation| violation.is_delayed));
-        if !self.findings.lock().contains_key(&group) {
-            let example = timeline.state(&timeline.at(cause.point), &cause.state, cause.point);
-            let again = tester.test(&example, Attempt::Fresh)?;
-            let Some(violation) = again.filter(|violation| !self.is_excused(violation, &cause.state)) else {
-                self.explored.lock().unconfirmed.extend(violation);
-                return Ok(());
-            };
-            let (log, after) = (tester.log(LOG_LINES), self.plan.started.elapsed());
-            let symptoms = BTreeSet::from([violation.symptom]);
-            self.findings.lock().entry(group.clone()).or_insert_with(|| {
-                nemesis::say!("{:>6.1} s  {}", after.as_secs_f64(), cause.sentence);
-                FailureGroup {
-                    cause,
-                    violation,
-                    images: example.data,
-                    recovery: None,
-                    log,
-                    after,
-                    states: 0,
-                    symptoms,
-                }
-            });
-        }
-        self.findings.lock().entry(group).and_modify(|finding| {
-            finding.states += 1;
-            finding.symptoms.insert(symptom);
-        });
-        Ok(())
+                let disks = timeline.at(call - 1);
+let older = self.minimise(tester, &disks, &older)?;
+return self.diagnose(tester, &disks, older);
+} }
+let cause = if self.may_reduce() {
+    Cause::new(timeline, disks, state, trigger)
+} else {
+    self.explored.lock().has_unreduced = true;
+    if !self.findings.lock().is_empty() { return Ok(false); }
+    Cause::unreduced(timeline, disks, state)
+};
+// The check's message counts where the loss first does harm. Later ones are its consequences.
+let example = timeline.at(cause.point);
+let first = match violation.check { Some(_) => self.check(tester, &example, &cause.state, cause.point)?, None => None };
+let violation = first.unwrap_or(violation);
+let group = cause.group(&violation);
+let is_new = || !self.findings.lock().contains_key(&group);
+if let Some(_alone) = is_new().then(|| self.plan.turn.write()).filter(|_| is_new()) {
+    let example = timeline.state(&example, &cause.state, cause.point);
+    let again = tester.test(&example, Attempt::Fresh)?;
+    let Some(again) = again.filter(|violation| !self.is_excused(violation, &cause.state)) else {
+        let mut explored = self.explored.lock();
+        explored.is_disturbed |= self.plan.jobs > 1 && violation.check.is_some();
+        explored.unconfirmed.push(violation);
+        return Ok(false);
+    };
+    let (mut findings, after) = (self.findings.lock(), self.plan.started.elapsed());
+    if findings.len() < ANNOUNCED {
+        nemesis::say!("{:>6.1} s  {}", after.as_secs_f64(), cause.sentence);
     }
+    let mut confirmed = FailureGroup::new(cause, again.clone(), example.data, tester.log(LOG_LINES), after);
+    confirmed.note(&again, &self.plan.profile.known_bugs);
+    findings.insert(group.clone(), confirmed);
+}
+let mut findings = self.findings.lock();
+let finding = findings.get_mut(&group).expect("confirmed");
+finding.states += 1;
+finding.note(&violation, &self.plan.profile.known_bugs);
+Ok(!finding.known.is_empty())
+}
 
-    /// Reduces `state` until no loss can be removed without making it pass. The result loses as little of a journal as
+/// Reduces `state` until no loss can be removed without making it pass. The result loses as little of a journal as
     /// it can, and tears a file only if losing all of the file's unsynced data is harmless.
     fn minimise(&self, tester: &mut dyn Tester, disks: &Disks<'_>, state: &[Loss]) -> Result<Vec<Loss>> {
         let (mut state, choices) = (disks.explicit(state), self.choices(disks));
@@ -373,7 +370,7 @@ impl<'a> Explorer<'a> {
         }
         // Remove losses in chunks of halving size, which needs few starts even if many files are dirty.
         let mut size = state.len() / 2;
-        while size > 1 {
+        while size > 1 && self.may_reduce() {
             for start in (0..state.len()).step_by(size).rev() {
                 let candidate = [&state[..start], &state[state.len().min(start + size)..]].concat();
                 if self.reduces_to(tester, disks, &candidate)? {
@@ -382,7 +379,7 @@ impl<'a> Explorer<'a> {
             }
             size /= 2;
         }
-        'smaller: loop {
+        'smaller: while self.may_reduce() {
             let without = (0..state.len()).map(|place| (place, None));
             let replaced = state.iter().enumerate().flat_map(|(place, loss)| {
                 simpler(*loss, &choices)
@@ -397,13 +394,12 @@ impl<'a> Explorer<'a> {
                     continue 'smaller;
                 }
             }
-            return Ok(state);
-        }
+            break; } Ok(state)
     }
 
     /// The event after which `state` begins to fail. `None` if a file is torn, because such a state fails at every
     /// point at which that tear is possible.
-    fn trigger(&self, tester: &mut dyn Tester, disks: &Disks<'_>, state: &[Loss]) -> Result<Option<Trigger>> {
+    fn trigger(&self, tester: &mut dyn Tester, disks: &Disks<'_>, state: &[Loss], violation: &Violation) -> Result<Option<Trigger>> {
         if state.iter().any(|loss| loss.is_torn()) {
             return Ok(None);
         }
@@ -418,7 +414,10 @@ impl<'a> Explorer<'a> {
         let (mut first, mut last, mut step) = (lost.unwrap_or(0), disks.point, 1);
         while first < last {
             let middle = last.saturating_sub(step).max(first.midpoint(last));
-            if self.reduces_to(tester, &timeline.at(middle), state)? {
+            let earlier = timeline.at(middle);
+let is_same = |other: Violation| other.check_key() == violation.check_key();
+// If the check fails there in another way, and even without the losses, that is another bug.
+if self.reduces_to(tester, &earlier, state)? && (self.check(tester, &earlier, state, middle)?.is_some_and(is_same) || !self.fails(tester, &earlier, &[])?) {
                 (last, step) = (middle, step * 2);
             } else {
                 first = middle + 1;
@@ -431,32 +430,6 @@ impl<'a> Explorer<'a> {
             Trigger::Call(last)
         }))
     }
-}
-
-/// Joins the findings that are one bug although their groups differ, and sorts them.
-fn merged(mut findings: Vec<FailureGroup>) -> Vec<FailureGroup> {
-    // An unreduced failure may duplicate any other finding, so keep one only if there is nothing else.
-    findings.sort_by_key(|finding| !finding.cause.is_reduced);
-    let reduced = findings.partition_point(|finding| finding.cause.is_reduced);
-    findings.truncate(reduced.max(1));
-    let includes = |one: &FailureGroup, other: &FailureGroup| {
-        let effect = |finding: &FailureGroup| (finding.violation.symptom, finding.violation.is_delayed);
-        one.cause.continues(&other.cause)
-            || one.cause.is_milder_than(&other.cause) && effect(one) == effect(other)
-    };
-    for place in (0..findings.len()).rev() {
-        let other = findings.remove(place);
-        match findings.iter_mut().find(|one| includes(one, &other)) {
-            Some(one) => {
-                one.states += other.states;
-                one.after = one.after.min(other.after);
-                one.symptoms.extend(other.symptoms);
-            }
-            None => findings.push(other),
-        }
-    }
-    findings.sort_by_key(|finding| (finding.cause.is_early, finding.cause.point));
-    findings
 }
 
 /// Whether one of these `faults` is needed to cause `loss`: a power failure for any loss, a torn write for a tear.

@@ -212,7 +212,7 @@ fn check_from(
     let differing = differing.map(|(((_, key, _), found), (_, expected))| {
         format!("{key} is {} instead of {}", show(found), show(expected))
     });
-    Some(Violation {
+    Some(Violation { check: None,
         is_delayed: false,
         symptom,
         text: format!("{summary}: {}", Vec::from_iter(differing.take(3)).join(", ")),

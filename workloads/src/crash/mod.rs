@@ -2,7 +2,7 @@
 //!
 //! A [`Subject`] is a store (`system.rs`) or a command (`command.rs`). Its load is recorded once. `timeline.rs` lists the
 //! states between the calls, and `points.rs` and `rounds.rs` order them. `explore.rs` tests each and minimises the
-//! failures, which `cause.rs` words and groups. `second.rs` does the same for the calls of a recovery.
+//! failures, which `cause.rs` words and `findings.rs` groups. `second.rs` does the same for the calls of a recovery.
 //! The method follows ALICE (Pillai et al., OSDI 2014) and PACE (Alagappan et al., OSDI 2016).
 
 mod args;
@@ -10,7 +10,7 @@ mod barrier;
 mod cause;
 mod command;
 mod explore;
-mod key_value;
+mod findings; mod names; mod stacks; mod key_value;
 mod own;
 mod page;
 mod points;
@@ -26,6 +26,7 @@ mod system;
 mod timeline;
 mod workload;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -34,6 +35,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use nemesis::lab::LabHandle;
+use parking_lot::RwLock;
+use sha2::{Digest, Sha256};
 
 use crate::cluster;
 use crate::record::folder::{RunDir, write_whole};
@@ -45,16 +48,19 @@ pub(crate) use args::CrashArgs;
 use command::{CommandSubject, Commands};
 use explore::{Explored, Explorer, Plan};
 use points::Points;
-use results::Results;
+pub(crate) use results::{FindingResult, RESULTS, Summary, findings};
+pub(crate) use findings::is_same_bug;
+use findings::FailureGroup;
+use stacks::Tracer;
 use saved::{Saved, Source};
 use second::SecondFailures;
-use subject::{Profile, Subject, Tester};
+use subject::{Place, Profile, Rerun, Subject, Tester};
 use system::SystemSubject;
 pub(crate) use system::unsupported;
 use timeline::Timeline;
 
-/// The file with the verdict, in the exploration's folder.
-pub(crate) const RESULTS: &str = "crash.json";
+/// A second recording may take a quarter of the budget, and at least this long.
+const LEAST_RERUN: Duration = Duration::from_secs(15);
 
 /// An exploration or a replay whose settings are valid.
 pub(crate) struct Crash {
@@ -85,7 +91,8 @@ impl Crash {
             // Ask even with --system: the folder also has the nodes' configuration files, which may name programs.
             let system = &*system.get_or_insert_with(|| origin::system(folder, &source.system));
             let programs = commands.as_ref().map_or(system, |commands| &commands.check);
-            origin::confirm_programs(folder, programs, Consent::Implied)?;
+            let consent = if args.run_program { Consent::Flag(true) } else { Consent::Implied };
+origin::confirm_programs(folder, programs, consent)?;
         }
         let (source, subject): (_, Box<dyn Subject>) = if let Some(commands) = commands {
             let subject = CommandSubject::new(commands.clone(), args.disk.unwrap_or_default());
@@ -97,6 +104,7 @@ impl Crash {
         };
         let mut profile = subject.profile();
         profile.known_bugs.extend(args.known_bug.iter().cloned());
+crate::finding::validate(&args.known_bug, &[]).map_err(anyhow::Error::msg)?;
         Ok(Self {
             args,
             subject,
@@ -106,7 +114,17 @@ impl Crash {
         })
     }
 
-    /// Returns the exit code: 0 valid, 1 invalid, 2 unknown. Call it before any thread is started.
+    /// A digest of the programs and files that it tests, wherever they are.
+pub(crate) fn fingerprint(&self) -> Result<String> {
+    self.subject.prepare()?;
+    let files = BTreeSet::from_iter(self.subject.files()?);
+    let mut parts = BTreeSet::from_iter(files.iter().flat_map(|file| cluster::binary::sha256(file)));
+    parts.insert(self.source.variant().to_owned());
+    parts.extend(self.source.bug.clone());
+    Ok(Sha256::digest(String::from_iter(parts))[..8].iter().map(|byte| format!("{byte:02x}")).collect())
+}
+
+/// Returns the exit code: 0 valid, 1 invalid, 2 unknown. Call it before any thread is started.
     pub(crate) fn run(&self) -> Result<u8> {
         self.subject.prepare()?;
         let handle = cluster::enter()?;
@@ -139,7 +157,7 @@ impl Crash {
     fn explore(&self, dir: &RunDir, handle: &LabHandle) -> Result<u8> {
         let (started, args) = (Instant::now(), &self.args);
         let mut tester = self.subject.tester(dir, handle)?;
-        let recording = std::thread::scope(|scope| join(scope.spawn(move || tester.record(args.budget))))?;
+        let recording = on_thread(move || tester.record(args.budget))?;
         let (mut timeline, load) = (Timeline::new(&recording), &recording.load);
         let calls = timeline.calls.len();
         write_whole(&dir.join("calls.txt"), page::calls(&timeline).as_bytes())?;
@@ -163,16 +181,36 @@ impl Crash {
         timeline.focus(&points.order);
         let spent = growth.map_or(Duration::ZERO, |time| time.end - time.start);
         let interrupted = watch_signals()?;
-        let plan = Plan {
+        // A server spends much of its start waiting, for an election or the like.
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
+        let usual = processors * if self.profile.is_server { 2 } else { 1 };
+let plan = Plan {
             timeline: &timeline,
             points: &points,
             profile: &self.profile,
             seed: args.seed,
             started,
             deadline: Instant::now() + args.budget.saturating_sub(spent),
-            interrupted: &interrupted,
-        };
-        let explored = self.check_states(plan, dir, handle)?;
+            interrupted: &interrupted, limit: args.within.and_then(|time| started.checked_add(time)), enough: args.enough, jobs: args.jobs.map_or(usual, usize::from), turn: &RwLock::new(()), };
+let (mut explored, mut notes) = (self.check_states(plan, dir, handle)?, Vec::new());
+if explored.is_disturbed {
+    // Checks that share something may also have passed wrongly, so no result is reused.
+    self.subject.forget();
+    let alone = self.check_states(Plan { jobs: 1, ..plan }, dir, handle)?;
+    if explored.findings.is_empty() || !alone.findings.is_empty() {
+        explored = alone;
+    }
+    let note = "a check failed only while others ran, so the states were checked again one at a time. If the checks \
+                        share a file outside their folder, give --jobs 1";
+    notes.push(note.to_owned());
+}
+let (subject, has_failed, mut doubt) = (&*self.subject, !explored.findings.is_empty(), None);
+if !interrupted.load(Ordering::Relaxed) {
+    doubt = on_thread(|| subject.doubt((dir, handle), &timeline, has_failed))?;
+    let located = self.locate(plan, &mut explored.findings, (dir, handle));
+    notes.extend(located.unwrap_or_else(|error| vec![format!("no stacks, because a second recording failed: {error:#}")]));
+}
+explored.findings = findings::merged(explored.findings);
 
         for (place, finding) in explored.findings.iter().enumerate() {
             Saved::write(
@@ -187,28 +225,49 @@ impl Crash {
             dir: dir.path(),
             arguments: args.words(&self.source.system),
             calls,
-            subject: &*self.subject,
-        };
-        let results = Results::new(&context, &explored);
+            subject, doubt, notes, fingerprint: has_failed.then(|| self.fingerprint().ok()).flatten() };
+        let results = Summary::new(&context, &explored);
         write_whole(&dir.join(RESULTS), &serde_json::to_vec_pretty(&results)?)?;
         let report = dir.join("report.html");
         write_whole(&report, page::html(&results, &explored, &timeline).as_bytes())?;
         nemesis::say!("{}report: {}", results.text(), report.display());
-        Ok(results.exit_code)
-    }
+        Ok(results.exit_code.expect("just set")) }
+
+/// Records the load again, to find the code that made the calls of `groups`. Returns notes.
+fn locate(&self, plan: Plan<'_>, groups: &mut [FailureGroup], (dir, handle): Place<'_>) -> Result<Vec<String>> {
+    let left = plan.limit.map_or(Duration::MAX, |limit| limit.saturating_duration_since(Instant::now()));
+    let reduced = groups.iter().filter(|it| it.cause.is_reduced && it.recovery.is_none());
+    let Some(last) = reduced.map(|it| it.cause.point).max().filter(|_| plan.enough.is_none() && !left.is_zero()) else {
+        return Ok(Vec::new());
+    };
+    let (tracer, folder) = (Tracer::new().map(Arc::new), dir.join("2"));
+    let rerun = &Rerun {
+        tracer: tracer.as_ref().ok().cloned(),
+        limit: (self.args.budget / 4).max(LEAST_RERUN).min(left),
+        writes: plan.timeline.past(last).writes.len() + store::CLIENTS,
+    };
+    std::fs::create_dir_all(&folder)?;
+    let tester = self.subject.tester(&RunDir::existing(&folder), handle);
+    let recording = on_thread(move || tester?.record_again(rerun));
+    // What cannot be removed does no harm.
+    let _ = std::fs::remove_dir_all(&folder);
+    let recording = recording?;
+    let stacks = tracer.map(|tracer| tracer.finish(&plan.timeline.calls, &recording.traces));
+    let notes = stacks.as_ref().map_or_else(|error| vec![format!("{error:#}")], |stacks| stacks.notes().to_vec());
+    findings::locate(groups, plan.timeline, &Timeline::new(&recording), &stacks.unwrap_or_default());
+    Ok(notes)
+}
 
     fn check_states(&self, plan: Plan<'_>, dir: &RunDir, handle: &LabHandle) -> Result<Explored> {
-        // A server spends much of its start waiting, for an election or the like.
-        let processors = std::thread::available_parallelism().map_or(1, usize::from);
-        let usual = processors * if self.profile.is_server { 2 } else { 1 };
-        let testers =
-            (0..self.args.jobs.map_or(usual, usize::from)).map(|_| self.subject.tester(dir, handle));
-        let testers = testers.collect::<Result<Vec<_>>>()?;
+        let testers = (0..plan.jobs).map(|_| self.subject.tester(dir, handle));
+let testers = testers.collect::<Result<Vec<_>>>()?;
         let (explorer, second, began) = (OnceLock::new(), SecondFailures::default(), Instant::now());
         // The calibration does not count against the budget.
         let start = || {
-            Explorer::new(Plan {
-                deadline: plan.deadline + began.elapsed(),
+            let deadline = plan.deadline + began.elapsed();
+// A third of a limit is kept for reductions.
+let latest = plan.limit.map_or(deadline, |limit| limit - (limit - plan.started) / 3);
+Explorer::new(Plan { deadline: deadline.min(latest),
                 ..plan
             })
         };
@@ -245,7 +304,7 @@ impl Crash {
         let mut tester = self.subject.tester(&dir, handle)?;
         nemesis::say!("replaying on {}: {}", self.profile.name, saved.cause);
         let test = move || anyhow::Ok((saved.test(folder, &mut *tester)?, tester.log(20)));
-        let tested = std::thread::scope(|scope| join(scope.spawn(test)));
+        let tested = on_thread(test);
         dir.release()?;
         let (violation, logs) = tested?;
         match &violation {
@@ -254,6 +313,10 @@ impl Crash {
         }
         Ok(u8::from(violation.is_some()))
     }
+}
+
+fn on_thread<T: Send>(work: impl FnOnce() -> T + Send) -> T {
+std::thread::scope(|scope| join(scope.spawn(work)))
 }
 
 fn join<T>(thread: ScopedJoinHandle<'_, T>) -> T {

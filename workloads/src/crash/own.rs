@@ -134,7 +134,7 @@ impl Own {
             }
         }
         Ok(
-            (promise != Durability::Prefix || symptom != Symptom::LostWrite).then(|| Violation {
+            (promise != Durability::Prefix || symptom != Symptom::LostWrite).then(|| Violation { check: None,
                 symptom,
                 text: format!("{summary}: {objection}"),
                 is_delayed: false,

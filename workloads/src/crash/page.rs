@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use super::cause::{Lost, LostFile, describe};
 use super::explore::Explored;
-use super::results::{FindingResult, Results};
+use super::results::{FindingResult, Summary};
 use super::timeline::Timeline;
 use crate::report::{Escaped, STYLE, document};
 
@@ -57,7 +57,7 @@ fn lines(timeline: &Timeline<'_>, point: usize) -> String {
     text
 }
 
-pub(super) fn html(results: &Results, explored: &Explored, timeline: &Timeline<'_>) -> String {
+pub(super) fn html(results: &Summary, explored: &Explored, timeline: &Timeline<'_>) -> String {
     let mut body = format!(
         "<main>\n<p>Power failures of {}</p>\n<h1>{}</h1>\n",
         Escaped(&results.system),
@@ -79,7 +79,10 @@ pub(super) fn html(results: &Results, explored: &Explored, timeline: &Timeline<'
         let timeline = recovery.as_ref().unwrap_or(timeline);
         let _ = writeln!(body, "<section><h2>{number}. {}</h2>", prose(&finding.cause));
         let _ = writeln!(body, "<p>{}</p>", prose(&finding.facts().join(" ")));
-        let shown = shown(timeline, finding);
+        if !finding.code.is_empty() {
+let _ = writeln!(body, "<pre class=\"calls\">{}</pre>", Escaped(finding.code.join("\n")));
+}
+let shown = shown(timeline, finding);
         body += &drawing(timeline, finding, &shown);
         body += "<p>Circles are changes, red if they are lost. Squares are syncs, and triangles acknowledgements. The line is \
                  the crash, and the lost changes are not durable within the shaded window.</p>\n<pre class=\"calls\">";
@@ -107,8 +110,9 @@ pub(super) fn html(results: &Results, explored: &Explored, timeline: &Timeline<'
         }
         let _ = writeln!(
             body,
-            "</pre>\n<p>Reproduce with <code>{}</code>. <a href=\"findings/{number}/store.log\">The store's log</a></p></section>",
-            Escaped(finding.command())
+            "</pre>\n<p>Check a fix with <code>{}</code>, or open this state with <code>{}</code>. \
+             <a href=\"findings/{number}/store.log\">The store's log</a></p></section>",
+            Escaped(finding.command("replay")), Escaped(finding.command("crash --replay"))
         );
     }
     let policy = "<meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src 'unsafe-inline'; img-src data:\">\n";

@@ -8,18 +8,21 @@ use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 use rand::seq::SliceRandom;
 
-use super::cause::pattern;
+use super::names::pattern;
 use super::timeline::Timeline;
 
 /// How many points of the growth are kept for each pattern of calls.
 const REPEATS: usize = 3;
+/// How many of the files with unsynced data, the latest ones, distinguish two points.
+const EXPOSED_FILES: usize = 3;
 /// The size of the disk's pages, in bytes.
 const PAGE: usize = 4096;
 
 pub(super) struct Points {
     /// The points, in an order that alternates between situations, so that even a short budget reaches the rare ones.
     pub(super) order: Vec<usize>,
-    /// The first point of each [`kind`], those with a response first.
+    /// The points that a pass requires: the first of each [`kind`] and each of its [`exposures`]. Responses come first,
+/// and then the other points that have an exposure.
     pub(super) representatives: Vec<usize>,
     /// The number of points that were left out because they repeat the calls of earlier ones.
     pub(super) skipped: usize,
@@ -84,14 +87,35 @@ impl Points {
         });
         let order = Vec::from_iter(points.into_iter().map(|(point, _)| point));
         let (mut representatives, mut kinds) = (order.clone(), BTreeSet::new());
-        representatives.retain(|point| kinds.insert(kind(timeline, *point)));
-        representatives.sort_by_key(|point| !timeline.is_acknowledged(*point));
+        let exposures = exposures(timeline);
+representatives.retain(|point| kinds.insert((kind(timeline, *point), exposures.get(point))));
+representatives.sort_by_key(|point| (!timeline.is_acknowledged(*point), !exposures.contains_key(point)));
         Self {
             order,
             representatives,
             skipped,
         }
     }
+}
+
+/// The patterns of the files with unsynced data, at the points from which on a program may rely on them: a response, a
+/// change of names, and the end. So one rename without a sync stands out among many with one.
+fn exposures(timeline: &Timeline<'_>) -> HashMap<usize, BTreeSet<String>> {
+    let (mut unsynced, mut exposures) = (Vec::new(), HashMap::new());
+    for (point, (node, call)) in (1..).zip(&timeline.calls) {
+        let file = (*node, call.inode, &call.path);
+        if call.bytes > 0 && !unsynced.iter().rev().take(EXPOSED_FILES).any(|other| *other == file) {
+            unsynced.push(file);
+        } else if call.is_sync {
+            unsynced.retain(|(other, inode, _)| other != node || *inode != call.inode && call.verb != "syncfs");
+        }
+        let changes_names = ["rename", "exchange", "link", "unlink"].contains(&call.verb);
+        if changes_names || timeline.is_acknowledged(point) || point == timeline.calls.len() {
+            let latest = unsynced.iter().rev().take(EXPOSED_FILES);
+            exposures.insert(point, latest.map(|(.., path)| pattern(path)).collect());
+        }
+    }
+    exposures
 }
 
 /// The points that are kept, each with its situation, and the number of the others.

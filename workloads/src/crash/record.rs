@@ -12,6 +12,7 @@ use tokio::sync::Notify;
 use super::barrier::Barrier;
 use super::recording::{LIMIT, Load, Recording};
 use super::store::{CLIENTS, Store, Unusable};
+use super::subject::Rerun;
 use super::workload::{Observed, Past, Step};
 use crate::generator::Invocation;
 use crate::system::{Durability, Outcome};
@@ -70,18 +71,22 @@ struct Recorder<'a, 'b> {
     load: Load,
     /// How many more writes may be sent.
     remaining: usize,
+/// When a second recording ends.
+deadline: Option<Instant>,
 }
 
 /// Starts the store and performs its load.
-pub(super) fn record(store: &mut Store<'_>, size: Size) -> Result<Recording> {
+pub(super) fn record(store: &mut Store<'_>, size: Size, rerun: Option<&Rerun>) -> Result<Recording> {
+let tracer = rerun.and_then(|rerun| rerun.tracer.clone());
+if let Some(tracer) = &tracer { store.cluster.specs_mut().for_each(|spec| tracer.wrap(spec)); }
     let dirs = store.cluster.start_recording(store.handle, LIMIT)?;
     let monitor = Arc::new(Monitor::default());
     let hook = monitor.clone();
-    before_each_call(store.cluster.lab()?, Arc::new(move |call| hook.before(call)));
+    before_each_call(store.cluster.lab()?, Arc::new(move |call| { tracer.iter().for_each(|tracer| tracer.before_call()); hook.before(call); }));
     let mut recorder = Recorder {
         store,
         monitor,
-        load: Load::default(),
+        load: Load::default(), deadline: rerun.map(|rerun| Instant::now() + rerun.limit),
         remaining: if let Size::Writes(writes) = size {
             writes
         } else {
@@ -123,7 +128,11 @@ impl Recorder<'_, '_> {
             .past(self.load.writes.len(), self.load.acknowledged.len())
     }
 
-    fn read(&mut self) -> Result<Result<Observed, Unusable>> {
+    fn is_cut_short(&self) -> bool {
+self.deadline.is_some_and(|deadline| self.remaining == 0 || Instant::now() > deadline)
+}
+
+fn read(&mut self) -> Result<Result<Observed, Unusable>> {
         let reads = self.store.workload.reads(self.past())?;
         Ok(self.store.open(&reads, self.store.system.ready_within()))
     }
@@ -184,8 +193,7 @@ impl Recorder<'_, '_> {
                     }
                 }
             }
-            if self.load.failure.is_some() {
-                return Ok(false);
+            if self.load.failure.is_some() || self.is_cut_short() { return Ok(false);
             }
         }
         Ok(true)
@@ -244,7 +252,7 @@ impl Recorder<'_, '_> {
             let is_large = number >= GROWTH_WRITES.1 || self.monitor.bytes.load(Relaxed) > LIMIT / 4;
             let is_done =
                 matches!(size, Size::GrowFor(time) if has_grown || is_large || started.elapsed() > time);
-            if is_done || self.load.failure.is_some() {
+            if is_done || self.is_cut_short() || self.load.failure.is_some() {
                 break;
             }
             if number == 0 || number.is_power_of_two() {

@@ -6,42 +6,58 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::Relaxed;
 
 use nemesis::disk::{Rules, Trace};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
+use anyhow::{Context as _, Result};
+use nemesis::disk::internal::relies_on_write_range;
 
-use super::cause::{LostFile, pattern};
-use super::explore::{Explored, FailureGroup, Plan};
+use super::cause::LostFile;
+use super::names::pattern;
+use super::findings::FailureGroup;
+use super::explore::{Explored, Plan};
 use super::points::kind;
 use super::rounds::COUNTLESS;
 use super::subject::Subject;
 use super::workload::Symptom;
-use crate::finding::{Signature, unseen};
+use crate::absence::Outcome;
+use crate::finding::{Finding, Signature, unseen};
+use crate::record::situation::{Situation, Situations};
 use crate::report::count;
 use crate::system::{Durability, quoted};
 
+/// The file with the verdict, in the exploration's folder.
+pub(crate) const RESULTS: &str = "crash.json";
+/// The limit of what an exploration shows about the fault that a finding needs.
+const ONE_LOAD: &str = "In the recorded load, a kill at the same call does no harm. With other timing, a kill may be enough.";
 /// A pass needs this many distinct states, unless every state was checked.
 const FEWEST_STATES: usize = 20;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Verdict {
+pub(crate) enum Verdict {
     Valid = 0,
     Invalid = 1,
-    Unknown = 2,
+    #[default]
+Unknown = 2,
 }
 
-/// The contents of `crash.json`, which docs/crash.md describes.
-#[derive(Debug, Serialize)]
-pub(super) struct Results {
-    ordeal: u32,
-    verdict: Verdict,
-    /// That of the verdict, unless all findings are known.
-    #[serde(skip)]
-    pub(super) exit_code: u8,
-    arguments: Vec<String>,
-    pub(super) headline: String,
-    pub(super) system: String,
-    versions: BTreeMap<&'static str, String>,
-    nodes: usize,
+/// The contents of `crash.json`, which docs/reference/crash.md describes. Older files lack some fields.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Summary {
+ordeal: u32,
+pub(crate) verdict: Verdict,
+/// That of the verdict, unless all findings are known.
+pub(crate) exit_code: Option<u8>,
+/// Why it is no pass, apart from its findings.
+pub(crate) inconclusive: Option<String>,
+pub(crate) arguments: Vec<String>,
+pub(crate) headline: String,
+pub(crate) system: String,
+pub(crate) versions: BTreeMap<String, String>,
+/// A digest of the tested programs, if there is a finding.
+pub(crate) fingerprint: Option<String>,
+pub(crate) situations: Situations,
+nodes: usize,
     seed: u64,
     durability: Durability,
     disk: Rules,
@@ -53,22 +69,20 @@ pub(super) struct Results {
     kinds: usize,
     kinds_unchecked: Vec<String>,
     recoveries: usize,
-    recovery_states_checked: u64,
-    states_checked: u64,
+    recovery_states_checked: u64, pub(crate) states_checked: u64,
     states_left: u64,
     images_opened: usize,
-    seconds: f64,
-    pub(super) findings: Vec<FindingResult>,
-    pub(super) notes: Vec<String>,
-}
+    pub(crate) seconds: f64, pub(crate) findings: Vec<FindingResult>, pub(crate) notes: Vec<String>, }
 
-#[derive(Debug, Serialize)]
-pub(super) struct FindingResult {
-    pub(super) cause: String,
-    pub(super) effect: String,
-    symptoms: BTreeSet<Symptom>,
-    signature: Signature,
-    known: Option<String>,
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct FindingResult {
+pub(crate) cause: String, pub(crate) effect: String,
+/// The stacks of its calls, as lines.
+pub(crate) code: Vec<String>,
+symptoms: BTreeSet<Symptom>, pub(crate) signature: Option<Signature>, pub(crate) known: Option<String>,
+/// Whether a second recording had the same calls before the crash.
+pub(crate) recurred: bool,
     /// The call of an earlier power failure. If there is one, the other numbers count the calls of the recovery from it.
     first_failure: Option<usize>,
     pub(super) files: Vec<LostFile>,
@@ -77,8 +91,7 @@ pub(super) struct FindingResult {
     pub(super) durable_at: Option<usize>,
     before_first_acknowledgement: bool,
     kill_is_enough: bool,
-    states: u64,
-    seconds: f64,
+    pub(crate) states: u64, pub(crate) seconds: f64,
     folder: PathBuf,
 }
 
@@ -89,6 +102,8 @@ pub(super) struct Context<'a> {
     pub(super) arguments: Vec<String>,
     pub(super) calls: usize,
     pub(super) subject: &'a dyn Subject,
+/// Why the checks may be unable to fail.
+pub(super) doubt: Option<String>, pub(super) fingerprint: Option<String>, pub(super) notes: Vec<String>,
 }
 
 /// The folder of the finding at `place`.
@@ -96,7 +111,26 @@ pub(super) fn folder_of(dir: &Path, place: usize) -> PathBuf {
     dir.join(format!("findings/{}", place + 1))
 }
 
-impl Results {
+/// The findings in an exploration's folder, in order. A folder from before signatures has none.
+pub(crate) fn findings(folder: &Path) -> Vec<Finding> {
+    let finding = |it: FindingResult| Some(Finding {
+        evidence: vec![if it.kill_is_enough { "A kill is enough." } else { ONE_LOAD }.to_owned()],
+        known: it.known,
+        ..it.signature?.into()
+    });
+    let summary = Summary::read(folder).ok().flatten().unwrap_or_default();
+    summary.findings.into_iter().filter_map(finding).collect()
+}
+
+impl Summary {
+    /// `None` if the folder is not that of a finished exploration.
+    pub(crate) fn read(folder: &Path) -> Result<Option<Self>> {
+        let path = folder.join(RESULTS);
+        let read = || anyhow::Ok(serde_json::from_slice(&std::fs::read(&path)?)?);
+        (path.is_file().then(read).transpose()).with_context(|| format!("cannot read {}", path.display()))
+    }
+
+
     pub(super) fn new(context: &Context<'_>, explored: &Explored) -> Self {
         let Plan {
             profile,
@@ -110,33 +144,31 @@ impl Results {
             .iter()
             .filter(|point| !explored.points.contains(point));
         let kinds_unchecked = Vec::from_iter(unchecked.map(|point| kind(timeline, *point)));
-        let (rest, reason) = match doubt(context, explored, &kinds_unchecked) {
-            None => (
-                Verdict::Valid,
-                format!("valid: in every state that was checked, {promise}"),
-            ),
-            Some(doubt) => (Verdict::Unknown, format!("unknown: {doubt}")),
-        };
-        let (verdict, headline) = match explored.findings.len() {
-            0 => (rest, reason.clone()),
-            1 => (
-                Verdict::Invalid,
-                format!("invalid: 1 finding against the promise that {promise}"),
-            ),
-            count => (
-                Verdict::Invalid,
-                format!("invalid: {count} findings against the promise that {promise}"),
-            ),
-        };
-        let identities = Vec::from_iter(explored.findings.iter().map(|group| group.finding(known)));
-        let has_new = identities.iter().any(|finding| finding.known.is_none());
-        let mut notes = [notes(context.plan, explored, verdict), unseen(known, &identities)].concat();
-        if !has_new && (verdict, rest) == (Verdict::Invalid, Verdict::Unknown) {
-            notes.push(format!("apart from the known bugs, the result is {reason}"));
-        }
-        let finding = |(place, finding): (usize, &FailureGroup)| FindingResult {
-            signature: identities[place].signature.clone(),
-            known: identities[place].known.clone(),
+        let inconclusive = doubt(context, explored, &kinds_unchecked);
+let (verdict, headline) = match (explored.findings.len(), &inconclusive) {
+(0, None) => (Verdict::Valid, format!("valid: in every state that was checked, {promise}")),
+(0, Some(doubt)) => (Verdict::Unknown, format!("unknown: {doubt}")),
+(count, _) => {
+let plural = if count == 1 { "" } else { "s" };
+(Verdict::Invalid, format!("invalid: {count} finding{plural} against the promise that {promise}"))
+}
+};
+let identities = Vec::from_iter(explored.findings.iter().map(FailureGroup::finding));
+let mut missing = known.clone();
+missing.retain(|bug| !explored.findings.iter().any(|group| group.known.contains(bug)));
+let mut notes = [notes(context.plan, explored, verdict), context.notes.clone(), unseen(&missing, &[])].concat();
+let checked = inconclusive.clone().map_or(Ok(()), Err);
+let exit = match Outcome::of(&identities, |it| it.known.is_none(), known, checked) {
+    Outcome::Failed(_) => Verdict::Invalid,
+    outcome if outcome.is_pass() => { notes.extend(blind_spots(explored)); Verdict::Valid }
+    _ => {
+        let doubt = inconclusive.iter().filter(|_| verdict == Verdict::Invalid);
+        notes.extend(doubt.map(|doubt| format!("apart from the known bugs, the result is unknown: {doubt}")));
+        Verdict::Unknown
+    }
+};
+let finding = |(place, finding): (usize, &FailureGroup)| FindingResult {
+signature: Some(finding.signature.clone()), known: identities[place].known.clone(), code: finding.code.clone(), recurred: finding.has_recurred,
             first_failure: finding.recovery.as_ref().map(|(point, _)| *point),
             cause: finding.cause.sentence.clone(),
             effect: finding.violation.text.clone(),
@@ -154,11 +186,11 @@ impl Results {
             ordeal: 1,
             verdict,
             headline,
-            exit_code: if has_new { verdict } else { rest } as u8,
+            exit_code: Some(exit as u8), inconclusive, fingerprint: context.fingerprint.clone(), situations: situations(context.plan, explored),
             arguments: context.arguments.clone(),
             system: profile.name.clone(),
             versions: (context.subject.versions().into_iter())
-                .chain([("ordeal", env!("CARGO_PKG_VERSION").to_owned())])
+                .chain([("ordeal", env!("CARGO_PKG_VERSION").to_owned())]).map(|(name, version)| (name.to_owned(), version))
                 .collect(),
             nodes: timeline.nodes(),
             seed: context.plan.seed,
@@ -177,7 +209,7 @@ impl Results {
             states_left: if explored.total == COUNTLESS {
                 COUNTLESS
             } else {
-                explored.total - explored.checked
+                explored.total - explored.checked - explored.implied
             },
             images_opened: context.subject.distinct_states(),
             seconds: context.plan.started.elapsed().as_secs_f64(),
@@ -204,7 +236,9 @@ impl Results {
             self.kinds,
             self.seconds
         );
-        if self.recoveries > 0 {
+        let lossy = self.situations.get(&Situation::UnsyncedDataLost).map_or(0, |states| *states);
+let _ = write!(text, " Unsynced changes were lost in {}.", count(lossy));
+if self.recoveries > 0 {
             let states = count(self.recovery_states_checked);
             let _ = write!(
                 text,
@@ -219,12 +253,11 @@ impl Results {
         let mut text = format!("\n{}\n", self.headline);
         for (number, finding) in (1..).zip(&self.findings) {
             let _ = writeln!(text, "\n{number}. {}", finding.cause);
-            for line in finding.facts() {
+            for line in finding.code.iter().chain(&finding.facts()) {
                 let _ = writeln!(text, "   {line}");
             }
-            let _ = writeln!(text, "   reproduce with: {}", finding.command());
-            let folder = finding.folder.to_string_lossy();
-            let _ = writeln!(text, "   check a fix with: workloads replay {}", quoted(&folder));
+            let _ = writeln!(text, "   reproduce with: {}", finding.command("crash --replay"));
+let _ = writeln!(text, "   check a fix with: {}", finding.command("replay"));
         }
         let _ = writeln!(text, "\n{}", self.coverage());
         self.notes
@@ -279,14 +312,14 @@ impl FindingResult {
             "Failing states with this cause: {} ({symptoms}).",
             count(self.states)
         ));
-        facts.push(format!("Signature: `{}`.", self.signature));
+        facts.extend(self.signature.iter().map(|it| format!("Signature: `{it}`.")));
         facts.extend(self.known.iter().map(|reason| format!("Known bug: {reason}")));
         facts
     }
 
-    pub(super) fn command(&self) -> String {
+    pub(super) fn command(&self, words: &str) -> String {
         format!(
-            "workloads crash --replay {}",
+            "workloads {words} {}",
             quoted(&self.folder.to_string_lossy())
         )
     }
@@ -301,22 +334,46 @@ fn doubt(context: &Context<'_>, explored: &Explored, unchecked: &[String]) -> Op
     let mut unconfirmed = explored.unconfirmed.iter();
     Some(if let Some(failure) = &load.failure {
         format!("the load ended early: {failure}")
-    } else if let Some(doubt) = context.subject.doubt() {
+    } else if let Some(doubt) = context.doubt.clone() {
         doubt
     } else if let Some(violation) = unconfirmed.find(|violation| violation.symptom != Symptom::DoesNotOpen) {
         format!("once, but not again on the same state, {}", violation.text)
     } else if context.plan.interrupted.load(Relaxed) {
         "the exploration was interrupted".to_owned()
-    } else if let [first, ..] = unchecked {
+    } else if explored.has_unreduced {
+"the time ended before a failure was reduced to its cause; increase --budget".to_owned()
+} else if let [first, ..] = unchecked {
         let (left, all) = (unchecked.len(), context.plan.points.representatives.len());
         format!(
             "{left} of {all} kinds of crash point were not checked, such as after {first}; increase --budget"
         )
-    } else if opened < FEWEST_STATES && explored.checked < explored.total {
+    } else if opened < FEWEST_STATES && context.plan.enough.is_none_or(|enough| explored.checked < enough) && explored.checked + explored.implied < explored.total {
         format!("only {opened} distinct states were checked; increase --budget")
     } else {
         return None;
     })
+}
+
+/// What was reached. `replay` must not pass a program that now acknowledges nothing, or that excludes the fault.
+fn situations(plan: Plan<'_>, explored: &Explored) -> Situations {
+    let acknowledged = explored.points.iter().filter(|point| plan.timeline.is_acknowledged(**point)).count();
+    let faults = ["power-failure", "torn-write"].into_iter().take_while(|fault| !plan.profile.except.iter().any(|it| it == fault));
+    (faults.map(|fault| (fault, explored.points.len())).chain([("acknowledged", acknowledged)]))
+        .map(|(name, points)| (Situation::CrashState(name.to_owned()), points as u64))
+        .chain([(Situation::UnsyncedDataLost, explored.lossy)])
+        .filter(|(_, count)| *count > 0)
+        .collect()
+}
+
+/// What the known bugs of a pass may hide.
+fn blind_spots(explored: &Explored) -> Vec<String> {
+    let files = explored.findings.iter().map(|group| group.signature.file.as_ref().map_or("the same files".to_owned(), |file| format!("`{file}`")));
+    let hidden = |file| format!("not checked: other bugs in {file} that show only in the states in which the known bug does");
+    let mut notes = Vec::from_iter(BTreeSet::from_iter(files).into_iter().map(hidden));
+    if let masked @ 1.. = explored.masked.len() {
+        notes.push(format!("not checked: any other bug at {masked} of the crash points, where a kill already shows a known bug"));
+    }
+    notes
 }
 
 fn notes(plan: Plan<'_>, explored: &Explored, verdict: Verdict) -> Vec<String> {
@@ -364,7 +421,12 @@ fn notes(plan: Plan<'_>, explored: &Explored, verdict: Verdict) -> Vec<String> {
             first.text
         ));
     }
-    if profile.disk == Rules::Posix {
+    if plan.timeline.at(plan.timeline.calls.len()).replays.iter().any(relies_on_write_range) {
+let advice = "some data is durable only because a sync of another file follows its `sync_file_range`. That holds on ext4 \
+                      and xfs, but is not guaranteed: call `fdatasync` on the file itself";
+notes.push(advice.to_owned());
+}
+if profile.disk == Rules::Posix {
         notes.push("the POSIX rules allow states that ext4 and xfs do not leave".to_owned());
     }
     notes

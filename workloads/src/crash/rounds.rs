@@ -19,8 +19,8 @@ pub(super) const COUNTLESS: u64 = 1 << 60;
 /// A kind of state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Round {
-    /// Everything unsynced is lost, or nothing.
-    Extremes,
+    /// Nothing is lost; all names are kept and all unsynced data is lost; or everything unsynced is lost.
+Likeliest,
     /// One file loses all of its unsynced data, or the journal its end.
     Whole,
     /// One file is torn in each possible way, at a few places.
@@ -35,8 +35,8 @@ pub(super) enum Round {
 /// The rounds of all points, in order. Without `is_exhaustive`, only those of the first pass.
 pub(super) fn schedule(points: &Points, is_exhaustive: bool) -> Vec<(usize, Round)> {
     let each = |points: &[usize], round| Vec::from_iter(points.iter().map(|point| (*point, round)));
-    // One point of each kind comes first, because a pass requires its extremes.
-    let untorn = [Round::Extremes, Round::Whole];
+    // One point of each kind comes first, because a pass requires its likeliest states.
+    let untorn = [Round::Likeliest, Round::Whole];
     let mut tasks = untorn.map(|round| each(&points.representatives, round)).concat();
     for point in &points.order {
         if !points.representatives.contains(point) {
@@ -59,11 +59,12 @@ impl Round {
     /// The states of this round. Each takes at most one loss from each list of `choices`.
     pub(super) fn states(self, choices: &[Vec<Loss>]) -> Box<dyn Iterator<Item = Vec<Loss>> + '_> {
         let everything: Vec<Loss> = choices.iter().map(|list| list[0]).collect();
-        let total = count(choices);
-        let range = match self {
-            Self::Extremes => {
-                return Box::new([Vec::new(), everything].into_iter().take(total.min(2) as usize));
-            }
+        let data = everything.iter().copied().filter(|loss| loss.deviation.inode().is_some());
+let mut likeliest = vec![Vec::new(), data.collect(), everything];
+likeliest.dedup();
+let total = count(choices);
+let range = match self {
+Self::Likeliest => return Box::new(likeliest.into_iter()),
             Self::Whole | Self::SomeTears | Self::OtherSingles => {
                 let singles = choices.iter().enumerate().flat_map(move |(number, list)| {
                     let is_first = number == 0 || number + FIRST_FILES >= choices.len();
@@ -76,7 +77,7 @@ impl Round {
                         places.map(|place| vec![group[place]])
                     })
                 });
-                return Box::new(singles.filter(move |state| *state != everything));
+                return Box::new(singles.filter(move |state| !likeliest.contains(state)));
             }
             _ if choices.len() < 2 => 0..0,
             Self::SomeCombinations => 0..total.min(SAMPLE),
@@ -85,7 +86,7 @@ impl Round {
         let combinations = range.map(move |number| {
             combination(choices, (u128::from(number) * STRIDE % u128::from(total)) as u64)
         });
-        Box::new(combinations.filter(move |state| state.len() > 1 && *state != everything))
+        Box::new(combinations.filter(move |state| state.len() > 1 && !likeliest.contains(state)))
     }
 }
 
@@ -137,8 +138,7 @@ mod tests {
         for sizes in [&[][..], &[1], &[9], &[1, 1], &[3, 12, 2], &[1; 8]] {
             let list = |(inode, size): (u64, &u64)| {
                 let tails = (1..*size).map(|page| Deviation::Tail { inode, page });
-                [Deviation::Data { inode }]
-                    .into_iter()
+                [if inode == 2 { Deviation::JournalFrom { call: 1 } } else { Deviation::Data { inode } }].into_iter()
                     .chain(tails)
                     .map(|deviation| Loss { node: 0, deviation })
                     .collect()

@@ -10,7 +10,7 @@ use nemesis::{NodeId, Span};
 use serde::{Deserialize, Serialize};
 
 use super::command::{self, Commands};
-use super::explore::FailureGroup;
+use super::findings::FailureGroup;
 use super::page;
 use super::recording::CrashState;
 use super::subject::{Attempt, Tester};
@@ -39,6 +39,14 @@ pub(super) struct Source {
     pub(super) workload: Option<SavedWorkload>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) commands: Option<Commands>,
+}
+
+impl Source {
+    /// Empty if the system has none.
+    pub(super) fn variant(&self) -> &str {
+        let variant = self.system.rsplit_once(':').map(|(_, variant)| variant);
+        variant.filter(|variant| !variant.contains('/')).unwrap_or_default()
+    }
 }
 
 impl From<Commands> for Source {

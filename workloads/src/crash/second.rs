@@ -46,9 +46,11 @@ impl SecondFailures {
         let state = plan
             .timeline
             .state(&plan.timeline.at(point), &survived.state, point);
-        let Some(traces) = tester.record_recovery(&state)? else {
+        let shared = plan.turn.read();
+let Some(traces) = tester.record_recovery(&state)? else {
             return Ok(());
         };
+drop(shared);
         let traces = Arc::from(traces);
         let mut timeline = plan.timeline.of_recovery(point, &traces);
         let last = timeline.calls.len();
@@ -71,7 +73,7 @@ impl SecondFailures {
             timeline: &timeline,
             points: &points,
             deadline: now + plan.deadline.saturating_duration_since(now) / SLICE + state.limit(),
-            ..plan
+            enough: None, ..plan
         });
         while second.step(tester)? {}
         explorer.absorb(second, &traces);

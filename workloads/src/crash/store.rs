@@ -54,7 +54,7 @@ impl Recovery {
         past: Past<'_>,
         promise: Durability,
     ) -> Result<Option<Violation>> {
-        let unusable = |what: &str, unusable: &Unusable| Violation {
+        let unusable = |what: &str, unusable: &Unusable| Violation { check: None,
             symptom: Symptom::DoesNotOpen,
             is_delayed: self.first.is_ok(),
             text: format!("the store {what}: {}", unusable.why),

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use nemesis::lab::LabHandle;
 use parking_lot::Mutex;
 
 use super::recording::{CrashState, Recording};
+use super::stacks::Tracer;
 use super::timeline::Timeline;
 use super::workload::Violation;
 use crate::finding::KnownBug;
@@ -34,6 +35,17 @@ pub(super) struct Profile {
     pub(super) is_server: bool,
 }
 
+/// Where a subject runs.
+pub(super) type Place<'a> = (&'a RunDir, &'a LabHandle);
+
+/// The settings of a second recording. It may end early, since the start of the load is useful too.
+pub(super) struct Rerun {
+    pub(super) tracer: Option<Arc<Tracer>>,
+    pub(super) limit: Duration,
+    /// How many of a store's writes are needed.
+    pub(super) writes: usize,
+}
+
 pub(super) trait Subject: Sync {
     fn profile(&self) -> Profile;
 
@@ -47,13 +59,17 @@ pub(super) trait Subject: Sync {
         Vec::new()
     }
 
-    /// A copy that has not been started. It rewrites files that all copies share, so none of them may be running.
+    /// The programs and other files that determine its behaviour, as far as they are known.
+fn files(&self) -> Result<Vec<PathBuf>>;
+
+/// A copy that has not been started. It rewrites files that all copies share, so none of them may be running.
     fn tester<'a>(&'a self, dir: &RunDir, handle: &'a LabHandle) -> Result<Box<dyn Tester + 'a>>;
 
-    /// Why its checks may be unable to fail. It is known after the calibration.
-    fn doubt(&self) -> Option<String> {
-        None
-    }
+    /// Why its checks may be unable to fail. Called after the exploration, on a thread of its own.
+    fn doubt(&self, place: Place<'_>, timeline: &Timeline<'_>, has_failed: bool) -> Result<Option<String>>;
+
+    /// Discards the results of all tests.
+    fn forget(&self);
 
     /// The number of distinct states that have been tested.
     fn distinct_states(&self) -> usize;
@@ -72,7 +88,9 @@ pub(super) trait Tester: Send {
     /// Runs the load once, on disks that record every call.
     fn record(&mut self, budget: Duration) -> Result<Recording>;
 
-    /// Fails if a copy of the disks misbehaves without any crash, since every finding would then be false.
+    fn record_again(&mut self, rerun: &Rerun) -> Result<Recording>;
+
+/// Fails if a copy of the disks misbehaves without any crash, since every finding would then be false.
     /// `worker` spreads the work over the threads.
     fn calibrate(&mut self, _timeline: &Timeline<'_>, _worker: usize) -> Result<()> {
         Ok(())
@@ -127,7 +145,9 @@ impl<T: Clone> Cache<T> {
         result.clone().map_err(|error| anyhow!(error))
     }
 
-    pub(super) fn count(&self) -> usize {
+    pub(super) fn clear(&self) { self.0.lock().clear(); }
+
+pub(super) fn count(&self) -> usize {
         self.0.lock().len()
     }
 }

@@ -1,6 +1,7 @@
 //! A store as the subject: it is started on each state, and its workload checks what it has recovered.
 
 use std::collections::HashSet;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -17,12 +18,13 @@ use super::record::{Size, record};
 use super::recording::{CrashState, Recording};
 use super::saved::{SavedWorkload, Source};
 use super::store::{Recovery, Start, Store};
-use super::subject::{Attempt, Cache, Profile, Subject, Tester};
+use super::subject::{Attempt, Cache, Place, Profile, Rerun, Subject, Tester};
 use super::timeline::Timeline;
 use super::workload::{Past, Violation, Workload};
 use crate::cluster::binary::Binary;
 use crate::cluster::{LabSpec, Restartable, StartPlan};
 use crate::record::folder::RunDir;
+use crate::record::system_files::SystemFiles;
 use crate::system::{DriverKind, Durability, SystemSpec};
 use crate::workload::OwnWorkload;
 
@@ -170,8 +172,10 @@ impl Subject for SystemSubject {
     }
 
     fn prepare(&self) -> Result<()> {
-        let binary = Binary::of(&self.system, self.source.bug.as_deref())?;
+        if self.binary.get().is_none() {
+let binary = Binary::of(&self.system, self.source.bug.as_deref())?;
         self.binary.get_or_init(|| binary);
+}
         Ok(())
     }
 
@@ -222,9 +226,21 @@ impl Subject for SystemSubject {
         Ok(Box::new(StoreTester { subject: self, store }))
     }
 
-    fn doubt(&self) -> Option<String> {
-        self.doubt.lock().clone()
+    fn files(&self) -> Result<Vec<PathBuf>> {
+        let mut files = vec![self.binary.get().expect("prepared").path.clone()];
+        if let (Some(file), Some(here)) = (&self.system.file, &self.system.here) {
+            let document = toml::from_str(&std::fs::read_to_string(file)?)?;
+            files.extend(SystemFiles::find(&document, self.source.variant(), here, here)?.files);
+            files.push(file.clone());
+        }
+        Ok(files)
     }
+
+    fn doubt(&self, _: Place<'_>, _: &Timeline<'_>, _: bool) -> Result<Option<String>> {
+        Ok(self.doubt.lock().clone())
+    }
+
+    fn forget(&self) { self.cache.clear(); }
 
     fn distinct_states(&self) -> usize {
         self.cache.count()
@@ -283,7 +299,7 @@ impl Tester for StoreTester<'_> {
         let SystemSubject { system, writes, .. } = self.subject;
         let mut recording = record(
             &mut self.store,
-            writes.map_or(Size::GrowFor(budget / GROWTH_SHARE), Size::Writes),
+            writes.map_or(Size::GrowFor(budget / GROWTH_SHARE), Size::Writes), None,
         )?;
         let missing = Vec::from_iter(
             ["txn", "maintain"]
@@ -300,7 +316,11 @@ impl Tester for StoreTester<'_> {
         Ok(recording)
     }
 
-    /// Repeats each start of the recording on a copy of `{data}`.
+    fn record_again(&mut self, rerun: &Rerun) -> Result<Recording> {
+record(&mut self.store, Size::Writes(rerun.writes), Some(rerun))
+}
+
+/// Repeats each start of the recording on a copy of `{data}`.
     fn calibrate(&mut self, timeline: &Timeline<'_>, worker: usize) -> Result<()> {
         let load = &timeline.recording.load;
         let mut states = Vec::from_iter(load.restarts.iter().map(|at| {

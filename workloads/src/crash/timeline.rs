@@ -49,7 +49,7 @@ pub(super) struct Timeline<'a> {
 #[derive(Clone)]
 pub(super) struct Disks<'a> {
     pub(super) point: usize,
-    replays: Vec<Replay<'a>>,
+    pub(super) replays: Vec<Replay<'a>>,
 }
 
 impl<'a> Timeline<'a> {
@@ -189,6 +189,12 @@ impl<'a> Timeline<'a> {
 
     pub(super) fn call(&self, number: usize) -> &TracedCall {
         &self.calls[number - 1].1
+    }
+
+    /// The names that the calls give to files and directories, in order.
+    pub(super) fn new_names(&self) -> impl Iterator<Item = &str> {
+        let naming = self.calls.iter().filter(|(_, call)| ["create", "mkdir", "link", "rename"].contains(&call.verb));
+        naming.filter_map(|(_, call)| call.path.rsplit('/').next())
     }
 
     pub(super) fn nodes(&self) -> usize {

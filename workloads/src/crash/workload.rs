@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use checker::history::Value;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::generator::Invocation;
 use crate::system::Durability;
@@ -44,7 +44,7 @@ pub(super) type Read = (&'static str, String, Value);
 pub(super) type Observed = Vec<(Read, Value)>;
 
 /// How a store broke its promise.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Symptom {
     /// It exits, hangs or returns errors.
@@ -75,6 +75,24 @@ pub(super) struct Violation {
     pub(super) text: String,
     /// Whether it showed only after the writes that follow the recovery.
     pub(super) is_delayed: bool,
+    pub(super) check: Option<CheckFailure>,
+}
+
+impl Violation {
+    /// What tells two failures of `--check` apart.
+    pub(super) fn check_key(&self) -> Option<(String, String)> {
+        self.check.as_ref().map(|check| (check.status.clone(), check.words.clone()))
+    }
+}
+
+/// How the command of `--check` failed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct CheckFailure {
+    pub(super) status: String,
+    /// Its error message.
+    pub(super) line: String,
+    /// The words of that message that do not depend on the data.
+    pub(super) words: String,
 }
 
 /// A load and its oracle.

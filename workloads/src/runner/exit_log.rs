@@ -60,6 +60,11 @@ impl ExitLog {
         })
     }
 
+    /// The line that best says why the process exited.
+    pub(crate) fn line(self) -> Option<String> {
+        self.reason.or(self.last_line)
+    }
+
     /// Whether the process died of a panic. A wrapper script may have replaced its `status`.
     pub(super) fn has_panicked(&self, status: Option<EndStatus>) -> bool {
         let is_panic = |reason: &String| PANICS.iter().any(|mark| reason.contains(mark));

@@ -320,6 +320,96 @@ fn command_that_fails_without_a_crash_is_an_error() {
     }
 }
 
+/// The signatures of the findings that no known bug accepts.
+fn new_signatures(dir: &Path) -> Vec<String> {
+    let findings = results(dir)["findings"].as_array().expect("a list").clone();
+    let new = findings.iter().filter(|it| it["known"].is_null());
+    new.map(|it| it["signature"].as_str().expect("text").to_owned()).collect()
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn required_states_show_one_rename_without_a_sync() {
+    let run = "for n in 1 2 3 4 5 6; do echo $n >t; test $n = 4 || sync t; mv t f; done";
+    let out = command(folder().path(), run, "grep -q '[o0-9]' f", &["--enough=0", "--jobs=1"], 1);
+    assert!(out.contains("`f` must be durable before call 15 (rename"), "{out}");
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn pass_requires_a_check_that_notices_damage() {
+    for (run, check, code) in [
+        ("echo saving >log", "grep -q old f", 2),
+        ("mv f g", "true", 2),
+        ("mv f g", "test -e f -o -e g", 0),
+        ("echo a >data; sync; echo b >mark", "! grep -q b mark || grep -q a data", 0),
+    ] {
+        let out = command(folder().path(), run, check, &[], code);
+        assert_eq!(out.contains("the check cannot fail"), code == 2, "{out}");
+    }
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn checks_that_share_a_file_cause_no_finding() {
+    let dir = folder();
+    let lock = dir.path().join("lock").display().to_string();
+    let check = format!("mkdir {lock} && sleep .05 && rmdir {lock} && grep -q . f");
+    command(dir.path(), REPLACE, &check, &["--jobs=3"], 0);
+    let leaves_it = format!("mkdir {lock} && test ! -e t && rmdir {lock}");
+    let out = command(dir.path(), REPLACE, &leaves_it, &["--jobs=1"], 255);
+    assert!(out.contains("independent of its earlier runs"), "{out}");
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn known_bug_hides_no_other_fault_or_failure() {
+    let dir = folder();
+    let check = "case $(cat f)/$(cat) in /*) echo nothing left;; pa/*) echo half a record;; paid/done) echo lost;; *) exit 0;; esac; false";
+    let known = ["--known-bug", "check-failed needs kill in f: nothing left=reported"];
+    command(dir.path(), "printf pa >f; printf id >>f; sync; echo 2 >>f; echo done", check, &known, 1);
+    assert_eq!(new_signatures(dir.path()), ["check-failed needs kill in f: half a record", "check-failed needs power-failure in f: lost"]);
+    let out = command(dir.path(), "echo new >f; sync", check, &known, 0);
+    assert!(out.contains("not checked: other bugs in `f`"), "{out}");
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn required_state_is_checked_again_with_the_known_file_spared() {
+    let dir = folder();
+    for (known, other) in [("a", "b"), ("b", "a")] {
+        let bug = format!("--known-bug=check-failed needs power-failure in {known}=reported");
+        let run = ": >a; : >b; sync; echo 1 >>a; echo 1 >>b; echo done";
+        command(dir.path(), run, "! read -r _ || test -s a -a -s b", &[&bug, "--enough=0", "--jobs=1"], 1);
+        assert_eq!(new_signatures(dir.path()), [format!("check-failed needs power-failure in {other}")]);
+    }
+}
+
+#[test]
+#[ignore = "needs FUSE and strace"]
+fn one_missing_sync_is_one_finding_with_its_line() {
+    let dir = folder();
+    let script = dir.path().join("save.py");
+    let source = "import os\nos.mkdir('stage')\nfor name in 'one', 'two':\n    \
+                  open(f'stage/part-{name}', 'wb', 0).write(b'x')\nos.rename('stage', 'live')\n";
+    fs::write(&script, source).expect("writable");
+    let (run, check) = (format!("python3 -S {}", script.display()), "! find . -path './live/*' -empty | grep -q .");
+    let out = command(dir.path(), &run, check, &["--budget=10m"], 1);
+    assert!(out.contains("save.py:4") && out.contains("save.py:5"), "{out}");
+    let signature = "check-failed needs power-failure in live/part-*";
+    assert_eq!(new_signatures(dir.path()), [signature]);
+    command(dir.path(), &run, check, &[&format!("--known-bug={signature}=reported"), "--enough=0"], 0);
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn random_name_stays_out_of_the_signature() {
+    let dir = folder();
+    let run = "n=$(mktemp -u seg-XXXXXXXXXXXX | tr 0-9A-Z g-pa-z); echo x >$n; ln -sf $n f";
+    command(dir.path(), run, "test -s f || ! echo $(readlink f) is empty", &[], 1);
+    assert_eq!(new_signatures(dir.path()), ["check-failed needs power-failure in seg-*: * is empty"]);
+}
+
 #[test]
 fn bad_input_is_refused() {
     let dir = folder();

@@ -4,36 +4,28 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Result;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::args::{Flags, HuntArgs};
 use crate::campaign::{Attempts, bound};
 use crate::config::{ClusterKind, Settings};
-use crate::crash::{RESULTS, unsupported};
+use crate::crash::{FindingResult, Summary, unsupported};
 
 /// The stage gets the hunt's budget divided by this.
 const SHARE: u32 = 5;
 /// The stage is skipped if its share is below the first limit, and never gets more than the second.
 const LIMITS: (Duration, Duration) = (Duration::from_secs(6), Duration::from_secs(60));
+/// How long after the hunt's budget the stage is killed. It may be confirming that the store hangs.
+const GRACE: Duration = Duration::from_secs(15);
 /// The stage's results directory, inside the hunt's.
 const FOLDER: &str = "crash";
 
 /// The part of `crash.json` that a hunt reports.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize)]
 pub(super) struct CrashStage {
     headline: String,
     states_checked: u64,
-    findings: Vec<CrashFinding>,
-    #[serde(default)]
-    report: PathBuf,
-}
-
-#[derive(Debug, Clone, Serialize, Deserialize)]
-struct CrashFinding {
-    cause: String,
-    known: Option<String>,
-    folder: PathBuf,
-}
+    findings: Vec<FindingResult>, report: PathBuf }
 
 /// The command line of the stage, unless the system or the user's flags rule it out.
 pub(super) fn arguments(args: &HuntArgs, typed: &Flags, config: &Settings) -> Option<Vec<String>> {
@@ -58,6 +50,7 @@ pub(super) fn arguments(args: &HuntArgs, typed: &Flags, config: &Settings) -> Op
         format!("--system={}", config.system_name),
         format!("--seed={}", args.seed),
         format!("--budget={}s", budget.as_secs()),
+format!("--within={}s", args.budget.as_secs() / 4 * 3),
     ];
     Some(
         flags
@@ -70,8 +63,9 @@ pub(super) fn arguments(args: &HuntArgs, typed: &Flags, config: &Settings) -> Op
 
 impl CrashStage {
     /// Runs the stage. If it reaches no verdict, the hunt's runs will show why.
-    pub(super) fn run(arguments: &[String], attempts: &Attempts, out: &Path) -> Result<()> {
-        let ran = attempts.run(arguments, &out.join(FOLDER), bound(LIMITS.1, LIMITS.1), |_| ())?;
+    pub(super) fn run(arguments: &[String], attempts: &Attempts, out: &Path, budget: Duration) -> Result<()> {
+let limit = budget.saturating_add(GRACE).min(bound(LIMITS.1, LIMITS.1));
+        let ran = attempts.run(arguments, &out.join(FOLDER), limit, |_| ())?;
         let outcome = Self::read(out).map_or(ran.last_words, |stage| stage.line());
         nemesis::say!("  a power failure at each call: {outcome}");
         Ok(())
@@ -80,10 +74,8 @@ impl CrashStage {
     /// The results of the stage of the hunt in `out`, if it had one.
     pub(super) fn read(out: &Path) -> Option<Self> {
         let folder = out.join(FOLDER).join("latest").canonicalize().ok()?;
-        let stage: Self = serde_json::from_slice(&std::fs::read(folder.join(RESULTS)).ok()?).ok()?;
-        Some(Self {
-            report: folder.join("report.html"),
-            ..stage
+        let Summary { headline, states_checked, findings, .. } = Summary::read(&folder).ok()??;
+Some(Self { headline, states_checked, findings, report: folder.join("report.html"),
         })
     }
 

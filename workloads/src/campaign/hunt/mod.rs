@@ -110,7 +110,7 @@ impl Hunt {
             .as_ref()
             .filter(|_| session.journal.entries().is_empty())
         {
-            CrashStage::run(arguments, &attempts, &out)?;
+            CrashStage::run(arguments, &attempts, &out, self.args.budget)?;
             page::write(&session.summary(), &out)?;
         }
         let executor = Executor {

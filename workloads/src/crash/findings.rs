@@ -1,0 +1,191 @@
+//! Turns groups of failures into findings: joins those of one bug, names them, and accepts known bugs.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use nemesis::disk::{Image, Trace};
+use nemesis::fault::FilePattern;
+
+use super::cause::Cause;
+use super::names::{RandomNames, common, pattern};
+use super::stacks::Stacks;
+use super::timeline::Timeline;
+use super::workload::{Symptom, Violation};
+use crate::finding::{Finding, KnownBug, Signature};
+
+/// The most calls before a crash that are compared with those of a second recording.
+const COMPARED_CALLS: usize = 50;
+
+/// The failures that have one cause.
+pub(super) struct FailureGroup {
+    /// The cause of the one failure that is kept as the example.
+    pub(super) cause: Cause,
+    pub(super) violation: Violation,
+    pub(super) images: Vec<Image>,
+    pub(super) log: String,
+    /// When it was found.
+    pub(super) after: Duration,
+    /// The number of failing states.
+    pub(super) states: u64,
+    pub(super) symptoms: BTreeSet<Symptom>,
+    /// For a failure during a recovery: the point of the first power failure, and the calls that `cause` refers to.
+    pub(super) recovery: Option<(usize, Arc<[Trace]>)>,
+    pub(super) signature: Signature,
+    /// The known bugs that accept it.
+    pub(super) known: Vec<KnownBug>,
+    /// The stacks of its calls, as lines.
+    pub(super) code: Vec<String>,
+    /// The places in the code that made the lost calls, if all are known.
+    sites: Option<BTreeSet<String>>,
+    /// Whether a second recording had the same calls and acknowledgements before the crash.
+    pub(super) has_recurred: bool,
+}
+
+/// The signature of one failure.
+fn signature(cause: &Cause, violation: &Violation) -> Signature {
+    let words = violation.check.as_ref().map_or("", |check| &check.words);
+    let mut signature = Signature::new(&violation.symptom.label().replace(' ', "-")).needing([cause.fault()]).with_message(words);
+    signature.file = path(cause).map(pattern);
+    signature
+}
+
+/// The file that stands for a cause.
+fn path(cause: &Cause) -> Option<&str> {
+    let path = cause.files.iter().map(|file| &*file.path).min_by_key(|path| pattern(path));
+    path.filter(|path| cause.is_reduced && !path.is_empty())
+}
+
+/// Whether a finding with the signature `own` is `bug`. Its reduction has shown that a weaker fault is not enough, so
+/// the faults must be equal. The bug's file is a glob.
+pub(crate) fn is_same_bug(own: &Signature, bug: &Signature) -> bool {
+    let mut finding = Finding::from(own.clone());
+    if let (Some(path), Some(glob)) = (&own.file, &bug.file)
+        && path.matches('/').count() == glob.matches('/').count()
+        && glob.parse().is_ok_and(|glob: FilePattern| glob.matches(Path::new(path)))
+    {
+        finding.signature.file = Some(glob.clone());
+    }
+    finding.fits(bug) && (bug.needs.is_none() || bug.needs == own.needs)
+}
+
+impl FailureGroup {
+    pub(super) fn new(cause: Cause, violation: Violation, images: Vec<Image>, log: String, after: Duration) -> Self {
+Self { signature: signature(&cause, &violation), cause, violation, images, log, after, states: 0, symptoms: BTreeSet::new(), recovery: None, known: Vec::new(), code: Vec::new(), sites: None, has_recurred: false }
+}
+
+/// Notes the symptom of one of its states, and the known bugs that it fits.
+pub(super) fn note(&mut self, violation: &Violation, known: &[KnownBug]) {
+        self.symptoms.insert(violation.symptom);
+        let mut own = signature(&self.cause, violation);
+        if self.known.is_empty() && self.symptoms.first() == Some(&violation.symptom) {
+            self.signature.what.clone_from(&own.what);
+        }
+        own.file = path(&self.cause).map(str::to_owned);
+        let verbatim = own.clone().with_message(violation.check.as_ref().map_or("", |check| &check.line));
+        for bug in known.iter().filter(|_| self.cause.is_reduced) {
+            if !self.known.contains(bug) && [&own, &verbatim].iter().any(|it| is_same_bug(it, &bug.signature)) {
+                self.signature.what.clone_from(&own.what);
+                self.known.push(bug.clone());
+            }
+        }
+    }
+
+    pub(super) fn finding(&self) -> Finding {
+        Finding { known: self.known.first().map(|bug| bug.reason.clone()), ..self.signature.clone().into() }
+    }
+
+    /// Whether `other` is the same fault in the code. It may concern another file, which the check may name.
+    fn has_the_origin_of(&self, other: &Self) -> bool {
+        let effect = |it: &Self| {
+            let name = path(&it.cause).and_then(|path| path.rsplit('/').next()).unwrap_or_default();
+            let check = it.violation.check_key().map(|(status, words)| {
+                let is_name = |word: &&str| name.split(|c: char| !c.is_alphabetic() && c != '_').any(|it| it == *word);
+                (status, String::from_iter(words.split(' ').filter(|word| !is_name(word))))
+            });
+            let lost = BTreeSet::from_iter(it.cause.files.iter().map(|file| file.lost));
+            (check, lost, it.cause.is_early, it.violation.is_delayed, it.known.clone())
+        };
+        let is_renamed = || self.signature == other.signature && path(&self.cause).map(pattern) != path(&other.cause).map(pattern);
+        let is_same_site = self.sites.as_ref().zip(other.sites.as_ref()).map(|(own, other)| own == other);
+        is_same_site.unwrap_or_else(is_renamed) && self.signature.what == other.signature.what && effect(self) == effect(other)
+    }
+
+    /// Whether `other` is an earlier or a harsher form of this failure.
+    pub(super) fn explains(&self, other: &Self) -> bool {
+        let effect = |it: &Self| (it.violation.symptom, it.violation.is_delayed, it.violation.check_key());
+        self.cause.continues(&other.cause) || self.cause.is_milder_than(&other.cause) && effect(self) == effect(other)
+    }
+}
+
+/// Adds what a second recording shows: the code of each failure, the random names, and whether its calls recur.
+pub(super) fn locate(groups: &mut [FailureGroup], first: &Timeline<'_>, second: &Timeline<'_>, stacks: &Stacks) {
+    let names = RandomNames::new(first, second);
+    let [calls, again] = [(first, &names), (second, &RandomNames::new(second, first))].map(|(timeline, names)| {
+        let numbered = (1..).zip(&timeline.calls).filter(|(_, (_, call))| call.verb != "journal commit");
+        let shapes = numbered.map(|(point, (_, call))| (point, (call.verb, names.pattern(&call.path), timeline.is_acknowledged(point))));
+        shapes.collect::<(Vec<usize>, Vec<_>)>()
+    });
+    for group in groups.iter_mut().filter(|group| group.recovery.is_none()) {
+        let cause = &group.cause;
+        let lines = cause.calls().into_iter().filter_map(|call| Some(stacks.of(call)?.lines(first.call(call).verb)));
+        let mut lines = Vec::from_iter(lines);
+        lines.dedup();
+        group.code = lines.concat();
+        group.sites = cause.files.iter().map(|file| stacks.of(file.first_call)?.site()).collect();
+        group.sites.take_if(|sites| sites.is_empty());
+        group.signature.file = path(cause).map(|path| names.pattern(path));
+        let start = cause.calls().first().map_or(cause.point, |call| *call).max(cause.point.saturating_sub(COMPARED_CALLS));
+        let [from, to] = [start, cause.point + 1].map(|point| calls.0.partition_point(|other| *other < point));
+        group.has_recurred = from < to && again.1.windows(to - from).any(|it| *it == calls.1[from..to]);
+    }
+}
+
+/// Joins the groups that are one bug, and sorts them.
+pub(super) fn merged(mut groups: Vec<FailureGroup>) -> Vec<FailureGroup> {
+    // An unreduced failure may duplicate any other finding, so keep one only if there is nothing else.
+    groups.sort_by_key(|group| (!group.cause.is_reduced, group.cause.point));
+    groups.truncate(groups.partition_point(|group| group.cause.is_reduced).max(1));
+    for includes in [FailureGroup::explains, FailureGroup::has_the_origin_of] {
+        for place in (0..groups.len()).rev() {
+            let other = groups.remove(place);
+            let Some(one) = groups.iter_mut().find(|one| includes(one, &other)) else {
+                groups.push(other);
+                continue;
+            };
+            one.states += other.states;
+            one.after = one.after.min(other.after);
+            one.symptoms.extend(other.symptoms);
+            let (own, other) = (&mut one.signature, other.signature);
+            own.file = own.file.take().zip(other.file).and_then(|(own, other)| common(&own, &other));
+            own.line.take_if(|line| other.line.as_ref() != Some(line));
+        }
+    }
+    // A known bug that names one finding's files exactly does not also accept other files that its glob matches.
+    let is_exact = |bug: &KnownBug, own: &Signature| bug.signature.file == own.file;
+    let exact = groups.iter().flat_map(|it| it.known.iter().filter(|bug| is_exact(bug, &it.signature)).cloned());
+    let exact = Vec::from_iter(exact);
+    for group in &mut groups {
+        group.known.retain(|bug| is_exact(bug, &group.signature) || !exact.contains(bug));
+    }
+    groups.sort_by_key(|group| (group.cause.is_early, group.cause.point));
+    groups
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn known_bug_must_name_the_fault_that_a_finding_needs() {
+        let own = "check-failed needs power-failure in live/file-g: payment is lost".parse().expect("valid");
+        for (bug, expected) in [
+            ("check-failed", true),
+            ("check-failed needs power-failure in live/file-*", true),
+            ("check-failed needs power-failure in *", false),
+            ("check-failed needs kill in live/file-g", false),
+            ("check-failed: half a record", false),
+        ] {
+            assert_eq!(super::is_same_bug(&own, &bug.parse().expect(bug)), expected, "{bug}");
+        }
+    }
+}
