@@ -3,7 +3,11 @@
 pub use crate::broker::log::RETENTION;
 use crate::broker::{self, BrokerAnalysis};
 use crate::history::History;
-use crate::verdict::{Analysis, CheckOptions, Verdict, partial_check};
+pub use crate::proof::verify_under;
+use crate::transactions::TransactionAnalysis;
+pub use crate::transactions::visibility::check_visibility;
+pub use crate::verdict::Visibility;
+use crate::verdict::{Analysis, CheckOptions, Validity, Verdict, partial_check};
 
 /// Declares that a history's log may delete its oldest messages.
 pub fn declare_retention(history: &mut History) {
@@ -25,6 +29,11 @@ pub fn consistency_note(analysis: &Analysis) -> Option<String> {
         &analysis.consistency_models,
         !witness.orders.is_empty(),
     )
+}
+
+/// Like [`consistency_note`], for the full results of transactions.
+pub fn transactions_note(analysis: &TransactionAnalysis) -> Option<String> {
+partial_check(analysis.model, &analysis.consistency_models, analysis.witness.is_some()).filter(|_| analysis.valid == Validity::True)
 }
 
 /// What a run's valid verdict does not show. An [`Analysis`] has no notes, so a broker's history is checked again.

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use checker::broker::QueuePromise;
 use checker::history::{Form, History, Value};
+use checker::internal::check_visibility;
 use checker::{
     Analysis, CasFail, CheckOptions, ModelName, ReadOptions, Renames, Tuples, check, durable, model_of,
 };
@@ -266,6 +267,7 @@ impl CheckedInput {
         let analysis = match asked {
             Asked::Sequential => in_order(history, &options),
             Asked::Durable => durable(history, &options),
+Asked::Visibility(rules, _) => check_visibility(history, &options, &rules).map(|(analysis, _)| analysis),
             Asked::Linearizable | Asked::Transactions(_) => check(history, &options),
         };
         analysis.map_err(|error| error.to_string())
@@ -277,7 +279,7 @@ impl CheckedInput {
         let model = model_of(history, &options).map_err(|error| error.to_string())?;
         let asked = self.transactions.asked_or_recorded(model, history.header());
         let asked = asked.map_err(|problem| about(history, problem))?;
-        if let Asked::Transactions(transactions) = &asked {
+        if let Asked::Transactions(transactions) | Asked::Visibility(_, transactions) = &asked {
             options.transactions = transactions.clone();
         }
         Ok((options, asked))

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::str::FromStr;
 
 use checker::history::Header;
+use checker::internal::Visibility;
 use checker::transactions::{
     AnomalyKind, BankOptions, ConsistencyModel, RegisterOptions, TransactionAnalysis, TransactionOptions,
     Unwritten,
@@ -21,7 +22,9 @@ const RECORDED: &str = "consistency";
 pub(crate) struct Flags {
     /// Comma-separated consistency models to check, by Elle's names: read-committed, snapshot-isolation,
     /// serializable, ... Non-transactional models take linearizable or, on a complete history, sequential or
-    /// durable. Default: the one that the run recorded, or else strict-serializable or linearizable.
+    /// durable. Registers, rw-register and list-append also take causal, strong-session-read-atomic, read-your-writes,
+    /// monotonic-reads, monotonic-writes and writes-follow-reads.
+    /// Default: the one that the run recorded, or else strict-serializable or linearizable.
     #[arg(long, short = 'c', value_name = "MODELS", value_delimiter = ',')]
     consistency_models: Vec<Promise>,
     /// Assume that each key on its own is sequentially consistent.
@@ -78,6 +81,7 @@ impl Forbidden {
             ));
         }
         let mut asked = flags.asked(model)?;
+if let Asked::Visibility(..) = asked { return Err("--anomalies cannot be combined with this consistency model; check them separately".to_owned()); }
         if let Asked::Transactions(options) = &mut asked
             && !flags.names_models()
         {
@@ -112,6 +116,7 @@ enum Promise {
     Sequential,
     Durable,
     Transactions(ConsistencyModel),
+Sessions(Visibility),
 }
 
 impl FromStr for Promise {
@@ -124,7 +129,7 @@ impl FromStr for Promise {
             "durable" => Ok(Promise::Durable),
             // elle-cli users pass an empty name to check only --anomalies.
             "" => Ok(Promise::Transactions(ConsistencyModel::ReadUncommitted)),
-            _ => name.parse().map(Promise::Transactions),
+            _ => match Visibility::named(name).filter(|rule| rule.has_sessions()) { Some(rule) => Ok(Promise::Sessions(rule)), None => name.parse().map(Promise::Transactions) },
         }
     }
 }
@@ -135,6 +140,7 @@ pub(crate) enum Asked {
     Sequential,
     Durable,
     Transactions(TransactionOptions),
+Visibility(Vec<Visibility>, TransactionOptions),
 }
 
 impl Asked {
@@ -148,6 +154,7 @@ impl Asked {
             }
             Asked::Sequential => "sequential consistency",
             Asked::Durable => "durability",
+Asked::Visibility(rules, _) => rules[0].as_str(),
         };
         Err(format!(
             "{name} needs a complete history; use `checker check` without --stream"
@@ -223,14 +230,31 @@ impl Flags {
         if self.consistency_models.contains(&Promise::Durable) && model != ModelName::Set {
             return Err(format!("durable applies to model set, not to {model}"));
         }
-        if model.is_transactional() {
+        if let Some(rules) = self.visibility(model) {
+if self.sequential_keys || self.linearizable_keys {
+return Err(format!("--sequential-keys and --linearizable-keys do not apply to {}; remove them", rules[0].as_str()));
+}
+let mut options = TransactionOptions::default();
+options.registers.unwritten = self.unwritten;
+Ok(Asked::Visibility(rules, options))
+} else if model.is_transactional() {
             self.options().map(Asked::Transactions)
         } else {
             self.order(model)
         }
     }
 
-    /// The strongest requested property for a non-transactional model. Each operation counts as one transaction,
+    /// The requested rules, if there is nothing else to check, and the checker of Elle's models cannot check them.
+fn visibility(&self, model: ModelName) -> Option<Vec<Visibility>> {
+let rules = self.consistency_models.iter().map(|promise| match promise {
+Promise::Sessions(rule) => Some(*rule),
+Promise::Transactions(model) => Visibility::named(model.as_str()),
+_ => None,
+});
+rules.collect::<Option<Vec<_>>>().filter(|rules| rules.iter().any(|rule| rule.has_sessions() || model.is_register()))
+}
+
+/// The strongest requested property for a non-transactional model. Each operation counts as one transaction,
     /// so strict serializability means linearizability, and strong session serializability sequential consistency.
     fn order(&self, model: ModelName) -> Result<Asked, String> {
         let mut asked = match self.consistency_models[..] {
@@ -248,7 +272,8 @@ impl Flags {
                 Promise::Durable => {
                     return Err("durable cannot be combined with other consistency models".to_owned());
                 }
-                Promise::Transactions(other) => {
+                Promise::Sessions(rule) => return Err(not_combined(*rule)),
+Promise::Transactions(other) => {
                     return Err(format!(
                         "{other} applies to transactions, and model {model} has none; use linearizable or \
                          sequential"
@@ -262,6 +287,7 @@ impl Flags {
     fn options(&self) -> Result<TransactionOptions, String> {
         let models = self.consistency_models.iter().map(|promise| match promise {
             Promise::Transactions(asked) => Ok(*asked),
+Promise::Sessions(rule) => Err(not_combined(*rule)),
             // Parsing these fails with a message that names the model to use instead.
             Promise::Linearizable => "linearizable".parse(),
             Promise::Sequential => "sequential".parse(),
@@ -289,6 +315,8 @@ impl Flags {
         })
     }
 }
+
+fn not_combined(rule: Visibility) -> String { format!("{} cannot be combined with these consistency models; check it separately", rule.as_str()) }
 
 /// Prints the anomalies on stderr.
 pub(crate) fn explain_anomalies(file: &Path, analysis: &TransactionAnalysis) {

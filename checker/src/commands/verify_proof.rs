@@ -4,6 +4,7 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::PathBuf;
 
+use checker::internal::verify_under;
 use checker::{Fault, Proof, model_of, verify};
 use clap::Args;
 
@@ -62,7 +63,9 @@ impl VerifyProof {
         let asked = self.transactions.asked(model);
         let asked = asked.map_err(|problem| about(&history, problem))?;
         let insists = self.transactions.names_models();
-        let wanted = match asked {
+        let mut rules = Vec::new();
+let wanted = match asked {
+Asked::Visibility(asked, transactions) => { (rules, options.transactions) = (asked, transactions); checker::Asked::Transactions }
             // A lost write is proved as a violation of linearizability.
             Asked::Linearizable | Asked::Durable => checker::Asked::Linearizable,
             Asked::Sequential => checker::Asked::Sequential,
@@ -74,7 +77,7 @@ impl VerifyProof {
                 checker::Asked::Transactions
             }
         };
-        let proof = verify(&text, &history, &options).map_err(|error| format!("{results}: {error}"))?;
+        let proof = verify_under(&text, &history, &options, &rules).map_err(|error| format!("{results}: {error}"))?;
         Ok(match proof {
             Proof::Holds { question, .. } if insists && question != wanted => Proof::Wrong(Fault {
                 place: "question".to_owned(),

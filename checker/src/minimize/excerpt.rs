@@ -154,7 +154,7 @@ impl Excerpt<'_> {
                 };
                 changes.iter().filter_map(change).collect()
             }
-            (ModelName::Watch, seen) => {
+            (ModelName::Watch | ModelName::Register | ModelName::CasRegister | ModelName::Kv, seen) => {
                 let expected = operation.input().as_list().and_then(|pair| pair.first().cloned());
                 let all = [Some(seen), operation.current(), expected].into_iter().flatten();
                 all.map(|value| (key(), value)).collect()

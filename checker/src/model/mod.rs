@@ -18,6 +18,7 @@ mod queue;
 mod register;
 mod set;
 mod shared;
+mod steps;
 mod words;
 
 use std::fmt;
@@ -46,6 +47,7 @@ pub use power_set::{Nondeterministic, PowerSet};
 pub(crate) use queue::{Bag, Fifo};
 pub(crate) use register::{FUNCTIONS, Function, RegisterRules, appended, gone_at, is_at, is_mismatch};
 pub(crate) use set::Set;
+pub(crate) use steps::as_transactions;
 pub(crate) use words::{Stepped, WordRegister};
 
 /// An operation as a model sees it: the request and its result.

@@ -8,11 +8,12 @@ use super::Question;
 use super::program::{Answer, Need, Piece, Program};
 use super::search::search;
 use crate::explain::{self, EXPLAINING};
-use crate::history::{History, OpId, Operation, ProcessId, Value};
-use crate::model::Domain;
+use crate::history::{History, OpId, Operation, ProcessId};
+use crate::model::{Domain, Effect, Model};
 use crate::search::MOMENTS_PER_MOVE;
 use crate::sort::ColdSort;
-use crate::verdict::{Anomaly, CoreOperation, Counterexample, Explain, Prefix};
+use crate::transactions::visibility::check_visibility;
+use crate::verdict::{Anomaly, CoreOperation, Counterexample, Explain, Prefix, Verdict, Visibility};
 
 /// Move budget of each search during minimization. Optional operations multiply the configurations.
 const MOVE_BUDGET: u64 = 200_000;
@@ -61,21 +62,28 @@ pub(super) fn counterexample<D: Domain>(
         };
         reduction.smallest(&[], &required)
     } else {
-        required.clone()
-    };
+        causal_core(question, &required).unwrap_or(required) };
     core.cold_sort();
     let left: FxHashSet<OpId> = core.iter().copied().collect();
     let pieces = program.processes.iter().flatten().copied();
     let left_out = pieces.filter(|piece| piece.need == Need::Required && !left.contains(&piece.op));
     let (dropped, weakened): (Vec<Piece>, Vec<Piece>) = left_out.partition(|piece| piece.observes);
-    let story = Story {
-        concerned: concerned(history, &ops, &core),
+    let (concerned, unlisted) = concerned(history, domain, &ops, &core);
+let story = Story { concerned, unlisted,
         core,
         weakened: weakened.len(),
         dropped: dropped.len(),
         minimal: !gave_up,
     };
     tell(history, domain, &story)
+}
+
+/// The required operations of a violation of causal consistency, which is found without a search.
+fn causal_core(question: &Question<'_>, required: &[OpId]) -> Option<Vec<OpId>> {
+let (analysis, _) = check_visibility(question.history, question.options, &[Visibility::Causal]).ok()?;
+let Verdict::Illegal(found) = analysis.verdict else { return None };
+let named = found.operations.iter().map(|operation| operation.id);
+Some(Vec::from_iter(named.filter(|op| required.binary_search(op).is_ok()))).filter(|core| !core.is_empty())
 }
 
 /// QuickXplain (Junker 2004): finds a minimal invalid subset by bisection.
@@ -117,37 +125,38 @@ impl<F: FnMut(&[OpId]) -> bool> Reduction<F> {
 struct Story {
     core: Vec<OpId>,
     concerned: Vec<OpId>,
+/// The number of other writes whose process order may matter.
+unlisted: usize,
     weakened: usize,
     dropped: usize,
     minimal: bool,
 }
 
-/// The operations outside `core` that tried to write a value that `core` saw or expected on the same key.
-/// `core` must be sorted.
-fn concerned(history: &History, candidates: &[OpId], core: &[OpId]) -> Vec<OpId> {
-    let mut seen: FxHashSet<(Option<Value>, Value)> = FxHashSet::default();
-    for &op in core {
-        let operation = history.operation(op);
-        seen.insert((operation.key(), operation.output()));
-        if let Value::List(pair) = operation.input() {
-            seen.extend(pair.first().map(|expected| (operation.key(), expected.clone())));
-        }
-    }
-    let asked = |op: &OpId| {
-        let operation = history.operation(*op);
-        let (key, input) = (operation.key(), operation.input());
-        let wrote = match &input {
-            Value::List(pair) => pair.last().cloned().unwrap_or_default(),
-            _ => input,
-        };
-        core.binary_search(op).is_err() && !wrote.is_nil() && seen.contains(&(key, wrote))
-    };
-    candidates
-        .iter()
-        .copied()
-        .filter(asked)
-        .take(MOST_CONCERNED)
-        .collect()
+/// The writes outside `core` of the values that it saw, and of those that a cas replaced with one of them. Also counts
+/// the other writes that may matter. `core` must be sorted.
+fn concerned<D: Domain>(history: &History, domain: &D, candidates: &[OpId], core: &[OpId]) -> (Vec<OpId>, usize) {
+let keys: FxHashSet<_> = core.iter().map(|&op| history.operation(op).key_word()).collect();
+let (mut seen, mut writes, mut is_traceable) = (FxHashSet::default(), Vec::new(), domain.compares_values());
+for &op in candidates {
+let (operation, is_core) = (history.operation(op), core.binary_search(&op).is_ok());
+let key = operation.key_word();
+let Some(call) = domain.call(operation, is_core).ok().flatten().filter(|_| keys.contains(&key)) else { continue };
+let effect = Effect::of(domain.name(), &call);
+is_traceable &= effect.missed.is_none() && effect.added.is_none() && call.asked_rev.is_none();
+if is_core {
+seen.insert((key, effect.saw.or_else(|| (!domain.compares_values()).then(|| operation.output()))));
+} else if !domain.rules().only_observes(&call) {
+writes.push((op, (key, effect.made.or(Some(call.input))), (key, effect.saw)));
+}}
+let (mut listed, most) = (Vec::new(), core.len().min(MOST_PROCESSES) + MOST_CONCERNED);
+let lists_all = !is_traceable && writes.len() <= MOST_CONCERNED;
+while let Some(at) = writes.iter().position(|(_, made, _)| lists_all || seen.contains(made)) {
+if listed.len() == most { return (listed, writes.len()); }
+let (op, _, replaced) = writes.remove(at);
+listed.push(op);
+seen.insert(replaced);
+}
+(listed, if is_traceable { 0 } else { writes.len() })
 }
 
 /// `process 0 wrote x=1, then wrote x=2; process 1 read x=2`.
@@ -186,16 +195,10 @@ fn by_process<D: Domain>(history: &History, domain: &D, ops: &[OpId]) -> String 
 fn tell<D: Domain>(history: &History, domain: &D, story: &Story) -> Counterexample {
     let mut sentence = format!(
         "no order consistent with process order explains these operations: {}",
-        by_process(history, domain, &story.core)
+        by_process(history, domain, &[&story.core[..], &story.concerned].concat())
     );
-    if !story.concerned.is_empty() {
-        let _ = write!(
-            sentence,
-            " (related: {})",
-            by_process(history, domain, &story.concerned)
-        );
-    }
-    let mut listed: Vec<(OpId, bool)> = story.core.iter().map(|&op| (op, false)).collect();
+    if story.unlisted > 0 { let _ = write!(sentence, ". This also rests on the process order of up to {} other writes", story.unlisted); }
+let mut listed: Vec<(OpId, bool)> = story.core.iter().map(|&op| (op, false)).collect();
     listed.extend(story.concerned.iter().map(|&op| (op, true)));
     listed.cold_sort();
     let operations = listed.into_iter().map(|(op, weakened)| {
@@ -227,7 +230,7 @@ fn tell<D: Domain>(history: &History, domain: &D, story: &Story) -> Counterexamp
     }
 }
 
-/// Maximum number of related operations listed with a counterexample.
+/// The number of writes that may be listed with a counterexample, besides one for each of its operations.
 const MOST_CONCERNED: usize = 12;
 /// Maximum number of processes in an explanation.
 const MOST_PROCESSES: usize = 24;

@@ -68,8 +68,8 @@ fn a_process_does_not_go_back() {
     assert!(found.minimal);
     assert_eq!(
         found.sentence,
-        "no order consistent with process order explains these operations: process 1 read x=2, then read \
-         x=1 (related: process 0 wrote x=1, then wrote x=2)"
+        "no order consistent with process order explains these operations: process 0 wrote x=1, then wrote \
+         x=2; process 1 read x=2, then read x=1"
     );
 }
 

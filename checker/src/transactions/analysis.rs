@@ -6,12 +6,11 @@ use serde::Serialize;
 
 use super::budget::WorkBudget;
 use super::finding::{CaseEdge, Finding, Findings};
-use super::fractured;
 use super::order::TransactionOrder;
 use crate::history::{History, OpId, Outcome, Value};
 use crate::sort::ColdSort;
 use crate::verdict::{
-    AnomalyKind, Asked, AtomicVisibility, ConsistencyModel, CoreOperation, TransactionOptions, Validity,
+    AnomalyKind, Asked, Visibility, ConsistencyModel, CoreOperation, TransactionOptions, Validity,
     boundary, partial_check, seconds,
 };
 
@@ -47,6 +46,9 @@ pub struct TransactionAnalysis {
     /// was abandoned.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub witness: Option<TransactionOrder>,
+/// Without a witness, the proof of read atomic, causal or prefix consistency.
+#[serde(skip_serializing_if = "Option::is_none")]
+pub(super) commit_order: Option<Vec<OpId>>,
     /// Why the verdict is unknown, if it is.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unknown: Option<String>,
@@ -144,24 +146,19 @@ impl TransactionAnalysis {
         describe: impl Fn(OpId) -> String,
     ) -> TransactionAnalysis {
         let kinds = findings.kinds();
-        let visibility = AtomicVisibility::required_by(frame.model, &frame.expected);
-        let is_fractured = |kind| kind == AtomicVisibility::KIND && visibility.is_some();
+        let visibility = Visibility::required_by(frame.model, &frame.expected);
+        let breaks_rule = |kind| kind == Visibility::KIND && visibility.is_some();
         let forbidden = |kind: AnomalyKind| {
-            is_fractured(kind)
+            breaks_rule(kind)
                 || frame.expected.iter().any(|model| model.forbids(kind))
                 || frame.named.iter().any(|&named| kind.implies(named))
         };
-        let (not, also_not) = boundary(&kinds, visibility);
+        let broken = findings.broken; let (not, also_not) = boundary(&kinds, broken);
         let mut anomalies: Vec<Anomalies> = findings
             .into_kinds()
             .map(|(kind, cases)| Anomalies {
                 kind,
-                meaning: if is_fractured(kind) {
-                    fractured::MEANING
-                } else {
-                    kind.meaning()
-                },
-                forbidden: forbidden(kind),
+                meaning: broken.filter(|_| breaks_rule(kind)).map_or(kind.meaning(), |rule| rule.violation().1),forbidden: forbidden(kind),
                 count: cases.count,
                 cases: cases
                     .examples
@@ -214,7 +211,7 @@ impl TransactionAnalysis {
             not,
             also_not,
             witness: frame.witness.filter(|_| valid == Validity::True),
-            unknown,
+            commit_order: None, unknown,
             gave_up,
             notes,
             elapsed: frame.elapsed,

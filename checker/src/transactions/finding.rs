@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use crate::history::{OpId, Value};
-use crate::verdict::{AnomalyKind, Evidence, Relation};
+use crate::verdict::{AnomalyKind, Evidence, Relation, Visibility};
 
 /// One case of one kind of violation.
 #[derive(Clone, Debug)]
@@ -39,6 +39,8 @@ pub struct CaseEdge {
 #[derive(Debug, Default)]
 pub(super) struct Findings {
     kinds: BTreeMap<AnomalyKind, Cases>,
+/// The rule that the cases of [`Visibility::KIND`] break, unless a search for an order found them.
+pub(super) broken: Option<Visibility>,
 }
 
 #[derive(Debug, Default)]
@@ -48,7 +50,7 @@ pub(super) struct Cases {
 }
 
 /// Maximum number of examples kept for each kind.
-const MAX_EXAMPLES: usize = 8;
+pub(super) const MAX_EXAMPLES: usize = 8;
 /// Maximum number of transactions named in one explanation.
 pub(super) const MOST_NAMED: usize = 8;
 
@@ -76,7 +78,9 @@ impl Findings {
         }
     }
 
-    /// Counts a case that resembles an earlier one, and keeps no example of it.
+    pub(super) fn add_violations(&mut self, rule: Visibility, cases: Cases) { self.broken = Some(rule); self.kinds.insert(Visibility::KIND, cases); }
+
+/// Counts a case that resembles an earlier one, and keeps no example of it.
     pub(super) fn count(&mut self, kind: AnomalyKind) {
         self.kinds.entry(kind).or_default().count += 1;
     }

@@ -797,7 +797,7 @@ const SHOWN_WHOLE: usize = 12;
 const AROUND: usize = 3;
 
 /// Formats a list for an explanation. A long one is cut to its end, which identifies the version.
-fn whole(elements: Elements<'_>) -> String {
+pub(super) fn whole(elements: Elements<'_>) -> String {
     around(elements, elements.len().saturating_sub(1))
 }
 

@@ -61,7 +61,8 @@
 //!   in each account. Indeterminate transfers widen that range permanently, and balances that fit each
 //!   account separately may still fit no order.
 //! - **Other models between read committed and serializability** are ruled out only by the cycles that they
-//!   forbid, and by fractured reads (`fractured`). Other violations are not searched for, and a pass says so.
+//!   forbid, and by the writes that a read must see (`visibility`). That decides read atomic and causal
+//!   consistency, and a search for snapshots decides prefix consistency. A pass under the others says that it is partial.
 //!
 //! The tests against brute force count how often this matters, on small histories of buggy stores
 //! (`tests/it/transactions/random.rs` prints the counts).
@@ -78,7 +79,6 @@ mod cycles;
 mod digraph;
 mod explain;
 mod finding;
-mod fractured;
 mod graph;
 mod invariants;
 mod list_append;
@@ -91,13 +91,14 @@ mod tables;
 mod transaction;
 mod verdict;
 mod version_order;
+pub(crate) mod visibility;
 mod write_index;
 
 use std::time::Instant;
 
 use crate::history::{History, HistoryError, OpId, Outcome};
 use crate::search::available;
-use crate::verdict::{AtomicVisibility, Criteria, ModelName, Validity};
+use crate::verdict::{Visibility, Criteria, ModelName, Validity};
 use analysis::Frame;
 use budget::{Bounds, Stopped, WorkBudget};
 use explain::Explain;
@@ -106,6 +107,7 @@ use graph::Dependencies;
 use order::{Seeker, Sought};
 use prefilled::Prefilled;
 use transaction::{Form, Transactions, describe_transaction};
+use visibility::Accesses;
 
 pub use crate::verdict::{
     AnomalyKind, BankOptions, ConsistencyModel, Evidence, RegisterOptions, Relation, Shape,
@@ -357,7 +359,7 @@ fn analyze(
     let deadline = budget.bounds().deadline;
     let mut given_up = Vec::new();
     let mut exhausted = None;
-    let mut witness = None;
+    let (mut witness, mut commit_order) = (None, None);
     match exceeded(transactions, &graph, held, criteria.options) {
         Some(problem) => exhausted = Some(problem),
         None => {
@@ -368,33 +370,29 @@ fn analyze(
                     explain::cycle(transactions, explain, cycle.shape, cycle.evidence, &cycle.edges)
                 });
             }
-            let is_forbidden = |kind| kind == AtomicVisibility::KIND || criteria.forbids(kind);
+            let is_forbidden = |kind| kind == Visibility::KIND || criteria.forbids(kind);
             let is_clean = |findings: &Findings| !findings.kinds().into_iter().any(is_forbidden);
-            if let Some(rule) = AtomicVisibility::required_by(
-                transactions.form.as_str(),
-                &criteria.options.consistency_models,
-            ) && is_clean(&findings)
-                && fractured::find(
-                    transactions,
-                    prefilled,
-                    rule,
-                    &mut findings,
-                    &mut WorkBudget::new(budget.bounds()),
-                )
-                .is_none()
-            {
-                given_up.push(AtomicVisibility::KIND);
-            }
-            if is_clean(&findings) {
+            let models = &criteria.options.consistency_models;
+if let Some(rule) = Visibility::required_by(transactions.form.as_str(), models) && is_clean(&findings) {
+let accesses = Accesses::of(transactions, prefilled, false);
+match visibility::commit_order(&accesses, rule, &mut WorkBudget::new(budget.bounds())) {
+Some(Ok(order)) => commit_order = Some(order),
+Some(Err((rule, cases))) => findings.add_violations(rule, cases),
+None => given_up.push(Visibility::KIND),
+}}
+if is_clean(&findings) {
                 let seeker = Seeker {
                     transactions,
                     graph: &graph,
                     happened: &happened,
                     prefilled,
                     deadline,
-                    snapshots: false,
+                    snapshots: false, allows_conflicts: false,
                 };
                 witness = seek(seeker, criteria, &mut findings, &mut notes, &mut given_up);
+if witness.is_none() && commit_order.is_some() && criteria.forbids(AnomalyKind::LongFork) {
+commit_order = seek_prefixes(seeker, &mut findings, &mut given_up);
+}
             }
         }
     }
@@ -415,7 +413,24 @@ fn analyze(
         notes,
         ..frame(transactions.history, transactions.form, criteria, budget)
     };
-    TransactionAnalysis::new(frame, findings, |id| transactions.describe(id))
+    let mut analysis = TransactionAnalysis::new(frame, findings, |id| transactions.describe(id));
+analysis.commit_order = commit_order.filter(|_| analysis.valid == Validity::True && analysis.witness.is_none());
+analysis
+}
+
+/// Searches for a commit order of which each transaction saw a prefix. Adds a long fork if there is none.
+fn seek_prefixes(seeker: Seeker<'_, '_>, findings: &mut Findings, given_up: &mut Vec<AnomalyKind>) -> Option<Vec<OpId>> {
+match seeker.seek_prefixes() {
+Sought::Found(TransactionOrder { mut order, .. }) => {
+let mut has_begun = vec![false; seeker.happened.len()];
+order.retain(|id| std::mem::replace(&mut has_begun[id.0 as usize], true));
+return Some(order);
+}
+Sought::Impossible(_, core) => findings.add(AnomalyKind::LongFork, || explain::long_fork(seeker.transactions, core)),
+Sought::Open => given_up.push(AnomalyKind::LongFork),
+Sought::Unclear => {}
+}
+None
 }
 
 /// Searches for a serial order that explains every read, strongest guarantee first, and failing that for an

@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use serde::{Serialize, Serializer};
 
+use super::Visibility;
 use super::anomaly::Evidence::{self, Data, Process, Realtime};
 use super::anomaly::{AnomalyKind as Kind, Shape};
 
@@ -21,10 +22,10 @@ use super::anomaly::{AnomalyKind as Kind, Shape};
 /// variant.
 ///
 /// A model here forbids only anomalies that these histories can reveal. For monotonic view, monotonic snapshot
-/// read, forward consistent view, update serializable and Cerone's models, that is less than their definitions
+/// read, forward consistent view, update serializable, update atomic and PSI, that is less than their definitions
 /// forbid: a failing history violates the model, but a passing one may violate it too. For registers, whose version
 /// order is only partly known, the same holds for every model between read uncommitted and consistent view.
-/// Snapshot isolation and stronger models are decided by searching for an order.
+/// Read atomic, causal, prefix, snapshot isolation and stronger models are decided exactly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[allow(missing_docs, reason = "the names are those of the papers above")]
 pub enum ConsistencyModel {
@@ -297,52 +298,12 @@ const OF_OPERATIONS: [(&str, M); 2] = [
     ("sequential", M::StrongSessionSerializable),
 ];
 
-/// Single-operation models that Elle accepts by name but never rules out. They are not supported here.
-const UNSUPPORTED: [&str; 6] = [
-    "causal",
-    "PRAM",
-    "monotonic-reads",
-    "monotonic-writes",
-    "read-your-writes",
-    "writes-follow-reads",
-];
-
-/// Which reads of a transaction must show the writes of another one that it read from. A read that does not is
-/// *fractured* (Bailis et al. 2014).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum AtomicVisibility {
-    AllReads,
-    LaterReads,
-}
-
-impl AtomicVisibility {
-    /// The released [`Kind`] that contains fractured reads: no snapshot explains one. If [`Self::required_by`] returns
-    /// a rule, they are the only cases of this kind that the checker looks for.
-    pub(crate) const KIND: Kind = Kind::NoSnapshotOrder(Data);
-
-    /// The rule that these models need checked, unless their search for an order covers it.
-    pub(crate) fn required_by(data_model: &str, models: &[M]) -> Option<Self> {
-        matches!(data_model, "list-append" | "rw-register").then_some(())?;
-        let mut rules = [Self::AllReads, Self::LaterReads].into_iter();
-        let rule = rules.find(|rule| models.iter().any(|&model| rule.holds_under(model)));
-        rule.filter(|_| !models.iter().any(|model| model.forbids(Self::KIND)))
-    }
-
-    pub(crate) fn holds_under(self, model: M) -> bool {
-        // Under every order of the versions, a fractured read closes a G-single or a G1c cycle.
-        model.implies(M::ConsistentView)
-            || model.implies(match self {
-                Self::AllReads => M::ReadAtomic,
-                Self::LaterReads => M::MonotonicAtomicView,
-            })
-    }
-}
-
 /// The note for a valid history of `data_model`, if some of `models` forbid more than the checker looks for.
 pub(crate) fn partial_check(data_model: &str, models: &[M], has_witness: bool) -> Option<String> {
     let is_complete = |model: M| match data_model {
         "bank" | "long-fork" => false,
         "list-append" if M::StrongReadCommitted.implies(model) => true,
+"list-append" | "rw-register" if matches!(model, M::ReadAtomic | M::Causal | M::Prefix) => true,
         _ => models
             .iter()
             .any(|other| other.implies(model) && other.implies(M::SnapshotIsolation)),
@@ -366,9 +327,8 @@ pub(crate) fn partial_check(data_model: &str, models: &[M], has_witness: bool) -
 /// of the weakest.
 pub(crate) fn boundary(
     found: &[Kind],
-    checked: Option<AtomicVisibility>,
+    broken: Option<Visibility>,
 ) -> (Vec<ConsistencyModel>, Vec<ConsistencyModel>) {
-    let broken = checked.filter(|_| found.contains(&AtomicVisibility::KIND));
     let ruled_out: Vec<M> = M::ALL
         .iter()
         .copied()
@@ -411,15 +371,14 @@ impl FromStr for ConsistencyModel {
                     "{single} applies to single operations; the equivalent for transactions is {alike}"
                 );
             }
-            if let Some(single) = UNSUPPORTED.iter().find(|single| is(single)) {
+            let sessions = Visibility::OF_SESSIONS.map(Visibility::as_str);
+if let Some(single) = sessions.into_iter().chain(["PRAM"]).find(|single| is(single)) {
                 return format!(
-                    "{single} is not supported. Check a stronger model that implies it: sequential, or \
+                    "{single} is not supported here. Check a stronger model that implies it: sequential, or \
                      strong-session-serializable for transactions"
                 );
             }
-            let known: Vec<&str> = M::ALL.iter().map(|model| model.as_str()).collect();
-            format!(
-                "unknown consistency model {name:?}; known models: {}",
+            let known: Vec<&str> = M::ALL.iter().map(|model| model.as_str()).chain(sessions).collect(); format!( "unknown consistency model {name:?}; known models: {}",
                 known.join(", ")
             )
         })

@@ -5,6 +5,7 @@ mod broker;
 mod consistency;
 mod options;
 mod transaction_options;
+mod visibility;
 
 use std::fmt;
 use std::time::Duration;
@@ -16,10 +17,11 @@ use crate::history::{History, Nanos, OpId, Operation, Outcome, ProcessId, Value}
 pub use anomaly::{AnomalyKind, Evidence, Relation, Shape};
 pub use broker::{BrokerAnomaly, QueuePromise};
 pub use consistency::ConsistencyModel;
-pub(crate) use consistency::{AtomicVisibility, boundary, partial_check};
+pub(crate) use consistency::{boundary, partial_check};
 pub use options::{CasFail, CheckOptions, Explain, ModelName, Violations};
 pub use transaction_options::{BankOptions, RegisterOptions, TransactionOptions, Unwritten};
 pub(crate) use transaction_options::{Criteria, OwnAppends};
+pub use visibility::Visibility;
 
 /// Whether a history is linearizable.
 ///
@@ -199,7 +201,15 @@ pub enum Anomaly {
     NoOrder,
     /// An invariant of a user's program is violated.
     Invariant,
-    /// A transaction isolation anomaly.
+/// A transaction saw only some of another one's writes.
+FracturedRead,
+/// A read missed an earlier write of its own process.
+MissedOwnWrite,
+/// The writes of one process were seen in another order.
+WritesOutOfOrder,
+/// A read missed a write on which an observed one depends.
+CausalityViolation,
+/// A transaction isolation anomaly.
     #[serde(untagged)]
     Isolation(AnomalyKind),
     /// An anomaly of a broker's queue or log.

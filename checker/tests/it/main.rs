@@ -16,6 +16,7 @@ mod measures;
 mod models;
 mod mutations;
 mod options;
+mod printed;
 mod program;
 mod proof;
 mod render;

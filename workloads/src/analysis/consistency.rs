@@ -3,6 +3,7 @@
 use anyhow::{Context, Result, anyhow, bail};
 use checker::broker::QueuePromise;
 use checker::history::{Header, History};
+use checker::internal::{Visibility, check_visibility};
 use checker::transactions::{AnomalyKind, ConsistencyModel};
 use checker::{Analysis, CheckOptions, ModelName};
 
@@ -24,6 +25,8 @@ pub(crate) enum Consistency {
     Durable,
     /// One of Elle's models for transactions.
     Transactions(ConsistencyModel),
+/// Causal consistency or a session guarantee.
+Sessions(Visibility),
     /// How a broker's queue delivers its messages.
     Queue(QueuePromise),
 }
@@ -31,7 +34,8 @@ pub(crate) enum Consistency {
 impl Consistency {
     /// The model of this name, or the default.
     pub(crate) fn named(name: Option<&str>) -> Result<Self> {
-        Ok(match name {
+        if let Some(rule) = name.and_then(Visibility::named).filter(|rule| rule.has_sessions()) { return Ok(Self::Sessions(rule)); }
+Ok(match name {
             None | Some("linearizable") => Self::Linearizable,
             Some("sequential") => Self::Sequential,
             Some("durable") => Self::Durable,
@@ -39,9 +43,8 @@ impl Consistency {
             Some(name) => Self::Transactions(name.parse().map_err(|_| {
                 let names: Vec<&str> = ConsistencyModel::ALL.iter().map(|model| model.as_str()).collect();
                 anyhow!(
-                    "unknown consistency model `{name}`; use linearizable, sequential or durable, or for transactions \
-                     one of: {}",
-                    names.join(", ")
+                    "unknown consistency model `{name}`; use linearizable, sequential or durable; one of {}; or for \
+                     transactions one of: {}", Visibility::OF_SESSIONS.map(Visibility::as_str).join(", "), names.join(", ")
                 )
             })?),
         })
@@ -86,7 +89,8 @@ impl Consistency {
                     promised.as_str()
                 )
             }
-            Self::Durable if model != "set" => {
+            Self::Sessions(rule) if !matches!(name, "register" | "cas-register" | "list-append" | "rw-register") => bail!("{} needs reads that identify their writes; use --workload register, cas-register, rw-register or list-append", rule.as_str()),
+Self::Durable if model != "set" => {
                 bail!("durability is checked with the set workload, not with {name}; use --workload set")
             }
             _ => Ok(()),
@@ -123,7 +127,8 @@ pub(crate) fn check(
     let options = consistency.options(options.clone());
     Ok(match consistency {
         Consistency::Sequential => checker::sequential(history, &options)?,
-        Consistency::Durable => {
+        Consistency::Sessions(rule) => check_visibility(history, &options, &[rule])?.0,
+Consistency::Durable => {
             Consistency::Durable
                 .require_fit("recorded", history.header().model.as_deref().unwrap_or_default())?;
             checker::durable(history, &options)?
@@ -187,6 +192,8 @@ mod tests {
         assert!(!is_valid("register", "linearizable", &stale(1)));
         assert!(is_valid("register", "sequential", &stale(1)));
         assert!(!is_valid("register", "sequential", &stale(0)));
+assert!(is_valid("register", "causal", &stale(1)));
+assert!(!is_valid("register", "causal", &stale(0)));
     }
 
     #[test]
@@ -239,7 +246,7 @@ mod tests {
             "{error:#}"
         );
         for (name, model, advice) in [
-            ("durable", "kv", "--workload set"),
+            ("durable", "kv", "--workload set"),("causal", "set", "--workload register"),
             ("serializable", "kv", "--workload list-append"),
             ("sequential", "bank", "strong-session-serializable"),
             ("read-committed", "bank", "cannot show a violation"),

@@ -1,7 +1,7 @@
 //! The operations of a counterexample, in the form that the headline, the table and the drawing share.
 
 use checker::history::{Nanos, OpId, Operation, Outcome as Ending};
-use checker::{CoreOperation, Counterexample, Verdict};
+use checker::{Anomaly, CoreOperation, Counterexample, Verdict};
 
 use super::ReportInput;
 use super::details::Details;
@@ -48,6 +48,10 @@ pub(super) enum Look {
 /// The operations in the order of their invocations.
 pub(super) fn operations(found: &Counterexample) -> Vec<ProofOperation> {
     let mut operations: Vec<ProofOperation> = found.operations.iter().map(of).collect();
+// A write whose outcome does not matter is still part of the proof if its place in a cycle or in its process does.
+for operation in &mut operations {
+operation.weakened &= found.anomaly != Anomaly::NoOrder && found.cycle.iter().all(|edge| edge.from != operation.id);
+}
     operations.sort_by_key(|operation| (operation.invoked, operation.index));
     operations
 }

@@ -384,6 +384,10 @@ fn title(anomaly: Anomaly) -> String {
         Anomaly::NonAtomicCas => "Non-atomic compare-and-set",
         Anomaly::WrongCas => "Compare-and-set wrongly succeeded",
         Anomaly::WrongMismatch => "Compare-and-set wrongly failed",
+        Anomaly::FracturedRead => "Fractured read",
+        Anomaly::MissedOwnWrite => "Client missed its own write",
+        Anomaly::WritesOutOfOrder => "Writes of one client seen out of order",
+        Anomaly::CausalityViolation => "Effect seen without its cause",
         _ => "No valid order of operations",
     };
     title.to_owned()

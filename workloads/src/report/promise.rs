@@ -1,9 +1,15 @@
 //! What a valid run shows under each consistency model, and what it does not.
 
+use checker::history::Header;
 use checker::{Analysis, Asked};
 
+use crate::analysis::consistency::Consistency;
+
 /// The property that was checked, such as `linearizable`.
-pub(super) fn promise(analysis: &Analysis) -> String {
+pub(super) fn promise(analysis: &Analysis, header: &Header) -> String {
+    if let Ok(Consistency::Sessions(rule)) = Consistency::of(header) {
+        return rule.as_str().to_owned();
+    }
     match (analysis.question, &*analysis.model) {
         (_, "program") => "the workload's rules hold".to_owned(),
         (_, "broker-queue") => "delivered as promised".to_owned(),
@@ -44,7 +50,7 @@ pub(super) fn kept(analysis: &Analysis) -> &'static str {
             "every watcher received every change, once and in order, and no read was stale."
         }
         (Asked::Transactions, "monotonic") => "no value was produced twice, and no read went backwards.",
-        (Asked::Transactions, _) => "the transactions show no anomaly that this consistency model forbids.",
+        (Asked::Transactions, _) => "the operations show no anomaly that this consistency model forbids.",
         (Asked::Sequential, _) => {
             "the operations fit one order that preserves each client's own. Stale reads would not show, nor a lost \
              write that no later operation depends on."

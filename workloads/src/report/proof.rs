@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use checker::Counterexample;
+use checker::{Anomaly, Asked, Counterexample, CycleEdge};
 use checker::history::Nanos;
 
 use super::counterexample::{Look, ProofOperation, counterexample, reach};
@@ -12,6 +12,7 @@ use super::node_lanes::node_lanes;
 use super::onset::OnsetDetails;
 use super::scale::{duration, seconds};
 use super::{ReportInput, count, lanes};
+use crate::analysis::consistency::Consistency;
 
 /// How much is shown before a fault that is blamed for a failure, in nanoseconds.
 const BEFORE_FAULT_NS: u64 = 500_000_000;
@@ -38,10 +39,17 @@ pub(super) fn section(input: &ReportInput<'_>, details: &Details, operations: &[
         .iter()
         .map(|it| it.id)
         .eq(operations.iter().map(|it| it.id));
-    let edges = found.filter(|_| is_drawn).map_or(&[][..], |found| &found.cycle);
-    let mut html =
+    let mut edges = found.filter(|_| is_drawn).map(|found| found.cycle.clone()).unwrap_or_default();
+let example = diagnosis.and_then(|diagnosis| diagnosis.example.as_ref());
+let question = input.analysis.map(|analysis| analysis.question);
+if example.is_some() || question == Some(Asked::Linearizable) {
+edges.extend(arrows_to_reads(operations, &edges));
+} else if matches!(Consistency::of(input.history.header()), Ok(Consistency::Sequential | Consistency::Sessions(_))) {
+edges.extend(process_arrows(operations));
+}
+let mut html =
         String::from("<section id=\"proof\"><h2>The failure</h2>\n<div class=\"drawing scroll\">\n");
-    html.push_str(&lanes::draw(operations, edges, &nodes, (from, to)));
+    html.push_str(&lanes::draw(operations, &edges, &nodes, (from, to)));
     html.push_str("</div>\n<ul class=\"legend\">");
     let has = |look: Look| operations.iter().any(|operation| operation.look == look);
     let legend = [
@@ -86,8 +94,34 @@ pub(super) fn section(input: &ReportInput<'_>, details: &Details, operations: &[
     html
 }
 
+fn arrow(from: &ProofOperation, to: &ProofOperation, because: &str) -> CycleEdge {
+CycleEdge { from: from.id, to: to.id, because: because.to_owned(), relation: None }
+}
+
+/// The arrows of real time into the reads that no edge reaches, each from the last write before it, if there is one.
+fn arrows_to_reads(operations: &[ProofOperation], edges: &[CycleEdge]) -> Vec<CycleEdge> {
+let needed = || operations.iter().filter(|it| !it.weakened && it.completed.is_some());
+let last = needed().next_back().map(|last| last.id);
+let reads = needed().filter(|it| it.look == Look::Observation || Some(it.id) == last);
+reads.filter(|read| edges.iter().all(|edge| edge.to != read.id)).filter_map(|read| {
+let earlier = needed().filter(|it| it.completed < Some(read.invoked));
+let from = earlier.max_by_key(|it| (it.look == Look::Effect, it.completed))?;
+Some(arrow(from, read, "it completed before the other began"))
+}).collect()
+}
+
+/// The arrows from each completed operation to the next one of its process.
+fn process_arrows(operations: &[ProofOperation]) -> impl Iterator<Item = CycleEdge> {
+operations.iter().enumerate().filter_map(|(at, to)| {
+let from = operations[..at].iter().rfind(|it| it.process == to.process && it.completed.is_some())?;
+Some(arrow(from, to, "one process ran them in this order"))
+})}
+
 fn proof_text(found: &Counterexample) -> String {
-    let mut text = String::from(if found.minimal {
+    if matches!(found.anomaly, Anomaly::Broker(_) | Anomaly::Invariant | Anomaly::Isolation(_)) {
+return "These are the operations that the explanation names. It was checked against the whole history.".to_owned();
+}
+let mut text = String::from(if found.minimal {
         "This counterexample is minimal: without any one of these operations, the rest would be valid. An operation that is marked as not needed is only context."
     } else {
         "These operations contradict each other. A smaller counterexample may exist."
@@ -175,3 +209,21 @@ fn cycle(found: &Counterexample, operations: &[ProofOperation]) -> String {
     }
     html
 }
+
+#[cfg(test)]
+mod tests {
+use super::super::{html, samples};
+
+#[test]
+fn stale_read_without_a_cycle_gets_an_arrow() {
+let sample = samples::invalid(600);
+let mut input = sample.input();
+let mut analysis = input.analysis.expect("an analysis").clone();
+let checker::Verdict::Illegal(found) = &mut analysis.verdict else { panic!("the sample is invalid") };
+found.cycle.clear();
+let operations = super::super::counterexample::operations(found);
+let arrows = super::arrows_to_reads(&operations, &[]);
+assert!(arrows.iter().any(|arrow| (arrow.from, arrow.to) == (operations[2].id, operations[3].id)));
+input.analysis = Some(&analysis);
+assert_eq!(html(&input).matches("<path class=\"edge\"").count(), arrows.len());
+}}

@@ -107,9 +107,9 @@ pub(super) fn find(log: &Log<'_>) -> Vec<Scan> {
             scan.add_message(log, op, entry.message);
         }
         let is_final = operation.is_marked_final();
-        let start = log.empty_polls.partition_point(|&(by, _)| by < op);
+        let start = log.empty_polls.partition_point(|&(by, ..)| by < op);
         let mut names_a_key = !log.entries(op).is_empty();
-        for &(_, key) in log.empty_polls[start..].iter().take_while(|&&(by, _)| by == op) {
+        for &(_, key, _) in log.empty_polls[start..].iter().take_while(|&&(by, ..)| by == op) {
             let scan = scans.entry(key).or_insert_with(|| Scan::new(key, op, false));
             scan.add_empty_poll(op, is_final);
             // A run records a read of a whole log as one final operation of a new process.

@@ -7,7 +7,7 @@ use super::facts::{Facts, Step};
 use crate::history::{OpId, Outcome, Value};
 use crate::proof::outcome::Fault;
 use crate::sort::ColdSort;
-use crate::verdict::Evidence;
+use crate::verdict::{AnomalyKind, Evidence};
 
 /// Maximum number of states that one search may visit.
 const MOST: usize = 1_000_000;
@@ -35,7 +35,7 @@ pub(super) fn check(
         named,
         respects,
         snapshots,
-        dead: FxHashSet::default(),
+        allows_conflicts: claimed.kind == AnomalyKind::LongFork, dead: FxHashSet::default(),
     };
     let mut stages = vec![Stage::Left; orders.named.len()];
     match orders.any(&mut stages, &FxHashMap::default()) {
@@ -78,7 +78,9 @@ struct Orders<'f, 'a> {
     named: Vec<OpId>,
     respects: Evidence,
     snapshots: bool,
-    /// States already known to be dead ends.
+    /// Whether writers of one key may overlap, as under prefix consistency.
+allows_conflicts: bool,
+/// States already known to be dead ends.
     dead: FxHashSet<Stand>,
 }
 
@@ -118,7 +120,7 @@ impl Orders<'_, '_> {
                 }
                 Stage::Left => self.run(id, state).map(|after| (Stage::Done, after)),
                 // A concurrent writer of the same key would not have seen this commit.
-                Stage::Begun if self.interferes(at, stages) => None,
+                Stage::Begun if !self.allows_conflicts && self.interferes(at, stages) => None,
                 Stage::Begun => Some((Stage::Done, self.written(id, state))),
             };
             if let Some((stage_after, after)) = next {

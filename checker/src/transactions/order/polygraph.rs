@@ -32,6 +32,8 @@ pub(super) struct Node {
     pub(super) completed: u32,
     /// Whether the transaction is indeterminate, so that `completed` is only an estimate.
     pub(super) is_estimated: bool,
+/// Whether `completed` is instead the latest time at which it can have taken effect.
+is_late: bool,
     /// The versions that it reads, and those that it then writes.
     finds: Vec<u32>,
     leaves: Vec<u32>,
@@ -78,7 +80,7 @@ impl Polygraph {
         let node = Node {
             invoked: 0,
             completed: NEVER,
-            is_estimated: false,
+            is_estimated: false, is_late: false,
             finds: Vec::new(),
             leaves: Vec::new(),
             predecessors: Vec::new(),
@@ -127,7 +129,7 @@ impl Polygraph {
     /// The topological order that the search starts from, if there is one. Writers come in completion order and other
     /// nodes as early as possible, which suits stale reads. Independent components come smallest first, so that a hard
     /// one cannot use up the budget before an easy one is reached.
-    fn first_order(&self) -> Option<Vec<u32>> {
+    fn first_order(&mut self) -> Option<Vec<u32>> {
         let count = self.nodes.len();
         let mut successors: Vec<Vec<u32>> = vec![Vec::new(); count];
         for (node, to) in self.nodes.iter().zip(0..) {
@@ -147,7 +149,10 @@ impl Polygraph {
             let node = &self.nodes[at];
             (!node.leaves.is_empty()).then_some((deadlines[at], node.completed))
         })?;
-        let parts = self.independent_parts();
+        for (node, deadline) in self.nodes.iter_mut().zip(deadlines).filter(|(node, _)| node.completed == NEVER) {
+(node.completed, node.is_late) = (deadline, true);
+}
+let parts = self.independent_parts();
         let mut sizes = vec![0_u32; parts.len()];
         order.iter().for_each(|&at| sizes[parts[at as usize]] += 1);
         order.sort_by_key(|&at| (sizes[parts[at as usize]], parts[at as usize]));
@@ -295,7 +300,11 @@ impl Search {
                     let slack = if first.is_estimated { staleness } else { 0 };
                     staleness > 0 && second.invoked < first.completed.saturating_add(slack)
                 });
-                let literal = self.literal(read, found);
+                let time = writer(read).map(|first| first.completed).filter(|_| swaps);
+if let (Some(time), Some(at)) = (time, versions[found as usize].writer) && nodes[at as usize].is_late {
+self.graph.nodes[at as usize].completed = time;
+}
+let literal = self.literal(read, found);
                 return Some(if swaps { !literal } else { literal });
             }
             for &version in &node.leaves {

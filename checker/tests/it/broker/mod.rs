@@ -64,7 +64,7 @@ fn counts(result: &BrokerAnalysis) -> BTreeMap<&'static str, usize> {
 }
 
 /// Runs `checker` on a history, and returns its exit code and all that it printed.
-fn run(arguments: &[&str], history: &str) -> (i32, String) {
+pub(crate) fn run(arguments: &[&str], history: &str) -> (i32, String) {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("history");
     std::fs::write(&file, history).expect("written");

@@ -13,7 +13,7 @@ const ACCOUNTS: usize = 4;
 
 /// The bug to plant in a bank.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Bug {
+pub(crate) enum Bug {
     None,
     /// One transfer in this many is acknowledged but not applied.
     Lost(u32),
@@ -29,7 +29,7 @@ struct Open {
 }
 
 /// Simulates a bank that applies each operation atomically, at some point between request and response.
-fn run(seed: u64, bug: Bug, steps: usize) -> History {
+pub(crate) fn run(seed: u64, bug: Bug, steps: usize) -> History {
     let mut rng = ChaCha12Rng::seed_from_u64(seed);
     let mut balances = vec![[20_i64; ACCOUNTS]];
     let mut open: Vec<Option<Open>> = (0..5).map(|_| None).collect();

@@ -1,26 +1,27 @@
 //! Transactions: scripted scenarios, the corpus, random histories against brute force, and simulated stores.
 
-mod banks;
+pub(crate) mod banks;
 mod brute_force;
 mod command;
 mod corpus;
 mod fractured;
 mod input;
 mod minimize;
-mod numbers;
+pub(crate) mod numbers;
 mod prefilled;
 mod proof;
-mod random;
+pub(crate) mod random;
 mod scenarios;
 mod script;
 mod stores;
 mod stream_proofs;
 mod streams;
-mod watches;
+mod visibility;
+pub(crate) mod watches;
 mod weaker;
 
 /// A number from the environment, for longer runs (`CHECKER_CASES`) and to repeat one (`CHECKER_SEED`).
-fn setting(name: &str, default: u64) -> u64 {
+pub(crate) fn setting(name: &str, default: u64) -> u64 {
     let value = std::env::var(name).ok();
     value.map_or(default, |value| {
         value

@@ -1,0 +1,145 @@
+//! What each transaction read from others, and what it left for them.
+
+use crate::history::{Elements, NEVER, OpId, Outcome, Packed};
+use crate::transactions::met::Met;
+use crate::transactions::prefilled::Prefilled;
+use crate::transactions::transaction::{Form, Step, Transactions, WriteId};
+
+/// A read, without the reader's own writes.
+#[derive(Clone, Copy)]
+pub(super) struct Read {
+    pub(super) by: OpId,
+    pub(super) step: u32,
+    pub(super) key: u32,
+    /// The write of its value or of its last element; `None` for the initial value.
+    pub(super) version: Option<WriteId>,
+    /// The length of a list.
+    len: u32,
+}
+
+/// The reads and writes of all transactions. Those of lists are meaningful only if all reads agree on one order.
+pub(in crate::transactions) struct Accesses<'a> {
+    pub(super) transactions: &'a Transactions<'a>,
+    /// Whether the transactions stand for single operations.
+    pub(super) are_operations: bool,
+    pub(super) reads: Vec<Read>,
+    /// For each transaction, the version that it left of each key, sorted by key.
+    writes: Vec<(u32, WriteId)>,
+    /// Where each transaction's reads and writes start, followed by their ends.
+    starts: Vec<(u32, u32)>,
+    /// By key, the writes of the longest list that was read, and the number of that read.
+    pub(super) lists: Vec<(Vec<WriteId>, u32)>,
+    /// For each append, its place in that list, or [`NEVER`].
+    pub(super) places: Vec<u32>,
+    /// The reads that lack an earlier write of their own transaction.
+    pub(super) own_misses: Vec<(WriteId, Read)>,
+    /// Whether a register was read twice with different results, or returned no committed version.
+    pub(super) has_irregular_read: bool,
+}
+
+impl<'a> Accesses<'a> {
+    pub(in crate::transactions) fn of(transactions: &'a Transactions<'a>, prefilled: &Prefilled<'_>, are_operations: bool) -> Self {
+        let mut accesses = Accesses {
+            transactions,
+            are_operations,
+            reads: Vec::new(),
+            writes: Vec::new(),
+            starts: vec![(0, 0)],
+            lists: vec![(Vec::new(), 0); transactions.keys.len()],
+            places: vec![NEVER; transactions.writes.len()],
+            own_misses: Vec::new(),
+            has_irregular_read: false,
+        };
+        let mut met = Met::of_keys(transactions.keys.len());
+        // By key, the transaction's latest write and the value of its latest step.
+        let mut latest: Vec<(Option<WriteId>, Option<Packed<'_>>)> = Vec::new();
+        for by in transactions.ids() {
+            met.begin();
+            latest.clear();
+            for (step, what) in (0..).zip(transactions.steps(by)) {
+                let (place, is_new) = met.meet(transactions.key_of(what));
+                latest.extend(is_new.then_some((None, None)));
+                match what {
+                    Step::Write(write) => latest[place] = (Some(write), Some(transactions.value(write))),
+                    Step::Read { key, seen } => {
+                        let (own, value) = &mut latest[place];
+                        accesses.has_irregular_read |= value.replace(seen).is_some_and(|value| value != seen);
+                        accesses.add(Read { by, step, key, version: None, len: 0 }, seen, *own, prefilled);
+                    }
+                }
+            }
+            let first = accesses.writes.len();
+            let left = latest.iter().filter_map(|&(write, _)| write);
+            accesses.writes.extend(left.map(|write| (transactions.write(write).key, write)));
+            accesses.writes[first..].sort_unstable();
+            accesses.starts.push((accesses.reads.len() as u32, accesses.writes.len() as u32));
+        }
+        accesses
+    }
+
+    fn add(&mut self, mut read: Read, seen: Packed<'_>, own: Option<WriteId>, prefilled: &Prefilled<'_>) {
+        let transactions = self.transactions;
+        let elements = seen.elements().unwrap_or(Elements::NONE);
+        let last = if self.are_lists() { elements.last() } else { Some(seen) };
+        let missed = own.filter(|&own| Some(transactions.value(own)) != last);
+        self.own_misses.extend(missed.map(|own| (own, read)));
+        if self.are_lists() {
+            let (list, longest) = &mut self.lists[read.key as usize];
+            let known = list.len();
+            let more = elements.split_at(known.min(elements.len())).1;
+            list.extend(more.iter().map_while(|element| transactions.writer(read.key, element)));
+            let mut shown = list.iter().take(elements.len());
+            let last = shown.rposition(|&write| transactions.write(write).by != read.by);
+            (read.version, read.len) = last.map_or((None, 0), |at| (Some(list[at]), at as u32 + 1));
+            list.truncate(known.max(read.len as usize));
+            for (place, write) in list.iter().enumerate().skip(known) {
+                (self.places[write.0 as usize], *longest) = (place as u32, self.reads.len() as u32);
+            }
+            self.reads.push(read);
+        } else if own.is_none() || missed.is_some() {
+            read.version = transactions.writer(read.key, seen);
+            let is_committed = match read.version.map(|write| transactions.write(write)) {
+                Some(write) => write.by != read.by && !write.replaced && transactions.outcome(write.by) != Outcome::Fail,
+                None => seen == prefilled.start(read.key),
+            };
+            self.has_irregular_read |= !is_committed;
+            self.reads.extend(is_committed.then_some(read));
+        }
+    }
+
+    pub(super) fn are_lists(&self) -> bool {
+        self.transactions.form == Form::ListAppend
+    }
+
+    pub(super) fn writer(&self, write: WriteId) -> OpId {
+        self.transactions.write(write).by
+    }
+
+    /// A transaction's reads, each with its number.
+    pub(super) fn reads_of(&self, id: OpId) -> impl Iterator<Item = (u32, &Read)> {
+        let numbers = self.starts[id.0 as usize].0..self.starts[id.0 as usize + 1].0;
+        numbers.map(|number| (number, &self.reads[number as usize]))
+    }
+
+    pub(super) fn writes_of(&self, id: OpId) -> &[(u32, WriteId)] {
+        &self.writes[self.starts[id.0 as usize].1 as usize..self.starts[id.0 as usize + 1].1 as usize]
+    }
+
+    pub(super) fn write_of(&self, id: OpId, key: u32) -> Option<WriteId> {
+        let writes = self.writes_of(id);
+        Some(writes[writes.binary_search_by_key(&key, |write| write.0).ok()?].1)
+    }
+
+    /// The writes that a read shows.
+    pub(super) fn sources<'r>(&'r self, read: &'r Read) -> &'r [WriteId] {
+        match self.are_lists() {
+            true => &self.lists[read.key as usize].0[..read.len as usize],
+            false => read.version.as_slice(),
+        }
+    }
+
+    /// Whether a read is older than a write of its key in every commit order.
+    pub(super) fn lacks(&self, read: Read, write: WriteId) -> bool {
+        read.version.is_none() || self.are_lists() && self.places[write.0 as usize] >= read.len
+    }
+}

@@ -1,0 +1,109 @@
+//! Decides read atomic, causal consistency and the session guarantees (see [`Visibility`]).
+//!
+//! What a read must see follows from reads and sessions alone. Each visible write of its key must precede the version
+//! that it returned, so a commit order exists unless these constraints form a cycle. [`graph`] lists the constraints of
+//! the rules that look only one step back, as AWDIT does (Møldrup & Pavlogiannis, PLDI 2025). [`sort`] finds the others
+//! while it sorts the graph.
+
+mod accesses;
+mod describe;
+mod graph;
+mod sort;
+
+use super::analysis::{Frame, TransactionAnalysis};
+use super::budget::WorkBudget;
+use super::finding::{Cases, Findings, MAX_EXAMPLES};
+use super::list_append::Lists;
+use super::prefilled::Prefilled;
+use super::rw_register::Registers;
+use super::transaction::{Form, Transactions, describe_transaction};
+use crate::explain::{describe_operation, reported};
+use crate::history::{History, OpId, Operation};
+use crate::model::{CheckError, as_transactions, choose_init, model_of, registers};
+use crate::verdict::{
+    Analysis, CheckOptions, Counterexample, Criteria, Linearization, ModelName, Verdict, Visibility, Witness,
+};
+pub(super) use accesses::Accesses;
+use graph::Graph;
+
+/// Finds a commit order for a history whose reads return committed versions. If there is none, returns the
+/// simplest rule that is broken, with its cases. Returns `None` if time or memory ran out.
+pub(super) fn commit_order(
+    accesses: &Accesses<'_>,
+    rule: Visibility,
+    budget: &mut WorkBudget,
+) -> Option<Result<Vec<OpId>, (Visibility, Cases)>> {
+    let mut decide = |rule| {
+        let mut graph = Graph::of(accesses, rule, budget)?;
+        let order = sort::sort(&mut graph, budget)?;
+        let found = &graph.contradictions;
+        Some(order.ok_or_else(|| (rule, Cases {
+            count: found.len(),
+            examples: found.iter().take(MAX_EXAMPLES).map(|case| describe::finding(&graph, case)).collect(), })))
+    };
+    Some(decide(rule)?.map_err(|found| {
+        let simpler = rule.simpler().iter().find_map(|&simpler| decide(simpler)?.err());
+        simpler.unwrap_or(found)
+    }))
+}
+
+/// Checks registers or transactions against each of `rules`. The witness has one commit order for each. Also returns
+/// notes on what the check assumed.
+///
+/// # Errors
+/// [`CheckError`] if the history has another model, or its reads cannot be traced to their writes.
+pub fn check_visibility(
+    history: &History,
+    options: &CheckOptions,
+    rules: &[Visibility],
+) -> Result<(Analysis, Vec<String>), CheckError> {
+    let model = model_of(history, options)?;
+    let (steps, _, mut settings) = as_transactions(history, options, model)?;
+    settings.consistency_models = rules.iter().map(|rule| rule.base()).collect();
+    let (criteria, init) = (Criteria::of(&settings), settings.registers.init_of(history));
+    let form = if model == ModelName::ListAppend { Form::ListAppend } else { Form::RwRegister };
+    let (mut findings, mut budget) = (Findings::default(), settings.budget());
+    let (mut decided, mut notes) = (None, Vec::new());
+    if let Some(transactions) = Transactions::of(&steps, form, &mut budget)? {
+        let prefilled = Prefilled::of(&transactions, &settings.registers);
+        let accesses = Accesses::of(&transactions, &prefilled, model.is_register());
+        if form == Form::ListAppend {
+            Lists::of(&transactions, criteria.own_appends(), &mut findings, &mut budget);
+        } else {
+            transactions.refuse_writes_of(&init)?;
+            if accesses.has_irregular_read {
+                Registers::of(&transactions, &prefilled, criteria, &mut findings, &mut budget);
+            }
+        }
+        notes = prefilled.notes();
+        if budget.stopped().is_none() && !findings.kinds().into_iter().any(|kind| criteria.forbids(kind)) {
+            let orders = rules.iter().map(|&rule| commit_order(&accesses, rule, &mut budget));
+            decided = orders.collect::<Option<Result<Vec<_>, _>>>();
+        }
+    }
+    let domain = model.is_register().then(|| registers(history, options, model));
+    let describe = |operation: Operation<'_>| match &domain {
+        Some(domain) => describe_operation(domain, operation),
+        None => describe_transaction(operation),
+    };
+    let frame = Frame::without_graph(history, model.as_str(), &settings, &budget);
+    let mut analysis = TransactionAnalysis::new(frame, findings, |id| describe(history.operation(id)))
+        .into_analysis(history, init.clone());
+    analysis.consistency_models.clear();
+    analysis.init_guessed = choose_init(history, options, model).guessed;
+    match (decided, &mut analysis.verdict) {
+        (Some(Err((rule, mut found))), verdict) => {
+            let (case, (anomaly, _)) = (found.examples.swap_remove(0), rule.violation());
+            *verdict = Verdict::Illegal(Box::new(Counterexample {
+                init,
+                dropped: history.len() - case.transactions.len(),
+                ..reported(history, anomaly, case.sentence, None, &case.transactions, describe)
+            }));
+        }
+        (Some(Ok(found)), Verdict::Linearizable(Witness { orders })) => {
+            orders.extend(found.into_iter().map(|order| Linearization { key: None, order }));
+        }
+        _ => {}
+    }
+    Ok((analysis, notes))
+}
