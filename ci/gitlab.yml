@@ -14,7 +14,7 @@
 # The lab uses user namespaces and a TUN device, so the runner needs `privileged = true`, or the
 # shell executor on a machine that has both. See docs/ci.md.
 .ordeal:
-  image: rust:1-bookworm
+  image: rust:1.95-bookworm
   variables:
     ORDEAL_ARCHIVE: ""
     ORDEAL_REPOSITORY: ""
@@ -24,6 +24,7 @@
     CARGO_HOME: $CI_PROJECT_DIR/.ordeal/cargo
   cache:
     key: ordeal-$ORDEAL_COMMIT
+    when: always
     paths:
       - .ordeal/cargo/registry
       - .ordeal/target/release

@@ -22,13 +22,15 @@ jobs:
           # ci/upgrade builds the last release.
           fetch-depth: 0
       - name: Rust
-        run: rustup toolchain install stable --profile minimal --component rustfmt,clippy && rustup default stable
+        run: rustup toolchain install 1.95 --profile minimal --component rustfmt,clippy && rustup default 1.95
       - uses: mamba-org/setup-micromamba@v2
       - uses: Swatinem/rust-cache@v2
-      - name: Allow user namespaces, which Ubuntu's AppArmor forbids, and the TUN device
+        with:
+          cache-on-failure: true
+      - name: Allow user namespaces, which Ubuntu's AppArmor forbids, and load the lab's drivers
         run: |
           sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-          sudo modprobe tun
+          sudo modprobe --all tun fuse
       - name: Many seeds, every planted bug, one long run
         env:
           ORDEAL_SEED: ${{ inputs.seed }}

@@ -13,15 +13,13 @@ jobs:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
+    # The guest kernel requires the glibc that it was built with, and must run on Debian 12.
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v7
-      - name: Rust
-        run: rustup toolchain install stable --profile minimal && rustup default stable
-      - name: Allow user namespaces, which Ubuntu's AppArmor forbids, and the TUN device
-        run: |
-          sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-          sudo modprobe tun
       - name: Build the archive and the wheel
         run: ci/dist
       - name: The tag must name the version
@@ -31,14 +29,14 @@ jobs:
       - name: Test the wheel
         run: |
           python3 -m venv "$RUNNER_TEMP/venv"
-          "$RUNNER_TEMP/venv/bin/pip" install pytest target/dist/ordeal-*.whl
+          "$RUNNER_TEMP/venv/bin/pip" install pytest target/dist/ordeal_suite-*.whl
           "$RUNNER_TEMP/venv/bin/pytest" clients/tests/test_wheel.py
       - uses: actions/upload-artifact@v7
         with:
           name: archive-${{ matrix.runner }}
           path: |
             target/dist/ordeal-*.tar.gz*
-            target/dist/ordeal-*.whl*
+            target/dist/ordeal_suite-*.whl*
             target/dist/ordeal-linux-*-source.tar
           if-no-files-found: error
 

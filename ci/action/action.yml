@@ -74,7 +74,7 @@ runs:
     - name: Restore Ordeal from the cache
       if: inputs.program == '' && inputs.archive == ''
       id: cache
-      uses: actions/cache@v5
+      uses: actions/cache/restore@v5
       with:
         path: |
           ${{ runner.temp }}/ordeal-target/release/workloads
@@ -82,14 +82,24 @@ runs:
           ${{ runner.temp }}/ordeal-target/release/ordeal-drivers
         key: ${{ steps.source.outputs.key }}
     - name: Build Ordeal
+      id: build
       if: inputs.program == '' && inputs.archive == '' && steps.cache.outputs.cache-hit != 'true'
       shell: bash
       working-directory: ${{ steps.source.outputs.root }}
       env:
         CARGO_TARGET_DIR: ${{ steps.source.outputs.target }}
       run: |
-        rustup toolchain install stable --profile minimal
-        cargo +stable build --release --locked -p kvnode -p workloads -p ordeal-drivers
+        rustup toolchain install 1.95 --profile minimal
+        cargo +1.95 build --release --locked -p kvnode -p workloads -p ordeal-drivers
+    - name: Save Ordeal to the cache, before a finding can fail the job
+      if: steps.build.outcome == 'success'
+      uses: actions/cache/save@v5
+      with:
+        path: |
+          ${{ runner.temp }}/ordeal-target/release/workloads
+          ${{ runner.temp }}/ordeal-target/release/kvnode
+          ${{ runner.temp }}/ordeal-target/release/ordeal-drivers
+        key: ${{ steps.source.outputs.key }}
     - name: Run Ordeal
       id: run
       shell: bash

@@ -25,13 +25,14 @@ struct Kind {
 }
 
 const POSTGRES: Kind = Kind {
-    start: r#"bin=/usr/lib/postgresql/15/bin; user="unshare --user --map-user=1000 --map-group=1000"
+    start: r#"bin=$(dirname $(ls -v /usr/lib/postgresql/*/bin/postgres | tail -n 1))
+        user="unshare --user --map-user=1000 --map-group=1000"
         $user $bin/initdb -D data -U postgres -A trust --locale=C --no-sync
         printf 'local all all trust\nhostssl postgres all 127.0.0.1/32 trust clientcert=verify-ca\n' >data/pg_hba.conf
         echo 'hostssl template1 all 127.0.0.1/32 trust' >>data/pg_hba.conf
         exec $user $bin/postgres -D data -p $PORT -h 127.0.0.1 -k $PWD -c fsync=off -c deadlock_timeout=20ms \
             -c ssl=on -c ssl_cert_file=$PWD/own.pem -c ssl_key_file=$PWD/own.key -c ssl_ca_file=$PWD/own.pem"#,
-    query: r#"/usr/lib/postgresql/15/bin/psql -XAtq -h $PWD -p $PORT -U postgres -c "$1""#,
+    query: r#"psql -XAtq -h $PWD -p $PORT -U postgres -c "$1""#,
     stop: Signal::SIGQUIT,
 };
 
