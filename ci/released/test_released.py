@@ -276,9 +276,24 @@ class Released(unittest.TestCase):
 
     def repeat_command(self, fixture):
         expected = self.unpack(fixture)
-        done = run(*expected["command"], cwd=self.folder)
-        self.assertEqual(done.returncode, expected["exit_code"], done.stdout + done.stderr)
-        self.assertIn(expected["says"], done.stdout + done.stderr)
+        for step in expected.get("steps", [expected]):
+            done = run(*step["command"], cwd=self.folder, timeout=3 * TIMEOUT)
+            self.assertEqual(done.returncode, step["exit_code"], f"{step['command']}: {done.stdout}{done.stderr}")
+            self.assertIn(step["says"], done.stdout + done.stderr)
+        for file, (*path, value) in expected.get("fields", {}).items():
+            found = json.loads((self.folder / file).read_text())
+            for part in path:
+                found = found[part]
+            self.assertEqual(found, value, file)
+
+    def test_reduced_finding_keeps_its_evidence_and_replays(self):
+        self.repeat_command("finding-reduced")
+
+    def test_bundle_opens_and_replays(self):
+        self.repeat_command("bundle-notes")
+
+    def test_crash_finding_of_a_command_replays(self):
+        self.repeat_command("crash-command")
 
     def test_a_crash_finding_replays(self):
         self.repeat_command("crash-sqlite")

@@ -37,7 +37,12 @@ fn toml_files(folder: &Path) -> Vec<PathBuf> {
 
 #[test]
 fn system_files_open_with_all_their_variants() {
-    for (release, count) in [("846802c", 10), ("5551782", 21), ("bccdf68d", 33)] {
+    for (release, count) in [
+        ("846802c", 10),
+        ("5551782", 21),
+        ("bccdf68d", 33),
+        ("96365427", 36),
+    ] {
         let dir = folder();
         unpack(&format!("systems/{release}.tar.gz"), dir.path());
         let files = toml_files(dir.path());
