@@ -1,18 +1,23 @@
 //! Coverage: what a run tested, counted from its history.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use checker::history::{History, Nanos, Operation, Outcome, Value};
+use checker::history::{History, Nanos, Operation, Outcome};
 use serde::Serialize;
 
-use super::events::{Entry, Isolation, Measurements, Note};
+use super::events::{Entry, Isolation, Measurements, Note, Standing};
+use super::failovers::Ownership;
 use super::faults::{FaultLog, Interval};
 use super::lost_file::disk_losses;
-use super::numbers::{count, percent, seconds};
-use super::restarts::{pod_failovers, restarts};
+use super::numbers::{count, seconds};
+use super::operations::has_result;
+pub(super) use super::operations::mutates;
+use super::restarts::restarts;
+use super::situations::reached;
+use super::timeline::{Injection, injections};
 use super::{LOAD, Plan};
-use crate::record::notation::IS_WRITE;
-use crate::system::{is_elsewhere, is_read};
+use crate::record::situation::{Situation, Situations};
+use crate::system::is_elsewhere;
 
 /// The prefix of a header note about a fault that the run skips.
 pub(crate) const SKIPPED: &str = "skipped, not passed: ";
@@ -57,9 +62,8 @@ pub(crate) struct Coverage {
     summary: Vec<String>,
     #[serde(skip)]
     isolations: Vec<(Nanos, Isolation)>,
-    /// How long each failover took that followed the deletion of a pod.
     #[serde(skip)]
-    pod_failovers_ms: Vec<u64>,
+    pub(crate) situations: Situations,
     /// Whether the nodes were asked for a leader.
     #[serde(skip)]
     has_leader: bool,
@@ -67,22 +71,6 @@ pub(crate) struct Coverage {
     is_single_node: bool,
     #[serde(skip)]
     pub(super) measured: Option<Measurements>,
-}
-
-/// Whether an operation asks for a change of any kind, a removal included.
-pub(crate) fn is_mutation(f: &str, input: &Value) -> bool {
-    let reads = |step: &Value| step.as_list().and_then(<[Value]>::first).and_then(Value::as_str) == Some("r");
-    match f {
-        "txn" => !input.as_list().unwrap_or_default().iter().all(reads),
-        "receive" | "ack" | "drain" => false,
-        f => !is_read(f),
-    }
-}
-
-/// Like [`is_mutation`], for a recorded operation, which may be one of a user's own workload.
-pub(super) fn mutates(operation: Operation<'_>) -> bool {
-    let marked = operation.said(IS_WRITE).and_then(serde_json::Value::as_bool);
-    marked.unwrap_or_else(|| is_mutation(operation.f(), &operation.input()))
 }
 
 /// The dependencies that no fault killed, paused or cut off.
@@ -148,16 +136,10 @@ impl Coverage {
         coverage.count_operations(history, &faulty, calm_until);
         coverage.faults_skipped = coverage.skipped.len() as u64;
 
-        let failovers = || {
-            coverage
-                .takeovers_ms()
-                .chain(coverage.pod_failovers_ms.iter().copied())
-        };
         // Older histories do not record failovers.
         let recorded =
             coverage.measured.is_some() || !coverage.isolations.is_empty() || coverage.faults_applied == 0;
-        (coverage.failovers, coverage.failover_ms) =
-            (recorded.then(|| failovers().count() as u64), failovers().max());
+        coverage.failovers = coverage.failovers.filter(|_| recorded);
         let reached_limit = (coverage.isolations.iter()).any(|(_, it)| it.lasted_ms >= it.limit_ms);
         coverage.never_failed_over = reached_limit && coverage.failover_ms.is_none();
         coverage.startup_ms = coverage.measured.map(|it| it.startup_ms);
@@ -173,11 +155,20 @@ impl Coverage {
         coverage
     }
 
-    /// The duration of each failover that followed the isolation of a node.
-    fn takeovers_ms(&self) -> impl Iterator<Item = u64> {
-        self.isolations
-            .iter()
-            .filter_map(|(_, isolation)| isolation.failover_ms)
+    /// The duration of each failover.
+    fn failovers_ms(&self, history: &History, faults: &[Injection], standings: &[(Nanos, Standing)]) -> Vec<u64> {
+        let first_fault = Nanos(faults.first().map_or(0, |it| it.record.from_ns));
+        let ownership = Ownership::of(history, standings, first_fault);
+        let found = faults.iter().enumerate().filter_map(|(place, fault)| {
+            let until = match fault.deletes_pods {
+                true => faults.get(place + 1).map(|next| next.record.from_ns),
+                false if ownership.is_sharded && fault.removes_nodes() => fault.record.to_ns,
+                false => return None,
+            };
+            ownership.failover_ms(fault, until.unwrap_or(u64::MAX))
+        });
+        let measured = self.isolations.iter().filter_map(|(_, it)| it.failover_ms);
+        found.chain(measured.filter(|_| !ownership.is_sharded)).collect()
     }
 
     /// Counts the faults. Returns the disjoint intervals in which some fault was active, and the end of the initial
@@ -201,7 +192,10 @@ impl Coverage {
         }
         (self.restarts, self.restarts_while_starting) =
             restarts(history, log.intervals(), &ready, &standings);
-        self.pod_failovers_ms = pod_failovers(log.intervals(), &standings);
+        let effective = injections(history, &log);
+        let failovers = self.failovers_ms(history, &effective, &standings);
+        self.situations = reached(history, &effective, failovers.len());
+        (self.failovers, self.failover_ms) = (Some(failovers.len() as u64), failovers.into_iter().max());
         self.summary = log.stop_summary(&history.header().nodes);
         self.has_leader = !standings.is_empty();
         self.never_faulted = never_faulted(history, log.intervals());
@@ -233,7 +227,7 @@ impl Coverage {
                 operation.outcome() == Outcome::Ok,
                 operation.outcome() == Outcome::Info,
             );
-            let succeeded = ok || operation.error() == Some("mismatch");
+            let succeeded = has_result(operation);
             self.operations += 1;
             self.succeeded += u64::from(succeeded);
             self.indeterminate += u64::from(info);
@@ -260,70 +254,55 @@ impl Coverage {
         &self.summary
     }
 
+    /// A line of the situations that the run reached and missed, and one of its functions' results.
     fn sentences(&self) -> Vec<String> {
-        let share = |part, whole| format!("{} of {} ({})", count(part), count(whole), percent(part, whole));
-        let mut faults = format!("Faults: {} applied", self.faults_applied);
+        let (mut reached, mut results) = (Vec::new(), BTreeMap::<&str, Vec<String>>::new());
+        for (situation, times) in &self.situations {
+            let times = count(*times);
+            match (situation, self.failover_ms) {
+                (Situation::Result { f, kind }, _) => {
+                    results.entry(f.as_str()).or_default().push(format!("{times} {kind}"));
+                }
+                (Situation::Fault(family), _) => reached.push(format!("{family} ({times})")),
+                (Situation::Failover, Some(slowest)) => {
+                    reached.push(format!("failover ({times}, within {})", seconds(slowest)));
+                }
+                _ => reached.push(format!("{situation} ({times})")),
+            }
+        }
+        let mut missed = Vec::from_iter(self.missed_failover());
+        if !self.situations.contains_key(&Situation::Overlap) {
+            missed.push("overlap (no race on a key was tested)".to_owned());
+        }
         let skipped = (self.skipped.iter()).filter(|note| !INAPPLICABLE.iter().any(|why| note.contains(why)));
-        let names: Vec<&str> = skipped.filter_map(|note| note.split(" (").next()).collect();
-        if !names.is_empty() {
-            faults += &format!(", {} skipped ({})", names.len(), names.join(", "));
+        let skipped = BTreeSet::from_iter(skipped.filter_map(|note| note.split(" (").next()));
+        let results = results.iter().map(|(f, kinds)| format!("{f} ({})", kinds.join(", ")));
+        let listed = |label: &str, list: Vec<String>| (!list.is_empty()).then(|| format!("{label}: {}", list.join(", ")));
+        let first = [
+            listed("Reached", reached),
+            listed("Not reached", missed),
+            listed("Skipped", skipped.into_iter().map(str::to_owned).collect()),
+            listed("Never faulted", self.never_faulted.clone()),
+        ];
+        let mut lines = vec![Vec::from_iter(first.into_iter().flatten()).join(". ")];
+        lines.extend(listed("Results", results.collect()));
+        lines
+    }
+
+    /// Says that there was no failover, and why, if the system is one that could have had one.
+    fn missed_failover(&self) -> Option<String> {
+        let can_fail_over = self.has_leader || self.never_failed_over || self.isolations.iter().any(|(_, it)| it.aimed);
+        if self.is_single_node || !can_fail_over || self.failovers != Some(0) {
+            return None;
         }
-        let longest = self.isolations.iter().map(|(_, it)| it.lasted_ms).max();
-        let failovers = match (self.failovers, self.failover_ms, longest) {
-            (None, ..) => "not recorded".to_owned(),
-            (Some(number), Some(slowest), _) => format!("{number} (the slowest took {})", seconds(slowest)),
-            (_, None, Some(longest)) if self.never_failed_over => {
-                format!(
-                    "0 (the system never failed over, even after {})",
-                    seconds(longest)
-                )
+        let gone = if self.has_leader { "the leader" } else { "the isolated node" };
+        Some(match self.isolations.iter().map(|(_, it)| it.lasted_ms).max().map(seconds) {
+            Some(longest) if self.never_failed_over => {
+                format!("failover (the system never failed over, even after {longest})")
             }
-            (_, None, Some(longest)) => {
-                format!(
-                    "0 (no node took over, but {} was never gone for more than {})",
-                    if self.has_leader {
-                        "the leader"
-                    } else {
-                        "the isolated node"
-                    },
-                    seconds(longest)
-                )
-            }
-            (_, None, None) => "0".to_owned(),
-        };
-        let mut restarts = (self.restarts - self.restarts_while_starting).to_string();
-        if self.restarts_while_starting > 0 {
-            restarts += &format!(
-                ", and {} more of nodes that were still starting",
-                self.restarts_while_starting
-            );
-        }
-        if !self.never_faulted.is_empty() {
-            faults += &format!("; never faulted: {}", self.never_faulted.join(", "));
-        }
-        let can_fail_over = self.has_leader
-            || self.failover_ms.is_some()
-            || self.never_failed_over
-            || self.isolations.iter().any(|(_, it)| it.aimed);
-        vec![
-            faults,
-            if self.is_single_node || !can_fail_over {
-                format!("Node restarts: {restarts}")
-            } else {
-                format!("Failovers: {failovers}; node restarts: {restarts}")
-            },
-            format!(
-                "Writes: {} acknowledged, {} of them during faults; {} indeterminate",
-                count(self.writes_acknowledged),
-                count(self.writes_during_faults),
-                share(self.writes_indeterminate, self.writes)
-            ),
-            format!(
-                "Operations: {} succeeded, {} indeterminate",
-                share(self.succeeded, self.operations),
-                share(self.indeterminate, self.operations)
-            ),
-        ]
+            Some(longest) => format!("failover ({gone} was never gone for more than {longest})"),
+            None => "failover".to_owned(),
+        })
     }
 
     /// Adjusts the plan to the measurements: a slow system needs fewer operations, and no takeover is required of
@@ -344,7 +323,7 @@ impl Coverage {
 
     /// Why the run is inconclusive, if its faults were too short for a failover.
     pub(crate) fn doubt(&self) -> Option<String> {
-        if self.takeovers_ms().next().is_some() || self.never_failed_over {
+        if self.failover_ms.is_some() || self.never_failed_over {
             return None;
         }
         let aimed = || self.isolations.iter().filter(|(_, it)| it.aimed);

@@ -137,6 +137,8 @@ pub(crate) enum Note {
     Assertion(Assertion),
     /// A node lost these files in a power failure.
     DiskLoss(DiskLoss),
+    /// A node logged that it received a snapshot.
+    SnapshotTransfer { node: String },
     /// What the runner measured while the load was on.
     Measured(Measurements),
     /// The runner was starved of CPU time for much of the last `lasted_ms`.

@@ -1,4 +1,4 @@
-//! Counts the restarts of a run, and the failovers that follow the deletion of a leader's pod.
+//! Counts the restarts of a run.
 
 use std::collections::BTreeMap;
 
@@ -80,32 +80,4 @@ pub(super) fn restarts(
         }
     }
     (all, starting)
-}
-
-/// The failover time, in milliseconds, of each deletion of the leader's pod that led to a new leader.
-pub(super) fn pod_failovers(faults: &[Interval], standings: &[(Nanos, Standing)]) -> Vec<u64> {
-    let failover = |(place, fault): (usize, &Interval)| {
-        let deleted = killed(fault);
-        let from = Nanos(fault.record.from_ns);
-        let (before, after) = standings.split_at(standings.partition_point(|(at, _)| *at < from));
-        let role_before = |node: &str| {
-            let (_, last) = before.iter().rfind(|(_, standing)| standing.node == node)?;
-            Some(last.role)
-        };
-        deleted
-            .iter()
-            .find(|node| role_before(node) == Some(Role::Leader))?;
-        let next = faults[place + 1..].iter().find(|next| next.record.applied);
-        let until = next.map_or(u64::MAX, |next| next.record.from_ns);
-        let (at, _) = after
-            .iter()
-            .take_while(|(at, _)| at.0 < until)
-            .find(|(_, standing)| standing.role == Role::Leader && !deleted.contains(&standing.node))?;
-        Some((at.0 - from.0) / 1_000_000)
-    };
-    let deletions = faults
-        .iter()
-        .enumerate()
-        .filter(|(_, fault)| fault.deletes_pods());
-    deletions.filter_map(failover).collect()
 }

@@ -252,7 +252,7 @@ impl Reader {
             }
             Note::Standing(standing) => self.conduct.standings.push((at.0, standing)),
             Note::Begin {} | Note::Triggered { .. } | Note::Isolation(_) | Note::Measured(_) => {}
-            Note::Assertion(_) | Note::DiskLoss(_) | Note::Starved { .. } => {}
+            Note::Assertion(_) | Note::DiskLoss(_) | Note::SnapshotTransfer { .. } | Note::Starved { .. } => {}
             Note::Incomplete { .. } | Note::Delayed { .. } | Note::Unresponsive { .. } => {}
             Note::Ready {} => {
                 self.recovering.clear();

@@ -41,6 +41,7 @@ pub(crate) struct Injection {
     pub(crate) harm: Harm,
     /// The nodes that it hit. For a partition, these are the nodes cut off from a majority.
     pub(crate) nodes: BTreeSet<String>,
+    pub(super) deletes_pods: bool,
     /// When it was confirmed; `None` for an intermittent fault.
     steady_from: Option<Nanos>,
 }
@@ -48,6 +49,11 @@ pub(crate) struct Injection {
 impl Injection {
     pub(crate) fn overlaps(&self, from: Nanos, to: Nanos) -> bool {
         self.record.from_ns <= to.0 && self.record.to_ns.is_none_or(|end| end >= from.0)
+    }
+
+    /// Whether it stops, pauses or cuts off some node.
+    pub(super) fn removes_nodes(&self) -> bool {
+        !self.nodes.is_empty() && (self.stops_nodes() || matches!(self.harm, Harm::Isolation | Harm::Damage))
     }
 
     pub(crate) fn stops_nodes(&self) -> bool {
@@ -65,29 +71,12 @@ pub(crate) struct Timeline<'a> {
 impl<'a> Timeline<'a> {
     pub(crate) fn of(history: &History, conduct: &'a Conduct) -> Self {
         let names = &history.header().nodes;
-        let nodes: Vec<NodeId> = names.iter().filter_map(|name| name.parse().ok()).collect();
         let mut log = FaultLog::default();
         for event in history.nemesis_events() {
             log.read(event.time, &Entry::of(event));
         }
-        let effective = log.intervals().iter().filter(|fault| fault.record.bit);
-        let faults = effective.map(|fault| {
-            let (harm, mut hit) = harm(&fault.effect, &nodes);
-            hit.extend(fault.action.iter().flat_map(|action| &action.nodes).cloned());
-            Injection {
-                record: fault.record.clone(),
-                harm: match &*fault.record.kind {
-                    _ if fault.deletes_pods() => Harm::Restart,
-                    "wipe" => Harm::Damage,
-                    "clients" => Harm::Slowness,
-                    _ => harm,
-                },
-                nodes: hit,
-                steady_from: fault.effect.rhythm.is_none().then_some(fault.confirmed),
-            }
-        });
         Self {
-            faults: faults.collect(),
+            faults: injections(history, &log),
             size: names.len().max(1),
             standings: &conduct.standings,
         }
@@ -151,6 +140,30 @@ impl<'a> Timeline<'a> {
     pub(crate) fn is_majority(&self, nodes: usize) -> bool {
         nodes > self.size / 2
     }
+}
+
+/// The faults of `log` that took effect.
+pub(super) fn injections(history: &History, log: &FaultLog) -> Vec<Injection> {
+    let names = &history.header().nodes;
+        let nodes: Vec<NodeId> = names.iter().filter_map(|name| name.parse().ok()).collect();
+        let effective = log.intervals().iter().filter(|fault| fault.record.bit);
+        let faults = effective.map(|fault| {
+            let (harm, mut hit) = harm(&fault.effect, &nodes);
+            hit.extend(fault.action.iter().flat_map(|action| &action.nodes).cloned());
+            Injection {
+                record: fault.record.clone(),
+                harm: match &*fault.record.kind {
+                    _ if fault.deletes_pods() => Harm::Restart,
+                    "wipe" => Harm::Damage,
+                    "clients" => Harm::Slowness,
+                    _ => harm,
+                },
+                nodes: hit,
+deletes_pods: fault.deletes_pods(),
+                steady_from: fault.effect.rhythm.is_none().then_some(fault.confirmed),
+            }
+        });
+faults.collect()
 }
 
 fn harm(effect: &Effect, nodes: &[NodeId]) -> (Harm, BTreeSet<String>) {

@@ -6,4 +6,5 @@ pub(crate) mod origin;
 pub(crate) mod program_copy;
 pub(crate) mod recorder;
 pub(crate) mod results;
+pub(crate) mod situation;
 pub(crate) mod system_files;

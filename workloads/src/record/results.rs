@@ -12,6 +12,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::situation::{self, Situations};
 use crate::finding::{self, Signature};
 
 /// The file's name in the folder of a run.
@@ -44,6 +45,9 @@ pub struct Results<Figures = IgnoredAny, A = Analysis, C = Conduct, V = Coverage
     pub(crate) diagnosis: Option<D>,
     pub(crate) analysis: A,
     pub(crate) conduct: C,
+    /// `None` in older results. `Coverage::of` derives them from the history.
+    #[serde(deserialize_with = "situation::known")]
+    pub(crate) situations: Option<Situations>,
     pub(crate) coverage: V,
     pub(crate) figures: Figures,
     /// The command that reproduces the run.

@@ -342,6 +342,7 @@ fn save(dir: &Path, input: ReportInput<'_>, assessment: &Assessment, brief: &Bri
         analysis,
         conduct,
         coverage,
+        situations: Some(coverage.situations.clone()),
         figures: report::figures(&input),
         again: metadata.again.clone(),
     };

@@ -1,0 +1,40 @@
+//! Classifies recorded operations.
+
+use checker::history::{Operation, Outcome, Value};
+
+use crate::record::notation::IS_WRITE;
+use crate::system::is_read;
+
+/// Whether an operation asks for a change of any kind, a removal included.
+pub(crate) fn is_mutation(f: &str, input: &Value) -> bool {
+    let reads = |step: &Value| step.as_list().and_then(<[Value]>::first).and_then(Value::as_str) == Some("r");
+    match f {
+        "txn" => !input.as_list().unwrap_or_default().iter().all(reads),
+        "receive" | "ack" | "drain" => false,
+        f => !is_read(f),
+    }
+}
+
+/// Like [`is_mutation`], for a recorded operation, which may be one of a user's own workload.
+pub(super) fn mutates(operation: Operation<'_>) -> bool {
+    let marked = operation.said(IS_WRITE).and_then(serde_json::Value::as_bool);
+    marked.unwrap_or_else(|| is_mutation(operation.f(), &operation.input()))
+}
+
+/// Whether an operation succeeded, or found another value than it expected.
+pub(super) fn has_result(operation: Operation<'_>) -> bool {
+    operation.outcome() == Outcome::Ok || operation.error() == Some("mismatch")
+}
+
+/// The distinct keys of an operation. Operations without a key share one.
+pub(super) fn keys(operation: Operation<'_>) -> Vec<Value> {
+    if operation.f() == "txn"
+        && let Value::List(steps) = operation.input()
+    {
+        let mut keys = Vec::from_iter(steps.iter().filter_map(|step| step.as_list()?.get(1).cloned()));
+        keys.sort();
+        keys.dedup();
+        return keys;
+    }
+    vec![operation.key().unwrap_or_default()]
+}
