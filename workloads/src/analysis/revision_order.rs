@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use checker::history::{History, Nanos, Operation, Outcome, Value};
 
 use super::consistency::Consistency;
-use super::coverage::is_mutation;
+use super::operations::is_mutation;
 use super::incident::{Incident, node_of};
 use super::numbers::count;
 use crate::finding::IncidentKind;
