@@ -1,22 +1,23 @@
 //! The findings of a run, including those that a known bug would hide from the checker.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Instant;
 
-use checker::cut::Cut;
-use checker::history::{History, Nanos};
+use checker::history::{Event, History, Nanos, Operation, Outcome};
 use checker::{Analysis, Anomaly, CheckOptions, CoreOperation, Counterexample, ModelName, Verdict};
 
 use super::consistency::{self, Consistency};
-use super::coverage::Coverage;
+use super::coverage::{Coverage, mutates};
 use super::diagnosis::{Diagnosis, anomaly_name, diagnose};
 use super::lost_file::disk_losses;
 use super::recovery::incidents;
 use super::summary::Conduct;
-use crate::finding::{Circumstances, Finding, KnownBug, Signature, fault_kind, file_pattern};
+use super::wrong_reads::{Wrong, wrong_reads};
+use crate::finding::{ANY, Circumstances, Death, Finding, KnownBug, Signature, fault_kind, file_pattern};
 use crate::record::results;
 
 const UNCHECKED: &str = "the check ended at a known bug, so it says nothing about the rest of the history";
+const OVERWRITTEN: &str = "whether a missed write that was soon overwritten was a `stale-read` or a `lost-write`";
 
 /// A run whose history has been checked.
 pub(crate) struct CheckedRun<'a> {
@@ -34,146 +35,185 @@ pub(crate) struct CheckedRun<'a> {
 impl CheckedRun<'_> {
     /// The distinct findings, and the reason if there may be others behind a known bug.
     pub(crate) fn findings(&self) -> (Vec<Finding>, Option<String>) {
-        let mut all = Vec::new();
+        let losses = disk_losses(self.history);
+        let lost = losses.iter().rev().flat_map(|(at, loss)| loss.files.iter().map(|file| (*at, file)));
+        let suspects = self.diagnosis.files.iter().map(|suspect| (Nanos(0), &suspect.file));
+        let mut search = Search {
+            run: self,
+            lost_files: suspects.chain(lost).map(|(at, file)| (at, file_pattern(&file.path))).collect(),
+            found: Vec::new(),
+        };
         let mut is_complete = !matches!(self.analysis.verdict, Verdict::Unknown(_));
-        if let Verdict::Illegal(found) = &self.analysis.verdict {
-            all.push(self.violation(found, self.diagnosis));
-            is_complete = all[0].known.is_some() && self.add_hidden(found, &mut all).is_some();
+        if let Verdict::Illegal(first) = &self.analysis.verdict {
+            is_complete = search.add_violation(first, self.diagnosis) && search.add_hidden(first).is_some();
         }
         let (incidents, _) = incidents(self.history, self.conduct, self.coverage, |_| None);
         for (place, anomaly) in self.anomalies.iter().enumerate() {
-            let facts = incidents
-                .get(place)
-                .into_iter()
-                .flat_map(|incident| &incident.facts);
-            let signature = Signature::new(&anomaly.kind).with_line(quoted_line(anomaly).unwrap_or_default());
-            all.push(self.finding(signature, facts.map(|(at, _)| *at).collect()));
+            let facts = incidents.get(place).into_iter().flat_map(|incident| &incident.facts);
+            let times = Vec::from_iter(facts.map(|(at, _)| *at));
+            let event = (self.history.nemesis_events().iter()).find(|it| it.f == "crash" && times.contains(&it.time));
+            search.add(search.placed(of_incident(anomaly, event), &times));
         }
-        let mut seen = BTreeSet::new();
-        all.retain(|it| {
-            seen.insert((
-                it.signature.what.clone(),
-                it.signature.line.clone(),
-                it.known.clone(),
-            ))
-        });
-        let is_hiding = !is_complete && all.iter().all(|finding| finding.known.is_some());
-        (all, is_hiding.then(|| UNCHECKED.to_owned()))
+        let is_hiding = !is_complete && search.found.iter().all(|finding| finding.known.is_some());
+        (search.found, is_hiding.then(|| UNCHECKED.to_owned()))
+    }
+}
+
+/// Collects the findings of a run.
+struct Search<'a> {
+    run: &'a CheckedRun<'a>,
+    /// The patterns of the damaged files, the most suspect first, each with the time from which it counts.
+    lost_files: Vec<(Nanos, String)>,
+    found: Vec<Finding>,
+}
+
+impl Search<'_> {
+    /// Adds a finding unless there is one like it, and returns the one that stands for it.
+    fn add(&mut self, mut finding: Finding) -> &mut Finding {
+        let symptom = finding.signature.symptom();
+        let accepted_by = |it: &Finding| self.run.known.iter().position(|bug| it.fits(&bug.signature));
+        let is_alike = |it: &Finding| it.signature.symptom() == symptom && accepted_by(it) == accepted_by(&finding);
+        let place = self.found.iter().position(is_alike).unwrap_or(self.found.len());
+        if place == self.found.len() {
+            finding.not_checked.extend(finding.known.as_ref().map(|_| format!("other bugs that show as `{symptom}`")));
+            self.found.push(finding);
+        } else if finding.known.is_some() && finding.signature.needs.is_some() {
+            self.found[place].signature.needs = finding.signature.needs;
+        }
+        &mut self.found[place]
     }
 
-    fn violation(&self, found: &Counterexample, diagnosis: &Diagnosis) -> Finding {
-        let mut signature = diagnosis.signature.clone();
+    /// Returns whether the violation is known.
+    fn add_violation(&mut self, found: &Counterexample, diagnosis: &Diagnosis) -> bool {
+        let mut finding = Finding::from(diagnosis.signature.clone());
         if found.anomaly == Anomaly::Invariant {
-            signature = signature.with_line(&rule(found));
+            finding = with_message(finding.signature, &rule(found));
         }
         let mut times = times(&found.operations);
         // A lost write can break the history at once, although only a read after a later fault shows that.
         times.extend([found.prefix.last_time, diagnosis.failure.1]);
-        self.finding(signature, times)
+        self.add(self.placed(finding, &times)).known.is_some()
     }
 
-    /// Adds the violations that the checker did not report because it had found `first`. Returns `None` unless that
-    /// covers the whole history.
-    fn add_hidden(&self, first: &Counterexample, all: &mut Vec<Finding>) -> Option<()> {
-        let model: ModelName = self.history.header().model.as_ref()?.parse().ok()?;
-        let mut options = Consistency::of(self.history.header())
-            .ok()?
-            .options(self.options.clone());
+    /// Adds the violations that the checker did not report because it had found `first`. Returns `None` if the rest of
+    /// the history cannot be checked.
+    fn add_hidden(&mut self, first: &Counterexample) -> Option<()> {
+        let run = self.run;
+        let model: ModelName = run.history.header().model.as_ref()?.parse().ok()?;
+        let consistency = Consistency::of(run.history.header()).ok()?;
+        let mut options = consistency.options(run.options.clone());
         let named = |anomaly| match anomaly == first.anomaly {
-            true => self.diagnosis.signature.clone(),
-            false => Signature::new(&anomaly_name(anomaly)),
+            true => Finding::from(run.diagnosis.signature.clone()),
+            false => Signature::new(&anomaly_name(anomaly)).into(),
         };
         if model.is_transactional() {
             options.transactions.time_limit = options.time_limit;
-            options.transactions.registers.init = Some(self.analysis.init.clone());
-            let checked = checker::transactions::check(self.history, model, &options.transactions).ok()?;
+            options.transactions.registers.init = Some(run.analysis.init.clone());
+            let checked = checker::transactions::check(run.history, model, &options.transactions).ok()?;
             for found in checked.anomalies.iter().filter(|found| found.forbidden) {
-                let proofs = found.cases.iter().map(|case| times(&case.transactions));
-                all.extend(proofs.map(|times| self.finding(named(Anomaly::Isolation(found.kind)), times)));
+                for case in &found.cases {
+                    self.add(self.placed(named(Anomaly::Isolation(found.kind)), &times(&case.transactions)));
+                }
             }
             checked.unknown.is_none().then_some(())
         } else if model.is_broker() {
-            let found = checker::broker::check(self.history, &options).ok()?.findings;
-            let forbidden = found.iter().filter(|found| found.forbidden);
-            all.extend(
-                forbidden.map(|found| self.finding(named(Anomaly::Broker(found.anomaly)), Vec::new())),
-            );
+            let found = checker::broker::check(run.history, &options).ok()?.findings;
+            for found in found.iter().filter(|found| found.forbidden) {
+                self.add(self.placed(named(Anomaly::Broker(found.anomaly)), &[]));
+            }
             Some(())
-        } else if model == ModelName::Program || self.analysis.subhistories < 2 {
+        } else if model == ModelName::Program {
             None
         } else {
-            self.add_each_key(all)
+            self.add_by_key(consistency == Consistency::Linearizable)
         }
     }
 
-    /// Checks each key alone, until one has a new finding.
-    fn add_each_key(&self, all: &mut Vec<Finding>) -> Option<()> {
-        let (started, mut seen) = (Instant::now(), BTreeSet::new());
-        let keys = self
-            .history
-            .operations()
-            .filter_map(checker::history::Operation::key);
-        for key in keys.filter(|key| seen.insert(key.json_text())) {
+    /// Adds the wrong reads, and then what the checker finds in each key without them.
+    fn add_by_key(&mut self, is_linearizable: bool) -> Option<()> {
+        let (run, started) = (self.run, Instant::now());
+        let (mut explained, mut damaged) = (BTreeSet::new(), BTreeSet::new());
+        for group in wrong_reads(run.history, run.conduct, is_linearizable) {
+            let names = group.wrong.names();
+            let each = names.iter().map(|name| self.placed(Signature::new(name).into(), &group.between));
+            let finding = self.add(each.min_by_key(|it| it.known.is_none())?);
+            if group.wrong == Wrong::StaleOrLost && finding.known.is_some() && finding.hides.is_empty() {
+                finding.hides.extend(names.iter().map(|it| (*it).to_owned()));
+                finding.not_checked.push(OVERWRITTEN.to_owned());
+            }
+            // If the stored value is wrong, a later operation that depends on it would look like another bug.
+            let is_stored = !matches!(&*finding.signature.what, "stale-read" | "phantom-value");
+            for read in group.reads {
+                explained.insert(read.id());
+                damaged.extend((is_stored || mutates(read) && read.outcome() == Outcome::Ok).then(|| read.key()));
+            }
+        }
+        self.found.iter().all(|it| it.known.is_some()).then_some(())?;
+        let is_split = is_linearizable && run.analysis.subhistories > 1;
+        let rest = (run.history.operations()).filter(|it| !explained.contains(&it.id()) && !damaged.contains(&it.key()));
+        let mut unfinished = damaged.len();
+        for part in parts(run.history, rest, is_split) {
             let options = CheckOptions {
-                time_limit: Some(self.options.time_limit?.checked_sub(started.elapsed())?),
-                ..self.options.clone()
+                time_limit: Some(run.options.time_limit?.checked_sub(started.elapsed())?),
+                ..run.options.clone()
             };
-            let cut = Cut {
-                keys: Some(vec![key]),
-                ..Cut::default()
-            };
-            let part = cut.apply(self.history, &options).ok()?.history;
-            let part = History::from_events(part.header, part.events).ok()?;
+            let part = History::from_events(run.history.header().clone(), part).ok()?;
             let analysis = consistency::check(&part, &options, None).ok()?;
             match &analysis.verdict {
                 Verdict::Illegal(found) => {
-                    all.push(self.violation(found, &diagnose(&part, &analysis, self.conduct, &[], &[])?));
-                    all.last()?.known.as_ref()?;
+                    let is_known = self.add_violation(found, &diagnose(&part, &analysis, run.conduct, &[], &[])?);
+                    unfinished += (is_known && (is_split || !explained.is_empty())).then_some(1)?;
                 }
                 Verdict::Linearizable(_) | Verdict::Unknown(checker::Limit::NoEvidence { .. }) => {}
                 Verdict::Unknown(_) => return None,
             }
         }
+        if unfinished > 0 {
+            let (first, keys) = (&mut self.found[0], run.analysis.subhistories);
+            first.not_checked.push("the order of operations on the keys that a known bug damaged".to_owned());
+            first.hides.extend((2 * unfinished > keys).then(|| ANY.to_owned()));
+        }
         Some(())
     }
 
-    /// The finding whose proof has these times. Without any, the proof spans the run.
-    fn finding(&self, signature: Signature, times: Vec<Nanos>) -> Finding {
+    /// The finding with the circumstances of a proof at these times. Without any, the proof spans the run.
+    fn placed(&self, mut finding: Finding, times: &[Nanos]) -> Finding {
+        let conduct = self.run.conduct;
         let from = times.iter().copied().min().unwrap_or(Nanos(0));
-        let to = times.into_iter().max().unwrap_or(Nanos(self.conduct.end_ns));
-        let earlier = (self.conduct.faults.iter()).filter(|fault| fault.applied && fault.from_ns <= to.0);
-        let active = earlier
-            .clone()
-            .filter(|fault| fault.to_ns.is_none_or(|end| end >= from.0));
-        let nearest = active.chain(
-            earlier
-                .clone()
-                .max_by_key(|fault| fault.to_ns.unwrap_or(u64::MAX)),
-        );
-        let losses = disk_losses(self.history);
-        let losses = losses.iter().rev().filter(|(at, _)| *at <= to);
-        let suspects = self.diagnosis.files.iter().map(|suspect| &suspect.file);
-        let files = suspects.chain(losses.flat_map(|(_, loss)| &loss.files));
+        let to = times.iter().copied().max().unwrap_or(Nanos(conduct.end_ns));
+        let earlier = || (conduct.faults.iter()).filter(|fault| fault.applied && fault.from_ns <= to.0);
+        let active = earlier().filter(|fault| fault.to_ns.is_none_or(|end| end >= from.0));
+        let nearest = active.chain(earlier().max_by_key(|fault| fault.to_ns.unwrap_or(u64::MAX)));
         let mut seen = BTreeSet::new();
-        let patterns = files.map(|file| file_pattern(&file.path));
-        let circumstances = Circumstances {
+        let lost = self.lost_files.iter().filter(|(at, file)| *at <= to && seen.insert(file));
+        finding.circumstances = Circumstances {
             between_s: Some((from.as_seconds(), to.as_seconds())),
-            faults: earlier
-                .map(|fault| fault_kind(&fault.family).to_owned())
-                .collect(),
-            nearest_faults: nearest
-                .map(|fault| fault_kind(&fault.family).to_owned())
-                .collect(),
-            lost_files: patterns.filter(|pattern| seen.insert(pattern.clone())).collect(),
+            faults: earlier().map(|it| fault_kind(&it.family).to_owned()).collect(),
+            nearest_faults: nearest.map(|it| fault_kind(&it.family).to_owned()).collect(),
+            lost_files: lost.map(|(_, file)| file.clone()).collect(),
         };
-        let mut finding = Finding::from(match circumstances.faults.is_empty() {
-            true => signature.needing([]),
-            false => signature,
-        });
-        finding.circumstances = circumstances;
-        finding.accept(self.known);
+        if finding.circumstances.faults.is_empty() {
+            finding.signature = finding.signature.needing([]);
+        }
+        finding.accept(self.run.known);
         finding
     }
+}
+
+/// The events of `operations`, together or by key. Each part also has those of the nemesis.
+fn parts<'a>(history: &'a History, operations: impl Iterator<Item = Operation<'a>>, by_key: bool) -> impl Iterator<Item = Vec<Event>> {
+    let mut events: HashMap<u64, Event> = history.events().into_iter().map(|it| (it.index, it)).collect();
+    let mut parts = BTreeMap::<_, Vec<Event>>::new();
+    for operation in operations {
+        let own = [Some(operation.invoked_index()), operation.completed_index()];
+        let part = parts.entry(operation.key().filter(|_| by_key)).or_default();
+        part.extend(own.into_iter().filter_map(|index| events.remove(&index?)));
+    }
+    parts.into_values().map(|mut part| {
+        part.extend_from_slice(history.nemesis_events());
+        part.sort_by_key(|event| event.index);
+        part
+    })
 }
 
 fn times(proof: &[CoreOperation]) -> Vec<Nanos> {
@@ -182,23 +222,39 @@ fn times(proof: &[CoreOperation]) -> Vec<Nanos> {
     ends.flatten().collect()
 }
 
-/// The system's own words about an anomaly.
-fn quoted_line(anomaly: &results::Finding) -> Option<&str> {
-    let after = |mark: &str| anomaly.sentence.split_once(mark).map(|(_, rest)| rest);
-    if let Some(message) = after("failed the assertion \"") {
-        return message.split('"').next();
+fn with_message(signature: Signature, message: &str) -> Finding {
+    Finding {
+        messages: vec![message.to_owned()],
+        ..signature.with_message(message).into()
     }
-    let status = after("exited unexpectedly (")?.split(')').next()?;
-    // After a signal, the last line is whatever the node happened to log.
-    let last_line = after("last log line: ").filter(|_| status.starts_with("exit code"));
-    after("it logged: ").or(last_line).or(Some(status))
+}
+
+/// The finding for an anomaly outside the history, in the system's own words. `crash` is its event, if it is a crash.
+fn of_incident(anomaly: &results::Finding, crash: Option<&Event>) -> Finding {
+    let between = |start: &str, end: &str| anomaly.sentence.split_once(start)?.1.split(end).next();
+    let signature = Signature::new(&anomaly.kind);
+    if let Some(message) = between("failed the assertion \"", "\"") {
+        return with_message(signature, message);
+    }
+    let Some(status) = between("exited unexpectedly (", ")") else {
+        return signature.into();
+    };
+    // Older histories and those of containers have only the quote.
+    let (error, last) = (between("it logged: ", "\n"), between("last log line: ", "; before that, "));
+    let was_signalled = !status.starts_with("exit code");
+    let recorded = crash.and_then(|it| serde_json::from_value(it.value.to_json()["death"].take()).ok());
+    let mut finding = recorded.unwrap_or_else(|| Death::of("", error, last, was_signalled)).finding(status);
+    // Released signatures have the words of this line.
+    finding.messages.push(error.or(last.filter(|_| !was_signalled)).unwrap_or(status).to_owned());
+    finding.messages.dedup();
+    finding
 }
 
 /// The message of a user's invariant, without its key and the number of violations.
 fn rule(found: &Counterexample) -> String {
-    let counted = found.sentence.strip_suffix(" violations in all)");
+    let counted = found.sentence.strip_suffix(" violations in all)").and_then(|it| it.rsplit_once(" ("));
     let key = found.key.as_ref().and_then(|key| key.as_str());
-    let words = counted.unwrap_or(&found.sentence).split_whitespace();
-    let words = words.filter(|word| Some(word.trim_matches(|c: char| c.is_ascii_punctuation())) != key);
-    Vec::from_iter(words).join(" ")
+    let is_key = |word: &str| Some(word.trim_matches(|c: char| c.is_ascii_punctuation())) == key;
+    let words = counted.map_or(&*found.sentence, |it| it.0).split_whitespace();
+    Vec::from_iter(words.map(|word| if is_key(word) { ANY } else { word })).join(" ")
 }

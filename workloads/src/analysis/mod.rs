@@ -32,6 +32,7 @@ mod situations;
 mod summary;
 mod timeline;
 mod versions;
+mod wrong_reads;
 
 pub use crate::record::results::{Cause, Finding};
 pub use availability::{Availability, Reach};

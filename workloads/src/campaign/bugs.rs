@@ -1,5 +1,6 @@
 //! Groups the findings of many runs into bugs.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
@@ -23,6 +24,8 @@ pub(super) struct Bug {
     #[serde(skip)]
     symptoms: Vec<Signature>,
     pub(super) known: Option<String>,
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    not_checked: BTreeSet<String>,
     /// The folders of its findings. The first is the one to replay.
     pub(super) folders: Vec<PathBuf>,
     pub(super) replay: String,
@@ -99,12 +102,16 @@ impl Bugs {
         for (finding, folder) in listed {
             match bugs.iter_mut().find(|bug| bug.includes(finding)) {
                 Some(bug) if bug.folders.contains(folder) => {}
-                Some(bug) => bug.folders.push(folder.clone()),
+                Some(bug) => {
+bug.folders.push(folder.clone());
+bug.not_checked.extend(finding.not_checked.clone());
+}
                 None => bugs.push(Bug {
                     signature: finding.signature.clone(),
                     evidence: finding.evidence.clone(),
                     symptoms: finding.all_symptoms(),
                     known: finding.known.clone(),
+not_checked: finding.not_checked.iter().cloned().collect(),
                     folders: vec![folder.clone()],
                     replay: command_on("replay", folder),
                 }),
@@ -119,7 +126,7 @@ impl Bugs {
 
     pub(super) fn markdown(&self) -> String {
         let bugs = self.bugs.iter().map(|bug| {
-            let (title, evidence) = (markdown(&bug.title()), markdown(&bug.evidence.join(" ")));
+            let (title, evidence) = (markdown(&bug.title()), markdown(&bug.remarks().join(" ")));
             format!("**{title}** {evidence}\n\n```sh\n{}\n```\n\n", bug.replay)
         });
         bugs.chain(
@@ -151,6 +158,12 @@ impl Bug {
         format!("{count} finding{}, {known}", if count == 1 { "" } else { "s" })
     }
 
+    /// Its evidence, and what it may hide.
+    pub(super) fn remarks(&self) -> Vec<String> {
+        let blind_spots = self.not_checked.iter().map(|it| format!("Not checked: {it}."));
+        self.evidence.iter().cloned().chain(blind_spots).collect()
+    }
+
     fn title(&self) -> String {
         nemesis::out::one_line(&format!("{} ({})", self.signature, self.status()))
     }
@@ -160,7 +173,7 @@ impl fmt::Display for Bugs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (number, bug) in (1..).zip(&self.bugs) {
             writeln!(f, "Bug {number}: {}", bug.title())?;
-            bug.evidence.iter().try_for_each(|line| writeln!(f, "  {line}"))?;
+            bug.remarks().iter().try_for_each(|line| writeln!(f, "  {line}"))?;
             writeln!(f, "  reproduce with: {}", bug.replay)?;
         }
         self.known_bugs_not_seen

@@ -9,8 +9,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use indicatif::{ProgressBar, ProgressStyle};
 
-use super::child::{Attempts, Ran};
+use super::child::{Attempts, Ran, bound};
 use super::keep::forget;
+use crate::config::Settings;
 
 /// What a command prints when Ctrl-C has stopped it.
 pub(crate) const STOPPED: &str = "stopped; repeat the command to resume";
@@ -26,6 +27,11 @@ pub(crate) trait Strategy {
 
     /// How long the cluster of the run that [`Strategy::next`] returned last may take to start, if less than usual.
     fn start_limit(&self) -> Option<Duration> {
+        None
+    }
+
+    /// When that run is stopped as by Ctrl-C. What it has done by then is checked and recorded.
+    fn stop_at(&self) -> Option<Instant> {
         None
     }
 
@@ -71,6 +77,7 @@ impl Executor<'_> {
     pub(crate) fn execute(&self, strategy: &mut impl Strategy) -> Result<Ending> {
         let mut ending = Ending::default();
         while let Some((job, pending)) = strategy.next()? {
+            self.attempts.interrupt_at(strategy.stop_at());
             if !fits(job.estimate, self.deadline) {
                 ending.left_out += 1;
             } else if let Some(ran) = self.run_within(&job, strategy.start_limit())? {
@@ -80,6 +87,7 @@ impl Executor<'_> {
                 break;
             }
         }
+        self.attempts.interrupt_at(None);
         Ok(ending)
     }
 
@@ -123,6 +131,12 @@ impl Executor<'_> {
 /// Whether a run that takes `estimate` would end before the deadline.
 pub(crate) fn fits(estimate: Duration, deadline: Option<Instant>) -> bool {
     deadline.is_none_or(|deadline| estimate <= deadline.saturating_duration_since(Instant::now()))
+}
+
+/// The time after which a run counts as hung. With known bugs, it leaves room for several controls.
+pub(crate) fn timeout_of(config: &Settings) -> Duration {
+    let runs = if config.known_bugs().is_empty() { 1 } else { 8 };
+    bound(config.longest_real_load(), config.check_limit) * runs
 }
 
 /// Hidden unless the output is a terminal.

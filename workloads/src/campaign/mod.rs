@@ -17,6 +17,7 @@ mod experiment;
 pub(crate) mod hunt;
 pub(crate) mod journal;
 mod keep;
+pub(crate) mod known;
 pub(crate) mod kubernetes;
 pub(crate) mod matrix;
 pub(crate) mod reduce;
@@ -29,7 +30,7 @@ mod tally;
 
 pub use child::{Attempts, Ran, bound};
 pub use execute::Ending;
-pub(crate) use execute::{Executor, Job, STOPPED, Strategy, fits};
+pub(crate) use execute::{Executor, Job, STOPPED, Strategy, fits, timeout_of};
 pub use hunt::Hunt;
 pub use journal::Journal;
 pub(crate) use keep::forget;

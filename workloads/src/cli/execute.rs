@@ -14,7 +14,7 @@ use crate::campaign::kubernetes::serve_job_pod;
 use crate::campaign::matrix::Matrix;
 use crate::campaign::reduce::Failing;
 use crate::campaign::replay::Replay;
-use crate::campaign::{controls, scorecard, soak};
+use crate::campaign::{controls, known, scorecard, soak};
 use crate::client::embedded;
 use crate::cluster::kubernetes::Order;
 use crate::config::{RunArgs, RunOptions, Settings};
@@ -125,6 +125,7 @@ fn execute(command: Command) -> Result<u8, Failure> {
         Command::Completion { shell } => Ok(print(completion::script(shell))),
         Command::EmbeddedHost(args) => embedded::host(&args).map_err(Harness),
         Command::EmbeddedRelay { address } => embedded::relay(address).map(success).map_err(Harness),
+        Command::KnownBugControl { arguments } => known::serve(&arguments).map(success).map_err(Harness),
         Command::InPod => in_pod().map(success).map_err(Input),
         Command::InGuest => crate::simulation::init::serve().map(success).map_err(Input),
         Command::JobPod { words } => {
@@ -164,7 +165,7 @@ fn run(flags: &WithOptions<RunArgs>, order: Option<&Order>) -> Result<u8, Failur
     if let Some(order) = order {
         in_pod::restore_names(&mut config, order);
     }
-    runner::execute(&config).map_err(Failure::of_run)
+    runner::control::run(&config, flags.options.no_control || order.is_some()).map_err(Failure::of_run)
 }
 
 /// Performs the run of a pod. Returns only if the launcher's order cannot be read.

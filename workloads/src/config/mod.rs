@@ -337,6 +337,8 @@ impl Settings {
         if let Err(why) = config.load() {
             bail!(why);
         }
+        let actions = Vec::from_iter(config.system.deployment.faults.keys().map(String::as_str));
+        crate::finding::validate(&config.known_bugs(), &actions).map_err(anyhow::Error::msg)?;
         triggers::check(&config)?;
         Schedule::of(&config)?;
         Ok(config)

@@ -43,6 +43,9 @@ pub struct RunOptions {
     /// Accept the bug with this signature: it is reported, but only other findings fail the command. Repeatable
     #[arg(long, value_delimiter = ';', value_name = "SIGNATURE=REASON", help_heading = CHECKING)]
     pub(crate) known_bug: Vec<KnownBug>,
+    /// Start no control run after a known bug. Experiments use it, since they look for one finding only
+    #[arg(long, hide = true)]
+    pub(crate) no_control: bool,
     /// Let the files that match this pattern survive every power failure, to test whether a bug needs their loss
     #[arg(long, value_name = "GLOB", help_heading = FAULTS)]
     pub(crate) spare: Option<FilePattern>,

@@ -1,14 +1,27 @@
 //! Known bugs: findings that the user has accepted.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
+use nemesis::plan::{FAULT_NAMES, LATER_FAULT_NAMES, specs_named};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::{Finding, Signature};
+use super::words::{is_variable, named_file, tokens};
+use super::{ANY, Finding, Signature, fault_kind, file_pattern};
 
 const NO_REASON: &str = "a known bug requires a reason, such as the address of its report";
+/// What a signature can start with. A cycle or a missing order may also end in `-process` or `-realtime`.
+const ANOMALIES: &str = "stale-read phantom-value read-from-the-future lost-write missing-write duplicate \
+    failed-write-visible divergence non-atomic-cas wrong-cas wrong-mismatch no-order invariant violation \
+    assertion crash data-lost no-recovery revision-decreased revision-reused does-not-open wrong-data check-failed \
+    garbage-read duplicate-elements cyclic-versions incompatible-order G0 G1a G1b G1c G-single G-nonadjacent G2-item \
+    dirty-update future-read internal non-repeatable-read lost-update no-serial-order no-snapshot-order long-fork \
+    wrong-total negative-value nil-balance unexpected-key watch-gap watch-duplicate watch-order watch-disagreement \
+    revision-order inconsistent-offsets unexpected redelivered-after-ack redelivered out-of-order precommitted-read \
+    int-nonmonotonic-poll int-poll-skip nonmonotonic-poll poll-skip int-nonmonotonic-send nonmonotonic-send \
+    int-send-skip";
 
 /// A `[[known_bug]]` of a system file, or a value of `--known-bug`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,8 +46,10 @@ impl FromStr for KnownBug {
             .filter(|(_, reason)| !reason.trim().is_empty());
         let (signature, reason) = parts
             .ok_or_else(|| format!("{NO_REASON}: write SIGNATURE=REASON, with `;` only between two bugs"))?;
+        let signature: Signature = signature.parse()?;
+        check_anomalies(&signature)?;
         Ok(Self {
-            signature: signature.parse()?,
+            signature,
             reason: reason.trim().to_owned(),
         })
     }
@@ -46,9 +61,67 @@ impl fmt::Display for KnownBug {
     }
 }
 
-/// A sentence for each known bug that none of the findings fits.
+/// Refuses a known bug that can never fit. `actions` are the names of the system's own faults.
+pub(crate) fn validate(known: &[KnownBug], actions: &[&str]) -> Result<(), String> {
+    let built_in = FAULT_NAMES.iter().chain(LATER_FAULT_NAMES).filter_map(|name| specs_named(name));
+    let families = built_in.flatten().map(|fault| fault_kind(fault.kind.family()));
+    let kinds = Vec::from_iter(families.chain(["hold-fsync", "cut", "links"]).chain(actions.iter().copied()));
+    known.iter().try_for_each(|KnownBug { signature, .. }| {
+        let mut needs = signature.needs.iter().flatten();
+        check_anomalies(signature)
+            .and_then(|()| needs.try_for_each(|need| check_name("kind of fault", fault_kind(need), &kinds)))
+            .map_err(|why| format!("known bug `{signature}`: {why}"))
+    })
+}
+
+fn check_anomalies(signature: &Signature) -> Result<(), String> {
+    let names = Vec::from_iter(ANOMALIES.split(' ').chain([ANY]));
+    signature.what.split('|').try_for_each(|what| {
+        check_name("anomaly", what.trim_end_matches("-process").trim_end_matches("-realtime"), &names)
+    })
+}
+
+fn check_name(noun: &str, typed: &str, names: &[&str]) -> Result<(), String> {
+    let likeness = |name: &&&str| (strsim::jaro_winkler(typed, name) * 1e6) as u32;
+    match names.iter().max_by_key(likeness).filter(|it| **it != typed) {
+        Some(meant) => Err(format!("unknown {noun} `{typed}`; did you mean `{meant}`? Copy the signature from a report")),
+        None => Ok(()),
+    }
+}
+
+/// A sentence for each known bug that none of the findings fits, and for each that accepts more than was typed.
 pub(crate) fn unseen(known: &[KnownBug], findings: &[Finding]) -> Vec<String> {
-    let is_unseen = |bug: &&KnownBug| !findings.iter().any(|finding| finding.fits(&bug.signature));
-    let sentence = |bug: &KnownBug| format!("Known bug not seen: {} ({})", bug.signature, bug.reason);
-    known.iter().filter(is_unseen).map(sentence).collect()
+    let sentence = |KnownBug { signature, reason }: &KnownBug| {
+        if !findings.iter().any(|finding| finding.fits(signature)) {
+            return Some(format!("Known bug not seen: {signature} ({reason})"));
+        }
+        let faults = signature.needs.iter().flatten().map(|it| (it.as_str(), fault_kind(it).to_owned()));
+        let file = signature.file.iter().map(|it| (it.as_str(), file_pattern(it)));
+        let values = signature.line.iter().flat_map(|line| tokens(line));
+        let values = values.filter(|it| is_variable(it) && named_file(it).is_none());
+        let parts = faults.chain(file).chain(values.map(|it| (it, ANY.to_owned())));
+        let widened = Vec::from_iter(parts.filter(|(typed, read)| typed != read).map(|(typed, read)| format!("`{typed}` as `{read}`")));
+        (!widened.is_empty()).then(|| format!("Known bug `{signature}` is matched with {}", widened.join(", ")))
+    };
+    known.iter().filter_map(sentence).collect()
+}
+
+/// What a run must lack for a known bug not to show.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Trigger {
+    pub(crate) faults: BTreeSet<String>,
+    pub(crate) file: Option<String>,
+}
+
+impl Trigger {
+    /// `None` if the finding is new or needs no fault. If its known bug does not say, the nearest faults are suspected.
+    pub(crate) fn of(finding: &Finding, known: &[KnownBug]) -> Option<Self> {
+        let bug = &known.iter().find(|bug| finding.fits(&bug.signature))?.signature;
+        let needs = bug.needs.as_ref().or(finding.signature.needs.as_ref());
+        let faults = needs.unwrap_or(&finding.circumstances.nearest_faults);
+        (!faults.is_empty()).then(|| Self {
+            faults: faults.iter().map(|it| fault_kind(it).to_owned()).collect(),
+            file: bug.file.as_deref().map(file_pattern),
+        })
+    }
 }

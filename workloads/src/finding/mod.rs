@@ -6,21 +6,29 @@
 //!   there are the [`Circumstances`] of a finding.
 //! - Two symptoms are one bug only if experiments made them come and go together. A known bug accepts only the symptoms
 //!   that it lists.
+//! - A signature that a release printed still fits its bug.
 
+mod control;
+mod death;
 mod incident;
 mod known;
 mod signature;
 #[cfg(test)]
 mod tests;
+mod words;
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
+pub(crate) use control::Control;
+pub(crate) use death::Death;
 pub(crate) use incident::IncidentKind;
-pub(crate) use known::{KnownBug, unseen};
-pub(crate) use signature::{ANY, Signature, fault_kind, file_pattern, includes, weaker};
+pub(crate) use known::{KnownBug, Trigger, unseen, validate};
+pub(crate) use signature::{ANY, Signature, fault_kind, includes, weaker};
+pub(crate) use words::file_pattern;
+use words::{constant_words, named_file, tokens};
 
 /// Where `reduce` stores a run's finding with its evidence, in the run's folder.
 pub(crate) const EXPLAINED: &str = "reduced/finding.json";
@@ -37,6 +45,15 @@ pub(crate) struct Finding {
     pub(crate) symptoms: Vec<Signature>,
     /// Why the bug is accepted, if it is a known bug.
     pub(crate) known: Option<String>,
+    /// The log lines or messages that the words of a signature are compared with.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) messages: Vec<String>,
+    /// What this known bug may hide, for the user.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) not_checked: Vec<String>,
+    /// The other anomalies that this known bug may have hidden in its run, or [`ANY`].
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) hides: BTreeSet<String>,
     #[serde(flatten)]
     pub(crate) circumstances: Circumstances,
 }
@@ -62,6 +79,9 @@ impl From<Signature> for Finding {
             evidence: Vec::new(),
             symptoms: Vec::new(),
             known: None,
+messages: Vec::new(),
+not_checked: Vec::new(),
+hides: BTreeSet::new(),
             circumstances: Circumstances::default(),
         }
     }
@@ -90,19 +110,35 @@ impl Finding {
     /// circumstances decide.
     pub(crate) fn fits(&self, bug: &Signature) -> bool {
         let (own, around) = (&self.signature, &self.circumstances);
-        let has = |faults: &BTreeSet<String>, need: &str| faults.iter().any(|fault| includes(fault, need));
+        let has = |faults: &BTreeSet<String>, need: &str| faults.iter().any(|fault| includes(fault, fault_kind(need)));
         let has_faults = bug.needs.iter().filter(|needs| !needs.is_empty()).all(|needs| {
             let nearest = own.needs.as_ref().unwrap_or(&around.nearest_faults);
             let all = own.needs.as_ref().unwrap_or(&around.faults);
             needs.iter().all(|need| has(all, need)) && needs.iter().any(|need| has(nearest, need))
         });
-        let has_file = bug.file.iter().all(|file| match &own.file {
-            Some(own) => own == file,
-            None => around.lost_files.contains(file),
+        let has_file = bug.file.as_deref().map(file_pattern).is_none_or(|file| match &own.file {
+            Some(own) => file_pattern(own) == file,
+            None => around.lost_files.contains(&file),
         });
-        let has_line = (bug.line.iter()).all(|line| own.line.as_ref().is_some_and(|own| own.contains(line)));
+        let has_frame = bug.frame.is_none() || bug.frame == own.frame;
         let has_what = bug.what.split('|').any(|what| what == own.what || what == ANY);
-        has_what && has_line && has_faults && has_file
+        has_what && has_frame && has_faults && has_file && bug.line.iter().all(|line| self.says(line))
+    }
+
+    /// Whether one of its messages has the words of `line`, and the files and source lines that it names.
+    fn says(&self, line: &str) -> bool {
+        self.signature.line.iter().chain(&self.messages).any(|message| {
+            let is_named = |(file, number): (String, Option<u32>)| {
+                let mut own = tokens(message).filter_map(named_file);
+                own.any(|own| own.0 == file && (number.is_none() || own.1 == number))
+            };
+            constant_words(message).contains(&constant_words(line)) && tokens(line).filter_map(named_file).all(is_named)
+        })
+    }
+
+    /// Whether this known bug may have kept its run from showing one of these symptoms.
+    pub(crate) fn may_hide(&self, symptoms: &[Signature]) -> bool {
+        self.hides.contains(ANY) || symptoms.iter().any(|it| self.hides.contains(&it.what))
     }
 
     /// Its signature, and where the history shows it.

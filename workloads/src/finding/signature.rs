@@ -1,4 +1,4 @@
-//! The short name of a bug: `WHAT [needs FAULT+FAULT] [in FILE] [: LINE]`.
+//! The short name of a bug: `WHAT [needs FAULT+FAULT] [in FILE] [at FRAME] [: WORDS]`.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -7,16 +7,12 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use super::IncidentKind;
+use super::words::{constant_words, file_pattern, readable_words};
 
-/// The most words that are kept of a line. Later ones are mostly values.
-const WORDS: usize = 12;
 /// In a known bug, it stands for every anomaly.
 pub(crate) const ANY: &str = "*";
 const LOST_WRITE: &str = "lost-write";
 const NO_FAULT: &str = "no fault";
-/// The words of timestamps, and log levels.
-const NOISE: &str = "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec Mon Tue Wed Thu Fri Sat Sun UTC GMT AM PM \
-                     INFO WARN WARNING ERROR FATAL";
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
@@ -27,7 +23,9 @@ pub(crate) struct Signature {
     pub(crate) needs: Option<BTreeSet<String>>,
     /// The [pattern](file_pattern) of the file that must be damaged.
     pub(crate) file: Option<String>,
-    /// The constant words of the fatal log line, assertion or rule.
+    /// The function or source file in which it failed.
+    pub(crate) frame: Option<String>,
+    /// The words of the fatal log line, assertion or rule. A known bug has them as they were typed.
     pub(crate) line: Option<String>,
 }
 
@@ -44,6 +42,7 @@ impl Signature {
             what: what.to_owned(),
             needs: None,
             file: None,
+            frame: None,
             line: None,
         }
     }
@@ -60,8 +59,25 @@ impl Signature {
         Self { file, ..self }
     }
 
+    /// `frame` is a function or a source file, without a line number, which any edit would change.
+    pub(crate) fn at(self, frame: &str) -> Self {
+        let frame = frame.replace("::", ".").replace(|c: char| !c.is_alphanumeric() && !"._-/".contains(c), "");
+        let frame = Some(frame).filter(|it| !it.is_empty());
+        Self { frame, ..self }
+    }
+
+    /// With the words of a log line, after its timestamp and level.
     pub(crate) fn with_line(self, line: &str) -> Self {
-        let line = Some(constant_words(line)).filter(|words| !words.is_empty());
+        self.with_words(readable_words(line, true))
+    }
+
+    /// With the words of a rule, a check or an assertion.
+    pub(crate) fn with_message(self, message: &str) -> Self {
+        self.with_words(readable_words(message, false))
+    }
+
+    fn with_words(self, words: String) -> Self {
+        let line = Some(words).filter(|words| !constant_words(words).is_empty());
         Self { line, ..self }
     }
 
@@ -69,6 +85,7 @@ impl Signature {
     pub(crate) fn showing_as(&self, symptom: &Self) -> Self {
         Self {
             what: symptom.what.clone(),
+            frame: symptom.frame.clone(),
             line: symptom.line.clone(),
             ..self.clone()
         }
@@ -119,36 +136,6 @@ pub(crate) fn weaker(kind: &str) -> Option<&'static str> {
     }
 }
 
-/// A glob for a file and its numbered siblings: `wal/*.log` for `wal/000a-17.log`.
-pub(crate) fn file_pattern(path: &str) -> String {
-    let mut pattern = String::new();
-    for piece in path.split_inclusive(|c: char| !c.is_alphanumeric()) {
-        let word = piece.trim_end_matches(|c: char| !c.is_alphanumeric());
-        let is_id = word.chars().all(|c| c.is_ascii_hexdigit());
-        match word.find(|c: char| c.is_ascii_digit()) {
-            Some(digit) => pattern.extend([if is_id { "" } else { &word[..digit] }, "*"]),
-            None => pattern += word,
-        }
-        // Other characters have a meaning in a glob or in a signature.
-        let separator = piece[word.len()..].chars();
-        pattern.extend(separator.map(|c| if "/.-_#@".contains(c) { c } else { '*' }));
-        pattern = pattern.replace("*-*", "*").replace("**", "*");
-    }
-    pattern
-}
-
-/// The first words of a message that are likely to be constant: no numbers, times, ids, addresses or paths.
-fn constant_words(line: &str) -> String {
-    let message = line.split_once("\"msg\":").map_or(line, |(_, message)| message);
-    // The name of the thread that panicked varies.
-    let message = message.find("panicked at").map_or(message, |at| &message[at..]);
-    let tokens = message.split(|c: char| c.is_whitespace() || "\"'`=,()[]{}".contains(c));
-    let tokens = tokens.filter(|token| !token.contains(|c: char| c == '/' || c.is_ascii_digit()));
-    let words = tokens.flat_map(|token| token.split(|c: char| !c.is_alphabetic() && c != '_'));
-    let words = words.filter(|word| word.len() > 1 && !NOISE.split(' ').any(|noise| noise == *word));
-    Vec::from_iter(words.take(WORDS)).join(" ")
-}
-
 impl fmt::Display for Signature {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.what)?;
@@ -158,6 +145,7 @@ impl fmt::Display for Signature {
             None => {}
         }
         self.file.iter().try_for_each(|file| write!(f, " in {file}"))?;
+        self.frame.iter().try_for_each(|frame| write!(f, " at {frame}"))?;
         self.line.iter().try_for_each(|line| write!(f, ": {line}"))
     }
 }
@@ -168,23 +156,31 @@ impl FromStr for Signature {
     fn from_str(text: &str) -> Result<Self, String> {
         let malformed = || {
             format!(
-                "`{text}` is not a signature: copy one from a report, or write WHAT [needs FAULT+FAULT] [in FILE] [: WORDS]"
+                "`{text}` is not a signature: copy one from a report, or write WHAT [needs FAULT+FAULT] [in FILE] [at FRAME] [: WORDS]"
             )
         };
         let (head, line) = text.split_once(':').unwrap_or((text, ""));
         let words: Vec<&str> = head.split_whitespace().collect();
         let (what, rest) = words.split_first().ok_or_else(malformed)?;
-        let signature = Self::new(what).with_line(line);
+        let what = Vec::from_iter(what.split('|').map(|it| Self::new(it).what)).join("|");
+        let signature = Self::new(&what).with_words(line.trim().to_owned());
         let (signature, rest) = match rest {
             ["needs", "no", "fault", rest @ ..] => (signature.needing([]), rest),
-            ["needs", faults, rest @ ..] => (signature.needing(faults.split('+')), rest),
+            ["needs", faults, rest @ ..] => {
+                let needs = Some(faults.split('+').map(str::to_owned).collect());
+                (Self { needs, ..signature }, rest)
+            }
+            _ => (signature, rest),
+        };
+        let (signature, rest) = match rest {
+            [rest @ .., "at", frame] if frame.contains(char::is_alphabetic) => (signature.at(frame), rest),
             _ => (signature, rest),
         };
         match rest {
             // Without its line, the signature would accept more than was written.
             _ if text.contains(':') && signature.line.is_none() => Err(malformed()),
             [] => Ok(signature),
-            ["in", file] => Ok(signature.in_file(file)),
+            ["in", file] => Ok(Self { file: Some((*file).to_owned()), ..signature }),
             _ => Err(malformed()),
         }
     }

@@ -11,6 +11,7 @@ fn signature_survives_printing_and_parsing() {
         "stale-read needs no fault",
         "lost-write needs partition+power-failure in wal/*.log",
         "crash needs kill: log needs repair in place",
+"crash in wal at raft.log.commit: index 7 at src/wal.rs:12",
     ] {
         assert_eq!(signature(text).to_string(), text);
     }
@@ -29,6 +30,9 @@ fn malformed_known_bug_is_refused() {
         "lost write=why",
         "crash needs=why",
         "crash: 42=why",
+"stale-raed=why",
+"crash|=why",
+"crash at wal.rs:12=why",
     ] {
         assert!(text.parse::<KnownBug>().is_err(), "{text}");
     }
@@ -42,15 +46,15 @@ fn signature_holds_no_key_node_time_or_path() {
     for (line, words) in [
         (
             "7:M 28 Dec 2026 12:01:02.3 # Bad file format at 0x1f",
-            "Bad file format at",
+            "Bad file format at *",
         ),
         (
             r#"{"ts":"2026-01-01T1Z","msg":"no snapshot","path":"/a/n1/db"}"#,
-            "no snapshot path",
+            "no snapshot path *",
         ),
         (
             "thread 'worker' panicked at src/a.rs:1:2: k7 is gone on db-2",
-            "panicked at is gone on",
+            "panicked at * is gone on *",
         ),
     ] {
         assert_eq!(
@@ -63,6 +67,14 @@ fn signature_holds_no_key_node_time_or_path() {
         ("version-2/snapshot.a00000003", "version-*/snapshot.*"),
         ("ib_logfile0", "ib_logfile*"),
         ("snap/db", "snap/db"),
+("version-2/currentEpoch.tmp", "version-*/currentEpoch.tmp"),
+("WiredTigerHS.wt", "WiredTigerHS.wt"),
+("db.sqlite3", "db.sqlite*"),
+("live/tmpk_xwqabc.json", "live/tmp*.json"),
+(".tmpAbcxYz", ".tmp*"),
+("config.XkqpaB", "config.*"),
+("config.w_3kq_ab", "config.*"),
+("0b1e7c52-face-4d1a-beef-3f2a9c7d1e55.part", "*.part"),
     ] {
         assert_eq!(file_pattern(path), pattern);
         let glob: nemesis::fault::FilePattern = pattern.parse().expect(pattern);
@@ -95,15 +107,61 @@ fn known_bug_accepts_only_findings_with_its_faults_file_and_line() {
         let known = [format!("{bug}=why").parse().expect(bug)];
         finding.accept(&known);
         assert_eq!(finding.known.is_some(), fits, "{bug}");
-        assert_eq!(
-            unseen(&known, std::slice::from_ref(&finding)).is_empty(),
-            fits,
-            "{bug}"
-        );
+        let notes = unseen(&known, std::slice::from_ref(&finding)).concat();
+        assert_eq!(notes.contains("not seen"), !fits, "{bug}");
+        assert_eq!(notes.contains("`wal.7` as `wal.*`"), bug.contains("wal.7"), "{bug}");
     }
     finding.signature = finding.signature.needing(["restart"]);
     assert!(
         !finding.fits(&signature("crash needs power-failure")),
         "experiments outrank circumstances"
     );
+}
+
+#[test]
+fn typed_and_released_words_are_compared_with_the_whole_line() {
+    let line = "thread 'main' panicked at src/raft.rs:907:5: can't apply entry 7 of a log that was cut off by one of \
+                the earlier leaders";
+    let finding = Death::of("", Some(line), None, false).finding("exit code 101");
+    for (bug, fits) in [
+        (&*finding.signature.to_string(), true),
+        ("crash: panicked at can apply entry of log that was cut off by", true),
+        ("crash: panicked at can apply entry of log that was cut off by hand", false),
+        ("crash: panicked at src/raft.rs", true),
+        ("crash: panicked at src/raft.rs:907", true),
+        ("crash: panicked at src/raft.rs:12", false),
+        ("crash: panicked at src/wal.rs:907", false),
+        ("crash at src/raft.rs", true),
+        ("crash at src/wal.rs: apply entry", false),
+    ] {
+        assert_eq!(finding.fits(&signature(bug)), fits, "{bug}");
+    }
+    let notes = unseen(&["crash: apply entry 8=why".parse().expect("valid")], &[finding]);
+    assert!(notes[0].ends_with("`8` as `*`"), "{notes:?}");
+}
+
+#[test]
+fn rule_signature_is_readable_and_fits_its_released_form() {
+    let rule = Signature::new("invariant").with_message("3 of the accepted jobs never ran");
+    assert_eq!(rule.to_string(), "invariant: N of the accepted jobs never ran");
+    assert!(Finding::from(rule).fits(&signature("invariant: of the accepted jobs never ran")));
+}
+
+#[test]
+fn misspelled_fault_is_refused() {
+    let checked = |needs: &str| validate(&[format!("crash needs {needs}=why").parse().expect(needs)], &["compact"]);
+    assert_eq!(checked("compact+restart+hold-fsync+lost-reply+damage"), Ok(()));
+    assert!(checked("power-failur").unwrap_err().contains("`power-failure`?"));
+    assert!(checked("kill-leader").unwrap_err().contains("`kill`?"));
+}
+
+#[test]
+fn every_anomaly_of_the_checker_can_be_a_known_bug() {
+    let sources = [include_str!("../../../checker/src/verdict/anomaly.rs"), include_str!("../../../checker/src/verdict/broker.rs")].concat();
+    let arm = regex_lite::Regex::new(r#"(?:AnomalyKind|Shape|Self)::\w+ => "([\w-]+)","#).expect("valid");
+    let names = Vec::from_iter(arm.captures_iter(&sources).map(|it| it[1].to_owned()));
+    assert!(names.len() > 45, "{names:?}");
+    for name in names.iter().filter(|it| !it.ends_with("-once")) {
+        format!("{name}=why").parse::<KnownBug>().expect("it belongs in ANOMALIES");
+    }
 }

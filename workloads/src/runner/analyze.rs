@@ -264,6 +264,7 @@ fn assess(
         (findings, unchecked) = run.findings();
         doubts.extend(unchecked);
         follow_up::add_experiments(dir, &mut findings, diagnosis);
+        super::control::apply(dir, known, &coverage.situations, signals, &mut findings, &mut doubts);
     }
     let simulation = simulation::Record::read(dir)?;
     doubts.splice(..0, simulation.as_ref().and_then(|it| it.failure.clone()));

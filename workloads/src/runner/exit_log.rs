@@ -8,6 +8,7 @@ use checker::history::Nanos;
 use nemesis::internal::RESTART_LINE;
 use nemesis::node::EndStatus;
 
+use crate::finding::Death;
 use crate::report::{LogDigest, LogExcerpt, Moments};
 
 /// How much of the end of a log is read: enough for a dump of all threads.
@@ -30,6 +31,7 @@ pub(crate) struct ExitLog {
     reason: Option<String>,
     last_line: Option<String>,
     has_aborted: bool,
+    text: String,
 }
 
 impl ExitLog {
@@ -54,6 +56,7 @@ impl ExitLog {
         Some(Self {
             reason: LogDigest::read(Cursor::new(own), moments).ok()?.fatal,
             last_line: LogExcerpt::read(Cursor::new(own), None).ok()?.tail.pop(),
+            text: own.to_owned(),
             has_aborted: own
                 .lines()
                 .any(|line| ABORTS.iter().any(|start| line.starts_with(start))),
@@ -64,6 +67,12 @@ impl ExitLog {
     pub(super) fn has_panicked(&self, status: Option<EndStatus>) -> bool {
         let is_panic = |reason: &String| PANICS.iter().any(|mark| reason.contains(mark));
         self.has_aborted || status != Some(EndStatus::Exited(0)) && self.reason.as_ref().is_some_and(is_panic)
+    }
+
+    pub(super) fn death(&self, status: Option<EndStatus>) -> Death {
+        // A process that aborts has usually just said why.
+        let was_signalled = matches!(status, Some(EndStatus::Signaled(signal)) if signal != nix::libc::SIGABRT || self.reason.is_none());
+        Death::of(&self.text, self.reason.as_deref(), self.last_line.as_deref(), was_signalled)
     }
 
     /// A clause that quotes why the process exited.
@@ -113,6 +122,39 @@ mod tests {
         ] {
             assert_eq!(after_restart(text).quote(), quote);
         }
+    }
+
+    #[test]
+    fn signature_has_the_fatal_line_and_the_top_frame() {
+        for (text, signature) in [
+            ("cannot lock the metrics file", "crash: cannot lock the metrics file"),
+            ("checksum mismatch in block 7", "crash: checksum mismatch in block N"),
+            ("ERROR no manifest\nINFO closing", "crash: no manifest"),
+            (
+                "panic: bad index\n\ngoroutine 7 [running]:\npanic({0xd4, 0xc0})\n\t/go/panic.go:8 +0x2\n\
+                 go.uber.org/zap.(*SugaredLogger).Panicf(...)\n\tsugar.go:1\n\
+                 go.etcd.io/etcd/raft.(*raftLog).commitTo(0xc0, {0x9?})\n\tlog.go:2\nmain.main()\nexit status 2",
+                "crash at raft.raftLog.commitTo: panic bad index",
+            ),
+            (
+                "thread 'main' panicked at /home/a/db/src/raft.rs:907:5:\ncalled `Option::unwrap()` on a `None` value",
+                "crash at src/raft.rs: called Option unwrap on a None value",
+            ),
+            (
+                "Traceback (most recent call last):\n  File \"s.py\", line 9, in <module>\n  File \"s.py\", line 3, in replay\n  \
+                 File \"/usr/lib/python3.11/json/decoder.py\", line 1, in decode\nValueError: empty",
+                "crash at replay: ValueError empty",
+            ),
+            (
+                "java.io.EOFException\n\tat java.base/java.io.In.read(In.java:1)\n\tat org.db.Log.load(Log.java:2)",
+                "crash at org.db.Log.load: java io EOFException",
+            ),
+        ] {
+            let death = after_restart(&format!("ERROR client hung up\n{text}")).death(Some(EndStatus::Exited(2)));
+            assert_eq!(death.finding("exit code 2").signature.to_string(), signature);
+        }
+        let death = after_restart("ERROR client hung up").death(Some(EndStatus::Signaled(11)));
+        assert_eq!(death.finding("SIGSEGV").signature.to_string(), "crash: SIGSEGV");
     }
 
     #[test]

@@ -72,10 +72,11 @@ impl Watch {
 
     fn notice(&self, record: &Record, log_of: impl Fn(&NodeId) -> Option<ExitLog>) {
         let mut value = serde_json::to_value(record).expect("a record is plain data");
-        if let Record::Crashed { node, .. } = record
+        if let Record::Crashed { node, status } = record
             && let Some(log) = log_of(node)
         {
             value["quote"] = log.quote().into();
+            value["death"] = serde_json::json!(log.death(*status));
         }
         let f = match record {
             Record::Applied(applied) => applied.fault.kind.name(),

@@ -1,5 +1,6 @@
 //! What follows a verdict: the signatures of its findings, the results of experiments, and the next commands.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -8,7 +9,7 @@ use serde::Deserialize;
 
 use crate::analysis::{CauseKind, Diagnosis};
 use crate::config::command_on;
-use crate::finding::{Finding, KnownBug, Signature, fault_kind, principal, unseen};
+use crate::finding::{Control, Finding, KnownBug, Signature, fault_kind, principal, unseen};
 use crate::report::FollowUp;
 
 /// Adds what `reduce` has found out about the run in `dir`.
@@ -100,14 +101,17 @@ pub(super) fn of(dir: &Path, findings: &[Finding], known: &[KnownBug], doubts: &
     }
     if principal.known.is_some() {
         notes.extend(doubts.iter().map(|doubt| format!("Not a pass: {doubt}")));
+        let blind_spots = BTreeSet::from_iter(findings.iter().flat_map(|it| &it.not_checked));
+        notes.extend(blind_spots.iter().map(|it| format!("Not checked: {it}")));
     }
+    let dir = &Control::failed_run(dir).unwrap_or_else(|| dir.to_owned());
     let command = |name| dir.join("test.toml").is_file().then(|| command_on(name, dir));
     FollowUp {
         signature: Some(principal.signature.to_string()),
         needs: principal.evidence.clone(),
         known: principal.known.clone(),
         replay: command("replay"),
-        reduce: command("reduce"),
+        reduce: command("reduce").filter(|_| principal.signature.needs.is_none()),
         notes,
     }
 }

@@ -12,6 +12,7 @@ mod attempts;
 mod backoff;
 pub mod bench;
 mod checks;
+pub(crate) mod control;
 mod driver;
 mod events;
 pub(crate) mod exit_log;
@@ -370,7 +371,8 @@ impl Run<'_> {
         self.end_load(&*load, &mut driver, &recording, signals);
 
         let violated = recording.violation.borrow().is_some();
-        let decided = violated || recording.node_failure().is_some();
+        // The violation may be a known bug, and then the rest of the run still counts.
+        let decided = violated && self.config.known_bugs().is_empty() || recording.node_failure().is_some();
         let awaits_recovery = !decided && !self.config.families.is_empty() && driver.is_recovery_promised();
         let recovery = awaits_recovery.then_some(&driver.pacing);
         // The final reads go to every node.

@@ -74,19 +74,20 @@ fn clients_follow_the_leader_and_some_stay_behind() {
 
 /// Analyzes a recorded run with these known bugs. In it, 1 is written to each key, and the given value is then read.
 fn analyze_reads(reads: &[Option<u64>], known: &[&str], cut_short: Option<&str>) -> (Option<i32>, String) {
+    let operations = (0..).zip(reads).flat_map(|(key, read)| [("set", key, Some(1)), ("get", key, *read)]);
+    analyze("kv", &Vec::from_iter(operations), known, cut_short)
+}
+
+/// Analyzes a run of one client. An operation is its function, its key, and the value that it wrote or read.
+fn analyze(model: &str, operations: &[(&str, u8, Option<u64>)], known: &[&str], cut_short: Option<&str>) -> (Option<i32>, String) {
     let known = Vec::from_iter(
         known
             .iter()
             .map(|it| json!({"signature": it, "reason": "reported"})),
     );
     let mut events = Vec::new();
-    for (key, read) in reads.iter().enumerate() {
-        for (kind, f, value) in [
-            ("invoke", "set", Some(1)),
-            ("ok", "set", Some(1)),
-            ("invoke", "get", None),
-            ("ok", "get", *read),
-        ] {
+    for (f, key, value) in operations {
+        for (kind, value) in [("invoke", value.filter(|_| ["set", "add"].contains(f))), ("ok", *value)] {
             events
                 .push(json!({"process": 0, "type": kind, "f": f, "key": format!("k{key}"), "value": value}));
         }
@@ -99,7 +100,7 @@ fn analyze_reads(reads: &[Option<u64>], known: &[&str], cut_short: Option<&str>)
     }
     let mut history = format!(
         "{}\n",
-        json!({"ordeal": 1, "model": "kv", "init": null, "known_bugs": known})
+        json!({"ordeal": 1, "model": model, "init": (model == "counter").then_some(0), "known_bugs": known})
     );
     for (index, mut event) in events.into_iter().enumerate() {
         (event["index"], event["time"]) = (index.into(), index.into());
@@ -139,13 +140,7 @@ fn known_bug_is_shown_and_hides_neither_another_bug_nor_an_early_end() {
             "not seen",
         ),
         (&[phantom, right], &[unwritten], Some("n1 died"), 2, "Not a pass"),
-        (
-            &[phantom],
-            &[unwritten],
-            None,
-            2,
-            "the check ended at a known bug",
-        ),
+        (&[phantom], &[unwritten], None, 0, "Not checked: other bugs that show as"),
         (&[phantom, missing], &[unwritten], None, 1, "The new finding is"),
         (
             &[missing, phantom],
@@ -175,4 +170,17 @@ fn known_bug_is_shown_and_hides_neither_another_bug_nor_an_early_end() {
             "{reads:?}, {known:?}: {exit:?} {out}"
         );
     }
+}
+
+#[test]
+fn known_violation_hides_no_later_one_on_its_key() {
+    let stale = [("set", 1), ("set", 2), ("get", 1), ("get", 2)];
+    let backwards = [("set", 3), ("set", 4), ("get", 3), ("get", 4)];
+    for (later, code, text) in [(&backwards[..], 0, "Only known bugs"), (&[("get", 9)], 1, "new finding is phantom-value")] {
+        let operations = Vec::from_iter(stale.iter().chain(later).map(|(f, value)| (*f, 0, Some(*value))));
+        let (exit, out) = analyze("kv", &operations, &["stale-read"], None);
+        assert!(exit == Some(code) && out.contains(text), "{exit:?} {out}");
+    }
+    let (exit, out) = analyze("counter", &[("add", 0, Some(1)), ("read", 0, Some(9))], &["*"], None);
+    assert!(exit == Some(2) && out.contains("the check ended at a known bug"), "{exit:?} {out}");
 }

@@ -23,6 +23,7 @@ mod harmless;
 mod hunt;
 mod inert;
 mod jobs;
+mod known;
 mod loads;
 mod main_uses;
 mod many;

@@ -105,6 +105,12 @@ impl Expected {
         }
     }
 
+    /// The flag that lets a run go on after a tolerated bug, so that this hides no other.
+    pub(super) fn flag(self) -> Option<String> {
+        let Self::LegalOr(bug) = self else { return None };
+        Some(format!("--known-bug={}={}", bug.anomalies.join("|"), bug.report))
+    }
+
     /// Whether a run with this outcome, and this anomaly in its counterexample, is as expected.
     pub(super) fn accepts(self, outcome: &Outcome, anomaly: Option<&str>) -> bool {
         match (self, outcome) {

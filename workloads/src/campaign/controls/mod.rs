@@ -270,7 +270,7 @@ impl Strategy for Remaining<'_> {
 
     fn next(&mut self) -> Result<Option<(Job, Self::Pending)>> {
         while let Some((row, round)) = self.queue.next() {
-            let arguments = row.arguments();
+            let mut arguments = row.arguments();
             nemesis::say!(
                 "{:<34} round {round}: workloads {}",
                 row.name,
@@ -298,11 +298,12 @@ impl Strategy for Remaining<'_> {
                     continue;
                 }
             }
+            arguments.extend(Expected::of(row, &found.version).flag());
             let job = Job {
                 label: row.name.to_owned(),
                 arguments,
                 estimate: row.time_limit,
-                timeout: bound(row.time_limit, Duration::ZERO),
+                timeout: bound(row.time_limit * 4, Duration::ZERO),
                 log: Some(self.log(&found)),
             };
             return Ok(Some((job, (row, found))));
@@ -312,7 +313,9 @@ impl Strategy for Remaining<'_> {
 
     fn record(&mut self, (row, mut found): Self::Pending, ran: Ran) -> Result<()> {
         found.took_s = ran.took.as_secs_f64();
+        let findings = ran.results.as_ref().map(Results::findings).unwrap_or_default();
         found.verdict = match ran.verdict() {
+            campaign::Verdict::Valid if !findings.is_empty() => Outcome::Illegal,
             campaign::Verdict::Valid => Outcome::Legal,
             campaign::Verdict::Illegal => Outcome::Illegal,
             campaign::Verdict::Unknown(why) => Outcome::Unknown(why.into_iter().next().unwrap_or_default()),
@@ -325,6 +328,10 @@ impl Strategy for Remaining<'_> {
         if found.verdict == Outcome::Illegal {
             let results = Results::read(&found.folder)?;
             anomaly = (results.analysis.anomaly().map(str::to_owned)).or_else(|| results.anomaly());
+            // The counterexample may be of the published bug although the run also found another.
+            if let Expected::LegalOr(_) = Expected::of(row, &found.version) {
+                anomaly = crate::finding::principal(&findings).map(|it| it.signature.what.clone());
+            }
             match results.violation {
                 Some(violation) => {
                     found.violation_s = Some(violation.at_s);

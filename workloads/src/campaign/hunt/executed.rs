@@ -9,6 +9,8 @@ use nemesis::plan::{FaultPlan, FaultStep};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::finding::Control;
+
 /// The course of one run.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -23,6 +25,8 @@ pub(super) struct Executed {
     pub(super) suspect: Option<Suspect>,
     /// Whether the checker found the history valid. The run may still be inconclusive.
     pub(super) is_history_valid: bool,
+    /// Whether it passed despite known bugs, with all its faults. The search need not avoid those.
+    pub(super) passed_despite_bugs: bool,
 }
 
 /// The fault that the diagnosis blames, or else the last one before the violation.
@@ -36,10 +40,14 @@ pub(super) struct Suspect {
 
 impl Executed {
     /// Reads the run in `folder`, which was given the steps `planned`.
-    pub(super) fn read(folder: &Path, planned: &[FaultStep]) -> Option<Self> {
+    pub(super) fn read(folder: &Path, planned: &[FaultStep], has_passed: bool) -> Option<Self> {
         let plan = FaultPlan::from_json(&fs::read_to_string(folder.join("plan.json")).ok()?).ok()?;
-        let results = serde_json::from_slice(&fs::read(folder.join("results.json")).ok()?).ok()?;
-        Some(Self::of(planned, &plan.steps, &results))
+        let results: Value = serde_json::from_slice(&fs::read(folder.join("results.json")).ok()?).ok()?;
+        let mut course = Self::of(planned, &plan.steps, &results);
+        if has_passed && results["valid"] == false && Control::read(folder).is_none() {
+            (course.passed_despite_bugs, course.suspect) = (true, None);
+        }
+        Some(course)
     }
 
     /// Matches the `executed` steps with the `planned` ones. `executed` has the real times, and lacks the steps that

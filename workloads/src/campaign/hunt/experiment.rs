@@ -216,9 +216,9 @@ impl Entry {
         matches!(self.trial.verdict, Verdict::Broken(_))
     }
 
-    /// Whether the run found a bug. The search avoids a known one like any other.
+    /// Whether the run found a bug that the search must avoid: a new one, or a known one that may hide others.
     pub(super) fn is_finding(&self) -> bool {
-        self.trial.has_finding()
+        self.trial.has_finding() && !self.executed.as_ref().is_some_and(|it| it.passed_despite_bugs)
     }
 
     pub(super) fn is_new_finding(&self) -> bool {

@@ -39,7 +39,7 @@ pub(crate) use pods::Pods;
 use super::experiment::Subject;
 use super::reduce::{self, Reduced};
 use super::{
-    Attempts, Edition, Executor, Job, Journal, Ran, STOPPED, Strategy, Trial, Verdict, bound, keep, soak,
+    Attempts, Edition, Executor, Job, Journal, Ran, STOPPED, Strategy, Trial, Verdict, timeout_of, keep, soak,
 };
 use crate::config::Settings;
 use crate::record::folder::write_whole;
@@ -63,6 +63,8 @@ const START_MARGIN: Duration = Duration::from_secs(8);
 const EXTENSION: u32 = 6;
 /// Like [`EXTENSION`], for a default run. It matches the limit of such a run outside a hunt.
 const DEFAULT_EXTENSION: u32 = 10;
+/// A run is stopped when it outlasts the budget by this much, as when it waits for a recovery or a slow check.
+const GRACE: Duration = Duration::from_secs(10);
 
 /// The most findings that one invocation reduces.
 const MOST_REDUCED: u32 = 5;
@@ -375,13 +377,14 @@ impl<'a> Session<'a> {
         match entry.trial.verdict {
             Verdict::Illegal => {}
             Verdict::Unknown(_) | Verdict::Broken(_) => keep::drop_data(&folder),
+            Verdict::Valid if entry.trial.has_finding() => keep::drop_data(&folder),
             Verdict::Valid => {
                 keep::lighten(&folder);
                 let valid = self
                     .journal
                     .entries()
                     .iter()
-                    .filter(|it| it.trial.verdict == Verdict::Valid && !it.is_finding());
+                    .filter(|it| it.trial.verdict == Verdict::Valid && !it.trial.has_finding());
                 keep::thin_out(&valid.filter_map(|it| it.folder(self.out)).collect::<Vec<_>>());
             }
         }
@@ -426,7 +429,7 @@ impl Strategy for Session<'_> {
                 label: summary::label(past.len() + 1, &experiment),
                 arguments: config.arguments(),
                 estimate,
-                timeout: bound(config.longest_real_load(), config.check_limit),
+                timeout: timeout_of(&config),
                 log: None,
             };
             return Ok(Some((job, (experiment, config))));
@@ -435,18 +438,28 @@ impl Strategy for Session<'_> {
         refusal.filter(|_| past.is_empty()).map_or(Ok(None), Err)
     }
 
+    /// The first run may always finish, so that a hunt has a result.
+    fn stop_at(&self) -> Option<Instant> {
+        let left = self.hunt.args.budget.saturating_sub(self.earlier).saturating_add(GRACE);
+        self.started.checked_add(left).filter(|_| !self.journal.entries().is_empty())
+    }
+
     fn start_limit(&self) -> Option<Duration> {
         self.start_limit
     }
 
     fn record(&mut self, (experiment, config): Self::Pending, ran: Ran) -> Result<()> {
+        // A cluster that was stopped while it started has not failed to start.
+        if matches!(ran.verdict(), Verdict::Broken(_)) && self.stop_at().is_some_and(|at| at <= Instant::now()) {
+            return Ok(());
+        }
         let observation = ran
             .folder
             .as_ref()
             .map(|folder| Observation::of(folder, &self.known));
         let planned = experiment.plan().map(|plan| plan.steps).unwrap_or_default();
         let entry = Entry {
-            executed: (ran.folder.as_ref()).and_then(|folder| Executed::read(folder, &planned)),
+            executed: (ran.folder.as_ref()).and_then(|folder| Executed::read(folder, &planned, ran.code == Some(0))),
             experiment,
             trial: Trial::of(&config, ran, &self.out.join("runs")),
             observation: observation.unwrap_or_default(),

@@ -162,7 +162,7 @@ impl<'a> Summary<'a> {
         };
         let found = past
             .iter()
-            .filter(|entry| entry.is_finding())
+            .filter(|entry| entry.trial.has_finding())
             .filter_map(|entry| entry.folder(out));
         let folders = crash.iter().filter_map(CrashStage::folder).chain(found);
         Self {
@@ -346,7 +346,8 @@ pub(super) fn verdict(past: &[Entry], has_faults: bool, end: End) -> (Outcome, S
         ))
     } else {
         let mut sentence = format!(
-            "VALID: no violation in {} runs, of which {} were conclusive",
+            "VALID: no {}violation in {} runs, of which {} were conclusive",
+ if others().any(|entry| entry.trial.has_finding()) { "new " } else { "" },
             past.len() - known,
             valid().count()
         );

@@ -13,7 +13,7 @@ use clap::Args;
 
 use super::reduce;
 use super::reduce::{Reduced, ReductionArgs};
-use super::{Attempts, Edition, Ending, Executor, Job, Journal, Ran, Strategy, Trial, Verdict, bound, keep};
+use super::{Attempts, Edition, Ending, Executor, Job, Journal, Ran, Strategy, Trial, Verdict, timeout_of, keep};
 use crate::config::{RunArgs, RunConfig, RunOptions, Settings, command_on, duration};
 pub(crate) use pods::Pods;
 
@@ -219,7 +219,7 @@ impl<'a> Campaign<'a> {
             label,
             arguments: task.config.arguments(),
             estimate,
-            timeout: bound(task.config.longest_real_load(), task.config.check_limit),
+            timeout: timeout_of(&task.config),
             log: None,
         }
     }

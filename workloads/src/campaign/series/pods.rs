@@ -9,7 +9,7 @@ use anyhow::Result;
 
 use super::{AROUND, Campaign, ManyArgs, NamedRun};
 use crate::campaign::kubernetes::{Inputs, Order, Remote};
-use crate::campaign::{Edition, Ending, Ran, Trial, Verdict, bound, forget};
+use crate::campaign::{Edition, Ending, Ran, Trial, Verdict, timeout_of, forget};
 use crate::config::{Privilege, Settings};
 
 /// The pods of a campaign that was given `--on kubernetes`.
@@ -138,7 +138,7 @@ impl<'a> Pods<'a> {
             name: task.name.clone(),
             arguments: self.remote.inputs.relocate(arguments),
             estimate: task.config.time_limit + AROUND,
-            timeout: bound(task.config.longest_real_load(), task.config.check_limit),
+            timeout: timeout_of(&task.config),
             folder: None,
         }
     }

@@ -1,0 +1,139 @@
+//! Every wrong read of the registers and collections of a history. The checker stops at the first of each key, so a
+//! known bug would hide the others.
+
+use std::collections::BTreeSet;
+
+use checker::history::{History, Nanos, Operation, Outcome, Value};
+
+use super::fates::{Fate, missed_writes};
+use super::summary::Conduct;
+use super::timeline::Timeline;
+use super::versions::{Key, Read, keys};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Wrong {
+    Lost,
+    Diverged,
+    Unwritten,
+    FailedWrite,
+    Duplicate,
+    Stale,
+    /// The missed write was overwritten before a read showed whether it still existed.
+    StaleOrLost,
+}
+
+impl Wrong {
+    /// The anomalies that it can be.
+    pub(super) fn names(self) -> &'static [&'static str] {
+        match self {
+            Self::Lost => &["lost-write"],
+            Self::Diverged => &["divergence"],
+            Self::Unwritten => &["phantom-value", "read-from-the-future"],
+            Self::FailedWrite => &["failed-write-visible"],
+            Self::Duplicate => &["duplicate"],
+            Self::Stale => &["stale-read"],
+            Self::StaleOrLost => &["missing-write", "stale-read", "lost-write", "divergence"],
+        }
+    }
+}
+
+/// Reads that are wrong for one reason.
+pub(super) struct WrongReads<'a> {
+    pub(super) wrong: Wrong,
+    pub(super) reads: Vec<Operation<'a>>,
+    /// When the proof begins and ends.
+    pub(super) between: [Nanos; 2],
+}
+
+/// The worst come first. Without a promise of `real_time` order, a stale read is not wrong.
+pub(super) fn wrong_reads<'a>(history: &'a History, conduct: &Conduct, real_time: bool) -> Vec<WrongReads<'a>> {
+    // A lease deletes its keys without an operation.
+    let settings = history.header().other.get("settings").and_then(|it| it.as_array());
+    if settings.is_some_and(|it| it.contains(&serde_json::json!(["workload", "lease"]))) {
+        return Vec::new();
+    }
+    let (timeline, keys) = (Timeline::of(history, conduct), keys(history));
+    let mut all = Vec::new();
+    let mut add = |wrong, from, shown_by: Operation<'a>, reads| {
+        let between = [from, shown_by.completed_at().unwrap_or(from)];
+        all.push(WrongReads { wrong, reads, between });
+    };
+    for missed in missed_writes(history, &timeline, Nanos(conduct.load_end_ns), real_time) {
+        let wrong = match missed.fate {
+            Fate::Lost => Wrong::Lost,
+            Fate::Diverged => Wrong::Diverged,
+            Fate::Hidden => Wrong::Stale,
+            Fate::Undecided => Wrong::StaleOrLost,
+        };
+        add(wrong, missed.write.invoked_at(), missed.first_miss, missed.misses);
+    }
+    let outages = (timeline.faults.iter()).filter(|it| real_time && it.stops_nodes() && timeline.is_majority(it.nodes.len()));
+    let outages = Vec::from_iter(outages.map(|it| Nanos(it.record.from_ns)));
+    for (outage, reads) in rollbacks(&keys, &outages) {
+        add(Wrong::Lost, outage, reads[0], reads);
+    }
+    let failed = history.operations().filter(|it| it.outcome() == Outcome::Fail);
+    let failed = BTreeSet::from_iter(failed.filter_map(|it| Some((it.key(), elements(it.input()).pop()?))));
+    for key in &keys {
+        for Read { operation, sources, .. } in &key.reads {
+            let returned = match operation.f() {
+                "get" | "read" => operation.output(),
+                _ => operation.current().unwrap_or_default(),
+            };
+            let values = elements(returned);
+            let distinct = BTreeSet::from_iter(&values).len();
+            let has_failed = |value: &Value| failed.contains(&(operation.key(), value.clone()));
+            let wrong = match distinct > sources.len() {
+                _ if !key.is_collection && !sources.is_empty() => continue,
+                true if values.iter().any(has_failed) => Wrong::FailedWrite,
+                true => Wrong::Unwritten,
+                false if distinct < values.len() => Wrong::Duplicate,
+                false => continue,
+            };
+            // The value may have been stored at any time since the key's first write.
+            let first = key.writes.first().map_or(*operation, |it| it.operation);
+            add(wrong, first.invoked_at(), *operation, vec![*operation]);
+        }
+    }
+    all.sort_by_key(|it| (it.wrong, it.between[1]));
+    all
+}
+
+fn elements(value: Value) -> Vec<Value> {
+    match value {
+        Value::Nil => Vec::new(),
+        Value::List(elements) => elements,
+        Value::Str(text) => text.split_inclusive(',').map(Value::from).collect(),
+        value => vec![value],
+    }
+}
+
+/// The outages that set registers back, with the reads that show it. Later writes soon cover such a loss, and stale
+/// reads look like it. It differs from them in two ways: none of the missed writes returns, and several reads find
+/// their key empty, or further behind than any stale read of the run.
+fn rollbacks<'a>(keys: &[Key<'a>], outages: &[Nanos]) -> Vec<(Nanos, Vec<Operation<'a>>)> {
+    let (mut usual_lag, mut survived, mut suspects) = (1, BTreeSet::new(), Vec::new());
+    for key in keys.iter().filter(|key| !key.is_collection && !outages.is_empty()) {
+        let candidates = key.missed();
+        for (place, read) in key.reads.iter().enumerate() {
+            let missed = Vec::from_iter(candidates.iter().filter(|write| key.misses(read, **write)));
+            let Some(oldest) = missed.first().map(|write| key.writes[**write].operation) else {
+                continue;
+            };
+            let span = oldest.invoked_at()..read.operation.invoked_at();
+            let Some(outage) = outages.iter().rfind(|at| span.contains(at)) else {
+                usual_lag = usual_lag.max(missed.len());
+                continue;
+            };
+            let mut later = key.reads[place..].iter().flat_map(|it| &it.sources);
+            if later.any(|write| missed.contains(&write) && key.writes[*write].operation.invoked_at() < *outage) {
+                survived.insert(outage);
+            }
+            suspects.push((outage, read, missed.len()));
+        }
+    }
+    suspects.retain(|(outage, read, lag)| !survived.contains(outage) && *lag > if read.sources.is_empty() { 1 } else { usual_lag });
+    let reads = |outage| Vec::from_iter(suspects.iter().filter(|it| it.0 == outage).map(|it| it.1.operation));
+    let each = outages.iter().map(|outage| (*outage, reads(outage)));
+    each.filter(|(_, reads)| reads.len() > 1).collect()
+}

@@ -1,0 +1,162 @@
+//! Repeats a run without the trigger of its known bug, since another bug may have the same symptom.
+//!
+//! A control is an ordinary run with the same known bugs. If it meets one, it has a control of its own. Each takes a
+//! fault or a file away, so this ends.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::stdin;
+
+use anyhow::{Context, Result, ensure};
+use nemesis::FaultPlan;
+use nix::sys::signal::{Signal, raise};
+
+use super::experiment::{Change, LiveRunner, Recipe, parse};
+use super::{Attempts, Executor, Verdict, timeout_of};
+use crate::absence::{Observation, Outcome, Required};
+use crate::config::schedule::Schedule;
+use crate::config::{Settings, is_in_scope};
+use crate::finding::{Control, Trigger, fault_kind, includes, principal};
+use crate::record::situation::Situation;
+use crate::runner::control::{Request, save};
+
+/// A result or an overlap that a run had less often than this may be missing from its control by chance.
+const FREQUENT: u64 = 20;
+
+/// The helper process of the run with these arguments; see [`crate::runner::control`].
+pub(crate) fn serve(arguments: &[String]) -> Result<()> {
+    nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)?;
+    let Some(Ok(line)) = stdin().lines().next() else {
+        return Ok(());
+    };
+    let (request, attempts): (Request, _) = (serde_json::from_str(&line)?, Attempts::new()?);
+    std::thread::spawn(|| stdin().lines().next().map(|_| raise(Signal::SIGINT)));
+    let control = run_controls(arguments, &request, &attempts).unwrap_or_else(|error| Control::Inconclusive {
+        reason: format!("the known bug may hide another: {error:#}"),
+    });
+    save(&request.folder, &control)
+}
+
+fn run_controls(arguments: &[String], request: &Request, attempts: &Attempts) -> Result<Control> {
+    let (args, options) = parse(arguments)?;
+    let config = Settings::new(&args, &options)?;
+    let original = Recipe {
+        plan: match &config.plan {
+            Some((_, plan)) => plan.clone(),
+            None if request.is_complete => FaultPlan::from_json(&fs::read_to_string(request.folder.join("plan.json"))?)?,
+            None => Schedule::of(&config)?.plan(config.time_limit),
+        },
+        nodes: config.nodes,
+        clients: config.concurrency,
+        keys: config.keys,
+        spare: options.spare.as_ref().map(ToString::to_string),
+    };
+    let original = original.lasting(original.length().max(config.time_limit).max(original.plan.calm_from().0));
+    let store = &request.folder.join("control");
+    fs::create_dir_all(store)?;
+    let runner = LiveRunner::new(Executor { attempts, store, deadline: None }, &config, Vec::new());
+    let cluster = config.placement.spec(config.cluster, config.net, &config.system)?;
+    let is_possible = |recipe: &Recipe| {
+        let mut new = recipe.faults().into_iter().filter(|it| !original.faults().contains(it));
+        new.all(|fault| is_in_scope(&config.system, fault) && cluster.cannot(fault).is_none())
+    };
+    let (mut evidence, mut not_checked) = (Vec::new(), Vec::new());
+    for (number, recipe) in (1..).zip(controls(&original, &request.trigger, is_possible)) {
+        ensure!(recipe != original, "its fault is not in the run's plan, so no control run can leave it out");
+        let (change, blind_spot) = difference(&original, &recipe, &request.trigger);
+        nemesis::say!("  a known bug may hide another, so the run is repeated {change}");
+        let mut settings = runner.configure(&recipe, &store.join(format!("plan-{number}.json")))?;
+        // The user has confirmed the original's faults.
+        settings.placement.pods.yes |= settings.placement.pods.selector.is_some();
+        let ran = attempts.run(&settings.arguments(), store, timeout_of(&settings), |_| ())?;
+        let verdict = ran.verdict();
+        let failure = || format!("the control run {change} is {}", verdict.describe(None));
+        let (results, folder) = ran.results.zip(ran.folder).with_context(failure)?;
+        if let Some(new) = principal(&results.findings).filter(|it| it.known.is_none()) {
+            let mut finding = Box::new(new.clone());
+            finding.evidence.push(format!("A control run {change} still fails, so the known bug is not the only one."));
+            let folder = folder.strip_prefix(&request.folder)?.to_owned();
+            return Ok(Control::Failed { finding, folder });
+        }
+        ensure!(verdict == Verdict::Valid, failure());
+        // A control that met a known bug has passed through its own control.
+        if Control::read(&folder).is_none() {
+            let reached = results.situations.into_iter().flatten().map(|(it, _)| it).collect();
+            let outcome = required(request, &original, &recipe).judge(&Observation { outcome: Outcome::Passed, reached });
+            ensure!(outcome.is_pass(), "the control run {change} is no pass: {outcome}");
+        }
+        evidence.push(format!("A control run {change} finds nothing new."));
+        not_checked.push(blind_spot);
+        for finding in results.findings {
+            evidence.extend(finding.evidence);
+            not_checked.extend(finding.not_checked);
+        }
+    }
+    Ok(Control::Passed { evidence, not_checked })
+}
+
+/// The runs that must pass: one with the file spared, or else one for each fault of the trigger. A fault is weakened
+/// until it no longer triggers the bug, and is left out if it has no weaker form that `is_possible`.
+fn controls(original: &Recipe, trigger: &Trigger, is_possible: impl Fn(&Recipe) -> bool) -> Vec<Recipe> {
+    // A run can spare only one pattern.
+    if trigger.file.is_some() && original.spare.is_none() {
+        return vec![Recipe { spare: trigger.file.clone(), ..original.clone() }];
+    }
+    let without = |need: &String| {
+        let mut recipe = original.clone();
+        while let Some(kind) = recipe.kinds().into_iter().find(|kind| includes(kind, need)) {
+            let weaker = recipe.with(&Change::Weaker(kind.clone())).filter(&is_possible);
+            recipe = weaker.or(recipe.with(&Change::Without(kind))).expect("it has such a fault");
+        }
+        recipe
+    };
+    trigger.faults.iter().map(without).collect()
+}
+
+/// How a control differs from the original, and what it therefore cannot show.
+fn difference(original: &Recipe, control: &Recipe, trigger: &Trigger) -> (String, String) {
+    if let Some(file) = control.spare.as_ref().filter(|_| original.spare.is_none()) {
+        return (format!("with {file} spared"), format!("other bugs that need the loss of {file}"));
+    }
+    let listed = |kinds: BTreeSet<String>| Vec::from_iter(kinds).join(" or ");
+    let (before, after) = (original.kinds(), control.kinds());
+    let change = match listed(&after - &before) {
+        added if added.is_empty() => format!("without {}", listed(&before - &after)),
+        added => format!("with {added} in place of {}", listed(&before - &after)),
+    };
+    (change, format!("other bugs that need {}", listed(&(&before | &trigger.faults) - &after)))
+}
+
+/// What the original reached, apart from the effects of the faults that were taken away.
+fn required(request: &Request, original: &Recipe, control: &Recipe) -> Required {
+    let is_kept = |(situation, count): &(&Situation, &u64)| match situation {
+        Situation::Fault(family) => control.kinds().contains(fault_kind(family)),
+        Situation::Overlap | Situation::Result { .. } => **count >= FREQUENT,
+        _ => control.plan == original.plan && **count > 1,
+    };
+    let mut required = Required::default();
+    required.add_failure(&request.reached.iter().filter(is_kept).map(|(it, _)| it.clone()).collect());
+    required.only(Situation::survives_fix)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn control_takes_away_the_trigger_and_no_more() {
+        let original = Recipe::example(&["torn-write", "partition"]);
+        for (faults, file, can_pause, expected) in [
+            ("power-failure", Some("wal"), true, "with wal spared"),
+            ("torn-write", None, true, "with power-failure in place of torn-write"),
+            ("kill", None, true, "with pause in place of torn-write"),
+            ("kill", None, false, "without torn-write"),
+            ("partition+power-failure", None, true, "without partition; with kill in place of torn-write"),
+        ] {
+            let trigger = Trigger { faults: faults.split('+').map(String::from).collect(), file: file.map(String::from) };
+            let controls = controls(&original, &trigger, |it| can_pause || !it.kinds().contains("pause"));
+            let changes = controls.iter().map(|it| difference(&original, it, &trigger).0);
+            assert_eq!(Vec::from_iter(changes).join("; "), expected);
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! What identifies the death of a process: its fatal log line and the top frame of its stack trace.
+
+use regex_lite::Regex;
+use serde::{Deserialize, Serialize};
+
+use super::words::PANICKED;
+use super::{Finding, IncidentKind, Signature};
+
+/// An error with one of these words explains an exit, whatever was logged after it.
+const DEADLY: [&str; 9] = ["panic", "fatal", "assert", "signal", "exception", "critical", "terminate called", "[ftl]", " c | "];
+/// A last line with one of these words gives no reason for an exit.
+const ROUTINE: [&str; 10] = ["info", "debug", "[inf]", "[note]", " i | ", " * ", "bye", "exit", "shut", "stop"];
+/// A last line with one of these words gives a reason in any case.
+const FAILURES: [&str; 6] = ["fail", "fatal", "cannot", "could not", "unable", "refus"];
+/// A frame of Go, of the JVM or Node.js, of gdb or a sanitizer, and of glibc's `backtrace`.
+const FRAME: &str = r"^(?:\S*/)?([\w-]+\.\S+)\([^()]*\)$|^\s+at (?:\S*/)?(\S+?) ?\(|^\s*#\d+ +0x\w+ in ([\w:]+)|\((\w+)\+0x\w+\) ?\[";
+/// The frames of runtimes and loggers, through which all failures pass.
+const PLUMBING: &str = r"^(runtime|debug|log|zap|zapcore|logrus|capnslog|klog|glog|java|jdk|sun)\.|^__|^(abort|raise|gsignal)$|Panic|Fatal|Assert";
+
+/// The fields that a crash event has for its signature.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Death {
+    pub(crate) fatal: Option<String>,
+    pub(crate) frame: Option<String>,
+}
+
+impl Death {
+    /// `error` is the most severe of the last errors in `log`, and `last` is its last line.
+    pub(crate) fn of(log: &str, error: Option<&str>, last: Option<&str>, was_signalled: bool) -> Self {
+        let has = |line: &str, words: &[&str]| words.iter().any(|word| line.to_lowercase().contains(word));
+        let is_reason = |line: &str| !line.starts_with([' ', '\t']) && (has(line, &FAILURES) || !has(line, &ROUTINE));
+        let fatal = match (error, last) {
+            (Some(error), _) if has(error, &DEADLY) => Some(error),
+            // After a signal, the last lines are whatever the process happened to log.
+            _ if was_signalled => None,
+            (_, Some(last)) if is_reason(last) => Some(last),
+            _ => error.or(last),
+        };
+        Self {
+            frame: fatal.and_then(|line| top_frame(trace_of(log, line))),
+            fatal: fatal.map(str::to_owned),
+        }
+    }
+
+    /// `status` names a death without a fatal line.
+    pub(crate) fn finding(&self, status: &str) -> Finding {
+        let line = self.fatal.as_deref().unwrap_or(status);
+        let message = line.split_once(PANICKED).and_then(|(_, rest)| rest.split_once(": "));
+        let signature = Signature::new(IncidentKind::Crash.name()).with_line(message.map_or(line, |it| it.1));
+        let mut finding = Finding::from(signature.at(self.frame.as_deref().unwrap_or_default()));
+        finding.messages.push(line.to_owned());
+        finding
+    }
+}
+
+/// The part of `log` that has the stack trace of `line`. Python prints it before that line, and other languages after.
+fn trace_of<'a>(log: &'a str, line: &'a str) -> &'a str {
+    let Some(at) = log.rfind(&line[..line.floor_char_boundary(100)]) else {
+        return line;
+    };
+    let is_its_own = |start: &usize| log[*start..at].lines().skip(1).all(|it| it.starts_with(' '));
+    match log[..at].rfind("Traceback (").filter(is_its_own) {
+        Some(start) => &log[start..at],
+        None => &log[at..],
+    }
+}
+
+/// The innermost function of a stack trace outside the runtime, or the source file of a Rust panic.
+pub(crate) fn top_frame(trace: &str) -> Option<String> {
+    let regex = |pattern: &str| Regex::new(pattern).expect("a valid pattern");
+    let name = |pattern: &Regex, line: &str| Some(pattern.captures(line)?.iter().skip(1).flatten().next()?.as_str().to_owned());
+    let (python, frame, plumbing) = (regex(r#"^  File ".*, in (\S+)"#), regex(FRAME), regex(PLUMBING));
+    let lines = || trace.lines().take(200);
+    let own = lines().filter(|line| !line.contains("/lib/python") || line.contains("-packages/"));
+    name(&regex(r"panicked at (?:'.*', )?\S*?((?:\w+/)?\w+\.rs):"), lines().next()?)
+        .or_else(|| own.filter_map(|line| name(&python, line)).last())
+        .or_else(|| lines().filter_map(|line| name(&frame, line)).find(|it| !plumbing.is_match(it)))
+}

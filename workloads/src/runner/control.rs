@@ -1,0 +1,123 @@
+//! Asks for the control of a run that met only known bugs, and applies its outcome to the verdict.
+//!
+//! A runner cannot leave its lab to start another cluster. So a helper process is started beforehand, and waits outside
+//! for a [`Request`] on its standard input. A second line interrupts it. It writes `control.json` and exits.
+
+use std::io::{ErrorKind, Read, Write};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use serde::{Deserialize, Serialize};
+
+use super::signals::Signals;
+use crate::config::Settings;
+use crate::finding::{Control, Finding, KnownBug, Trigger};
+use crate::record::folder::write_whole;
+use crate::record::situation::Situations;
+
+/// The helper's subcommand.
+pub(crate) const HELPER: &str = "known-bug-control";
+
+/// The connection to the helper, or `None` if controls are skipped. It is not set when a run is only analyzed.
+static CONNECTION: OnceLock<Option<UnixStream>> = OnceLock::new();
+/// The folder of the control, if that found a new bug.
+static FAILED: OnceLock<PathBuf> = OnceLock::new();
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Request {
+    pub(crate) folder: PathBuf,
+    pub(crate) trigger: Trigger,
+    /// Whether the run was conclusive, so that its `plan.json` has all the faults.
+    pub(crate) is_complete: bool,
+    pub(crate) reached: Situations,
+}
+
+/// Performs the one run of a `workloads` process, and its control if it needs one.
+pub(crate) fn run(config: &Settings, skips_control: bool) -> Result<u8> {
+    if !config.known_bugs().is_empty() && !config.families.is_empty() && !crate::simulation::guest::is_inside() {
+        let helper = (!skips_control).then(|| start_helper(config)).transpose();
+        let _ = CONNECTION.set(helper.context("cannot start the process for control runs")?);
+    }
+    let code = super::execute(config)?;
+    // Campaigns and `replay store/latest` must get the run that shows the new bug.
+    if let Some(folder) = FAILED.get() {
+        let (store, link) = (config.store.canonicalize()?, config.store.join("latest"));
+        let _ = std::fs::remove_file(&link);
+        let _ = std::os::unix::fs::symlink(folder.strip_prefix(store).unwrap_or(folder), link);
+    }
+    Ok(code)
+}
+
+fn start_helper(config: &Settings) -> std::io::Result<UnixStream> {
+    let (ours, theirs) = UnixStream::pair()?;
+    ours.set_read_timeout(Some(Duration::from_millis(20)))?;
+    let mut helper = Command::new(std::env::current_exe()?);
+    helper.args([HELPER, "--"]).args(config.arguments());
+    helper.stdin(OwnedFd::from(theirs)).spawn().map(|_| ours)
+}
+
+/// Returns when the helper has exited.
+fn ask(mut helper: &UnixStream, request: &Request, mut signals: Option<&Signals>) -> Result<()> {
+    writeln!(helper, "{}", serde_json::to_string(request)?)?;
+    while helper.read(&mut [0]).is_err_and(|it| matches!(it.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted)) {
+        if signals.take_if(|it| it.came().is_some()).is_some() {
+            writeln!(helper)?;
+        }
+    }
+    Ok(())
+}
+
+/// If all `findings` are known and one of them has a trigger, the control decides whether the run passes.
+pub(super) fn apply(
+    dir: &Path,
+    known: &[KnownBug],
+    reached: &Situations,
+    signals: Option<&Signals>,
+    findings: &mut Vec<Finding>,
+    doubts: &mut Vec<String>,
+) {
+    let triggered = (findings.iter().enumerate()).find_map(|(place, it)| Some((place, Trigger::of(it, known)?)));
+    let Some((place, trigger)) = triggered.filter(|_| findings.iter().all(|it| it.known.is_some())) else {
+        return;
+    };
+    let request = Request {
+        folder: dir.to_owned(),
+        trigger,
+        is_complete: doubts.is_empty(),
+        reached: reached.clone(),
+    };
+    // After an error there is no `control.json`, and so no pass.
+    let _ = match CONNECTION.get().filter(|_| signals.and_then(Signals::came).is_none()) {
+        Some(Some(helper)) => ask(helper, &request, signals),
+        Some(None) => save(dir, &Control::Skipped),
+        None => Ok(()),
+    };
+    match Control::read(dir) {
+        Some(Control::Passed { evidence, not_checked }) => {
+            // The control did all that this run was to do, even if the known bug ended this one early.
+            doubts.clear();
+            findings[place].evidence.extend(evidence);
+            findings[place].not_checked = not_checked;
+        }
+        Some(Control::Failed { finding, .. }) => {
+            findings.push(*finding);
+            let _ = Control::failed_run(dir).map(|folder| FAILED.set(folder));
+        }
+        Some(Control::Inconclusive { reason }) => doubts.insert(0, reason),
+        Some(Control::Skipped) => {}
+        None => doubts.push(
+            "the known bug may hide another, and no control run without its trigger has finished. Repeat the run with \
+             `workloads run`"
+                .to_owned(),
+        ),
+    }
+}
+
+pub(crate) fn save(dir: &Path, control: &Control) -> Result<()> {
+    write_whole(&dir.join(Control::FILE), &serde_json::to_vec_pretty(control)?)
+}
