@@ -165,7 +165,7 @@ fn run(flags: &WithOptions<RunArgs>, order: Option<&Order>) -> Result<u8, Failur
     if let Some(order) = order {
         in_pod::restore_names(&mut config, order);
     }
-    runner::control::run(&config, flags.options.no_control || order.is_some()).map_err(Failure::of_run)
+    runner::control::run(&config, flags.options.no_control).map_err(Failure::of_run)
 }
 
 /// Performs the run of a pod. Returns only if the launcher's order cannot be read.

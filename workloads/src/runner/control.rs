@@ -15,6 +15,8 @@ use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
 use super::signals::Signals;
+use crate::cluster::kubernetes::Link;
+use crate::simulation::guest;
 use crate::config::Settings;
 use crate::finding::{Control, Finding, KnownBug, Trigger};
 use crate::record::folder::write_whole;
@@ -39,9 +41,11 @@ pub(crate) struct Request {
 
 /// Performs the one run of a `workloads` process, and its control if it needs one.
 pub(crate) fn run(config: &Settings, skips_control: bool) -> Result<u8> {
-    if !config.known_bugs().is_empty() && !config.families.is_empty() && !crate::simulation::guest::is_inside() {
-        let helper = (!skips_control).then(|| start_helper(config)).transpose();
-        let _ = CONNECTION.set(helper.context("cannot start the process for control runs")?);
+    if skips_control {
+        let _ = CONNECTION.set(None);
+    } else if !config.known_bugs().is_empty() && !config.families.is_empty() && !guest::is_inside() && Link::get().is_none() {
+        let helper = start_helper(config).context("cannot start the process for control runs")?;
+        let _ = CONNECTION.set(Some(helper));
     }
     let code = super::execute(config)?;
     // Campaigns and `replay store/latest` must get the run that shows the new bug.
@@ -51,6 +55,11 @@ pub(crate) fn run(config: &Settings, skips_control: bool) -> Result<u8> {
         let _ = std::os::unix::fs::symlink(folder.strip_prefix(store).unwrap_or(folder), link);
     }
     Ok(code)
+}
+
+/// Whether `reduce` or `replay` started this run.
+pub(super) fn is_experiment() -> bool {
+    matches!(CONNECTION.get(), Some(None))
 }
 
 fn start_helper(config: &Settings) -> std::io::Result<UnixStream> {

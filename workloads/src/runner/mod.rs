@@ -461,6 +461,12 @@ impl Run<'_> {
         })
     }
 
+    /// How long the cluster may take to be ready after a fault. An experiment waits no longer than its recovery limit.
+    fn ready_again_within(&self) -> Duration {
+        let limit = self.config.recovery.and_then(|range| range.max).filter(|_| control::is_experiment());
+        self.config.system.ready_within().min(limit.unwrap_or(Duration::MAX))
+    }
+
     /// The nodes that clients use.
     fn served(&self) -> impl Iterator<Item = &Member> {
         self.cluster
@@ -563,7 +569,7 @@ impl Run<'_> {
         let (client, signals, stop) = (workers.client.clone(), workers.signals.clone(), &recording.stop);
         let ready = || async {
             self.cluster
-                .wait_ready(&self.config.system, &client)
+                .wait_ready_within(&self.config.system, &client, self.ready_again_within())
                 .await
                 .is_ok()
         };
@@ -625,7 +631,7 @@ impl Run<'_> {
         decided: bool,
     ) -> Result<Note> {
         let (recorder, node_count) = (&workers.recorder.clone(), workers.nodes.len());
-        let mut patience = self.config.system.ready_within();
+        let mut patience = self.ready_again_within();
         if decided {
             patience = patience.min(READY_AGAIN);
         }

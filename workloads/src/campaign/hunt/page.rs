@@ -93,10 +93,11 @@ fn bugs(summary: &Summary<'_>, out: &Path) -> String {
             .past
             .iter()
             .find(|it| it.folder(out).as_ref() == bug.folders.first());
+        let remarks = bug.remarks();
         let lines = first
             .map(|it| &it.trial.sentence)
             .into_iter()
-            .chain(&bug.evidence);
+            .chain(&remarks);
         let _ = writeln!(
             html,
             "<tr><td><b>{}</b></td><td>{}Reproduce with: <code>{}</code></td><td>{}<br>{}</td></tr>",
