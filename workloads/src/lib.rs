@@ -27,6 +27,7 @@
 //!
 //! The design follows Jepsen, and Gil Tene on coordinated omission.
 
+mod absence;
 mod analysis;
 pub mod campaign;
 pub mod cli;

@@ -37,6 +37,7 @@ pub struct Attempts {
     runtime: Runtime,
     /// The number of termination signals received.
     signals: watch::Receiver<u32>,
+    stop_at: watch::Sender<Option<Instant>>,
 }
 
 /// A finished run.
@@ -48,7 +49,7 @@ pub struct Ran {
     pub folder: Option<PathBuf>,
     /// The run's results, if it reached a verdict.
     pub results: Option<Results>,
-    /// The last line of its standard error, or else of its standard output.
+    /// The last message of its standard error in one line, or else the last line of its standard output.
     pub last_words: String,
     /// The total wall-clock time.
     pub took: Duration,
@@ -115,7 +116,13 @@ impl Attempts {
             env: BTreeMap::new(),
             runtime,
             signals,
+            stop_at: watch::Sender::new(None),
         })
+    }
+
+    /// Later runs get one SIGINT at this instant, which does not count as [an interruption](Self::interrupted).
+    pub(crate) fn interrupt_at(&self, deadline: Option<Instant>) {
+        self.stop_at.send_replace(deadline);
     }
 
     pub(super) fn with_env(self, env: BTreeMap<String, String>) -> Self {
@@ -240,7 +247,7 @@ impl Attempts {
         let mut out = OutputLines::new(child.stdout.take());
         let mut errors = OutputLines::new(child.stderr.take());
         let mut signals = self.signals.clone();
-        let mut passed_on = 0;
+        let (mut passed_on, mut stop_at) = (0, *self.stop_at.borrow());
         let (mut last, mut last_error) = (String::new(), String::new());
         let deadline = tokio::time::sleep(start.unwrap_or(bound));
         tokio::pin!(deadline);
@@ -254,11 +261,15 @@ impl Attempts {
                     continue;
                 }
                 line = errors.next(), if errors.open() => {
-                    last_error = line.unwrap_or(last_error);
+                    line.inspect(|line| add_error(&mut last_error, line));
                     continue;
                 }
                 status = child.wait() => break status?,
                 count = signals.wait_for(|count| *count > passed_on) => (count.map_or(0, |count| *count), false),
+                () = tokio::time::sleep_until(stop_at.unwrap_or_else(Instant::now).into()), if stop_at.is_some() => {
+                    stop_at = None;
+                    (passed_on, false)
+                }
                 () = &mut deadline => (passed_on, true),
             };
             let Some(pid) = pid else { continue };
@@ -291,13 +302,21 @@ impl Attempts {
                 last = line;
             }
             while let Some(line) = errors.next().await {
-                last_error = line;
+                add_error(&mut last_error, &line);
             }
         };
         // Another process may keep the pipe open after the run has exited, so the wait is limited.
         let _ = tokio::time::timeout(DRAIN_TIMEOUT, rest).await;
         let words = [last_error, last].into_iter().find(|line| !line.is_empty());
         Ok((status.code(), words.unwrap_or_else(|| "no output".to_owned())))
+    }
+}
+
+/// Keeps the last message of a standard error. Indented lines, such as the end of a node's log, continue a message.
+fn add_error(message: &mut String, line: &str) {
+    match line.starts_with(' ') && message.starts_with("workloads: ") {
+        true => message.extend([" | ", line.trim_start()]),
+        false => line.clone_into(message),
     }
 }
 
@@ -391,6 +410,23 @@ pub(super) mod tests {
         );
         let ran = started.run_within(&[], folder.path(), BOUND, Some(Duration::from_secs(5)), |_| {});
         assert_eq!(ran.expect("it ran").code, Some(7));
+    }
+
+    #[test]
+    fn error_keeps_the_log_that_it_quotes() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let script = r"printf 'note\nworkloads: n1 exited:\n    ImportError\n    bye\n' >&2; exit 255";
+        let ran = program(folder.path(), script).run(&[], folder.path(), BOUND, |_| {});
+        assert_eq!(ran.expect("it ran").last_words, "workloads: n1 exited: | ImportError | bye");
+    }
+
+    #[test]
+    fn deadline_stops_the_run_but_not_the_command() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let attempts = program(folder.path(), "exec sleep 1000");
+        attempts.interrupt_at(Some(Instant::now() + Duration::from_millis(300)));
+        let ran = attempts.run(&[], folder.path(), BOUND, |_| {}).expect("it ran");
+        assert!(ran.took < BOUND && !attempts.interrupted(), "{ran:?}");
     }
 
     #[test]

@@ -110,7 +110,7 @@ pub(super) fn mark(run: &Path) {
 }
 
 /// `None` if the directory is another user's.
-fn stamp_of(run: &Path) -> Option<String> {
+pub(crate) fn stamp_of(run: &Path) -> Option<String> {
     let user = nix::unistd::geteuid().as_raw();
     let folder = run.metadata().ok().filter(|folder| folder.uid() == user)?;
     let machine = fs::read_to_string("/etc/machine-id").unwrap_or_default();

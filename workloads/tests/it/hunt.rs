@@ -74,7 +74,7 @@ fn a_bug_that_needs_a_fault_is_found_reduced_and_reproduced() {
     exits(dir.path(), &format!("run --system{command}"), 1);
     let replay = format!("replay {}", out.display());
     assert!(exits(dir.path(), &replay, 1).contains("REPRODUCED"));
-    let fixed = format!("{replay} --system {FRAGILE}");
+    let fixed = format!("{replay} --quick --system {FRAGILE}");
     assert!(exits(dir.path(), &fixed, 0).contains("Now: 0 of "));
     exits(dir.path(), &format!("{fixed} --budget 1s"), 2);
     exits(dir.path(), &format!("{fixed} --budget 1s --bisect"), 125);

@@ -113,11 +113,11 @@ fn replay_is_exact_and_counts_runs_after_a_fix() {
     expect(dir.path(), "replay", 1);
     assert!(read(dir.path(), "report.html").contains("The finding is exact"));
     fs::write(dir.path().join("system.toml"), REDIS).unwrap();
-    let out = expect(dir.path(), "replay", 0);
+    let out = expect(dir.path(), "replay --quick", 0);
     for part in [
         "of the history differs",
         "changed: /run/ordeal/system/system.toml",
-        "Before: 3 of 3 runs. Now: 0 of 7",
+        "Before: 3 of 3 runs. Now: 0 of 10",
     ] {
         assert!(out.contains(part), "{part}: {out}");
     }

@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use super::Outcome;
-use super::live::{job, outcome};
+use super::live::{job, observe, run_in_budget};
 use super::subject::Subject;
+use crate::absence::Outcome;
 use crate::campaign::{Executor, Results, forget};
 use crate::config::Settings;
 use crate::record::folder::write_whole;
@@ -15,6 +15,18 @@ use crate::simulation::{Branch, Divergence, Record};
 
 /// The most changed inputs that are named.
 const MOST_CHANGES: usize = 5;
+
+/// How far apart, in seconds, the proofs of one failure may be in two branches. Both have the same operations.
+const SLACK_S: f64 = 0.5;
+
+/// How a branch continues.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Sequel {
+    Passes,
+    SameFailure,
+    /// The bug occurred anew, at another time. That says nothing about the original failure.
+    FreshFailure,
+}
 
 /// A simulated finding.
 pub(crate) struct Exact<'a> {
@@ -70,20 +82,30 @@ impl<'a> Exact<'a> {
         Ok(Some((outcome, matches)))
     }
 
-    /// Whether the finding comes back in this branch. `None` if that is not known.
-    pub(crate) fn branch(&self, executor: &Executor<'_>, branch: Branch) -> Result<Option<bool>> {
+    /// Runs a branch. `None` if it shows nothing.
+    pub(crate) fn branch(&self, executor: &Executor<'_>, branch: Branch) -> Result<Option<Sequel>> {
         let Some((outcome, Some(folder))) = self.run(executor, Some(branch))? else {
             return Ok(None);
         };
         let matches = self.compare(&folder, branch.at_ns)?;
-        let fails = branch_fails(&outcome, Results::read(&folder)?.analysis.valid);
+        let (results, finding) = (Results::read(&folder)?, &self.subject.finding);
+        let again = results.findings().into_iter().find(|it| it.shows(&finding.all_symptoms()));
+        let proofs = again.and_then(|it| finding.circumstances.between_s.zip(it.circumstances.between_s));
+        let load_end = results.conduct.load_end_ns as f64 / 1e9;
+        let is_fresh = proofs.is_some_and(|(old, new)| is_fresh(old, new, load_end));
+        let sequel = branch_fails(&outcome, results.analysis.valid).map(|fails| match (fails, is_fresh) {
+            (false, _) => Sequel::Passes,
+            (true, false) => Sequel::SameFailure,
+            (true, true) => Sequel::FreshFailure,
+        });
         forget(executor.store, &folder);
-        let said = match fails {
-            Some(false) => "does not fail".to_owned(),
+        let said = match sequel {
+            Some(Sequel::Passes) => "does not fail".to_owned(),
+            Some(Sequel::FreshFailure) => "fails at another time".to_owned(),
             _ => nemesis::out::one_line(&outcome.to_string()),
         };
         nemesis::say!("  the same run up to {:.3} s: {said}", branch.at_ns as f64 / 1e9);
-        Ok(fails.filter(|_| matches))
+        Ok(sequel.filter(|_| matches))
     }
 
     /// Whether the run in `folder` has the finding's events before `until_ns`. Prints the difference.
@@ -118,11 +140,17 @@ impl<'a> Exact<'a> {
             .context("the run's test.toml lacks --simulate")?
             .branch = branch;
         let is_finished = |run: &PathBuf| matches!(Record::read(run), Ok(Some(Record { failure: None, .. })));
-        Ok(executor.run(&job("the same seed", &config))?.map(|ran| {
-            let outcome = outcome(&ran, &self.subject.finding.all_symptoms(), &config.known_bugs());
+        Ok(run_in_budget(executor, job("the same seed", &config), &config)?.map(|ran| {
+            let outcome = observe(&ran, &self.subject.finding.all_symptoms(), &config.known_bugs()).outcome;
             (outcome, ran.results.and(ran.folder).filter(is_finished))
         }))
     }
+}
+
+/// Whether the proof at the times `new` is of another occurrence than that at `old`. What only the checks after the load
+/// find has no time of its own.
+fn is_fresh(old: (f64, f64), new: (f64, f64), load_end: f64) -> bool {
+    new.1 <= load_end && (new.0 > old.1 + SLACK_S || new.1 < old.0 - SLACK_S)
 }
 
 /// A branch leaves out faults that the run must have, so it passes if the checker finds its `history` valid. Another
@@ -139,6 +167,12 @@ fn branch_fails(outcome: &Outcome, history: Validity) -> Option<bool> {
 mod tests {
     use super::*;
     use crate::finding::Signature;
+
+    #[test]
+    fn failure_at_another_time_of_the_load_is_fresh() {
+        let proofs = [(1.0, 2.0), (7.0, 7.1), (4.5, 7.0), (5.2, 5.3), (8.2, 8.2)];
+        assert_eq!(proofs.map(|it| is_fresh((4.0, 5.0), it, 8.0)), [true, true, false, false, false]);
+    }
 
     #[test]
     fn unchecked_branch_or_another_symptom_is_no_pass() {

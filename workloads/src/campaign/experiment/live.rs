@@ -1,22 +1,24 @@
 //! Runs recipes on real clusters.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use rand::RngExt;
 
-use super::{Failure, Outcome, Recipe};
+use super::Recipe;
+use super::pressure::Pressure;
+use crate::absence::{Observation, Outcome, Required};
 use crate::campaign::{Executor, Job, Ran, Results, Verdict, bound, fits, forget};
 use crate::config::{ClusterKind, Settings};
-use crate::finding::{ANY, Finding, KnownBug, Signature};
+use crate::finding::{ANY, KnownBug, Signature};
+use crate::generator::Arrivals;
 use crate::record::folder::write_whole;
+use crate::system::DurationRange;
 use crate::workload::{AnyWorkload, DEFAULT};
 
 /// The least time that a run takes in addition to its load.
 const OVERHEAD: Duration = Duration::from_secs(1);
-/// What an inconclusive run adds to the next of its recipe. A pass takes more operations than a failure.
-const MORE_LOAD: Duration = Duration::from_secs(4);
 /// A slow system may extend a recipe's load to this multiple.
 const EXTENSION: u32 = 6;
 /// The checker's time limit in the first run of a recipe. It doubles after each inconclusive one.
@@ -30,14 +32,11 @@ pub(crate) struct LiveRunner<'a> {
     pub(crate) config: &'a Settings,
     /// The symptoms that count as the finding.
     symptoms: Vec<Signature>,
-    /// The recipe of each inconclusive run so far.
-    inconclusive: Vec<Recipe>,
-    /// Whether some recipe passed only with more load. Then all start with it.
-    needs_more_load: bool,
-    /// The recipes that another symptom has ended.
-    masked: Vec<Recipe>,
-    /// The most that a run with a verdict took in addition to its load.
-    overtime: Option<Duration>,
+    /// Replaces the time that the system gets to recover.
+    pub(crate) recovery_limit: Option<Duration>,
+    pressure: Pressure,
+    /// What each run with a verdict took in addition to its load.
+    overtimes: Vec<Duration>,
 }
 
 impl<'a> LiveRunner<'a> {
@@ -46,10 +45,9 @@ impl<'a> LiveRunner<'a> {
             executor,
             config,
             symptoms,
-            inconclusive: Vec::new(),
-            needs_more_load: false,
-            masked: Vec::new(),
-            overtime: None,
+            recovery_limit: None,
+            pressure: Pressure::default(),
+            overtimes: Vec::new(),
         }
     }
 
@@ -86,37 +84,41 @@ impl<'a> LiveRunner<'a> {
         {
             config.reserve.clear();
         }
+        if self.pressure.needs_bursts() && !matches!(config.arrivals, Arrivals::Burst(_)) {
+            config.arrivals = Arrivals::Burst(recipe.clients.max(2) as u32);
+        }
         Ok(config)
     }
 
-    /// Like [`Runner::run`](super::Runner::run), and prints a line that starts with `label`. Also returns the run's
-    /// folder, which is kept only if the run found a bug.
+    /// Like [`Runner::run`](super::Runner::run), and prints a line that starts with `label`. Later runs try to reach what
+    /// this one lacks of `required`. Also returns the run's folder, if that is kept.
     pub(in crate::campaign) fn run(
         &mut self,
         label: &str,
         recipe: &Recipe,
-    ) -> Result<Option<(Outcome, Option<PathBuf>)>> {
-        let retries = self
-            .inconclusive
-            .iter()
-            .filter(|it| *it == recipe)
-            .take(3)
-            .count();
-        let longer =
-            recipe.lasting(recipe.length() + MORE_LOAD * retries.max(self.needs_more_load.into()) as u32);
-        let (store, estimate) = (self.executor.store, longer.length() + OVERHEAD);
+        required: &Required,
+    ) -> Result<Option<(Observation, Option<PathBuf>)>> {
+        let (retries, longer) = (self.pressure.retries(recipe), self.pressure.applied(recipe));
+        let estimate = match self.config.simulation {
+            Some(_) => OVERHEAD,
+            None => longer.length() + OVERHEAD.max(self.overtimes.iter().copied().min().unwrap_or_default()),
+        };
         if !fits(estimate, self.executor.deadline) {
             return Ok(None);
         }
-        let mut config = self.configure(&longer, &store.join("candidate.json"))?;
+        let mut config = self.configure(&longer, &self.executor.store.join("candidate.json"))?;
+        if let Some(limit) = self.recovery_limit {
+            let min = config.recovery.map_or(Duration::from_millis(1), |it| it.min);
+            let max = Some(limit.max(min));
+            config.recovery = Some(DurationRange { min, max });
+        }
         if let Some(simulation) = &mut config.simulation {
             // With the same timing, every run of a recipe would be the same run.
             simulation.timing_seed =
                 rand::make_rng::<rand::rngs::ChaCha12Rng>().random_range(1..1_000_000_000);
         }
         config.check_limit = config.check_limit.min(CHECK_LIMIT * (1 << retries));
-        // What shows without faults can show in every run.
-        if (self.masked.iter()).any(|it| it == recipe || it.plan.steps.is_empty()) {
+        if self.pressure.is_masked(recipe) {
             config.known_bug.push(KnownBug {
                 signature: Signature::new(ANY),
                 reason: "this experiment looks for another symptom".to_owned(),
@@ -126,41 +128,63 @@ impl<'a> LiveRunner<'a> {
         if let Some(overtime) = self.overtime_limit() {
             job.timeout = job.timeout.min(longer.length() + overtime * (1 << retries));
         }
-        let Some(mut ran) = self.executor.run(&job)? else {
+        let timeout = job.timeout;
+        let Some(ran) = run_in_budget(&self.executor, job, &config)? else {
             return Ok(None);
         };
-        let outcome = match ran.code {
-            None if ran.took >= job.timeout => {
-                Outcome::Inconclusive(format!("abandoned after {:.0?}", ran.took))
-            }
-            _ => outcome(&ran, &self.symptoms, &self.config.known_bugs()),
+        let run = match ran.code {
+            None if ran.took >= timeout => Outcome::Inconclusive(format!("abandoned after {:.0?}", ran.took)).into(),
+            _ => observe(&ran, &self.symptoms, &self.config.known_bugs()),
         };
         if ran.results.is_some() {
-            self.overtime = self.overtime.max(Some(ran.took.saturating_sub(longer.length())));
+            self.overtimes.push(ran.took.saturating_sub(longer.length()));
         }
-        let line = format!("{label}: {outcome} ({:.0} s)", ran.took.as_secs_f64());
-        nemesis::say!("  {}", nemesis::out::one_line(&line));
-        match outcome {
-            Outcome::Inconclusive(_) => self.inconclusive.push(recipe.clone()),
-            Outcome::Passed | Outcome::PassedDespite(_) => self.needs_more_load |= retries > 0,
-            Outcome::AnotherBug(_) => self.masked.push(recipe.clone()),
-            _ => {}
-        }
-        let is_kept = matches!(outcome, Outcome::Failed(_)) || !outcome.others().is_empty();
-        if let Some(folder) = ran.folder.take_if(|_| !is_kept) {
-            forget(store, &folder);
-        }
-        Ok(Some((outcome, ran.folder)))
+        let outcome = required.judge(&run);
+        let held = if longer.plan.steps == recipe.plan.steps { "" } else { ", with longer faults" };
+        announce(&format!("{label}{held}"), &outcome, ran.took);
+        self.pressure.0.push((recipe.clone(), outcome));
+        let folder = keep_if_telling(self.executor.store, ran.folder, &run.outcome);
+        Ok(Some((run, folder)))
     }
 
-    /// How long a run may outlast its load, unless it must be waited for. Only the lab can be killed without a trace.
+    /// How long a run may outlast its load, unless it must be waited for.
     fn overtime_limit(&self) -> Option<Duration> {
-        let config = self.config;
-        let is_lab = config.cluster == ClusterKind::Lab && !config.placement.is_own();
-        let may_kill =
-            is_lab && config.simulation.is_none() && !self.symptoms.iter().any(Signature::is_stall);
-        may_kill.then_some(OVERTIME.max(self.overtime? * 3))
+        let must_wait = self.config.simulation.is_some() || self.symptoms.iter().any(Signature::is_stall);
+        (may_kill(self.config) && !must_wait).then_some(OVERTIME.max(*self.overtimes.iter().max()? * 3))
     }
+}
+
+/// Only the lab can be killed without a trace.
+fn may_kill(config: &Settings) -> bool {
+    config.cluster == ClusterKind::Lab && !config.placement.is_own()
+}
+
+/// Like [`Executor::run`], but the end of the budget also stops the run, which then counts only if it is invalid.
+pub(super) fn run_in_budget(executor: &Executor<'_>, mut job: Job, config: &Settings) -> Result<Option<Ran>> {
+    if let Some(deadline) = executor.deadline.filter(|_| may_kill(config)) {
+        job.timeout = (job.timeout).min(deadline.saturating_duration_since(Instant::now()) + OVERHEAD);
+    }
+    executor.attempts.interrupt_at(executor.deadline);
+    let ran = executor.run(&job);
+    executor.attempts.interrupt_at(None);
+    let (mut ran, is_late) = (ran?, executor.deadline.is_some_and(|it| it <= Instant::now()));
+    if let Some(folder) = ran.take_if(|it| is_late && it.code != Some(1)).and_then(|it| it.folder) {
+        forget(executor.store, &folder);
+    }
+    Ok(ran)
+}
+
+/// Prints the line of one run.
+pub(crate) fn announce(label: &str, outcome: &Outcome, took: Duration) {
+    let line = format!("{label}: {outcome} ({:.0} s)", took.as_secs_f64());
+    nemesis::say!("  {}", nemesis::out::one_line(&line));
+}
+
+/// Deletes a run's folder, unless it has a bug, or the logs of a system that did not start.
+pub(crate) fn keep_if_telling(store: &Path, mut folder: Option<PathBuf>, outcome: &Outcome) -> Option<PathBuf> {
+    let is_kept = matches!(outcome, Outcome::Failed(_) | Outcome::Broken(_)) || !outcome.others().is_empty();
+    folder.take_if(|_| !is_kept).inspect(|it| forget(store, it));
+    folder
 }
 
 pub(super) fn job(label: &str, config: &Settings) -> Job {
@@ -174,22 +198,20 @@ pub(super) fn job(label: &str, config: &Settings) -> Job {
 }
 
 /// What a run shows about the finding with these `symptoms`. `known` are the bugs that the user accepts.
-pub(super) fn outcome(ran: &Ran, symptoms: &[Signature], known: &[KnownBug]) -> Outcome {
+pub(super) fn observe(ran: &Ran, symptoms: &[Signature], known: &[KnownBug]) -> Observation {
     let findings = ran.results.as_ref().map(Results::findings).unwrap_or_default();
-    let is_other = |it: &&Finding| !it.shows(symptoms) && !known.iter().any(|bug| it.fits(&bug.signature));
-    let others = Vec::from_iter(findings.iter().filter(is_other).map(|it| it.signature.symptom()));
-    if let Some(same) = findings.iter().find(|finding| finding.shows(symptoms)) {
-        let lost_files = same.circumstances.lost_files.clone();
-        return Outcome::Failed(Failure { lost_files, others });
-    }
-    match (ran.verdict(), others.is_empty()) {
-        (Verdict::Valid, true) => Outcome::Passed,
-        (Verdict::Valid, false) => Outcome::PassedDespite(others),
-        (_, false) => Outcome::AnotherBug(others),
-        (Verdict::Illegal, true) => Outcome::AnotherBug(vec![Signature::new("violation")]),
-        (Verdict::Unknown(reasons), true) => {
-            Outcome::Inconclusive(reasons.into_iter().next().unwrap_or_default())
-        }
-        (Verdict::Broken(why), true) => Outcome::Broken(why),
+    let checked = match ran.verdict() {
+        Verdict::Valid => match findings.first() {
+            Some(hiding) => Err(format!("the known bug `{}` may hide this one", hiding.signature)),
+            None => Ok(()),
+        },
+        Verdict::Illegal => Err("it stopped at another violation".to_owned()),
+        Verdict::Unknown(reasons) => Err(reasons.into_iter().next().unwrap_or_default()),
+        Verdict::Broken(why) => return Outcome::Broken(why).into(),
+    };
+    let reached = ran.results.iter().flat_map(|it| it.situations.iter().flatten());
+    Observation {
+        outcome: Outcome::of(&findings, |it| it.shows(symptoms), known, checked),
+        reached: reached.map(|(situation, _)| situation.clone()).collect(),
     }
 }

@@ -74,9 +74,14 @@ impl Recipe {
         all.filter(|fault| seen.insert(fault.to_string())).collect()
     }
 
+    /// Its nodes, clients and keys.
+    pub(crate) fn size(&self) -> [usize; 3] {
+        [self.nodes, self.clients, self.keys]
+    }
+
     /// How many runs of `other` one run of this is worth, if it has the same faults and load and is no shorter.
     pub(crate) fn multiple_of(&self, other: &Self) -> Option<f64> {
-        let setting = |it: &Self| (it.nodes, it.clients, it.keys, it.spare.clone());
+        let setting = |it: &Self| (it.size(), it.spare.clone());
         let time = self.length().div_duration_f64(other.length());
         let times = match other.plan.steps.len() {
             0 => time,
@@ -115,6 +120,20 @@ impl Recipe {
         let length = whole_millis(length.max(SHORTEST));
         let mut recipe = self.keeping(|_, step| step.at.0 + step.lasting.0 <= length);
         recipe.plan.length = Span(length);
+        recipe
+    }
+
+    /// The recipe with the selected faults active for `more` time. All starts and ends keep their order.
+    pub(super) fn holding(&self, more: Duration, select: impl Fn(&FaultSpec) -> bool) -> Self {
+        let held = (self.plan.steps.iter()).filter(|it| !it.lasting.0.is_zero() && select(&it.fault));
+        let ends = BTreeSet::from_iter(held.map(|step| step.at.0 + step.lasting.0));
+        let delayed = |time: Duration| time + more * ends.range(..=time).count() as u32;
+        let mut recipe = self.clone();
+        for step in &mut recipe.plan.steps {
+            let (start, end) = (delayed(step.at.0), delayed(step.at.0 + step.lasting.0));
+            (step.at.0, step.lasting.0) = (start, end - start);
+        }
+        recipe.plan.length.0 = delayed(self.length());
         recipe
     }
 

@@ -1,25 +1,20 @@
-//! A recorded finding as the subject of experiments: what its folder says, and how often it has come back.
+//! A recorded finding as the subject of experiments.
 
-use std::collections::BTreeMap;
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use clap::{Args, FromArgMatches};
 use nemesis::FaultPlan;
-use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
+use serde::Deserialize;
 
-use super::{Rate, Recipe};
-use crate::campaign::{Edition, Results};
+use super::Recipe;
+use crate::campaign::Results;
 use crate::config::{RunArgs, RunOptions, Settings};
 use crate::finding::{Finding, principal};
-use crate::record::folder::write_whole;
 use crate::record::origin;
-
-/// The file of a run's [`Baseline`].
-const BASELINE: &str = "replay.json";
 
 /// An invalid run.
 #[derive(Debug)]
@@ -99,25 +94,13 @@ impl Subject {
         self.executed.until(self.proof()[1])
     }
 
-    pub(crate) fn baseline(&self) -> Result<Baseline> {
-        let path = self.folder.join(BASELINE);
-        if !path.exists() {
-            return Ok(Baseline {
-                recipe: self.recipe(),
-                rates: BTreeMap::new(),
-            });
-        }
-        let damaged = || {
-            format!(
-                "{} is damaged; delete it to measure the rate again",
-                path.display()
-            )
-        };
-        let baseline: Baseline =
-            serde_json::from_slice(&fs::read(&path).with_context(damaged)?).with_context(damaged)?;
-        let is_count = |rate: &Rate| rate.failed <= rate.runs && rate.runs <= 1_000_000;
-        ensure!(baseline.rates.values().all(is_count), damaged());
-        Ok(baseline)
+    /// The slowest start or recovery of its run. `None` if its history does not tell.
+    pub(crate) fn slowest_recovery(&self) -> Option<Duration> {
+        let history = BufReader::new(fs::File::open(self.folder.join("history.jsonl")).ok()?);
+        let line = (history.lines().map_while(Result::ok)).find(|it| it.contains("\"recovery_limit_ms\""))?;
+        let event: serde_json::Value = serde_json::from_str(&line).ok()?;
+        let [start, recovery] = ["startup_ms", "recovery_ms"].map(|name| event["value"][name].as_u64());
+        start.max(recovery).map(Duration::from_millis)
     }
 }
 
@@ -129,47 +112,6 @@ pub(crate) fn findings_of(folder: &Path) -> Result<Vec<Finding>> {
         *finding = explained;
     }
     Ok(findings)
-}
-
-/// The recipe that `replay` repeats, and its measured rates.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Baseline {
-    pub(crate) recipe: Recipe,
-    /// By the [`fingerprint`] of the system. The finding's own run is left out, since it was picked for having failed.
-    pub(crate) rates: BTreeMap<String, Rate>,
-}
-
-impl Baseline {
-    /// The rate on the systems that are known to have the bug.
-    pub(crate) fn rate(&self) -> Rate {
-        let affected = self.rates.values().copied().filter(|rate| rate.failed > 0);
-        affected.fold(Rate::default(), Rate::plus)
-    }
-
-    pub(crate) fn add(&mut self, system: &str, more: Rate) {
-        let rate = self.rates.entry(system.to_owned()).or_default();
-        *rate = rate.plus(more);
-    }
-
-    pub(crate) fn write(&self, run: &Path) -> Result<()> {
-        write_whole(&run.join(BASELINE), &serde_json::to_vec_pretty(self)?)
-    }
-}
-
-/// A digest of the system's programs, files and variant. Under cargo, this builds the nodes' program.
-pub(crate) fn fingerprint(config: &Settings) -> Result<String> {
-    let programs = Edition::systems(std::slice::from_ref(config))?;
-    let mut parts = Vec::from_iter(programs.into_values());
-    parts.sort();
-    parts.extend(
-        config
-            .system_name
-            .rsplit_once(':')
-            .map(|(_, variant)| variant.to_owned()),
-    );
-    parts.extend(config.bug.clone());
-    let digest = Sha256::digest(parts.join("\0"));
-    Ok(digest[..8].iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
 /// Parses the recorded arguments of a run. The first, `run`, takes the place of the program's name.

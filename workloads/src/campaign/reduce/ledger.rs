@@ -7,7 +7,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::campaign::experiment::{Change, Outcome, Rate, Recipe, listed};
+use crate::absence::{Outcome, Rate, listed};
+use crate::campaign::experiment::{Change, Recipe};
 use crate::finding::{Finding, Signature, includes, weaker};
 
 /// The most files that are spared, one at a time.
@@ -50,12 +51,8 @@ impl Ledger {
     /// The recipe that shows a fix soonest. It keeps the original's nodes and load: a run in which some node serves no
     /// client can fail, but never pass.
     pub(super) fn to_replay(&self) -> &Recipe {
-        let size = |recipe: &Recipe| (recipe.nodes, recipe.clients, recipe.keys);
-        let whole = self
-            .alike()
-            .filter(|recipe| size(recipe) == size(&self.adopted[0]));
-        let costs =
-            whole.filter_map(|it| Some((it.length() * self.rate(it).passes_needed(0.05)? as u32, it)));
+        let whole = self.alike().filter(|it| it.size() == self.adopted[0].size());
+        let costs = whole.filter_map(|it| Some((it.length() * *self.rate(it).passes_for_fix()?.end() as u32, it)));
         costs
             .min_by_key(|(cost, _)| *cost)
             .map_or(self.best(), |(_, recipe)| recipe)
@@ -98,7 +95,7 @@ impl Ledger {
                 Outcome::Passed | Outcome::PassedDespite(_) => worth += times,
                 // It may have hidden the finding, so it cancels a pass.
                 Outcome::AnotherBug(_) => worth -= 1.0,
-                Outcome::Failed(_) | Outcome::Inconclusive(_) | Outcome::Broken(_) => {}
+                Outcome::Failed(_) | Outcome::Missed(_) | Outcome::Inconclusive(_) | Outcome::Broken(_) => {}
             }
         }
         (
@@ -112,7 +109,13 @@ impl Ledger {
     }
 
     pub(super) fn has_long_calm(&self) -> bool {
-        (self.runs.iter()).any(|(recipe, _)| recipe.plan.steps.is_empty() && recipe.length() >= LONG_CALM)
+        let mut passes = self.runs.iter().filter(|(_, outcome)| outcome.is_pass());
+        passes.any(|(recipe, _)| recipe.plan.steps.is_empty() && recipe.length() >= LONG_CALM)
+    }
+
+    /// Whether the runs show that the best recipe needs each of its kinds of fault.
+    pub(super) fn knows_needs(&self) -> bool {
+        (self.best().kinds().iter()).all(|kind| self.cure(&self.control_of(kind)).is_some())
     }
 
     /// Whether most runs of a recipe say nothing about the finding, so that more would be wasted.
@@ -131,7 +134,9 @@ impl Ledger {
             Rate::of(self.outcomes(control)).runs,
             self.outcomes(control).count(),
         );
-        self.is_futile(control) && all - telling >= telling + 2
+        // Each of these has made the next run's faults longer.
+        let missed = self.outcomes(control).filter(|it| matches!(it, Outcome::Missed(_)));
+        self.is_futile(control) && all - telling >= telling + 2 + missed.take(3).count()
     }
 
     /// The recipes that have shown the bug.

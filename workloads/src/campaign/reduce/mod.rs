@@ -3,6 +3,7 @@
 //! A seed determines the load and the faults, but not the timing of threads, sockets and disks. So `search.rs` repeats
 //! its candidates, and `ledger.rs` claims only what the counts support.
 
+mod journal;
 mod ledger;
 mod onset;
 mod released;
@@ -22,13 +23,15 @@ use serde::{Deserialize, Serialize};
 
 pub use released::{Answer, Candidate, Shrunk, shrink};
 
-use super::experiment::{Baseline, LiveRunner, Outcome, Rate, Recipe, Subject, fingerprint, listed};
+use super::experiment::{Baseline, LiveRunner, Recipe, Subject, edition, fingerprint};
 use super::{Attempts, Executor, Journal, Results, STOPPED, forget};
+use crate::absence::{Outcome, Rate, listed};
 use crate::config::{RunConfig, RunOptions, Settings, command_on, duration, is_in_scope, latest};
 use crate::finding::{EXPLAINED, Finding};
 use crate::record::folder::write_whole;
 use crate::record::origin::{Consent, confirm_programs};
 use crate::simulation::Onset;
+use journal::{Tried, Trials};
 use ledger::Ledger;
 use search::Search;
 
@@ -38,6 +41,12 @@ const FOLDER: &str = "reduced";
 const RESULT: &str = "reduced.json";
 /// The journal in that subdirectory.
 const JOURNAL: &str = "experiments.jsonl";
+
+/// Experiments on a stall wait for this multiple of the system's slowest recovery, within these bounds.
+const RECOVERY_FACTOR: u32 = 3;
+const SHORTEST_RECOVERY: Duration = Duration::from_secs(5);
+const LONGEST_RECOVERY: Duration = Duration::from_secs(60);
+const UNCONFIRMED: &str = "no run has failed with the full recovery limit yet, so nothing is concluded; run `reduce` again";
 
 /// Flags of `reduce`.
 #[derive(Debug, Clone, Args)]
@@ -100,14 +109,6 @@ pub struct Size {
     pub time_limit_s: f64,
 }
 
-/// One line of the journal.
-#[derive(Debug, Serialize, Deserialize)]
-struct Tried {
-    recipe: Recipe,
-    outcome: Outcome,
-    folder: Option<PathBuf>,
-}
-
 /// A run that failed.
 #[derive(Debug)]
 pub struct Failing {
@@ -121,8 +122,14 @@ impl Failing {
     /// # Errors
     /// When the run does not exist, did not fail, or has unreadable settings.
     pub fn open(args: &ReduceArgs) -> Result<Self> {
+        Self::open_trusting(args, false)
+    }
+
+    /// Like [`Failing::open`], with the value of `--run-program`.
+    pub(crate) fn open_trusting(args: &ReduceArgs, run_program: bool) -> Result<Self> {
         let subject = Subject::open(&args.run)?;
-        confirm_programs(&subject.folder, &subject.args.system, Consent::Implied)?;
+        let consent = if run_program { Consent::Flag(true) } else { Consent::Implied };
+        confirm_programs(&subject.folder, &subject.args.system, consent)?;
         Ok(Self {
             config: subject.settings()?,
             folder: subject.folder,
@@ -194,12 +201,12 @@ pub(crate) fn reduce_with(
     };
     // The ledger decides again which other symptoms belong to the finding.
     let mut live = LiveRunner::new(executor, config, subject.finding.all_symptoms()[..1].to_vec());
-    let mut journal = Journal::<Tried>::open(&out.join(JOURNAL), &system)?;
+    let mut journal = Journal::<Tried>::open(&out.join(JOURNAL), &edition(config)?)?;
     let onset = onset::find(
         &subject,
         &live.executor,
         args.tries.into(),
-        args.reduce_budget * 2 / 3,
+        args.reduce_budget / 2,
     )?;
     let (ledger, complete) = experiment(&subject, onset, &mut live, &mut journal, args.tries.into())?;
     if attempts.interrupted() {
@@ -220,7 +227,10 @@ pub(crate) fn reduce_with(
         plan,
     };
     write_whole(&out.join(RESULT), &serde_json::to_vec_pretty(&reduced)?)?;
-    if rate.failed > 0 || onset.is_some() {
+    let trials = Trials(journal.entries());
+    if trials.is_unconfirmed(best) {
+        nemesis::say!("  {UNCONFIRMED}");
+    } else if rate.failed > 0 || onset.is_some() {
         let mut finding = ledger.explain(subject.finding.clone());
         finding.evidence.extend(onset.map(|onset| onset.to_string()));
         write_whole(&folder.join(EXPLAINED), &serde_json::to_vec_pretty(&finding)?)?;
@@ -229,8 +239,10 @@ pub(crate) fn reduce_with(
             true => Rate::of(ledger.outcomes(&recipe)),
             false => ledger.rate(&recipe),
         };
-        let rates = [(system, rate)].into();
-        Baseline { recipe, rates }.write(folder)?;
+        let mut baseline = Baseline::new(&subject.folder, recipe);
+        baseline.evidence.add_rate(&system, rate);
+        baseline.evidence.required = trials.common(|it| *it == baseline.recipe);
+        baseline.write(folder)?;
     }
     if rate.failed > 0 || config.simulation.is_some() {
         update_reports(&subject.folder, config);
@@ -251,28 +263,37 @@ fn experiment(
     let original = subject.recipe().keeping(|_, step| step.at.0 <= last_start);
     let system = &live.config.system;
     let mut ledger = Ledger::new(original.clone());
-    // Whatever left a run without a verdict may have been fixed since.
-    let earlier = journal
-        .entries()
-        .iter()
-        .filter(|it| !matches!(it.outcome, Outcome::Broken(_)));
-    ledger
-        .runs
-        .extend(earlier.map(|it| (it.recipe.clone(), it.outcome.clone())));
+    ledger.runs = Trials(journal.entries()).outcomes();
+    let given = live.config.recovery.and_then(|it| it.max).unwrap_or(LONGEST_RECOVERY);
+    let is_stall = subject.finding.all_symptoms()[0].is_stall() && live.config.simulation.is_none();
+    let short_limit = (is_stall.then(|| subject.slowest_recovery()).flatten())
+        .map(|slowest| (slowest * RECOVERY_FACTOR).max(SHORTEST_RECOVERY))
+        .filter(|limit| *limit < given);
+    let was_slow = Trials(journal.entries()).is_only_slow();
     // A fault that the system does not promise to survive would cause a failure of its own.
     let is_fair = |recipe: &Recipe| recipe.faults().iter().all(|fault| is_in_scope(system, fault));
     let mut runner = |recipe: &Recipe| {
         if is_fair(&original) && !is_fair(recipe) {
             return Ok(Some(Outcome::Broken("outside [scope]".to_owned())));
         }
-        let Some((outcome, folder)) = live.run(&recipe.to_string(), recipe)? else {
+        let trials = Trials(journal.entries());
+        if trials.is_only_slow() && !was_slow {
+            return Ok(None);
+        }
+        live.recovery_limit = short_limit.filter(|_| !trials.needs_full_limit(recipe, tries));
+        let note = live.recovery_limit.map(|it| format!(", {it:.0?} to recover")).unwrap_or_default();
+        let required = trials.required_of(recipe);
+        let Some((run, folder)) = live.run(&format!("{recipe}{note}"), recipe, &required)? else {
             return Ok(None);
         };
+        let outcome = required.judge(&run);
         folder.iter().for_each(|run| super::keep::drop_data(run));
         journal.keep(Tried {
             recipe: recipe.clone(),
             outcome: outcome.clone(),
             folder,
+            reached: run.reached,
+            has_short_limit: live.recovery_limit.is_some(),
         })?;
         Ok(Some(outcome))
     };
@@ -284,6 +305,10 @@ fn experiment(
         is_cut_short: false,
     };
     let complete = search.run()?;
+    if Trials(journal.entries()).is_only_slow() && !was_slow {
+        nemesis::say!("  the system recovers if it gets more time, so the experiments start again with the full limit");
+        return experiment(subject, onset, live, journal, tries);
+    }
     Ok((ledger, complete))
 }
 

@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::ledger::Ledger;
 use super::search::Search;
-use crate::campaign::experiment::{Outcome, Recipe};
+use crate::absence::Outcome;
+use crate::campaign::experiment::Recipe;
 
 /// The parameters that determine the size of a run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -2,21 +2,24 @@
 //!
 //! A failure proves something at once, and a pass only in numbers. So the search goes in rounds, each of which gives
 //! every open candidate one more run. A round drops and weakens faults, raises the failure rate, and runs controls.
-//! The load is made smaller only when nothing else is open, because that tends to lower the rate.
+//! Once a single kind of fault has failed, the runs go to the question whether it is needed. The load is made
+//! smaller only when nothing else is open, because that tends to lower the rate.
 
 use std::time::Duration;
 
 use anyhow::Result;
 
 use super::ledger::{LONG_CALM, Ledger};
-use crate::campaign::experiment::{Change, Rate, Recipe, Runner};
+use crate::absence::Rate;
+use crate::campaign::experiment::{Change, Recipe, Runner};
+use crate::finding::fault_kind;
 
 /// The load before the first fault of a candidate, and the least that is tried.
 const LEAD: Duration = Duration::from_millis(1500);
 const SHORTEST_LEAD: Duration = Duration::from_millis(500);
-/// The most that the first run without faults lasts.
-const SHORT_CALM: Duration = Duration::from_secs(10);
-/// The most that a later one lasts.
+/// A recipe up to this length is short.
+const SHORT: Duration = Duration::from_secs(10);
+/// The most that a run without faults lasts.
 const LONGEST_CALM: Duration = Duration::from_secs(30);
 /// The runs that a round spends on one control, with those of the best recipe.
 const CONTROL_RUNS: usize = 10;
@@ -37,6 +40,9 @@ impl Search<'_> {
     pub(super) fn run(mut self) -> Result<bool> {
         let original = self.ledger.adopted[0].clone();
         let calm = original.without_faults(original.length().clamp(LONG_CALM, LONGEST_CALM));
+        if self.ledger.adopted.len() == 1 {
+            self.open()?;
+        }
         // The early rounds of a resumed search need no new runs.
         let rounds = (self.tries + 1).max(self.ledger.runs.len());
         for round in 1.. {
@@ -44,7 +50,8 @@ impl Search<'_> {
             while self.adopt_any(self.simpler(round), round.min(self.patience()))? {}
             self.raise_rate(round)?;
             // No fault is blamed before a long run without faults has been tried.
-            if !self.best().plan.steps.is_empty() {
+            let is_calm_due = !self.ledger.has_long_calm() || self.ledger.knows_needs() || round > self.tries;
+            if !self.best().plan.steps.is_empty() && is_calm_due {
                 self.adopt_any(vec![calm.clone()], round.div_ceil(3).min(self.tries))?;
             }
             if self.ledger.has_long_calm() && !self.is_provisional(round) {
@@ -53,6 +60,9 @@ impl Search<'_> {
             if round >= rounds && before == (self.ledger.runs.len(), self.best()) {
                 break;
             }
+        }
+        if self.is_cut_short && !self.ledger.knows_needs() {
+            return Ok(false);
         }
         // A weaker fault may cause the bug too, only less often.
         let best = self.best();
@@ -68,6 +78,28 @@ impl Search<'_> {
             return self.run();
         }
         Ok(!self.is_cut_short)
+    }
+
+    /// Tries the likeliest candidates once. A store may need its idle time, so the original timing gets its run as soon
+    /// as those that passed have taken as long as it does.
+    fn open(&mut self) -> Result<()> {
+        let original = self.best();
+        let Some(last) = original.plan.steps.last() else {
+            return Ok(());
+        };
+        let mut spent = Duration::ZERO;
+        for (place, candidate) in self.simpler(1).into_iter().enumerate() {
+            spent += candidate.length();
+            if place > 1 && spent > original.length() {
+                break;
+            } else if self.adopt_any(vec![candidate], 1)? {
+                return Ok(());
+            }
+        }
+        if !self.adopt_any(vec![original.only(fault_kind(&last.fault.label()))], 1)? {
+            self.sample(&original, |rate| rate.runs == 0)?;
+        }
+        Ok(())
     }
 
     fn best(&self) -> Recipe {
@@ -114,7 +146,13 @@ impl Search<'_> {
         let (steps, faults, kinds) = (&best.plan.steps, best.faults(), best.kinds());
         let mut candidates = Vec::new();
         if self.ledger.adopted.len() == 1 && !steps.is_empty() {
-            candidates.push(best.without_faults(best.length().min(SHORT_CALM)));
+            // Where it fits, this run also serves as the long one without faults, and as a control.
+            let length = match best.length() {
+                length if length <= SHORT => length,
+                length if length <= LONGEST_CALM && kinds.len() == 1 => length.max(LONG_CALM),
+                _ => LONG_CALM,
+            };
+            candidates.push(best.without_faults(length));
             let last = |count| best.keeping(|place, _| place + count >= steps.len());
             // A write may be lost long before a read misses it.
             let next = steps.partition_point(|step| step.at.0 < self.proof_start);
@@ -138,7 +176,7 @@ impl Search<'_> {
         let alone = kinds.iter().map(|kind| best.only(kind).compact(LEAD));
         if kinds.len() > 1 && self.is_flaky() {
             candidates
-                .extend(alone.map(|it| it.repeated().filter(|_| it.length() < SHORT_CALM).unwrap_or(it)));
+                .extend(alone.map(|it| it.repeated().filter(|_| it.length() < SHORT).unwrap_or(it)));
         } else if kinds.len() > 2 {
             candidates.extend(alone);
         }
@@ -165,6 +203,13 @@ impl Search<'_> {
         }));
         // Shorter runs leave more of the budget for controls.
         candidates.extend(Some(best.compact(LEAD)).filter(|it| it.length() * 3 <= best.length() * 2));
+        if kinds.len() == 1 && self.ledger.rate(best).failed > 0 && round <= self.tries && !self.ledger.knows_needs() {
+            // Only a much shorter recipe can repay the run that tries it.
+            candidates.retain(|it| match self.ledger.rate(it) {
+                Rate { runs: 0, .. } => it.kinds() != kinds || it.length() * 3 <= best.length() * 2,
+                rate => rate.failed > 0,
+            });
+        }
         candidates
     }
 
@@ -192,7 +237,7 @@ impl Search<'_> {
         let (best, tries) = (self.best(), self.tries);
         let rate = self.sample(&best, |rate| rate.failed < tries && rate.runs < tries * round)?;
         // Repeats of a short recipe cost little, and each pass costs the controls several runs.
-        let enough = if best.length() < SHORT_CALM { 3 } else { 2 };
+        let enough = if best.length() < SHORT { 3 } else { 2 };
         if rate.failed * 4 > rate.runs * enough || rate.runs == 0 || self.is_provisional(round) {
             return Ok(());
         }

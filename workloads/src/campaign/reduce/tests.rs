@@ -4,7 +4,8 @@ use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
-use crate::campaign::experiment::{Change, Failure};
+use crate::absence::Failure;
+use crate::campaign::experiment::Change;
 use crate::finding::{Signature, includes};
 
 const FAULTS: [&str; 8] = [
@@ -317,4 +318,60 @@ fn control_that_passes_despite_another_symptom_is_run_until_it_is_conclusive() {
         }
     });
     assert_eq!(finding.signature.to_string(), "lost-write needs torn-write");
+}
+
+/// Searches until the bug shows without faults, or for three minutes. A run costs 4 s besides its load.
+fn needs(original: &Recipe, mut outcome: impl FnMut(&Recipe) -> Outcome) -> (Vec<String>, Ledger) {
+    let (mut ledger, mut left) = (Ledger::new(original.clone()), 180.0);
+    let mut runner = |recipe: &Recipe| {
+        let cost = recipe.length().as_secs_f64() + 4.0;
+        Ok((cost <= left).then(|| outcome(recipe)).inspect(|it| {
+            left -= if it.is_failure() && recipe.plan.steps.is_empty() { left } else { cost };
+        }))
+    };
+    let search = Search {
+        runner: &mut runner,
+        ledger: &mut ledger,
+        proof_start: original.length(),
+        tries: 3,
+        is_cut_short: false,
+    };
+    search.run().expect("no errors");
+    let signature = ledger.explain(Signature::new("lost-write").into()).signature;
+    (signature.needs.into_iter().flatten().collect(), ledger)
+}
+
+/// Asserts that at most 5% of the seeds blame the fault for a bug that has this chance in any run.
+fn assert_rarely_blamed(chance: f64) {
+    let originals = [Recipe::example(&["partition"]), Recipe::example(&["kill"])];
+    let is_blamed = |seed: &u64| !needs(&originals[*seed as usize % 2], bug(*seed, |_| chance)).0.is_empty();
+    let blamed = (0..1000).filter(is_blamed).count();
+    println!("chance {chance}, seeds 0..1000: {blamed} invented needs");
+    assert!(blamed <= 50);
+}
+
+#[test]
+fn need_is_rarely_invented_for_a_rare_bug() {
+    assert_rarely_blamed(0.1);
+}
+
+#[test]
+fn need_is_rarely_invented_for_an_occasional_bug() {
+    assert_rarely_blamed(0.3);
+}
+
+#[test]
+fn need_is_rarely_invented_for_a_frequent_bug() {
+    assert_rarely_blamed(0.5);
+    assert_rarely_blamed(0.7);
+}
+
+#[test]
+fn bug_that_needs_its_original_timing_is_explained_before_any_smaller_load() {
+    let original = Recipe::example(&["clock", "pause", "partition"]).lasting(Duration::from_secs(15));
+    let is_warm = |it: &Recipe| it.only("partition").plan.steps.iter().any(|step| step.at.0.as_secs() >= 12);
+    let (needs, ledger) = needs(&original, bug(1, |it| f64::from(is_warm(it))));
+    let runs = Vec::from_iter(ledger.runs.iter().map(|(recipe, it)| format!("{recipe}: {it}")));
+    assert_eq!(needs, ["partition"], "{runs:#?}");
+    assert!(ledger.runs[2].1.is_failure(), "{runs:#?}");
 }

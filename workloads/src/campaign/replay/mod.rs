@@ -1,7 +1,7 @@
-//! `workloads replay`: repeats a finding until it comes back, or has stayed away for longer than luck explains.
+//! `workloads replay`: repeats a finding until it comes back, or [`decide`] calls it gone.
 
+mod conclusion;
 mod crash;
-mod decide;
 mod simulated;
 
 use std::collections::BTreeSet;
@@ -14,16 +14,21 @@ use clap::Args;
 
 use super::bugs::crash_findings;
 use super::experiment::{
-    Baseline, Exact, LiveRunner, Outcome, Rate, Recipe, Subject, findings_of, fingerprint, listed,
-};
+Baseline, Exact, LiveRunner, Recipe, Subject, announce, findings_of, fingerprint, is_untouched, keep_if_telling};
 use super::{Attempts, Executor};
+use crate::absence::{Decision, Evidence, Observation, Outcome, Required, Side, Terms, Waiver, decide, measure};
 use crate::config::{Settings, duration, latest};
-use crate::finding::{KnownBug, principal};
+use crate::finding::{KnownBug, Signature, principal};
 use crate::record::folder::results_below;
 use crate::record::origin::{self, Consent};
 use crate::simulation::Stop;
+use conclusion::{REPRODUCED, conclusion};
 use crash::CrashReplay;
-use decide::{Decision, Side, decide, measure};
+
+const ORIGINAL: &str = "the original, run";
+const BUDGET: Duration = Duration::from_secs(600);
+/// Without `--budget`, no run beyond the fewest passes starts after this time.
+const SPARE_TIME: Duration = Duration::from_secs(270);
 
 /// Flags of `replay`.
 #[derive(Debug, Args)]
@@ -37,9 +42,17 @@ pub(crate) struct ReplayArgs {
     /// A system that still has the bug, to measure its rate on. Default: the finding's own
     #[arg(long, value_name = "NAME|FILE")]
     original: Option<String>,
-    /// Time budget; when it ends first, the exit code is 2
-    #[arg(long, default_value = "10m", value_parser = duration, value_name = "TIME")]
-    budget: Duration,
+    /// Time budget; if it ends before the fewest passes that show a fix, the exit code is 2. Default: 5m, or up to 10m
+    /// for those passes
+    #[arg(long, value_parser = duration, value_name = "TIME")]
+    budget: Option<Duration>,
+    /// Stop after the fewest passes that show a fix. They do not exclude a bug that has only become rarer
+    #[arg(long)]
+    quick: bool,
+    /// Count passes that lack this situation, such as `failover`, because the fix removes it. `changed-files` states
+    /// that the fix is in a file that no command names, such as a library. Repeatable
+    #[arg(long, value_name = "SITUATION")]
+    waive: Vec<Waiver>,
     /// Accept another bug with this signature. Repeatable
     #[arg(long, value_delimiter = ';', value_name = "SIGNATURE=REASON")]
     known_bug: Vec<KnownBug>,
@@ -108,7 +121,7 @@ impl Replay {
                 Err(_) if args.original.is_none() => None,
                 original => Some(original?),
             },
-            baseline: subject.baseline()?,
+            baseline: Baseline::open(&subject.folder, subject.recipe())?,
             subject,
         })))
     }
@@ -118,7 +131,7 @@ impl Replay {
         const SKIP_COMMIT: u8 = 125;
         let code = match self {
             Self::Run(replay) => replay.run(args),
-            Self::Crash(replay) => replay.run(args),
+            Self::Crash(replay) => replay_crash(&replay, args),
         };
         match code {
             Ok(2) if args.bisect => Ok(SKIP_COMMIT),
@@ -145,6 +158,14 @@ fn first_finding(folder: &Path) -> Option<PathBuf> {
     ranked.min().map(|(.., run)| run)
 }
 
+/// One replay of a finding of either kind.
+struct Session<'a> {
+    args: &'a ReplayArgs,
+    attempts: Attempts,
+    store: PathBuf,
+    started: Instant,
+}
+
 /// Creates a results directory for one replay of the finding in `folder`.
 fn new_store(folder: &Path) -> Result<PathBuf> {
     let store = folder.join(format!("replays/{}", jiff::Timestamp::now().as_millisecond()));
@@ -152,9 +173,108 @@ fn new_store(folder: &Path) -> Result<PathBuf> {
     Ok(store)
 }
 
+impl<'a> Session<'a> {
+    fn start(args: &'a ReplayArgs, store: PathBuf, bug: &Signature) -> Result<Self> {
+        nemesis::say!("replaying `{bug}`");
+        Ok(Self { args, attempts: Attempts::new()?, store, started: Instant::now() })
+    }
+
+    fn executor(&self) -> Executor<'_> {
+        Executor {
+            attempts: &self.attempts,
+            store: &self.store,
+            deadline: self.started.checked_add(self.args.budget.unwrap_or(BUDGET)),
+        }
+    }
+
+    /// Numbers the runs of a system, and keeps one folder for each outcome.
+    fn side(
+        &'a self,
+        name: &'a str,
+        fingerprint: String,
+        mut run: impl FnMut(&str, &Required) -> Result<Option<(Observation, Option<PathBuf>)>> + 'a,
+    ) -> Side<'a> {
+        let (mut number, mut kept) = (0, BTreeSet::new());
+        let run = move |required: &Required| {
+            number += 1;
+            let Some((run, folder)) = run(&format!("{name} {number}"), required)? else {
+                return Ok(None);
+            };
+            match folder {
+                Some(folder) if !kept.insert(run.outcome.to_string()) => super::forget(&self.store, &folder),
+                Some(folder) if !matches!(run.outcome, Outcome::Broken(_)) => {
+                    nemesis::say!("    report: {}", folder.join("report.html").display());
+                }
+                _ => {}
+            }
+            Ok(Some(run))
+        };
+        Side { run: Box::new(run), fingerprint, runs: Vec::new() }
+    }
+
+    /// Counts runs, prints the conclusion, and returns the exit code.
+    fn count(
+        &self,
+        evidence: &mut Evidence,
+        mut target: Side<'_>,
+        original: Option<Result<Side<'_>>>,
+        is_untouched: bool,
+    ) -> Result<u8> {
+        let complain = |why: &anyhow::Error| nemesis::say!("cannot run the original: {why:#}");
+        let (args, original) = (self.args, original.and_then(|it| it.inspect_err(complain).ok()));
+        if evidence.rate().failed == 0 && original.is_none() {
+            nemesis::say!(
+                "  its rate here is not known yet. If this system is already fixed, add --original with one that is not"
+            );
+        }
+        let terms = Terms {
+            waived: &args.waive,
+            is_untouched,
+            has_spare_time: &|| !args.quick && (args.budget.is_some() || self.started.elapsed() < SPARE_TIME),
+        };
+        let (decision, before, now) = decide(evidence, &mut target, original, &terms)?;
+        match before.failed {
+            0 => nemesis::say!("\nBefore: not measured. Now: {now}."),
+            _ => nemesis::say!("\nBefore: {before} runs. Now: {now}."),
+        }
+        if self.attempts.interrupted() && decision != Decision::Back {
+            nemesis::say!("UNKNOWN: the replay was interrupted.");
+            // Ctrl-C must stop a bisection, and not skip one commit.
+            return Ok(if args.bisect { 130 } else { 2 });
+        }
+        let (code, sentence) = conclusion(&decision, before, now, &args.waive);
+        nemesis::say!("{}", nemesis::out::one_line(&sentence));
+        Ok(code)
+    }
+}
+
+fn replay_crash(finding: &CrashReplay, args: &ReplayArgs) -> Result<u8> {
+    let mut baseline = Baseline::open(&finding.folder, ())?;
+    let (found_on, rate, reached) = finding.found();
+    baseline.evidence.rates.entry(found_on.unwrap_or_default()).or_insert(rate);
+    baseline.evidence.required.add_failure(&reached);
+    let session = &Session::start(args, new_store(&finding.folder)?, &finding.bug)?;
+    let side = |name, system: Option<String>| {
+        let fingerprint = finding.fingerprint(system.as_deref())?;
+        anyhow::Ok(session.side(name, fingerprint, move |label, required| {
+            let started = Instant::now();
+            let explored = finding.explore(system.as_deref(), &session.executor())?;
+            Ok(explored.map(|(run, folder)| {
+                announce(label, &required.judge(&run), started.elapsed());
+                let folder = keep_if_telling(&session.store, folder, &run.outcome);
+                (run, folder)
+            }))
+        }))
+    };
+    let original = (args.system != args.original).then(|| side(ORIGINAL, args.original.clone()));
+    let code = session.count(&mut baseline.evidence, side("run", args.system.clone())?, original, false)?;
+    baseline.write(&finding.folder)?;
+    Ok(code)
+}
+
 pub(crate) struct RunReplay {
     subject: Subject,
-    baseline: Baseline,
+    baseline: Baseline<Recipe>,
     target: Settings,
     original: Option<Settings>,
 }
@@ -173,115 +293,43 @@ impl RunReplay {
             };
             return simulated::look_inside(&exact.context("the run has no simulation.json")?, stop, &store);
         }
-        let attempts = Attempts::new()?;
-        let executor = Executor {
-            attempts: &attempts,
-            store: &store,
-            deadline: Instant::now().checked_add(args.budget),
-        };
+        let session = Session::start(args, store, bug)?;
+        let (executor, recipe) = (session.executor(), &self.baseline.recipe.clone());
         let runner = |config| LiveRunner::new(executor, config, self.subject.finding.all_symptoms());
-        let mut target = side("run", runner(&self.target))?;
-        nemesis::say!("replaying `{bug}`");
+        let side = |name, config| {
+            let mut live = runner(config);
+            let run = move |label: &str, required: &Required| live.run(label, recipe, required);
+            anyhow::Ok(session.side(name, fingerprint(config)?, run))
+        };
+        let (mut target, evidence) = (side("run", &self.target)?, &mut self.baseline.evidence);
         if args.simulate {
-            return simulated::bring_in(runner(&self.target), &self.baseline.recipe);
+            return simulated::bring_in(runner(&self.target), recipe);
         }
         if let Some((outcome, matches)) = exact.map(|mut it| it.repeat(&executor)).transpose()?.flatten() {
             if matches {
                 super::reduce::update_reports(folder, &self.target);
             }
-            if matches!(outcome, Outcome::Failed(_)) {
-                if self.baseline.rate().failed == 0 {
+            if outcome.is_failure() {
+                if evidence.rate().failed == 0 {
                     nemesis::say!(
                         "measuring its rate with other timing, to judge a fix by (Ctrl-C skips this)"
                     );
-                    measure(&mut self.baseline, &mut target)?;
+                    measure(evidence, &mut target)?;
                     self.baseline.write(folder)?;
                 }
-                let (code, sentence) = conclusion(Decision::Back, &target);
-                nemesis::say!("\n{sentence}");
-                return Ok(code);
+                nemesis::say!("\n{REPRODUCED}");
+                return Ok(1);
             }
             nemesis::say!("one seed proves no fix, so counting runs");
-            target
-                .outcomes
-                .extend(matches!(outcome, Outcome::AnotherBug(_)).then_some(outcome));
-        }
-        let original = self
-            .original
-            .as_ref()
-            .filter(|_| args.system != args.original)
-            .map(|config| side("the original, run", runner(config)));
-        let original = original.and_then(|side| {
-            side.inspect_err(|why| nemesis::say!("cannot run the original: {why:#}"))
-                .ok()
-        });
-        nemesis::say!("  with {}", self.baseline.recipe);
-        if self.baseline.rate().failed == 0 && original.is_none() {
-            nemesis::say!(
-                "  its rate is not known yet. If this system is already fixed, add --original with one that is not"
-            );
-        } else if self.baseline.rate().failed > 0 && origin::directory(folder).is_none() {
-            nemesis::say!("  its rate may come from another machine; delete replay.json to measure it here");
-        }
-        let (decision, before) = decide(&mut self.baseline, &mut target, original)?;
-        self.baseline.write(folder)?;
-        let before = if before.failed > 0 {
-            format!("{before} runs")
-        } else {
-            "not measured".to_owned()
-        };
-        nemesis::say!("\nBefore: {before}. Now: {}.", Rate::of(&target.outcomes));
-        let (code, sentence) = conclusion(decision, &target);
-        nemesis::say!("{}", nemesis::out::one_line(&sentence));
-        // Ctrl-C must stop a bisection, and not skip one commit.
-        Ok(if code == 2 && args.bisect && attempts.interrupted() {
-            130
-        } else {
-            code
-        })
-    }
-}
-
-fn side<'a>(name: &'a str, mut runner: LiveRunner<'a>) -> Result<Side<'a>> {
-    let (fingerprint, mut number) = (fingerprint(runner.config)?, 0);
-    let mut kept = BTreeSet::new();
-    let run = move |recipe: &Recipe| {
-        number += 1;
-        let Some((outcome, folder)) = runner.run(&format!("{name} {number}"), recipe)? else {
-            return Ok(None);
-        };
-        match folder {
-            Some(folder) if kept.insert(outcome.to_string()) => {
-                nemesis::say!("    report: {}", folder.join("report.html").display());
+            if matches!(outcome, Outcome::AnotherBug(_)) {
+                target.runs.push(outcome.into());
             }
-            Some(folder) => super::forget(runner.executor.store, &folder),
-            None => {}
         }
-        Ok(Some(outcome))
-    };
-    Ok(Side {
-        runner: Box::new(run),
-        fingerprint,
-        outcomes: Vec::new(),
-    })
-}
-
-/// The exit code and its reason.
-fn conclusion(decision: Decision, target: &Side<'_>) -> (u8, String) {
-    let other = target
-        .outcomes
-        .iter()
-        .map(Outcome::others)
-        .find(|it| !it.is_empty());
-    let why = match (decision, other, target.outcomes.last()) {
-        (Decision::Back, ..) => return (1, "REPRODUCED: the bug is still there.".to_owned()),
-        (Decision::Gone, None, _) => {
-            return (0, "GONE: with the bug still there, so many passes have a chance of less than 5%.".to_owned());
-        }
-        (_, Some(other), _) => format!("this finding did not come back, but there is another: {}. Fix that, or accept it with --known-bug", listed(other)),
-        (_, _, Some(last)) if target.is_given_up() => format!("run after run tested nothing. The last: {last}"),
-        (Decision::Undecided(Some(needed)), ..) => format!("it takes {needed} passes to show a fix. Increase --budget, or raise the rate with `workloads reduce`"),
-        (Decision::Undecided(None), ..) => "the finding has never come back, so passes show nothing. Increase --budget, give --original, or run `workloads reduce` on the unfixed system".to_owned(),
-    };
-    (2, format!("UNKNOWN: {why}."))
+        nemesis::say!("  with {recipe}");
+        let original = self.original.as_ref().filter(|_| args.system != args.original);
+        let is_untouched = args.system.is_none() && is_untouched(folder, &self.target)?;
+        let code = session.count(evidence, target, original.map(|it| side(ORIGINAL, it)), is_untouched)?;
+        self.baseline.write(folder)?;
+        Ok(code)
+    }
 }

@@ -4,7 +4,8 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use crate::campaign::experiment::{Exact, LiveRunner, Outcome, Recipe, Subject};
+use crate::absence::{Outcome, Required};
+use crate::campaign::experiment::{Exact, LiveRunner, Recipe, Subject};
 use crate::config::{Settings, command_on};
 use crate::runner::run_to_stop;
 use crate::simulation::{Simulation, Stop};
@@ -36,9 +37,9 @@ pub(super) fn look_inside(exact: &Exact<'_>, stop: Stop, store: &Path) -> Result
 /// Runs `recipe` in guests until it fails. Returns 1 if it does, and otherwise 2.
 pub(super) fn bring_in(mut runner: LiveRunner<'_>, recipe: &Recipe) -> Result<u8> {
     let mut runs = 0;
-    while let Some((outcome, folder)) = runner.run(&format!("simulated run {}", runs + 1), recipe)? {
+    while let Some((run, folder)) = runner.run(&format!("simulated run {}", runs + 1), recipe, &Required::default())? {
         runs += 1;
-        match (outcome, folder) {
+        match (run.outcome, folder) {
             (Outcome::Failed(_), Some(folder)) => {
                 let subject = Subject::open(&folder)?;
                 let mut exact =

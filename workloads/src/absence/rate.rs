@@ -1,6 +1,7 @@
-//! How often a recipe fails, and what follows from that. Runs are assumed to be independent.
+//! How often a bug shows, and what follows from that. Runs are assumed to be independent.
 
 use std::fmt;
+use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
 
@@ -8,6 +9,14 @@ use super::Outcome;
 
 /// The chance that a true rate is below its lower bound.
 const BOUND_RISK: f64 = 0.05;
+/// The chance that an unfixed system has the fewest passes of a fix, if its rate is at that bound.
+const FIX_RISK: f64 = 0.02;
+/// The fewest passes that show a fix.
+const FEWEST_PASSES: usize = 10;
+/// Where the budget allows, passes exclude a bug that has become this much rarer.
+const RARER: usize = 10;
+/// The rule of three: N passes exclude a rate above 3/N, with 95% confidence.
+const EXPECTED_FAILURES: usize = 3;
 /// The level at which two rates differ. It is below 5% because they are compared after every run.
 const SIGNIFICANCE: f64 = 0.02;
 
@@ -19,13 +28,13 @@ pub(crate) struct Rate {
 }
 
 impl Rate {
-    pub(in crate::campaign) fn of<'a>(outcomes: impl IntoIterator<Item = &'a Outcome>) -> Self {
+    pub(crate) fn of<'a>(outcomes: impl IntoIterator<Item = &'a Outcome>) -> Self {
         let count = |outcome: &Outcome| match outcome {
             Outcome::Failed(_) => Self { failed: 1, runs: 1 },
             Outcome::Passed | Outcome::PassedDespite(_) => Self { failed: 0, runs: 1 },
             _ => Self::default(),
         };
-        outcomes.into_iter().map(count).fold(Self::default(), Self::plus)
+        outcomes.into_iter().map(count).sum()
     }
 
     pub(crate) fn plus(self, other: Self) -> Self {
@@ -43,7 +52,7 @@ impl Rate {
     /// The one-sided Clopper-Pearson bound, by bisection.
     fn lower_bound(self) -> f64 {
         let (mut low, mut high) = (0.0_f64, 1.0);
-        for _ in 0..50 {
+        for _ in 0..24 {
             let rate = f64::midpoint(low, high);
             // The chance of fewer failures than were seen. Its terms are logarithms, which do not underflow.
             let (mut term, mut fewer) = (self.runs as f64 * (1.0 - rate).ln(), 0.0);
@@ -60,15 +69,31 @@ impl Rate {
         low
     }
 
-    /// How many passes in a row have at most this chance, even at the rate's lower bound. `None` without a failure.
-    pub(crate) fn passes_needed(self, chance: f64) -> Option<usize> {
-        (self.failed > 0).then(|| (chance.ln() / (1.0 - self.lower_bound()).ln()).ceil() as usize)
+    /// The passes that show a fix: from those that exclude this rate to those that exclude a much rarer bug. `None`
+    /// without a failure.
+    pub(crate) fn passes_for_fix(self) -> Option<RangeInclusive<usize>> {
+        (self.failed > 0).then(|| {
+            let fewest = (FIX_RISK.ln() / (1.0 - self.lower_bound()).ln()).ceil() as usize;
+            let wanted = (EXPECTED_FAILURES * RARER * self.runs).div_ceil(self.failed);
+            fewest.max(FEWEST_PASSES)..=wanted.max(fewest)
+        })
+    }
+
+    /// For runs that all passed: they exclude a bug that shows once in this many runs, or more often.
+    pub(crate) fn excludes_one_in(self) -> usize {
+        self.runs / EXPECTED_FAILURES
     }
 
     /// Whether `control` never failed, in more runs than luck explains at this rate: Fisher's exact test.
     pub(crate) fn rules_out(self, control: Self) -> bool {
         let lands_here = |earlier| (self.runs - earlier) as f64 / (self.runs + control.runs - earlier) as f64;
         control.failed == 0 && (0..self.failed).map(lands_here).product::<f64>() <= SIGNIFICANCE
+    }
+}
+
+impl std::iter::Sum for Rate {
+    fn sum<I: Iterator<Item = Self>>(rates: I) -> Self {
+        rates.fold(Self::default(), Self::plus)
     }
 }
 
@@ -105,8 +130,8 @@ mod tests {
     fn uncertain_rate_needs_more_passes() {
         let needed = [rate(0, 9), rate(1, 1), rate(5, 5), rate(4, 10), rate(40, 100)];
         assert_eq!(
-            needed.map(|it| it.passes_needed(0.05)),
-            [None, Some(59), Some(4), Some(19), Some(8)]
+            needed.map(Rate::passes_for_fix),
+            [None, Some(77..=77), Some(10..=30), Some(25..=75), Some(11..=75)]
         );
     }
 

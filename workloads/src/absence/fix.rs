@@ -1,0 +1,230 @@
+//! Decides whether a change has fixed a bug.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
+
+use anyhow::Result;
+use serde::{Deserialize, Serialize};
+
+use super::{Observation, Outcome, Rate, Required};
+use crate::finding::Signature;
+use crate::record::situation::Situation;
+
+/// A rate is measured until this many runs have failed.
+const FAILURES: usize = 3;
+/// Once the bug is back, its rate is measured in at most this many runs.
+const MOST_MEASURED: usize = 10;
+
+/// What earlier runs have shown about a bug.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Evidence {
+    /// By the system's fingerprint, followed by the `place` of the runs.
+    pub(crate) rates: BTreeMap<String, Rate>,
+    #[serde(default)]
+    pub(crate) required: Required,
+    /// Empty where the finding was made. In a copy, it is `@` and a name for that copy.
+    #[serde(skip)]
+    pub(crate) place: String,
+}
+
+impl Evidence {
+    /// The fingerprint, place and rate of each system that has failed.
+    fn affected(&self) -> impl Iterator<Item = ((&str, &str), Rate)> {
+        let failed = self.rates.iter().filter(|(_, rate)| rate.failed > 0);
+        failed.map(|(key, rate)| (key.split_at(key.find('@').unwrap_or(key.len())), *rate))
+    }
+
+    /// The rate in this place, on the systems that have the bug.
+    pub(crate) fn rate(&self) -> Rate {
+        let here = self.affected().filter(|((_, place), _)| *place == self.place);
+        here.map(|(_, rate)| rate).sum()
+    }
+
+    pub(crate) fn add_rate(&mut self, system: &str, more: Rate) {
+        let rate = self.rates.entry(format!("{system}{}", self.place)).or_default();
+        *rate = rate.plus(more);
+    }
+
+    /// Passes are recorded too. They count once that system fails.
+    fn add(&mut self, system: &str, run: &Observation) {
+        self.add_rate(system, Rate::of([&run.outcome]));
+        if run.outcome.is_failure() {
+            self.required.add_failure(&run.reached);
+        }
+    }
+}
+
+/// A condition of [`Decision::Gone`] that the user has set aside.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum Waiver {
+    Situation(Situation),
+    /// The fix is in a file that the fingerprint does not cover.
+    ChangedFiles,
+}
+
+impl FromStr for Waiver {
+    type Err = String;
+
+    fn from_str(name: &str) -> Result<Self, String> {
+        match name {
+            "changed-files" => Ok(Self::ChangedFiles),
+            _ => name.parse().map(Self::Situation),
+        }
+    }
+}
+
+impl fmt::Display for Waiver {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Situation(situation) => situation.fmt(f),
+            Self::ChangedFiles => f.write_str("changed-files"),
+        }
+    }
+}
+
+/// What a decision depends on besides the runs.
+pub(crate) struct Terms<'a> {
+    pub(crate) waived: &'a [Waiver],
+    /// Whether the system is known to have the files of the finding's own run.
+    pub(crate) is_untouched: bool,
+    /// Whether there is time for more than the fewest passes.
+    pub(crate) has_spare_time: &'a dyn Fn() -> bool,
+}
+
+impl Terms<'_> {
+    fn required(&self, evidence: &Evidence) -> Required {
+        (evidence.required).only(|it| !self.waived.contains(&Waiver::Situation(it.clone())))
+    }
+}
+
+/// Makes one run, which tries to reach these situations. Returns `None` if the budget has ended.
+type Run<'a> = dyn FnMut(&Required) -> Result<Option<Observation>> + 'a;
+
+/// A system under test, and its runs in this replay.
+pub(crate) struct Side<'a> {
+    pub(crate) run: Box<Run<'a>>,
+    pub(crate) fingerprint: String,
+    pub(crate) runs: Vec<Observation>,
+}
+
+impl Side<'_> {
+    /// `None` if no more can be run.
+    fn run_once(&mut self, required: &Required) -> Result<Option<Observation>> {
+        if self.obstacle(required).is_some() {
+            return Ok(None);
+        }
+        let run = (self.run)(required)?;
+        self.runs.extend(run.clone());
+        Ok(run)
+    }
+
+    fn rate(&self, required: &Required) -> Rate {
+        self.runs.iter().map(|it| Rate::of([&required.judge(it)])).sum()
+    }
+
+    /// The last outcome, if so many runs in a row have neither passed nor failed that more would be wasted.
+    fn obstacle(&self, required: &Required) -> Option<Outcome> {
+        let outcomes = self.runs.iter().rev().map(|it| required.judge(it));
+        let mut wasted = outcomes.take_while(|it| Rate::of([it]).runs == 0);
+        let last = wasted.next()?;
+        let limit = match last {
+            Outcome::Broken(_) => 2,
+            // A situation may take luck, or a longer fault.
+            Outcome::Missed(_) => 8,
+            _ => 5,
+        };
+        (wasted.count() + 1 >= limit + self.rate(required).runs).then_some(last)
+    }
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) enum Decision {
+    Back,
+    Gone,
+    AnotherBug(Vec<Signature>),
+    /// The runs could not have shown the bug. The last had this outcome.
+    Untested(Outcome),
+    /// The finding is from elsewhere, and has not failed on this machine.
+    NotReproducedHere,
+    /// The system has failed with the same files.
+    Unchanged,
+    /// The bug has never come back, so its rate is not known.
+    Unmeasured,
+    /// The budget ended before this many passes.
+    TooFewPasses(usize),
+}
+
+/// Runs `target`, and adds to the evidence what that and the `original` show. Also returns the rate without the runs
+/// of `target`, and the rate of those.
+pub(crate) fn decide(
+    evidence: &mut Evidence,
+    target: &mut Side<'_>,
+    mut original: Option<Side<'_>>,
+    terms: &Terms<'_>,
+) -> Result<(Decision, Rate, Rate)> {
+    while let Some(run) = target.run_once(&terms.required(evidence))?
+        && !run.outcome.is_failure()
+    {
+        if let Some(original) = &mut original
+            && evidence.rate().failed < FAILURES
+            && let Some(run) = original.run_once(&Required::default())?
+        {
+            evidence.add(&original.fingerprint, &run);
+        }
+        // A rate from elsewhere proves nothing, but tells when to give up.
+        let rate = match evidence.rate() {
+            Rate { failed: 0, .. } => evidence.affected().map(|(_, rate)| rate).sum(),
+            here => here,
+        };
+        if let Some(passes) = rate.passes_for_fix()
+            && let enough = *if (terms.has_spare_time)() { passes.end() } else { passes.start() }
+            && target.runs.len() >= enough
+            && target.rate(&terms.required(evidence)).runs >= enough
+        {
+            break;
+        }
+    }
+    let (before, decision) = (evidence.rate(), conclude(evidence, target, terms));
+    for run in &target.runs {
+        evidence.add(&target.fingerprint, run);
+    }
+    if decision == Decision::Back {
+        measure(evidence, target)?;
+    }
+    Ok((decision, before, target.rate(&terms.required(evidence))))
+}
+
+fn conclude(evidence: &Evidence, target: &Side<'_>, terms: &Terms<'_>) -> Decision {
+    let required = terms.required(evidence);
+    let now = target.rate(&required);
+    if now.failed > 0 {
+        return Decision::Back;
+    }
+    if let Some(run) = target.runs.iter().find(|it| !it.outcome.others().is_empty()) {
+        return Decision::AnotherBug(run.outcome.others().to_vec());
+    }
+    let last = target.runs.last().filter(|_| now.runs == 0);
+    if let Some(outcome) = (target.obstacle(&required)).or(last.map(|it| required.judge(it))) {
+        return Decision::Untested(outcome);
+    }
+    let has_failed = terms.is_untouched || evidence.affected().any(|((it, _), _)| it == target.fingerprint);
+    match evidence.rate().passes_for_fix() {
+        None if evidence.place.is_empty() => Decision::Unmeasured,
+        None => Decision::NotReproducedHere,
+        Some(_) if has_failed && !terms.waived.contains(&Waiver::ChangedFiles) => Decision::Unchanged,
+        Some(passes) if now.runs < *passes.start() => Decision::TooFewPasses(*passes.start()),
+        Some(_) => Decision::Gone,
+    }
+}
+
+/// Measures the rate on a system that has the bug. Once that has been fixed in place, it is too late.
+pub(crate) fn measure(evidence: &mut Evidence, target: &mut Side<'_>) -> Result<()> {
+    while evidence.rate().failed < FAILURES
+        && evidence.rate().runs.max(target.runs.len()) < MOST_MEASURED
+        && let Some(run) = target.run_once(&Required::default())?
+    {
+        evidence.add(&target.fingerprint, &run);
+    }
+    Ok(())
+}
