@@ -98,7 +98,7 @@ impl CrashReplay {
 
     pub(super) fn run(&self, args: &ReplayArgs) -> Result<u8> {
         nemesis::say!("replaying `{}`", self.bug);
-        let (store, timeout) = (new_store(&self.folder)?, bound(args.budget, Default::default()));
+        let (store, timeout) = (new_store(&self.folder)?, bound(args.budget.unwrap_or(super::BUDGET), Default::default()));
         let (attempts, started, mut passes) = (Attempts::new()?, Instant::now(), 0);
         let (ran, is_enough) = loop {
             let ran = attempts.run(&self.arguments, &store, timeout, |line| nemesis::say!("  {line}"))?;
@@ -109,7 +109,7 @@ impl CrashReplay {
                 .iter()
                 .flat_map(|it| crash_findings(it))
                 .any(|it| is_back(&self.bug, &it));
-            if ran.code != Some(0) || has_finding || is_enough || started.elapsed() + ran.took > args.budget {
+            if ran.code != Some(0) || has_finding || is_enough || started.elapsed() + ran.took > args.budget.unwrap_or(super::BUDGET) {
                 break (ran, is_enough);
             }
         };

@@ -131,7 +131,7 @@ impl Replay {
         const SKIP_COMMIT: u8 = 125;
         let code = match self {
             Self::Run(replay) => replay.run(args),
-            Self::Crash(replay) => replay_crash(&replay, args),
+            Self::Crash(replay) => replay.run(args),
         };
         match code {
             Ok(2) if args.bisect => Ok(SKIP_COMMIT),
@@ -246,30 +246,6 @@ impl<'a> Session<'a> {
         nemesis::say!("{}", nemesis::out::one_line(&sentence));
         Ok(code)
     }
-}
-
-fn replay_crash(finding: &CrashReplay, args: &ReplayArgs) -> Result<u8> {
-    let mut baseline = Baseline::open(&finding.folder, ())?;
-    let (found_on, rate, reached) = finding.found();
-    baseline.evidence.rates.entry(found_on.unwrap_or_default()).or_insert(rate);
-    baseline.evidence.required.add_failure(&reached);
-    let session = &Session::start(args, new_store(&finding.folder)?, &finding.bug)?;
-    let side = |name, system: Option<String>| {
-        let fingerprint = finding.fingerprint(system.as_deref())?;
-        anyhow::Ok(session.side(name, fingerprint, move |label, required| {
-            let started = Instant::now();
-            let explored = finding.explore(system.as_deref(), &session.executor())?;
-            Ok(explored.map(|(run, folder)| {
-                announce(label, &required.judge(&run), started.elapsed());
-                let folder = keep_if_telling(&session.store, folder, &run.outcome);
-                (run, folder)
-            }))
-        }))
-    };
-    let original = (args.system != args.original).then(|| side(ORIGINAL, args.original.clone()));
-    let code = session.count(&mut baseline.evidence, side("run", args.system.clone())?, original, false)?;
-    baseline.write(&finding.folder)?;
-    Ok(code)
 }
 
 pub(crate) struct RunReplay {
