@@ -66,7 +66,7 @@ fn trace_of<'a>(log: &'a str, line: &'a str) -> &'a str {
 }
 
 /// The innermost function of a stack trace outside the runtime, or the source file of a Rust panic.
-pub(crate) fn top_frame(trace: &str) -> Option<String> {
+fn top_frame(trace: &str) -> Option<String> {
     let regex = |pattern: &str| Regex::new(pattern).expect("a valid pattern");
     let name = |pattern: &Regex, line: &str| Some(pattern.captures(line)?.iter().skip(1).flatten().next()?.as_str().to_owned());
     let (python, frame, plumbing) = (regex(r#"^  File ".*, in (\S+)"#), regex(FRAME), regex(PLUMBING));

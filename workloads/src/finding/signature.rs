@@ -7,7 +7,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use super::IncidentKind;
-use super::words::{constant_words, file_pattern, readable_words};
+use super::words::{constant_words, readable_words};
 
 /// In a known bug, it stands for every anomaly.
 pub(crate) const ANY: &str = "*";
@@ -21,7 +21,7 @@ pub(crate) struct Signature {
     pub(crate) what: String,
     /// The [kinds of fault](fault_kind) that it needs; `None` if that is not known.
     pub(crate) needs: Option<BTreeSet<String>>,
-    /// The [pattern](file_pattern) of the file that must be damaged.
+    /// The [pattern](super::file_pattern) of the file that must be damaged.
     pub(crate) file: Option<String>,
     /// The function or source file in which it failed.
     pub(crate) frame: Option<String>,
@@ -51,12 +51,6 @@ impl Signature {
         let kinds = faults.into_iter().map(|fault| fault_kind(fault).to_owned());
         let needs = Some(kinds.collect());
         Self { needs, ..self }
-    }
-
-    /// `path` is relative to the data directory.
-    pub(crate) fn in_file(self, path: &str) -> Self {
-        let file = Some(file_pattern(path));
-        Self { file, ..self }
     }
 
     /// `frame` is a function or a source file, without a line number, which any edit would change.

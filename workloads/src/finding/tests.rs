@@ -15,9 +15,10 @@ fn signature_survives_printing_and_parsing() {
     ] {
         assert_eq!(signature(text).to_string(), text);
     }
-    let odd = Signature::new("crash")
-        .in_file("a b/[x]:1=é.db")
+    let mut odd = Signature::new("crash")
+        .at("a::B<c>::operator= (int)")
         .with_line("x: a=b; é!");
+odd.file = Some(file_pattern("a b/[x]:1=é.db"));
     assert_eq!(signature(&odd.to_string()), odd);
 }
 

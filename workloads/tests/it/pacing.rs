@@ -128,7 +128,7 @@ fn a_store_that_never_fails_over_is_valid_and_every_output_says_so() {
         .iter()
         .chain([&valid.out, &said(&annotations.expect("starts")).1])
     {
-        for expected in [" applied", "never failed over", "during faults", "indeterminate"] {
+        for expected in ["Reached: partition", "never failed over", "Results: ", "indeterminate"] {
             assert!(text.contains(expected), "{expected}: {text}");
         }
     }

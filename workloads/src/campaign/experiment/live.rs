@@ -190,7 +190,7 @@ pub(crate) fn keep_if_telling(store: &Path, mut folder: Option<PathBuf>, outcome
 pub(super) fn job(label: &str, config: &Settings) -> Job {
     Job {
         label: label.to_owned(),
-        arguments: config.arguments(),
+        arguments: [config.arguments(), vec!["--no-control".to_owned()]].concat(),
         estimate: config.time_limit + OVERHEAD,
         timeout: bound(config.longest_real_load(), config.check_limit),
         log: None,
@@ -201,7 +201,7 @@ pub(super) fn job(label: &str, config: &Settings) -> Job {
 pub(super) fn observe(ran: &Ran, symptoms: &[Signature], known: &[KnownBug]) -> Observation {
     let findings = ran.results.as_ref().map(Results::findings).unwrap_or_default();
     let checked = match ran.verdict() {
-        Verdict::Valid => match findings.first() {
+        Verdict::Valid => match findings.iter().find(|it| it.may_hide(symptoms)) {
             Some(hiding) => Err(format!("the known bug `{}` may hide this one", hiding.signature)),
             None => Ok(()),
         },

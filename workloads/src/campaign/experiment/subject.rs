@@ -37,6 +37,7 @@ impl Subject {
         struct TestFile {
             arguments: Vec<String>,
         }
+        let folder = &crate::finding::Control::failed_run(folder).unwrap_or_else(|| folder.to_owned());
         let shown = folder.display();
         let folder = folder
             .canonicalize()
