@@ -341,7 +341,51 @@ fn is_first_violation(trials: &[Trial], trial: &Trial) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::campaign::child::tests::program;
     use crate::campaign::tally::tests::trial;
+    use crate::cli::{Command, parse};
+
+    /// Runs seeds 1 to 3 with a program that exits with `code`. Returns how many runs were started.
+    fn runs_started(out: &Path, flags: &str, code: u8) -> usize {
+        let line = format!("workloads soak --nemesis none --no-reduce {flags}");
+        let (cli, options) =
+            parse(Vec::from_iter(line.split_whitespace().map(str::to_owned))).expect("parses");
+        let Some(Command::Soak(soak)) = cli.command else {
+            panic!("not a soak");
+        };
+        let tasks = [1, 2, 3].map(|seed| NamedRun {
+            name: seed.to_string(),
+            config: Settings {
+                seed,
+                ..Settings::new(&soak.many.run, &options).expect("valid")
+            },
+        });
+        let edition = Edition {
+            settings: Vec::new(),
+            programs: [].into(),
+        };
+        let mut campaign = Campaign::open(&soak.many, out, &edition).expect("opens");
+        campaign.attempts = Arc::new(program(out, &format!("exit {code}")));
+        let before = campaign.journal.entries().len();
+        campaign.execute(&tasks, None).expect("executed");
+        campaign.journal.entries().len() - before
+    }
+
+    #[test]
+    fn resumed_series_runs_only_the_seeds_without_a_verdict() {
+        let out = tempfile::tempdir().expect("a folder");
+        for (flags, code, started) in [
+            ("--budget 1s", 1, 0),
+            ("", 255, 3),
+            ("--stop-on-first", 1, 1),
+            ("--stop-on-first", 1, 0),
+            ("", 1, 2),
+            ("", 1, 0),
+            ("--fresh", 1, 3),
+        ] {
+            assert_eq!(runs_started(out.path(), flags, code), started, "{flags}");
+        }
+    }
 
     #[test]
     fn the_first_violation_is_the_first_that_was_noted() {
