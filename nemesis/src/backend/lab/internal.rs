@@ -7,6 +7,7 @@ use std::time::Instant;
 
 pub use super::disk::CallKind;
 use super::disk::Disk;
+pub use super::disk::caller::calling_thread;
 pub use super::replies::Replies;
 use super::{Lab, Launch, Network, NodeExtras};
 use crate::disk::internal::AtomicWrite;

@@ -20,6 +20,7 @@ use nix::errno::Errno;
 use nix::libc;
 use rand::RngExt;
 
+use super::caller::{Caller, calling_thread};
 use super::gate::{self, Call as Gated};
 use super::{Shared, State};
 use crate::disk::{Call, Change, Entry, Image, Inode, Kind, Node, PAGE, Pages, ROOT, SyncScope};
@@ -483,7 +484,9 @@ impl Fs {
             return empty(perform(&self.0), reply);
         }
         let shared = Arc::clone(&self.0);
+        let thread = calling_thread();
         let serve = move || {
+            let _caller = thread.map(Caller::enter);
             if needs_maps {
                 shared.observe_maps();
             }
@@ -556,7 +559,7 @@ impl Filesystem for Fs {
 
     fn setattr(
         &self,
-        _request: &Request,
+        request: &Request,
         inode: INodeNo,
         mode: Option<u32>,
         uid: Option<u32>,
@@ -572,6 +575,7 @@ impl Filesystem for Fs {
         _flags: Option<BsdFileFlags>,
         reply: ReplyAttr,
     ) {
+        let _caller = Caller::enter(request.pid());
         match self.0.state.lock().set(
             inode.0,
             &SetAttr {
@@ -625,27 +629,31 @@ impl Filesystem for Fs {
         umask: u32,
         reply: ReplyEntry,
     ) {
+        let _caller = Caller::enter(request.pid());
         let node = Node::folder(permissions(mode, umask), request.uid(), request.gid());
         self.entry(reply, |state| state.make(parent, name, node));
     }
 
-    fn unlink(&self, _request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
+    fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
+        let _caller = Caller::enter(request.pid());
         let entry = entry_in(parent, name);
         self.after_maps(false, move |shared| shared.state.lock().remove(entry), reply);
     }
 
-    fn rmdir(&self, _request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
+    fn rmdir(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
+        let _caller = Caller::enter(request.pid());
         empty(self.0.state.lock().remove(entry_in(parent, name)), reply);
     }
 
     fn symlink(&self, request: &Request, parent: INodeNo, name: &OsStr, target: &Path, reply: ReplyEntry) {
+        let _caller = Caller::enter(request.pid());
         let node = Node::new(Kind::Link(target.to_owned()), 0o777, request.uid(), request.gid());
         self.entry(reply, |state| state.make(parent, name, node));
     }
 
     fn rename(
         &self,
-        _request: &Request,
+        request: &Request,
         parent: INodeNo,
         name: &OsStr,
         to_parent: INodeNo,
@@ -653,6 +661,7 @@ impl Filesystem for Fs {
         flags: RenameFlags,
         reply: ReplyEmpty,
     ) {
+        let _caller = Caller::enter(request.pid());
         let ends = [entry_in(parent, name), entry_in(to_parent, to_name)];
         let [from, to] = ends.clone();
         let paths = move |image: &Image| {
@@ -665,7 +674,8 @@ impl Filesystem for Fs {
         self.gated(Gated::Rename, paths, rename, reply);
     }
 
-    fn link(&self, _request: &Request, inode: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
+    fn link(&self, request: &Request, inode: INodeNo, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
+        let _caller = Caller::enter(request.pid());
         self.entry(reply, |state| state.link(inode.0, entry_in(parent, name)));
     }
 
@@ -763,6 +773,7 @@ impl Filesystem for Fs {
         flags: i32,
         reply: ReplyCreate,
     ) {
+        let _caller = Caller::enter(request.pid());
         let mut state = self.0.state.lock();
         let node = Node::file(permissions(mode, umask), request.uid(), request.gid());
         let made = state
@@ -812,6 +823,7 @@ impl Filesystem for Fs {
         _owner: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
+        let _caller = Caller::enter(request.pid());
         let mut state = self.0.state.lock();
         let is_mapped = write_flags.contains(WriteFlags::FUSE_WRITE_CACHE);
         let written = state.write(inode.0, offset, data, is_mapped);
@@ -959,7 +971,7 @@ impl Filesystem for Fs {
 
     fn fallocate(
         &self,
-        _request: &Request,
+        request: &Request,
         inode: INodeNo,
         _handle: FileHandle,
         offset: u64,
@@ -967,6 +979,7 @@ impl Filesystem for Fs {
         mode: i32,
         reply: ReplyEmpty,
     ) {
+        let _caller = Caller::enter(request.pid());
         empty(
             self.0.state.lock().fallocate(inode.0, offset, length, mode),
             reply,

@@ -2,6 +2,7 @@
 //!
 //! It can lose power, tear writes, fail, fill up, slow down, flip bits, and make fsyncs and renames wait.
 
+pub(super) mod caller;
 mod fs;
 mod gate;
 mod syscalls;

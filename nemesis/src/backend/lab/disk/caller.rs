@@ -1,0 +1,28 @@
+//! Which thread of a node made the request that this thread is serving.
+
+use std::cell::Cell;
+
+thread_local! {
+    static THREAD: Cell<u32> = const { Cell::new(0) };
+}
+
+/// Marks this thread as serving another one, until it is dropped.
+pub(super) struct Caller;
+
+impl Caller {
+    pub(super) fn enter(thread: u32) -> Self {
+        THREAD.set(thread);
+        Self
+    }
+}
+
+impl Drop for Caller {
+    fn drop(&mut self) {
+        THREAD.set(0);
+    }
+}
+
+/// In a disk's hook, the id of the thread that waits for the call. `None` for a sync, and in another PID namespace.
+pub fn calling_thread() -> Option<u32> {
+    Some(THREAD.get()).filter(|thread| *thread != 0)
+}
