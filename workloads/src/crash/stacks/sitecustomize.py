@@ -1,0 +1,67 @@
+"""Reports a thread's Python frames to Ordeal while that thread waits for the simulated disk.
+
+Python imports this file at its start. It avoids importing modules that the program may patch or shadow.
+"""
+
+import _socket
+import _thread
+import os
+import sys
+
+HERE = os.path.dirname(__file__)
+
+
+def frames(thread: int, main: int) -> str:
+    """The function, file and line of each frame, innermost first."""
+    # `threading.enumerate` takes a lock, which the waiting thread may hold.
+    active = dict(getattr(sys.modules.get("threading"), "_active", {}))
+    idents = {getattr(it, "native_id", None): ident for ident, it in active.items()}
+    idents[os.getpid()] = main
+    frame = sys._current_frames().get(idents.get(thread, 0))
+    found = []
+    while frame:
+        code = frame.f_code
+        if not code.co_filename.endswith(("/threading.py", "/runpy.py")) and "<frozen " not in code.co_filename:
+            found.append("\t".join([code.co_name, code.co_filename, str(frame.f_lineno)]))
+        frame = frame.f_back
+    return "\0".join(found[:12])
+
+
+def serve(listener: _socket.socket, main: int) -> None:
+    while True:
+        connection, _ = listener._accept()  # type: ignore[attr-defined]
+        try:
+            os.write(connection, frames(int(os.read(connection, 32)), main).encode(errors="replace") + b"\n")
+        except (OSError, ValueError):
+            pass
+        os.close(connection)
+
+
+def start() -> None:
+    path = os.path.join(HERE, "python." + str(os.getpid()))
+    if os.path.exists(path):
+        os.unlink(path)
+    listener = _socket.socket(_socket.AF_UNIX)
+    listener.setblocking(True)
+    listener.bind(path)
+    listener.listen()
+    # The new thread must not receive the program's signals.
+    signal = __import__("_signal")
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+    _thread.start_new_thread(serve, (listener, _thread.get_ident()))
+    signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+
+
+def import_hidden_module() -> None:
+    """Imports the installation's own `sitecustomize`, if it has one."""
+    sys.path.remove(HERE)
+    this = sys.modules.pop(__name__)
+    try:
+        __import__(__name__)
+    except ImportError:
+        sys.modules[__name__] = this
+
+
+import_hidden_module()
+start()
+os.register_at_fork(after_in_child=start)

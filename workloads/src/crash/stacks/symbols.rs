@@ -1,0 +1,128 @@
+//! Names the addresses of a program or library, with Go's line table or with binutils.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::process::Command;
+
+use super::elf::Elf;
+use super::go::LineTable;
+use super::stack::Frame;
+
+/// The library that strace was built with, which decides what the numbers in its stacks mean.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Unwinder {
+    /// The offset in the file of the instruction after a call.
+    Libunwind,
+    /// An address within the call.
+    Libdw,
+}
+
+/// The frames at each of strace's `numbers` in `module`. One number has several if calls were inlined.
+pub(super) fn resolve(
+    module: &str,
+    numbers: &BTreeSet<u64>,
+    unwinder: Unwinder,
+) -> BTreeMap<u64, Vec<Frame>> {
+    let file = std::fs::read(module).unwrap_or_default();
+    let Some(elf) = Elf::parse(&file) else {
+        return BTreeMap::new();
+    };
+    let go = LineTable::find(&elf);
+    let (mut resolved, mut others) = (BTreeMap::new(), BTreeMap::new());
+    for &number in numbers {
+        let address = match unwinder {
+            Unwinder::Libunwind => elf.address_of(number.saturating_sub(1)),
+            Unwinder::Libdw => Some(number),
+        };
+        match go.as_ref().and_then(|table| table.frames(address?)) {
+            Some(frames) => drop(resolved.insert(number, frames)),
+            None => others.extend(address.map(|address| (address, number))),
+        }
+    }
+    if others.is_empty() {
+        return resolved;
+    }
+    let mut command = Command::new("addr2line");
+    command
+        .args(["-aCfi", "-e", module])
+        .args(others.keys().map(|it| format!("{it:#x}")));
+    let (mut lines, mut symbols) = (source_lines(&output(&mut command)), None);
+    for (address, number) in others {
+        let frames = lines.remove(&address).unwrap_or_else(|| {
+            // addr2line and strace give the nearest symbol, which in stripped code is another function.
+            let symbols = symbols.get_or_insert_with(|| functions(module));
+            let symbol = symbols.iter().find(|(code, _)| code.contains(&address));
+            vec![Frame {
+                function: symbol.map(|(_, name)| without_parameters(name).to_owned()),
+                module: Some(module.to_owned()),
+                offset: Some(address),
+                ..Frame::default()
+            }]
+        });
+        resolved.insert(number, frames);
+    }
+    resolved
+}
+
+/// What a tool prints; nothing if it is not installed.
+pub(super) fn output(command: &mut Command) -> String {
+    let output = command.env("LC_ALL", "C").env_remove("DEBUGINFOD_URLS").output();
+    String::from_utf8_lossy(&output.map(|it| it.stdout).unwrap_or_default()).into_owned()
+}
+
+pub(super) fn hex(text: &str) -> Option<u64> {
+    u64::from_str_radix(text.trim_start_matches("0x"), 16).ok()
+}
+
+/// Reads addr2line's output: an address, then a function and a `FILE:LINE` for each frame. Keeps what has lines.
+fn source_lines(text: &str) -> BTreeMap<u64, Vec<Frame>> {
+    let frame = |pair: &[&str]| {
+        let (file, line) = pair.get(1)?.split(" (discriminator").next()?.rsplit_once(':')?;
+        let function = Some(without_parameters(pair[0])).filter(|name| *name != "??");
+        Some(Frame::in_source(
+            function,
+            file,
+            line.parse().ok().filter(|line| *line > 0)?,
+        ))
+    };
+    let entries = text.split("\n0x").filter_map(|entry| {
+        let lines = Vec::from_iter(entry.lines());
+        let (address, pairs) = lines.split_first()?;
+        Some((hex(address)?, pairs.chunks(2).map(frame).collect::<Option<_>>()?))
+    });
+    entries.collect()
+}
+
+/// The addresses and name of each symbol that has a size.
+fn functions(module: &str) -> Vec<(Range<u64>, String)> {
+    let tables =
+        ["-CSp", "-CSpD"].map(|flags| output(Command::new("nm").args([flags, "--defined-only", module])));
+    let symbols = tables.iter().flat_map(|table| table.lines()).filter_map(|line| {
+        let [start, size, "T" | "t" | "W", name] = Vec::from_iter(line.splitn(4, ' '))[..] else {
+            return None;
+        };
+        let start = hex(start)?;
+        Some((
+            start..start.checked_add(hex(size)?)?,
+            name.split('@').next()?.to_owned(),
+        ))
+    });
+    symbols.collect()
+}
+
+/// A demangled name without its list of parameters.
+fn without_parameters(name: &str) -> &str {
+    let name = name
+        .split(" [clone ")
+        .next()
+        .unwrap_or(name)
+        .trim_end_matches(" const");
+    let mut depth = 0;
+    let start = name.rfind(|c| {
+        depth += i32::from(c == ')') - i32::from(c == '(');
+        depth == 0
+    });
+    start
+        .filter(|_| name.ends_with(')'))
+        .map_or(name, |start| &name[..start])
+}
