@@ -185,6 +185,8 @@ pub(crate) fn folders(folder: &Path) -> Vec<PathBuf> {
 /// When the file cannot be written.
 pub fn write_whole(path: &Path, bytes: &[u8]) -> Result<()> {
     let aside = path.with_extension("part");
+    // In a folder from elsewhere, it may be a link to any file.
+    let _ = fs::remove_file(&aside);
     fs::write(&aside, bytes)
         .and_then(|()| fs::rename(&aside, path))
         .with_context(|| format!("cannot write {}", path.display()))

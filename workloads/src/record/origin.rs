@@ -32,6 +32,9 @@ pub(crate) enum Origin {
         /// The packed copy of each absolute path in the commands of `crash --run`.
         #[serde(default)]
         paths: BTreeMap<String, PathBuf>,
+        /// The original of each virtual environment, by the place at which the packed files expect it.
+        #[serde(default)]
+        environments: BTreeMap<PathBuf, PathBuf>,
     },
 }
 
@@ -60,12 +63,7 @@ impl Attributes {
     /// Applies them in the folder `run`. A file that the bundle left out stays missing.
     pub(crate) fn restore(&self, run: &Path) -> Result<()> {
         let path = run.join(&self.path);
-        let is_below = self
-            .path
-            .components()
-            .all(|part| matches!(part, Component::Normal(_)));
-        let mut parts = path.ancestors().take(self.path.iter().count());
-        if !is_below || parts.any(Path::is_symlink) {
+        if !stays_inside(run, &self.path) {
             return Ok(());
         }
         let restore = || {
@@ -93,6 +91,16 @@ impl Attributes {
     }
 }
 
+/// Whether `path` leads down from the folder `run` without passing a link.
+fn stays_inside(run: &Path, path: &Path) -> bool {
+    path.components().all(|part| matches!(part, Component::Normal(_)))
+        && !run
+            .join(path)
+            .ancestors()
+            .take(path.iter().count())
+            .any(Path::is_symlink)
+}
+
 impl Origin {
     /// `None` for the folder of an older version.
     fn read(run: &Path) -> Option<Self> {
@@ -110,7 +118,7 @@ pub(super) fn mark(run: &Path) {
 }
 
 /// `None` if the directory is another user's.
-fn stamp_of(run: &Path) -> Option<String> {
+pub(crate) fn stamp_of(run: &Path) -> Option<String> {
     let user = nix::unistd::geteuid().as_raw();
     let folder = run.metadata().ok().filter(|folder| folder.uid() == user)?;
     let machine = fs::read_to_string("/etc/machine-id").unwrap_or_default();
@@ -173,7 +181,7 @@ pub(crate) fn packed_paths(folder: &Path) -> Vec<(String, PathBuf)> {
 /// What allows the programs of a folder from elsewhere to run, other than a yes on the terminal.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Consent {
-    /// There is no terminal. This is for commands that scripts already call without a flag.
+    /// There is no terminal, and it is no bundle. This is for commands that scripts already call without a flag.
     Implied,
     /// The value of `--run-program`. For a bundle, nothing else counts.
     Flag(bool),
@@ -184,10 +192,67 @@ pub(crate) enum Consent {
 pub(crate) fn confirm_programs(folder: &Path, programs: &str, consent: Consent) -> Result<()> {
     require_consent(folder, programs, consent)?;
     let run = run_of(folder);
-    match Origin::read(&run) {
-        Some(Origin::Bundle { files, .. }) => files.iter().try_for_each(|file| file.restore(&run)),
-        _ => Ok(()),
+    let Some(Origin::Bundle {
+        files, environments, ..
+    }) = Origin::read(&run)
+    else {
+        return Ok(());
+    };
+    files.iter().try_for_each(|file| file.restore(&run))?;
+    environments
+        .iter()
+        .try_for_each(|(place, original)| provide_environment(&run, place, original))?;
+    refuse_links(&run, &run)
+}
+
+/// The name of the list of packages for the virtual environment at `place`.
+pub(crate) fn requirements_of(place: &Path) -> PathBuf {
+    // CI artifacts leave out hidden files.
+    let name = place.file_name().unwrap_or_default().to_string_lossy();
+    place.with_file_name(format!("{}.requirements.txt", name.trim_start_matches('.')))
+}
+
+/// Links to the original virtual environment if this machine has it, and otherwise says how to make one.
+fn provide_environment(run: &Path, place: &Path, original: &Path) -> Result<()> {
+    let path = run.join(place);
+    if path.exists() {
+        return Ok(());
     }
+    if original.join("pyvenv.cfg").is_file() && stays_inside(run, place) {
+        return symlink(original, &path).with_context(|| format!("cannot create {}", path.display()));
+    }
+    let [list, path] = [requirements_of(&path), path].map(|it| crate::system::quoted(&it.to_string_lossy()));
+    nemesis::complain!(
+        "note: the bundle requires a virtual environment. Create it with: python3 -m venv {path} && {path}/bin/pip \
+         install -r {list}"
+    );
+    Ok(())
+}
+
+/// Fails if a link below `folder` could lead one of Ordeal's own writes out of the bundle's `run`.
+fn refuse_links(run: &Path, folder: &Path) -> Result<()> {
+    for entry in fs::read_dir(folder).with_context(|| format!("cannot read {}", folder.display()))? {
+        let path = entry?.path();
+        let name = path.strip_prefix(run)?;
+        // The system's files and the saved disks are only read.
+        let is_input = name.starts_with("system")
+            || name.starts_with("findings")
+                && name.iter().nth(3).is_some_and(|it| it == "data" || it == "files");
+        if is_input {
+            continue;
+        }
+        if let Ok(target) = path.read_link() {
+            ensure!(
+                stays_inside(folder, &target),
+                "{} is a link to {}, and results would be written through it; remove the link",
+                path.display(),
+                target.display()
+            );
+        } else if path.is_dir() && directory(&path).is_none() {
+            refuse_links(run, &path)?;
+        }
+    }
+    Ok(())
 }
 
 fn require_consent(folder: &Path, programs: &str, consent: Consent) -> Result<()> {
@@ -200,14 +265,15 @@ fn require_consent(folder: &Path, programs: &str, consent: Consent) -> Result<()
         folder.display()
     ));
     let is_bundle = matches!(Origin::read(&run_of(folder)), Some(Origin::Bundle { .. }));
-    let answer = match consent {
-        Consent::Flag(_) if is_bundle => None,
-        _ => confirm(&format!("{warning}. Run them?")),
+    let answer = if is_bundle {
+        None
+    } else {
+        confirm(&format!("{warning}. Run them?"))
     };
     match (answer, consent) {
         (Some(yes), _) => ensure!(yes, "not confirmed; nothing was run"),
-        (None, Consent::Implied) => nemesis::complain!("note: {warning}"),
-        (None, Consent::Flag(_)) => bail!("{warning}. If you trust it, add --run-program"),
+        (None, Consent::Implied) if !is_bundle => nemesis::complain!("note: {warning}"),
+        (None, _) => bail!("{warning}. If you trust it, add --run-program"),
     }
     Ok(())
 }
@@ -235,6 +301,38 @@ mod tests {
     }
 
     #[test]
+    fn bundle_is_refused_if_a_link_would_redirect_results() {
+        for (link, is_allowed) in [
+            ("replays", false),
+            ("n1/node.log", false),
+            ("findings/1/n1/data/link", true),
+        ] {
+            let (run, outside) = (
+                tempfile::tempdir().expect("a folder"),
+                tempfile::tempdir().expect("a folder"),
+            );
+            let file = serde_json::json!({"path": link, "mode": 0, "modified": SystemTime::now(), "link": outside.path()});
+            let origin = serde_json::json!({"kind": "bundle", "files": [file]});
+            fs::write(run.path().join(FILE), origin.to_string()).expect("written");
+            assert_eq!(
+                confirm_programs(run.path(), "s", Consent::Flag(true)).is_ok(),
+                is_allowed,
+                "{link}"
+            );
+        }
+    }
+
+    #[test]
+    fn results_are_not_written_through_links() {
+        let run = tempfile::tempdir().expect("a folder");
+        for link in ["results.json", "results.part"] {
+            symlink("other", run.path().join(link)).expect("linked");
+        }
+        crate::record::folder::write_whole(&run.path().join("results.json"), b"{}").expect("written");
+        assert!(!run.path().join("other").exists());
+    }
+
+    #[test]
     fn bundle_needs_the_flag_and_names_its_own_system_file() {
         let run = tempfile::tempdir().expect("a folder");
         let run = &run.path().canonicalize().expect("there");
@@ -243,8 +341,10 @@ mod tests {
             r#"{"kind": "bundle", "system": "system/s.toml:v"}"#,
         )
         .expect("written");
-        let error = confirm_programs(run, "s", Consent::Flag(false)).expect_err("refused");
-        assert!(error.to_string().ends_with("add --run-program"), "{error}");
+        for consent in [Consent::Flag(false), Consent::Implied] {
+            let error = confirm_programs(run, "s", consent).expect_err("refused");
+            assert!(error.to_string().ends_with("add --run-program"), "{error}");
+        }
         assert!(confirm_programs(run, "s", Consent::Flag(true)).is_ok());
         assert_eq!(
             Path::new(&system(run, "/else/s.toml:v")),

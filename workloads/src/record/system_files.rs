@@ -33,6 +33,8 @@ pub(crate) struct SystemFiles {
     directory: PathBuf,
     /// The files, by absolute path, without the system file.
     pub(crate) files: BTreeSet<PathBuf>,
+    /// Those of them that a word names, or whose folder it names. The others only lie beside a script.
+    pub(crate) direct: BTreeSet<PathBuf>,
     /// The words that name a file or folder otherwise than from `here`, and its absolute path.
     pub(crate) unportable: BTreeMap<String, PathBuf>,
     /// Every word that may name a file or a program.
@@ -108,10 +110,12 @@ impl SystemFiles {
         if path.is_file() {
             self.files.extend(with_its_kind(&path));
             self.add_imports(&path)?;
+            self.direct.insert(path);
         } else if path.is_dir() && !here.starts_with(&path) && !directory.starts_with(&path) {
             let files = files_in(&path)?;
             // Leave out a results directory, which a common word such as `store` may name by accident.
             if !files.iter().filter_map(|file| file.parent()).any(is_result) {
+                self.direct.extend(files.clone());
                 self.files.extend(files);
             }
         }

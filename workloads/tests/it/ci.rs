@@ -211,6 +211,8 @@ fn crash_finding_is_annotated_and_its_bundle_replays_without_the_originals() {
     assert_eq!(ran.code, Some(1), "{}{}", ran.out, ran.errors);
     for line in [
         "title=Ordeal%3A finding 1 in careless::",
+        "%0Asignature: ",
+        "%0Acommand: workloads crash --system ",
         "/system/client.py",
         "system/own.pem is left out",
     ] {

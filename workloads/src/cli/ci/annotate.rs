@@ -104,10 +104,11 @@ fn annotations(run: &Found) -> Vec<Annotation> {
             .fold(crash.headline.clone(), |text, note| text + "\n" + note);
         let findings = (1..).zip(&crash.findings).map(|(number, it)| {
             let folder = quoted(&format!("{}/findings/{number}", run.path.display()));
-            let text = format!(
-                "{}\ncause: {}\nreproduce with: workloads replay {folder}",
-                it.effect, it.cause
-            );
+            let mut lines = vec![it.effect.clone(), format!("cause: {}", it.cause)];
+            lines.extend(it.code.iter().cloned());
+            lines.extend(it.signature.iter().map(|it| format!("signature: {it}")));
+            lines.extend(crash.command_line());
+            let text = format!("{}\nreproduce with: workloads replay {folder}", lines.join("\n"));
             let level = if it.known.is_some() { "warning" } else { "error" };
             annotation(level, format!("finding {number} in {}", crash.system), text)
         });
@@ -122,11 +123,24 @@ fn annotations(run: &Found) -> Vec<Annotation> {
         return vec![annotation("error", "no verdict".into(), text)];
     };
     let again = |text: &str| {
-        if results.again.is_empty() {
-            text.to_owned()
+        let mut lines = vec![text.to_owned()];
+        lines.extend(
+            results
+                .findings
+                .iter()
+                .map(|it| format!("signature: {}", it.signature)),
+        );
+        let command = Some(&results.again).filter(|it| !it.is_empty());
+        if run.severity() == Severity::Illegal && run.path.join("plan.json").is_file() {
+            lines.extend(command.map(|it| format!("command: {it}")));
+            lines.push(format!(
+                "reproduce with: workloads replay {}",
+                quoted(&run.path.to_string_lossy())
+            ));
         } else {
-            format!("{text}\nreproduce with: {}", results.again)
+            lines.extend(command.map(|it| format!("reproduce with: {it}")));
         }
+        lines.join("\n")
     };
     let (level, what, text) = match run.severity() {
         Severity::Illegal => {
@@ -255,6 +269,23 @@ mod tests {
         assert!(
             said.starts_with("error: Ordeal: no verdict: the run in store/t/1"),
             "{said}"
+        );
+    }
+
+    #[test]
+    fn invalid_run_has_its_signature_command_and_replay() {
+        let folder = tempfile::tempdir().expect("a folder");
+        std::fs::write(folder.path().join("plan.json"), "").expect("written");
+        let mut run = found(Some(
+            json!({"valid": false, "sentence": "s", "test": "t", "again": "run!", "doubts": [],
+            "anomalies": [], "analysis": {}, "findings": [{"signature": "stale-read needs kill"}]}),
+        ));
+        run.path = folder.path().into();
+        let expected =
+            "s\nsignature: stale-read needs kill\ncommand: run!\nreproduce with: workloads replay ";
+        assert_eq!(
+            annotations(&run)[0].text,
+            format!("{expected}{}", run.path.display())
         );
     }
 

@@ -7,12 +7,16 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use serde::Deserialize;
 
+use super::indented;
 use crate::report::{Escaped, markdown};
+use crate::system::quoted;
 
 /// A part of `crash.json`.
 #[derive(Debug, Deserialize)]
 pub(super) struct Exploration {
     pub(super) verdict: Verdict,
+    #[serde(default)]
+    pub(super) arguments: Vec<String>,
     pub(super) headline: String,
     pub(super) system: String,
     pub(super) findings: Vec<CrashFinding>,
@@ -33,6 +37,9 @@ pub(super) enum Verdict {
 pub(super) struct CrashFinding {
     pub(super) cause: String,
     pub(super) effect: String,
+    pub(super) signature: Option<String>,
+    #[serde(default)]
+    pub(super) code: Vec<String>,
     /// Why the bug is accepted, if it is a known one.
     pub(super) known: Option<String>,
 }
@@ -49,6 +56,12 @@ impl Exploration {
         !self.findings.is_empty() && self.findings.iter().all(|finding| finding.known.is_some())
     }
 
+    /// A line with the command that was run, unless the results are too old to record it.
+    pub(super) fn command_line(&self) -> Option<String> {
+        let words = Vec::from_iter(self.arguments.iter().map(|word| quoted(word)));
+        (!words.is_empty()).then(|| format!("command: workloads {}", words.join(" ")))
+    }
+
     pub(super) fn summary(&self) -> String {
         let mark = match self.verdict {
             Verdict::Valid => "✅",
@@ -60,12 +73,15 @@ impl Exploration {
             markdown(&self.system),
             markdown(&self.headline)
         );
+        text += &indented(self.command_line().into_iter());
         for (number, finding) in (1..).zip(&self.findings) {
             text += &format!(
-                "{number}. {}\n   - Cause: {}\n",
+                "\n**Finding {number}:** {}\n\nCause: {}\n\n",
                 markdown(&finding.effect),
                 markdown(&finding.cause)
             );
+            let signature = finding.signature.iter().map(|it| format!("signature: {it}"));
+            text += &indented(finding.code.iter().cloned().chain(signature));
         }
         self.notes
             .iter()

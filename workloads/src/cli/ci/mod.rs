@@ -82,6 +82,14 @@ impl Found {
         }
     }
 
+    /// The shell commands of `crash --run`.
+    fn commands(&self) -> impl Iterator<Item = &str> {
+        let pairs = self.crash.iter().flat_map(|crash| crash.arguments.windows(2));
+        pairs
+            .filter(|pair| ["--setup", "--run", "--check"].contains(&&*pair[0]))
+            .map(|pair| &*pair[1])
+    }
+
     fn has_only_known_bugs(&self) -> bool {
         self.results.as_ref().is_some_and(Results::has_only_known_bugs)
             || self.crash.as_ref().is_some_and(Exploration::has_only_known_bugs)
@@ -100,6 +108,13 @@ impl Found {
             Some(Validity::Unknown) => Severity::Unknown,
         }
     }
+}
+
+/// A Markdown code block, which no text can break out of.
+fn indented(lines: impl Iterator<Item = String>) -> String {
+    lines
+        .map(|line| format!("    {}\n", line.replace(['\n', '\r'], "\n    ")))
+        .collect()
 }
 
 /// The runs at these paths, each a run's directory or a results directory. They are sorted worst first, then by path.

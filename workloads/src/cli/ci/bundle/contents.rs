@@ -2,22 +2,27 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use super::credentials::{Credentials, STAND_IN, is_credential};
+use super::credentials::{Credentials, STAND_IN, after_hint, is_credential, is_suspicious};
 use super::system::PortableSystem;
-use crate::cli::ci::{Found, Severity};
+use super::usage::{LARGE, Usage, environment_of, requirements};
+use crate::cli::ci::{Found, Severity, indented};
 use crate::finding::Finding;
 use crate::record::folder::folders;
 use crate::record::origin::{self, Attributes, Origin};
-use crate::record::system_files::{SystemFiles, is_separator};
+use crate::record::program_copy;
+use crate::record::system_files::{SystemFiles, files_in, is_separator, normalized};
 use crate::report::markdown;
 use crate::system::quoted;
 
-/// A larger file of the system, such as its program, is packed last and not searched for credentials.
-const LARGE: u64 = 1_000_000;
+/// The most lines of one log that are searched for credentials, and the most of those that differ only in digits.
+const SEARCHED_LINES: (usize, usize) = (1000, 20);
+/// Files in these folders are installed, and not the user's.
+const INSTALLED: [&str; 8] = ["/bin", "/dev", "/etc", "/lib", "/proc", "/sbin", "/sys", "/usr"];
 
 /// The kinds of file, in the order in which they are packed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,6 +61,10 @@ pub(super) struct Contents {
     pub(super) credentials: Credentials,
     /// What was left out or changed.
     pub(super) notes: BTreeSet<String>,
+    /// The lines that may still hold credentials, by file.
+    pub(super) suspicious: BTreeMap<PathBuf, Vec<usize>>,
+    /// The original of each virtual environment, by its place in the run's folder.
+    environments: BTreeMap<PathBuf, PathBuf>,
 }
 
 impl Contents {
@@ -70,7 +79,7 @@ impl Contents {
         };
         contents.add_outputs(&run.path);
         let directory = origin::directory(&run.path).map_or_else(std::env::current_dir, Ok)?;
-        let paths = contents.add_scripts(&run.path, &directory)?;
+        let paths = contents.add_scripts(run, &directory)?;
         let system = contents.add_system(run, &directory).unwrap_or_else(|error| {
             contents
                 .notes
@@ -82,19 +91,31 @@ impl Contents {
             .map(|it| (Kind::CrashState, it));
         let workload = Some((Kind::System, run.path.join("workload"))).filter(|(_, it)| it.is_dir());
         for (kind, folder) in states.chain(workload) {
-            let group = contents
+            let mut group = contents
                 .tree(&run.path, &folder)
                 .with_context(|| format!("cannot read {}", folder.display()))?;
+            if kind == Kind::System
+                && let Ok(command) = program_copy::open(&run.path)
+            {
+                let files = BTreeSet::from_iter(files_in(&folder)?);
+                let named =
+                    BTreeSet::from_iter(command.words.iter().map(|word| normalized(&folder.join(word))));
+                let usage = Usage::of(&named & &files, &command.words.into_iter().collect(), &files);
+                group.retain(|(name, _)| usage.used.contains(&run.path.join(name)));
+            }
             contents.groups.push((kind, group));
         }
-        for (name, _) in contents.groups.iter().flat_map(|(_, group)| group) {
-            contents.credentials.allow_name(&contents.place.join(name));
-        }
-        let files = contents.attributes.clone();
+        contents.search_for_credentials(run);
+        let (files, environments) = (contents.attributes.clone(), contents.environments.clone());
         let mut written = vec![
             (
                 origin::FILE,
-                serde_json::to_string(&Origin::Bundle { system, files, paths })?,
+                serde_json::to_string(&Origin::Bundle {
+                    system,
+                    files,
+                    paths,
+                    environments,
+                })?,
             ),
             ("issue.md", contents.issue(run)),
         ];
@@ -102,6 +123,7 @@ impl Contents {
             written.extend([("summary.md", crash.summary()), ("junit.xml", crash.junit())]);
         }
         for (name, text) in written {
+            let text = contents.credentials.scrub_output(&text);
             contents
                 .groups
                 .retain(|(_, group)| group.iter().all(|(other, _)| other != Path::new(name)));
@@ -110,6 +132,57 @@ impl Contents {
                 .push((Kind::Results, vec![(name.into(), Source::Text(text))]));
         }
         Ok(contents)
+    }
+
+    /// Learns the credentials in the environment, the commands and the logs, and finds the lines that need a review.
+    fn search_for_credentials(&mut self, run: &Found) {
+        let variables = std::env::vars_os()
+            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+        self.credentials.add_variables(variables);
+        run.commands()
+            .for_each(|command| self.credentials.add_output(command));
+        let files = || {
+            self.groups
+                .iter()
+                .flat_map(|(kind, group)| group.iter().map(move |file| (*kind, file)))
+        };
+        let mut hinted = Vec::new();
+        for (kind, (name, source)) in files() {
+            let (reader, is_output): (Box<dyn BufRead + '_>, _) = match (source, kind) {
+                (Source::Text(text), _) => (Box::new(text.as_bytes()), false),
+                (Source::Compressed(path), Kind::Log) | (Source::File(path), Kind::Results) => {
+                    match fs::File::open(path) {
+                        Ok(file) => (Box::new(BufReader::new(file)), true),
+                        Err(_) => continue,
+                    }
+                }
+                _ => continue,
+            };
+            let lines = hinted_lines(reader);
+            if lines.len() == SEARCHED_LINES.0 {
+                self.notes.insert(format!(
+                    "only the start of {} was searched for credentials",
+                    name.display()
+                ));
+            }
+            for (number, line) in lines {
+                if is_output {
+                    self.credentials.add_output(&line);
+                }
+                hinted.push((name, number, line));
+            }
+        }
+        files().for_each(|(_, (name, _))| self.credentials.allow_name(&self.place.join(name)));
+        for (name, number, line) in hinted {
+            // A line with a path of the run, whose name is a time, would always look suspicious.
+            let line = line.replace(&*self.place.to_string_lossy(), "");
+            if is_suspicious(&self.credentials.scrub_output(&line)) {
+                self.suspicious
+                    .entry(self.place.join(name))
+                    .or_default()
+                    .push(number);
+            }
+        }
     }
 
     /// Adds what the run wrote. Only regular files count, since the system under test may leave anything.
@@ -127,7 +200,7 @@ impl Contents {
                 "summary.md" | "junit.xml" | "test.toml" => Kind::Results,
                 "report.html" | "over-time.svg" => Kind::Report,
                 "history.jsonl" | "calls.txt" => Kind::History,
-                "cluster.json" | "reduced/candidate.json" => continue,
+                origin::FILE | "cluster.json" | "reduced/candidate.json" => continue,
                 _ if name.ends_with(".log") => Kind::Log,
                 _ if name.ends_with(".json") && !name.trim_start_matches("reduced/").contains('/') => {
                     Kind::Results
@@ -145,9 +218,8 @@ impl Contents {
     /// Adds the system file and what it names. Returns their value of `--system`, or `None` for a built-in system.
     fn add_system(&mut self, run: &Found, directory: &Path) -> Result<Option<String>> {
         let Some(file) = &run.file else { return Ok(None) };
-        let mut system =
-            PortableSystem::read(Path::new(file), run.variant.trim_start_matches(':'), directory)
-                .with_context(|| format!("the system file {file} is not packed"))?;
+        let system = PortableSystem::read(Path::new(file), run.variant.trim_start_matches(':'), directory)
+            .with_context(|| format!("the system file {file} is not packed"))?;
         self.credentials.add(&system.password);
         for (name, value) in &system.named.env {
             self.credentials.add(value);
@@ -155,41 +227,78 @@ impl Contents {
                 "the password in {name} is left out; set that variable to replay"
             ));
         }
-        system.named.files.insert(system.file.clone());
-        let name = packed_names(&system.named.files, &system.file.with_file_name(""));
-        for file in &system.named.files {
-            self.add_file(
-                &run.path,
-                name(file),
-                file,
-                (*file == system.file).then_some(&system.text),
-            )?;
-        }
+        let name = self.add_used(
+            &run.path,
+            &system.named,
+            &system.file.with_file_name(""),
+            Some(&system.file),
+        )?;
+        self.add_file(&run.path, name(&system.file), &system.file, Some(&system.text))?;
         Ok(Some(format!("{}{}", name(&system.file).display(), run.variant)))
     }
 
     /// Adds the files that the commands of `crash --run` name. Returns the name of each one's copy.
-    fn add_scripts(&mut self, run: &Path, directory: &Path) -> Result<BTreeMap<String, PathBuf>> {
-        let finding = fs::read(run.join("findings/1/finding.json")).unwrap_or_default();
-        let finding: serde_json::Value = serde_json::from_slice(&finding).unwrap_or_default();
-        let commands = finding["commands"]
-            .as_object()
-            .into_iter()
-            .flatten()
-            .filter_map(|(_, it)| it.as_str());
+    fn add_scripts(&mut self, run: &Found, directory: &Path) -> Result<BTreeMap<String, PathBuf>> {
+        let commands = run.commands();
         // They run in the simulated folder, so only an absolute path can name a file of the user's.
         let words = commands.flat_map(|it| it.split(is_separator).chain(it.split(['"', '\''])));
         let words: Vec<&str> = words.filter(|word| word.starts_with('/')).collect();
         let named = SystemFiles::find(&words.into(), "", directory, directory)?;
-        let name = packed_names(&named.files, directory);
-        for file in &named.files {
-            self.add_file(run, name(file), file, None)?;
-        }
+        let name = self.add_used(&run.path, &named, directory, None)?;
         Ok(named
             .unportable
             .into_iter()
             .map(|(word, path)| (word, name(&path)))
             .collect())
+    }
+
+    /// Adds those of the `named` files that are used, except the `system` file. Returns the place of a path in the bundle.
+    fn add_used(
+        &mut self,
+        run: &Path,
+        named: &SystemFiles,
+        here: &Path,
+        system: Option<&PathBuf>,
+    ) -> Result<impl Fn(&Path) -> PathBuf + use<>> {
+        let environments = BTreeSet::from_iter(named.direct.iter().filter_map(|it| environment_of(it, here)));
+        let is_own =
+            |file: &&PathBuf| !environments.iter().any(|it| file.starts_with(it)) && Some(*file) != system;
+        // Compiled Python would keep the credentials of its source.
+        let is_source = |file: &&PathBuf| !file.iter().any(|part| part == "__pycache__");
+        let [direct, all] = [&named.direct, &named.files]
+            .map(|files| BTreeSet::from_iter(files.iter().filter(is_own).filter(is_source).cloned()));
+        let Usage { used, mentioned } = Usage::of(direct, &named.words, &all);
+        let name = packed_names(&(&used | &environments), here);
+        for file in &used {
+            self.add_file(run, name(file), file, None)?;
+        }
+        let outside = named.words.iter().map(PathBuf::from).filter(|path| {
+            path.is_absolute()
+                && path.is_file()
+                && !named.files.contains(path)
+                && !INSTALLED.iter().any(|it| path.starts_with(it))
+        });
+        for file in mentioned.into_iter().chain(outside).filter(|it| is_own(&it)) {
+            self.notes.insert(format!(
+                "{} is left out, but a replay may need it",
+                name(&file).display()
+            ));
+        }
+        for environment in environments {
+            let place = name(&environment);
+            let list = origin::requirements_of(&place);
+            self.notes.insert(format!(
+                "a replay requires a virtual environment at {}, with the packages in {}",
+                place.display(),
+                list.display()
+            ));
+            self.groups.push((
+                Kind::System,
+                vec![(list, Source::Text(requirements(&environment)))],
+            ));
+            self.environments.insert(place, environment);
+        }
+        Ok(name)
     }
 
     /// Adds one of the user's files under `name`. `text` replaces its contents.
@@ -256,7 +365,7 @@ impl Contents {
             self.credentials.add(known.trim());
             self.credentials.extract(name, known);
             self.notes.insert(format!(
-                "{} is left out, because it holds credentials",
+                "{} is left out, because it holds credentials; a replay may need one of your own",
                 name.display()
             ));
             return Ok(None);
@@ -312,6 +421,16 @@ impl Contents {
                 text.extend(lines.iter().map(|line| format!("- {}\n", markdown(line))));
             }
         }
+        if let Some(results) = &run.results {
+            let signatures = results
+                .findings()
+                .into_iter()
+                .map(|it| format!("signature: {}", it.signature));
+            text += &format!(
+                "\n#### Test\n\n{}",
+                indented(signatures.chain([format!("command: {}", results.again)]))
+            );
+        }
         if run.severity() == Severity::Illegal {
             text += &format!(
                 "\n#### To reproduce\n\nRun this in the bundle's folder. It starts the packed programs, which \
@@ -321,6 +440,23 @@ impl Contents {
         }
         text
     }
+}
+
+/// The lines that have a sign of a credential, with their numbers.
+fn hinted_lines(reader: impl BufRead) -> Vec<(usize, String)> {
+    let mut counts = BTreeMap::new();
+    let lines = reader
+        .split(b'\n')
+        .map_while(Result::ok)
+        .map(|line| String::from_utf8_lossy(&line).into_owned());
+    let hinted = (1..).zip(lines).filter(|(_, line)| {
+        after_hint(line).is_some_and(|rest| {
+            let count = counts.entry(rest.replace(char::is_numeric, "")).or_insert(0);
+            *count += 1;
+            *count <= SEARCHED_LINES.1
+        })
+    });
+    hinted.take(SEARCHED_LINES.0).collect()
 }
 
 /// Maps a path to its place in `system/`, which stands for the deepest folder that holds `here` and all `files`.

@@ -3,7 +3,7 @@
 //! Each is replaced by the same stand-in. A store that gets its password from the packed files therefore still admits
 //! its clients.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::LazyLock;
 
@@ -25,8 +25,97 @@ static PATTERNS: LazyLock<[Regex; 7]> = LazyLock::new(|| {
         r"PRIVATE KEY-----([^-]{40,})-----END",
         r#"(?:NAME(?:=|: +)|(?:password|secret) += +|requirepass +"?|masterauth +"?)([^\s"'\\&;,(\[]+)(?:[\s"'\\&;]|$)"#,
     ]
-    .map(|pattern| Regex::new(&format!("(?i){}", pattern.replace("NAME", NAME))).expect("a valid pattern"))
+    .map(compile)
 });
+
+/// The first group of each is a credential only if it [`looks_random`]: `QUEUE_KEY = "jobs"` must keep working.
+static WEAK_PATTERNS: LazyLock<[Regex; 5]> = LazyLock::new(|| {
+    [
+        r#"(?:(?-i:_KEY|_AUTH|SALT)|credentials?|secret_\w+)["']?\]?[ \t]*[=:][ \t]*["']?([\w+/=-]+)(?:[\s"'\\]|$)"#,
+        r#"(?:NAME|(?-i:_KEY))["'], *["']([^"'\s]+)["']"#,
+        r#"(?:["'\s](?-i:-p)|user \S+ [^\n>]*>)([^\s"'\\/=]+)"#,
+        r#"["'\s](?:-u|--user)[=\s"',]+[\w.-]+:([^\s"'\\]+)"#,
+        r"\b((?-i:gh[pousr]_|github_pat_|glpat-|xox[bp]-|sk_live_|AKIA)[\w-]{16,})",
+    ]
+    .map(compile)
+});
+
+/// A line without any of these is not searched, because patterns are too slow for whole logs.
+const HINTS: [&str; 14] = [
+    "pass",
+    "pwd",
+    "secret",
+    "token",
+    "_key",
+    "-key",
+    "apikey",
+    "auth",
+    "cookie",
+    "bearer",
+    "credential",
+    "login",
+    "logging in",
+    "logged in",
+];
+/// The most phrases that are remembered, since each is searched for in every line.
+const MOST_PHRASES: usize = 100;
+
+fn compile(pattern: &str) -> Regex {
+    Regex::new(&format!("(?i){}", pattern.replace("NAME", NAME))).expect("a valid pattern")
+}
+
+fn has(word: &str, class: fn(&u8) -> bool) -> bool {
+    word.as_bytes().iter().any(class)
+}
+
+fn is_mixed(word: &str) -> bool {
+    has(word, u8::is_ascii_digit) && has(word, u8::is_ascii_alphabetic)
+}
+
+fn looks_random(word: &str) -> bool {
+    let has_both_cases = has(word, u8::is_ascii_uppercase) && has(word, u8::is_ascii_lowercase);
+    is_mixed(word) && word.len() >= if has_both_cases { 8 } else { 20 }
+}
+
+/// The rest of a line from the first sign of a credential, if it has one.
+pub(super) fn after_hint(line: &str) -> Option<&str> {
+    let lower = line.to_ascii_lowercase();
+    let url = line.contains('@').then_some("://");
+    let places = HINTS
+        .into_iter()
+        .chain(url)
+        .filter(|hint| lower.contains(hint))
+        .filter_map(|hint| lower.find(hint));
+    Some(&line[places.min()?..])
+}
+
+/// Whether a line may still hold a credential: a sign of one, and soon after it a long word of letters and digits.
+pub(super) fn is_suspicious(line: &str) -> bool {
+    let words = after_hint(line)
+        .unwrap_or_default()
+        .split(|c: char| c.is_whitespace() || "\"'=:,;()[]{}<>@\\".contains(c));
+    let mut words = words.filter(|word| !word.is_empty()).skip(1).take(6);
+    words.any(|word| word.len() >= 7 && is_mixed(word) && !word.starts_with('/'))
+}
+
+/// A match up to its credential, and that credential.
+fn parts<'a>(found: &Captures<'a>) -> (&'a str, &'a str) {
+    let mut groups = found.iter().flatten();
+    let (whole, value) = groups
+        .next()
+        .zip(groups.next())
+        .expect("each pattern has a group");
+    (&whole.as_str()[..value.start() - whole.start()], value.as_str())
+}
+
+/// Each pattern, with the condition on its value.
+fn patterns(is_program: bool) -> impl Iterator<Item = (&'static Regex, fn(&str) -> bool)> {
+    let [any, random]: [fn(&str) -> bool; 2] = [|_| true, looks_random];
+    let certain = PATTERNS[..PATTERNS.len() - usize::from(is_program)].iter();
+    certain
+        .map(move |it| (it, any))
+        .chain(WEAK_PATTERNS.iter().map(move |it| (it, random)))
+}
 
 /// A value that only says where a credential is: a placeholder, whose name is the group, a variable, a path or a pointer.
 static REFERENCE: LazyLock<Regex> = LazyLock::new(|| {
@@ -48,7 +137,11 @@ pub(super) fn is_credential(path: &Path, text: &str) -> bool {
 
 /// The credentials that were seen so far.
 #[derive(Debug, Default)]
-pub(super) struct Credentials(BTreeSet<String>);
+pub(super) struct Credentials {
+    values: BTreeSet<String>,
+    /// Text of the run's output such as `://app:secret`, with its replacement. The value alone may be an ordinary word.
+    phrases: BTreeMap<String, String>,
+}
 
 impl Credentials {
     /// Remembers a value, unless it could be an ordinary word or number: `postgres` must not be replaced everywhere.
@@ -56,7 +149,7 @@ impl Credentials {
         let is_plain =
             value.bytes().all(|c| c.is_ascii_lowercase()) || value.bytes().all(|c| c.is_ascii_digit());
         if value.len() >= if is_plain { 11 } else { 6 } {
-            self.0.insert(value.to_owned());
+            self.values.insert(value.to_owned());
         }
     }
 
@@ -69,8 +162,8 @@ impl Credentials {
         .any(|kind| path.extension().is_some_and(|it| it == *kind));
         let mut placeholders = BTreeSet::new();
         let mut text = text.to_owned();
-        for pattern in &PATTERNS[..PATTERNS.len() - usize::from(is_program)] {
-            text = self.replace(pattern, &text, &mut placeholders);
+        for (pattern, is_secret) in patterns(is_program) {
+            text = self.replace(pattern, is_secret, &text, &mut placeholders);
         }
         // A param that is used as a credential is one, whatever its name.
         for name in placeholders
@@ -80,50 +173,94 @@ impl Credentials {
         {
             let param =
                 Regex::new(&format!(r#"[\s.,{{]{name} *= *["']([^"'\n]+)"#)).expect("a valid pattern");
-            text = self.replace(&param, &text, &mut placeholders);
+            text = self.replace(&param, |_| true, &text, &mut placeholders);
         }
         text
     }
 
     /// Replaces the first group of each match. If that is a placeholder, its name is added to `placeholders` instead.
-    fn replace(&mut self, pattern: &Regex, text: &str, placeholders: &mut BTreeSet<String>) -> String {
+    fn replace(
+        &mut self,
+        pattern: &Regex,
+        is_secret: fn(&str) -> bool,
+        text: &str,
+        placeholders: &mut BTreeSet<String>,
+    ) -> String {
         let replace = |found: &Captures<'_>| {
-            let mut groups = found.iter().flatten();
-            let (whole, value) = groups
-                .next()
-                .zip(groups.next())
-                .expect("each pattern has a group");
-            let mut replaced = whole.as_str().to_owned();
-            if let Some(reference) = REFERENCE.captures(value.as_str()) {
+            let ((before, value), mut replaced) = (parts(found), found[0].to_owned());
+            if let Some(reference) = REFERENCE.captures(value) {
                 placeholders.extend(reference.get(1).map(|name| name.as_str().to_owned()));
-            } else {
-                self.add(value.as_str());
-                replaced.replace_range(
-                    value.start() - whole.start()..value.end() - whole.start(),
-                    STAND_IN,
-                );
+            } else if is_secret(value) {
+                self.add(value);
+                replaced.replace_range(before.len()..before.len() + value.len(), STAND_IN);
             }
             replaced
         };
         pattern.replace_all(text, replace).into_owned()
     }
 
-    /// Forgets the values that are part of a packed file's name, so that references to the file keep working.
-    pub(super) fn allow_name(&mut self, name: &Path) {
-        self.0.retain(|value| !name.to_string_lossy().contains(value));
+    /// Remembers the credentials in environment variables, which programs may have logged.
+    pub(super) fn add_variables(&mut self, variables: impl Iterator<Item = (String, String)>) {
+        for (name, value) in variables {
+            let line = if value.contains('\'') {
+                format!("{name}=\"{value}\"")
+            } else {
+                format!("{name}='{value}'")
+            };
+            if after_hint(&line).is_some() {
+                self.extract(Path::new(""), &line);
+            }
+        }
     }
 
-    /// Replaces the remembered values wherever they are.
+    /// Remembers the credentials in a line of a log, or in a command.
+    pub(super) fn add_output(&mut self, line: &str) {
+        for (pattern, is_secret) in patterns(false) {
+            for found in pattern.captures_iter(line) {
+                let (before, value) = parts(&found);
+                // The token of a lock is data, which the history must keep.
+                let is_data = before.starts_with("token") && !looks_random(value);
+                if is_secret(value)
+                    && !is_data
+                    && !REFERENCE.is_match(value)
+                    && self.phrases.len() < MOST_PHRASES
+                {
+                    self.phrases
+                        .insert(format!("{before}{value}"), format!("{before}{STAND_IN}"));
+                    if looks_random(value) {
+                        self.add(value);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Forgets the values that are part of a packed file's name, so that references to the file keep working.
+    pub(super) fn allow_name(&mut self, name: &Path) {
+        self.values
+            .retain(|value| !name.to_string_lossy().contains(value));
+    }
+
+    /// Replaces the remembered values in one of the user's files.
+    pub(super) fn scrub_source(&self, text: &str) -> String {
+        // In reverse order, a value comes before its prefixes.
+        self.values
+            .iter()
+            .rfold(text.to_owned(), |text, it| text.replace(it, STAND_IN))
+    }
+
+    /// Replaces the remembered values and phrases in the run's output.
+    pub(super) fn scrub_output(&self, text: &str) -> String {
+        self.phrases
+            .iter()
+            .rfold(self.scrub_source(text), |text, (old, new)| text.replace(old, new))
+    }
+
+    /// The same for output that need not be UTF-8.
     pub(super) fn scrub(&self, bytes: &[u8]) -> Vec<u8> {
         let mut scrubbed = Vec::new();
         for chunk in bytes.utf8_chunks() {
-            // In reverse order, a value comes before its prefixes.
-            let values = self.0.iter().rev();
-            scrubbed.extend(
-                values
-                    .fold(chunk.valid().to_owned(), |text, it| text.replace(it, STAND_IN))
-                    .bytes(),
-            );
+            scrubbed.extend_from_slice(self.scrub_output(chunk.valid()).as_bytes());
             scrubbed.extend(chunk.invalid());
         }
         scrubbed
@@ -156,6 +293,43 @@ mod tests {
                 b"\xff bad login REDACTED"
             );
         }
+    }
+
+    #[test]
+    fn ambiguous_place_loses_only_a_random_value() {
+        for form in [
+            "PAY_KEY = 'X'",
+            "CLI_AUTH=X ",
+            "get('DB_PASSWORD', 'X')",
+            "mysql -pX",
+            "curl -u me:X",
+            "user me on >X ~*",
+        ] {
+            for (value, expected) in [("Zq81-hhT2", STAND_IN), ("jobs", "jobs")] {
+                let text = Credentials::default().extract(Path::new("s.toml"), &form.replace('X', value));
+                assert_eq!(text, form.replace('X', expected));
+            }
+        }
+    }
+
+    #[test]
+    fn secret_variables_are_removed_from_logs() {
+        let mut credentials = Credentials::default();
+        let variables = [
+            ("APP_PASSWORD", "it's me"),
+            ("DB", "pg://a:hunter2@db"),
+            ("PWD", "/home/me"),
+            ("LANG", "en_US"),
+        ];
+        credentials.add_variables(
+            variables
+                .into_iter()
+                .map(|(name, value)| (name.into(), value.into())),
+        );
+        assert_eq!(
+            credentials.scrub_output("it's me hunter2 /home/me en_US"),
+            "REDACTED REDACTED /home/me en_US"
+        );
     }
 
     #[test]

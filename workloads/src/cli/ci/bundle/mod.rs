@@ -6,6 +6,7 @@
 mod contents;
 mod credentials;
 mod system;
+mod usage;
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -71,6 +72,16 @@ pub fn bundle(args: &BundleArgs) -> Result<()> {
     let mut groups = Vec::new();
     for (run, contents) in runs.iter().zip(&contents) {
         tally.notes.extend(contents.notes.iter().cloned());
+        tally
+            .notes
+            .extend(contents.suspicious.iter().map(|(file, lines)| {
+                let numbers = Vec::from_iter(lines.iter().take(20).map(usize::to_string)).join(", ");
+                let more = if lines.len() > 20 { " and later ones" } else { "" };
+                format!(
+                    "a credential may remain in {}: review line {numbers}{more}",
+                    file.display()
+                )
+            }));
         // The system files of a campaign's valid runs must not displace anything of its failed runs.
         let is_last = |kind| kind == Kind::System && run.severity() == Severity::Valid;
         groups.extend(
@@ -81,7 +92,7 @@ pub fn bundle(args: &BundleArgs) -> Result<()> {
         );
     }
     groups.sort_by_key(|(order, ..)| *order);
-    for (_, run, group) in groups {
+    for ((is_last, kind), run, group) in groups {
         let may_fit = group.len() == 1 || group.iter().map(|(_, source)| source.size()).sum::<u64>() <= left;
         for (name, source) in group {
             let name = run.place.join(name);
@@ -92,7 +103,14 @@ pub fn bundle(args: &BundleArgs) -> Result<()> {
                     left -= size;
                     tally.kept.push((name, size));
                 }
-                None => tally.dropped.push((name, source.size())),
+                None => {
+                    if !is_last && matches!(kind, Kind::System | Kind::Large) {
+                        tally.notes.insert(format!(
+                            "{name} is left out, but a replay needs it; increase --cap"
+                        ));
+                    }
+                    tally.dropped.push((name, source.size()));
+                }
             }
         }
     }
@@ -139,7 +157,7 @@ impl Source {
             sink.flush()
         };
         match self {
-            Self::Text(text) => sink.write_all(&credentials.scrub(text.as_bytes())),
+            Self::Text(text) => sink.write_all(credentials.scrub_source(text).as_bytes()),
             Self::File(path) => lines(path, sink),
             Self::Compressed(path) => {
                 let mut packer = GzEncoder::new(sink, Compression::default());
@@ -370,6 +388,88 @@ mod tests {
             "{few:?}"
         );
         assert!(few.contains(&"t/1/history.jsonl.gz".to_owned()), "{few:?}");
+    }
+
+    /// Bundles an invalid run whose node runs `command` in a project with `files`. Returns the run's folder in the bundle.
+    fn bundled_project(root: &Path, command: &str, files: &[(&str, &str)]) -> PathBuf {
+        let run = run(&root.join("store"), "1", "false");
+        fs::write(run.join("history.jsonl"), "").expect("written");
+        fs::write(
+            run.join("test.toml"),
+            format!("system = '{}/s.toml'", root.display()),
+        )
+        .expect("written");
+        fs::write(root.join("s.toml"), format!("node.shell = '{command}'")).expect("written");
+        for (name, text) in files {
+            fs::create_dir_all(root.join(name).with_file_name("")).expect("made");
+            fs::write(root.join(name), text).expect("written");
+        }
+        bundled(&run, &root.join("out"), "1MB");
+        root.join("out/t/1")
+    }
+
+    fn text_of(path: PathBuf) -> String {
+        fs::read_to_string(path).expect("read")
+    }
+
+    #[test]
+    fn only_used_scripts_are_packed_and_missing_data_is_reported() {
+        let root = tempfile::tempdir().expect("a folder");
+        let files = [
+            (
+                "main.py",
+                "from lib import x\n# see deploy.py\ndeploy = open('schema.sql')",
+            ),
+            ("lib/__init__.py", ""),
+            ("lib/x.py", "enqueue('tasks.send')"),
+            ("tasks.py", ""),
+            ("deploy.py", ""),
+            ("other/__init__.py", ""),
+            ("schema.sql", ""),
+        ];
+        let run = bundled_project(root.path(), "python3 main.py", &files);
+        let packed = files.map(|(name, _)| run.join("system").join(name).exists());
+        assert_eq!(packed, [true, true, true, true, false, false, false]);
+        assert!(
+            text_of(run.join("../../bundle.txt"))
+                .contains("schema.sql is left out, but a replay may need it")
+        );
+    }
+
+    #[test]
+    fn virtual_environment_is_a_requirement() {
+        use crate::record::origin::{Consent, confirm_programs};
+        let root = tempfile::tempdir().expect("a folder");
+        let files = [
+            ".venv/pyvenv.cfg",
+            ".venv/bin/python",
+            ".venv/lib/python3.9/site-packages/rq-3.1.dist-info/RECORD",
+        ];
+        let run = bundled_project(
+            root.path(),
+            "{here}/.venv/bin/python",
+            &files.map(|name| (name, "")),
+        );
+        assert!(!run.join("system/.venv").exists());
+        assert_eq!(
+            text_of(run.join("system/venv.requirements.txt")),
+            "# python3.9\nrq==3.1\n"
+        );
+        confirm_programs(&run, "", Consent::Flag(true)).expect("allowed");
+        assert!(run.join("system/.venv/bin/python").exists());
+    }
+
+    #[test]
+    fn logged_password_is_removed_and_a_doubtful_line_is_listed() {
+        let root = tempfile::tempdir().expect("a folder");
+        let log = "opening pg://app:app@db\nlock token=17\nlogin with hunter22\n";
+        let files = ["store/t/1/n1/node.log", "store/t/1/report.html"].map(|name| (name, log));
+        let run = bundled_project(root.path(), "true", &files);
+        assert_eq!(
+            text_of(run.join("report.html")),
+            log.replace(":app@", ":REDACTED@")
+        );
+        assert!(text_of(run.join("../../bundle.txt")).contains("n1/node.log.gz: review line 3\n"));
     }
 
     #[test]
