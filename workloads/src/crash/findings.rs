@@ -13,7 +13,7 @@ use super::names::{RandomNames, common, pattern};
 use super::stacks::Stacks;
 use super::timeline::Timeline;
 use super::workload::{Symptom, Violation};
-use crate::finding::{Finding, KnownBug, Signature};
+use crate::finding::{Finding, KnownBug, Signature, fault_kind, file_pattern};
 
 /// The most calls before a crash that are compared with those of a second recording.
 const COMPARED_CALLS: usize = 50;
@@ -57,17 +57,18 @@ fn path(cause: &Cause) -> Option<&str> {
     path.filter(|path| cause.is_reduced && !path.is_empty())
 }
 
-/// Whether a finding with the signature `own` is `bug`. Its reduction has shown that a weaker fault is not enough, so
+/// Whether a finding is `bug`. Its reduction has shown that a weaker fault is not enough, so
 /// the faults must be equal. The bug's file is a glob.
-pub(crate) fn is_same_bug(own: &Signature, bug: &Signature) -> bool {
-    let mut finding = Finding::from(own.clone());
-    if let (Some(path), Some(glob)) = (&own.file, &bug.file)
+pub(crate) fn is_same_bug(finding: &Finding, bug: &Signature) -> bool {
+let (own, mut finding) = (&finding.signature, finding.clone());
+if let (Some(path), Some(glob)) = (&own.file, bug.file.as_deref().map(file_pattern))
         && path.matches('/').count() == glob.matches('/').count()
         && glob.parse().is_ok_and(|glob: FilePattern| glob.matches(Path::new(path)))
     {
-        finding.signature.file = Some(glob.clone());
+        finding.signature.file = Some(glob);
     }
-    finding.fits(bug) && (bug.needs.is_none() || bug.needs == own.needs)
+    let is_needed = |fault: &String| own.needs.iter().any(|needs| needs.contains(fault_kind(fault)));
+finding.fits(bug) && bug.needs.iter().flatten().all(is_needed)
 }
 
 impl FailureGroup {
@@ -83,9 +84,10 @@ pub(super) fn note(&mut self, violation: &Violation, known: &[KnownBug]) {
             self.signature.what.clone_from(&own.what);
         }
         own.file = path(&self.cause).map(str::to_owned);
-        let verbatim = own.clone().with_message(violation.check.as_ref().map_or("", |check| &check.line));
+        let mut finding = Finding::from(own.clone());
+finding.messages.extend(violation.check.iter().map(|check| check.line.clone()));
         for bug in known.iter().filter(|_| self.cause.is_reduced) {
-            if !self.known.contains(bug) && [&own, &verbatim].iter().any(|it| is_same_bug(it, &bug.signature)) {
+            if !self.known.contains(bug) && is_same_bug(&finding, &bug.signature) {
                 self.signature.what.clone_from(&own.what);
                 self.known.push(bug.clone());
             }
@@ -177,7 +179,7 @@ pub(super) fn merged(mut groups: Vec<FailureGroup>) -> Vec<FailureGroup> {
 mod tests {
     #[test]
     fn known_bug_must_name_the_fault_that_a_finding_needs() {
-        let own = "check-failed needs power-failure in live/file-g: payment is lost".parse().expect("valid");
+        let own = "check-failed needs power-failure in live/file-g: payment is lost".parse::<super::Signature>().expect("valid").into();
         for (bug, expected) in [
             ("check-failed", true),
             ("check-failed needs power-failure in live/file-*", true),

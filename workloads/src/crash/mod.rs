@@ -104,7 +104,8 @@ origin::confirm_programs(folder, programs, consent)?;
         };
         let mut profile = subject.profile();
         profile.known_bugs.extend(args.known_bug.iter().cloned());
-crate::finding::validate(&args.known_bug, &[]).map_err(anyhow::Error::msg)?;
+let actions = Vec::from_iter(profile.actions.iter().map(String::as_str));
+crate::finding::validate(&profile.known_bugs, &actions).map_err(anyhow::Error::msg)?;
         Ok(Self {
             args,
             subject,

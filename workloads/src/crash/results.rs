@@ -154,9 +154,14 @@ let plural = if count == 1 { "" } else { "s" };
 }
 };
 let identities = Vec::from_iter(explored.findings.iter().map(FailureGroup::finding));
-let mut missing = known.clone();
-missing.retain(|bug| !explored.findings.iter().any(|group| group.known.contains(bug)));
-let mut notes = [notes(context.plan, explored, verdict), context.notes.clone(), unseen(&missing, &[])].concat();
+let mut notes = [notes(context.plan, explored, verdict), context.notes.clone()].concat();
+for bug in known {
+    let accepted = explored.findings.iter().find(|group| group.known.contains(bug));
+    let seen = accepted.map(|group| Finding::from(Signature {
+        what: group.signature.what.clone(), needs: group.signature.needs.clone(), ..bug.signature.clone()
+    }));
+    notes.extend(unseen(std::slice::from_ref(bug), seen.as_slice()));
+}
 let checked = inconclusive.clone().map_or(Ok(()), Err);
 let exit = match Outcome::of(&identities, |it| it.known.is_none(), known, checked) {
     Outcome::Failed(_) => Verdict::Invalid,

@@ -32,7 +32,9 @@ pub(super) struct Profile {
     pub(super) except: Vec<String>,
     pub(super) no_recovery: Vec<String>,
     pub(super) known_bugs: Vec<KnownBug>,
-    pub(super) is_server: bool,
+    /// The system's own faults, which a known bug may name.
+pub(super) actions: Vec<String>,
+pub(super) is_server: bool,
 }
 
 /// Where a subject runs.

@@ -167,7 +167,7 @@ impl Subject for SystemSubject {
             except: system.scope.except.clone(),
             no_recovery: system.scope.no_recovery.clone(),
             known_bugs: system.known_bugs.clone(),
-            is_server: !system.is_embedded(),
+            actions: system.deployment.faults.keys().cloned().collect(), is_server: !system.is_embedded(),
         }
     }
 

@@ -393,7 +393,7 @@ fn one_missing_sync_is_one_finding_with_its_line() {
     let source = "import os\nos.mkdir('stage')\nfor name in 'one', 'two':\n    \
                   open(f'stage/part-{name}', 'wb', 0).write(b'x')\nos.rename('stage', 'live')\n";
     fs::write(&script, source).expect("writable");
-    let (run, check) = (format!("python3 -S {}", script.display()), "! find . -path './live/*' -empty | grep -q .");
+    let (run, check) = (format!("python3 {}", script.display()), "! find . -path './live/*' -empty | grep -q .");
     let out = command(dir.path(), &run, check, &["--budget=10m"], 1);
     assert!(out.contains("save.py:4") && out.contains("save.py:5"), "{out}");
     let signature = "check-failed needs power-failure in live/part-*";

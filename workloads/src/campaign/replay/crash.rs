@@ -106,7 +106,8 @@ impl CrashReplay {
         let Some(now) = ran.folder.as_deref().map(Summary::read).transpose()?.flatten() else {
             return Ok((!left().is_zero()).then(|| (Outcome::Broken(ran.last_words).into(), ran.folder)));
         };
-        let found = ran.folder.as_deref().map(findings).unwrap_or_default();
+        let mut found = ran.folder.as_deref().map(findings).unwrap_or_default();
+found.retain(|it| it.known.is_none() || is_back(&self.bug, it));
         let outcome = Outcome::of(&found, |it| is_back(&self.bug, it), &[], now.inconclusive.map_or(Ok(()), Err));
         self.passes.update(|count| count + usize::from(outcome.is_pass()));
         Ok(Some((Observation { outcome, reached: now.situations.into_keys().collect() }, ran.folder)))
@@ -118,7 +119,7 @@ fn is_back(bug: &Signature, finding: &Finding) -> bool {
     let own = &finding.signature;
     let mut faults = bug.needs.iter().flatten().zip(own.needs.iter().flatten());
     let is_weaker = faults.any(|(earlier, fault)| earlier != fault && includes(earlier, fault));
-    is_same_bug(own, bug) || finding.known.is_none() && is_weaker && finding.fits(&bug.symptom())
+    is_same_bug(finding, bug) || finding.known.is_none() && is_weaker && finding.fits(&bug.symptom())
 }
 
 #[cfg(test)]

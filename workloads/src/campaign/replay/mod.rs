@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 
-use super::bugs::crash_findings;
+
 use super::experiment::{
 Baseline, Exact, LiveRunner, Recipe, Subject, announce, findings_of, fingerprint, is_untouched, keep_if_telling};
 use super::{Attempts, Executor};
@@ -131,7 +131,7 @@ impl Replay {
         const SKIP_COMMIT: u8 = 125;
         let code = match self {
             Self::Run(replay) => replay.run(args),
-            Self::Crash(replay) => replay.run(args),
+            Self::Crash(replay) => replay_crash(&replay, args),
         };
         match code {
             Ok(2) if args.bisect => Ok(SKIP_COMMIT),
@@ -147,7 +147,7 @@ impl Replay {
 /// The folder of the first new finding in or below `folder`, or else that of the first known one.
 fn first_finding(folder: &Path) -> Option<PathBuf> {
     let ranked = results_below(folder).into_iter().filter_map(|run| {
-        let findings = findings_of(&run).unwrap_or_else(|_| crash_findings(&run));
+        let findings = findings_of(&run).unwrap_or_else(|_| crate::crash::findings(&run));
         // The name of a run is its start time.
         Some((
             principal(&findings)?.known.is_some(),
@@ -246,6 +246,30 @@ impl<'a> Session<'a> {
         nemesis::say!("{}", nemesis::out::one_line(&sentence));
         Ok(code)
     }
+}
+
+fn replay_crash(finding: &CrashReplay, args: &ReplayArgs) -> Result<u8> {
+    let mut baseline = Baseline::open(&finding.folder, ())?;
+    let (found_on, rate, reached) = finding.found();
+    baseline.evidence.rates.entry(found_on.unwrap_or_default()).or_insert(rate);
+    baseline.evidence.required.add_failure(&reached);
+    let session = &Session::start(args, new_store(&finding.folder)?, &finding.bug)?;
+    let side = |name, system: Option<String>| {
+        let fingerprint = finding.fingerprint(system.as_deref())?;
+        anyhow::Ok(session.side(name, fingerprint, move |label, required| {
+            let started = Instant::now();
+            let explored = finding.explore(system.as_deref(), &session.executor())?;
+            Ok(explored.map(|(run, folder)| {
+                announce(label, &required.judge(&run), started.elapsed());
+                let folder = keep_if_telling(&session.store, folder, &run.outcome);
+                (run, folder)
+            }))
+        }))
+    };
+    let original = (args.system != args.original).then(|| side(ORIGINAL, args.original.clone()));
+    let code = session.count(&mut baseline.evidence, side("run", args.system.clone())?, original, false)?;
+    baseline.write(&finding.folder)?;
+    Ok(code)
 }
 
 pub(crate) struct RunReplay {
