@@ -106,7 +106,9 @@ impl Search<'_> {
             true => Finding::from(run.diagnosis.signature.clone()),
             false => Signature::new(&anomaly_name(anomaly)).into(),
         };
-        if model.is_transactional() {
+        if model == ModelName::Program || matches!(consistency, Consistency::Sessions(_)) {
+None
+} else if model.is_transactional() {
             options.transactions.time_limit = options.time_limit;
             options.transactions.registers.init = Some(run.analysis.init.clone());
             let checked = checker::transactions::check(run.history, model, &options.transactions).ok()?;
@@ -122,8 +124,6 @@ impl Search<'_> {
                 self.add(self.placed(named(Anomaly::Broker(found.anomaly)), &[]));
             }
             Some(())
-        } else if model == ModelName::Program {
-            None
         } else {
             self.add_by_key(consistency == Consistency::Linearizable)
         }
