@@ -4,6 +4,7 @@
  * Most functions here replace those of the C library, and so need no hook.
  */
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <malloc.h>
@@ -17,7 +18,7 @@
 #include <unistd.h>
 #include <ordeal.h>
 
-/* Receives the path of each host file that the guest looks at. */
+/* Receives the path of each host file that the guest looks at. That of a folder that it lists ends with "/.". */
 #define INPUTS_FD 100
 
 struct ordeal_control ordeal_control;
@@ -61,10 +62,20 @@ int uname(struct utsname *name)
 	return 0;
 }
 
-static void report_input(const char *path, unsigned long hash)
+static unsigned long hash_of(const char *text)
+{
+	unsigned long hash = 0xcbf29ce484222325;
+
+	while (*text)
+		hash = (hash ^ *text++) * 0x100000001b3;
+	return hash;
+}
+
+static void report_input(const char *path, const char *end)
 {
 	static unsigned long reported[4096];
-	struct iovec line[] = { { (void *)path, strlen(path) }, { "\n", 1 } };
+	struct iovec line[] = { { (void *)path, strlen(path) }, { (void *)end, strlen(end) } };
+	unsigned long hash = hash_of(path) + hash_of(end);
 
 	if (reported[hash % 4096] != hash && writev(INPUTS_FD, line, 2) > 0)
 		reported[hash % 4096] = hash;
@@ -78,7 +89,6 @@ int statx(int folder, const char *path, int flags, unsigned int mask, struct sta
 {
 	static const char passed[] = "proc/self/fd/";
 	const char *name = path + strspn(path, "/"), *below = NULL;
-	unsigned long hash = 0xcbf29ce484222325;
 
 	if (!strncmp(name, passed, strlen(passed)))
 		below = strchrnul(name + strlen(passed), '/');
@@ -94,13 +104,23 @@ int statx(int folder, const char *path, int flags, unsigned int mask, struct sta
 	}
 	if (syscall(SYS_statx, folder, path, flags, mask, status))
 		return -1;
-	for (const char *c = name; *c; c++)
-		hash = (hash ^ *c) * 0x100000001b3;
-	status->stx_ino = hash >> 1;
+	status->stx_ino = hash_of(name) >> 1;
 	status->stx_uid = status->stx_gid = status->stx_dev_major = status->stx_dev_minor = 0;
 	status->stx_atime = status->stx_ctime = status->stx_mtime;
 	status->stx_mask &= ~STATX_BTIME;
-	if (S_ISREG(status->stx_mode))
-		report_input(name, hash);
+	if (S_ISREG(status->stx_mode) || S_ISDIR(status->stx_mode) || S_ISLNK(status->stx_mode))
+		report_input(name, "\n");
 	return 0;
+}
+
+DIR *opendir(const char *path)
+{
+	int folder = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+
+	if (folder < 0)
+		return NULL;
+	/* The kernel's own folders have relative paths. */
+	if (*path == '/')
+		report_input(path, "/.\n");
+	return fdopendir(folder);
 }

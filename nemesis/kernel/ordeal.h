@@ -43,6 +43,7 @@ int ordeal_syscall(struct uml_pt_regs *regs);
 int ordeal_emulate_tsc(struct uml_pt_regs *regs);
 void ordeal_link_clock(void *vdso);
 void ordeal_publish_clock(unsigned long stub_data);
+void ordeal_name_thread(const char **node, const char **program);
 void ordeal_rest(void);
 
 int ordeal_memory_file(void);

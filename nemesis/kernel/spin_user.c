@@ -12,6 +12,7 @@
 #include <signal.h>
 #include <string.h>
 #include <sys/syscall.h>
+#include <sys/uio.h>
 #include <time.h>
 #include <ucontext.h>
 #include <unistd.h>
@@ -105,6 +106,18 @@ static int examine(struct mm_id *mm, struct stub_data *stub)
 	return 0;
 }
 
+/* Adds a line to the kernel's log on the host. workloads/src/simulation/spin.rs reads it. */
+static void report(const char *event)
+{
+	const char *words[] = { "thread ", event, " ", "node", " ", "program", "\n" };
+	struct iovec line[7];
+
+	ordeal_name_thread(&words[3], &words[5]);
+	for (int i = 0; i < 7; i++)
+		line[i] = (struct iovec){ (void *)words[i], strlen(words[i]) };
+	syscall(SYS_writev, 2, line, 7);
+}
+
 /* Runs the current thread until it enters the kernel. Its signal is SIGALRM if it spins. */
 void ordeal_run_thread(struct mm_id *mm)
 {
@@ -114,10 +127,15 @@ void ordeal_run_thread(struct mm_id *mm)
 	for (limit_ms = FIRST_LIMIT_MS;; limit_ms *= 8) {
 		wait_stub_done_seccomp(mm, 0, 0);
 		if (stub->signal != SIGALRM)
-			return;
+			break;
 		/* The descriptors have been sent. */
 		mm->syscall_fd_num = 0;
 		if (examine(mm, stub))
-			return;
+			break;
+		report("computes");
 	}
+	if (stub->signal == SIGALRM)
+		report("spins");
+	else if (limit_ms > FIRST_LIMIT_MS)
+		report("continues");
 }
