@@ -3,6 +3,7 @@
 use std::io;
 use std::process::{Command, Output};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 pub use super::disk::CallKind;
@@ -34,6 +35,13 @@ pub fn replies(lab: &Lab) -> Option<Arc<Replies>> {
     match &lab.inner.network {
         Network::Switch { switch, .. } => Some(Arc::clone(&switch.replies)),
         Network::Bridge(_) => None,
+    }
+}
+
+/// Delays TCP packets between nodes by about this many microseconds, unless a fault delays them. Requires the switch.
+pub fn set_link_latency(lab: &Lab, micros: u64) {
+    if let Network::Switch { switch, .. } = &lab.inner.network {
+        switch.board().latency_us.store(micros, Ordering::Relaxed);
     }
 }
 

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::fs::File;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{Read, Write};
 use std::os::fd::AsFd;
 use std::os::unix::thread::JoinHandleExt;
@@ -33,6 +34,9 @@ const REORDER_DELAY: Delay = Delay {
     jitter: Span(Duration::ZERO),
     distribution: Distribution::Uniform,
 };
+/// With a usual latency, one packet in this many is slower by [`SLOW_FACTOR`].
+const SLOW_ONE_IN: u64 = 20;
+const SLOW_FACTOR: u64 = 10;
 
 /// A switch port: a device that transfers one IPv4 packet per read or write, and the last byte of the address
 /// behind it.
@@ -226,7 +230,12 @@ impl Works {
             .then(|| self.replies.intercept(from, packet))
             .flatten();
         let packet = reset.as_mut().map_or(packet, |reset| reset);
-        if link.is_good() {
+        let latency_us = self.board.latency_us.load(Ordering::Relaxed);
+        // The probes use UDP, and must measure only the faults.
+        if latency_us > 0 && link.delay.is_none() && i32::from(packet[9]) == nix::libc::IPPROTO_TCP {
+            let delay = Some(usual_delay(latency_us, Instant::now()));
+            self.forward_badly(from, to, &Link { delay, ..*link }, packet);
+        } else if link.is_good() {
             self.write(from, to, packet);
         } else {
             self.forward_badly(from, to, link, packet);
@@ -332,6 +341,25 @@ enum Arrival {
     Now,
     At(Instant),
     Never,
+}
+
+/// The delay of a packet that is sent `now`. In a guest the clock follows from the seeds, and differs after a branch.
+fn usual_delay(latency_us: u64, now: Instant) -> Delay {
+    let mut hasher = DefaultHasher::new();
+    now.hash(&mut hasher);
+    let hash = hasher.finish();
+    let factor = if hash.is_multiple_of(SLOW_ONE_IN) {
+        SLOW_FACTOR
+    } else {
+        1
+    };
+    Delay {
+        mean: Span(Duration::from_micros(
+            hash / SLOW_ONE_IN % (2 * latency_us * factor),
+        )),
+        jitter: Span(Duration::ZERO),
+        distribution: Distribution::Uniform,
+    }
 }
 
 /// Samples one delay from the distribution.

@@ -74,6 +74,8 @@ pub(crate) struct Board {
     pub(crate) counts: Vec<Count>,
     ports: usize,
     pub(crate) wake: EventFd,
+    /// The usual latency of TCP between nodes, in microseconds.
+    pub(crate) latency_us: AtomicU64,
 }
 
 /// How long the switch may take to apply new rules before it is presumed dead.
@@ -91,6 +93,7 @@ impl Board {
                 .take(ports * ports)
                 .collect(),
             ports,
+            latency_us: AtomicU64::new(0),
             wake: EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?,
         })
     }
