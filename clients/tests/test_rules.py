@@ -41,8 +41,9 @@ RULES = {
     "released: implicit None": (model(drop="op.expect(None)"), VALID, ""),
     "released: branch not taken": (model(drop="if op.value:\n   state += [1]"), VALID, ""),
     "released: similar helper": (model(drop="self.invariant()") + "def invariant(self): pass", VALID, ""),
-    "true is not 1": (model(put="op.expect(True); return op.value"), INVALID, "a boolean is not a number"),
-    "nested true": (model(read="op.expect(state and [True, {'2': 3}]); return state"), INVALID, "not a number"),
+    "released: True for 1": (model(put="op.expect(True); return op.value"), VALID, "a boolean with a number"),
+    "False for 1": (model(put="op.expect(False); return op.value"), INVALID, "expected false"),
+    "nested true": (model(read="op.expect(state and [True, {'2': 3}]); return state"), VALID, "warning: the rule"),
     "released: 1.0 for 1": (model(put="op.expect(1.0); return op.value"), VALID, ""),
     "released: Decimal": (model(put="import decimal; op.expect(decimal.Decimal(2), 'not 2')"), INVALID, "not 2"),
 }

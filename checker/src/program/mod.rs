@@ -111,7 +111,12 @@ impl Program {
     fn repeat(&mut self, requests: &[Request]) -> Result<Vec<Value>, ProgramError> {
         let second = match &mut self.second {
             Some(second) => second,
-            empty => empty.insert(Process::start((self.command)(), self.timeout)?.0),
+            empty => {
+                let mut command = (self.command)();
+                // The first process has printed the warnings about these requests.
+                command.env("ORDEAL_REPEATS", "1");
+                empty.insert(Process::start(command, self.timeout)?.0)
+            }
         };
         second.exchange(requests)
     }
