@@ -4,16 +4,22 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shlex
 import shutil
 import subprocess
 import sysconfig
 import tempfile
+import warnings
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Literal
 
 import pytest
+
+
+class OrdealWarning(UserWarning):
+    """A note on a valid run, such as a result that its rule never checked."""
 
 
 @dataclass(frozen=True)
@@ -41,6 +47,9 @@ class Ordeal:
         results = json.loads((folder / "results.json").read_bytes())
         if verdict != expect:
             pytest.fail(f"The run is {verdict}, not {expect}.\n{results['sentence']}\nReport: {folder / 'report.html'}")
+        if verdict == "valid":
+            for note in [*results.get("notes", []), *re.findall(r"(?m)^warning: (.*)", done.stderr)]:
+                warnings.warn(note, OrdealWarning, stacklevel=2)
         return results
 
 

@@ -27,8 +27,11 @@ def test_wheel_has_programs_and_typed_helpers():
         assert (resources.files(helper) / "py.typed").is_file()
 
 
-def test_valid_run_passes(ordeal):
-    assert ordeal.run("booking/system.toml", FLAGS)["valid"] is True
+def test_valid_run_passes_and_warns_of_its_notes(ordeal):
+    rule = Path("booking/booking.py")
+    rule.write_text(rule.read_text().replace("op.expect(guests,", "op.expect(op.result,"))
+    with pytest.warns(UserWarning, match="`guests` never mattered"):
+        assert ordeal.run("booking/system.toml", FLAGS)["valid"] is True
 
 
 def test_race_fails_a_users_test_with_verdict_and_report():

@@ -43,7 +43,7 @@ impl Op {
         self.complete(EventKind::Fail, self.invocation.value.clone(), Some("refused"));
     }
 
-    fn complete(&mut self, kind: EventKind, value: Value, error: Option<&str>) {
+    pub(super) fn complete(&mut self, kind: EventKind, value: Value, error: Option<&str>) {
         if let Some(end) = &mut self.completion {
             (end.kind, end.value) = (kind, value);
             (end.error, end.current) = (error.map(str::to_owned), None);

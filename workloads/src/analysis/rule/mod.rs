@@ -3,6 +3,7 @@
 //! definite outcomes in place of indeterminate ones.
 
 mod edited;
+mod errors;
 mod mutation;
 mod sensitivity;
 mod settling;

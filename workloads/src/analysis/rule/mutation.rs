@@ -32,6 +32,7 @@ enum Change {
     Result(Vec<Step>, Edit),
     /// Failed and indeterminate operations succeed, with this result.
     Succeed(Option<Value>),
+    /// Operations of the load fail. Some must still succeed, or a mere check that the system is up would object.
     Fail,
     /// Operations complete as soon as they are invoked, as if none waited for a lock.
     Hurry,
@@ -90,7 +91,7 @@ impl Mutation {
         let mutation = |change: &Change, scope| {
             let scope = match (change, scope) {
                 (Change::Result(_, Edit::Extend(_)), Scope::All) => Scope::Last,
-                (Change::Result(_, Edit::Extend(_)), _) => return None,
+                (Change::Result(_, Edit::Extend(_)), _) | (Change::Fail, Scope::All) => return None,
                 _ => scope,
             };
             let (f, change) = (f.to_owned(), change.clone());
@@ -114,6 +115,10 @@ impl Mutation {
         matches!(self.change, Change::Result(..))
     }
 
+    pub(super) fn is_failure(&self) -> bool {
+        matches!(self.change, Change::Fail)
+    }
+
     /// The changed operations, or `None` if nothing changes.
     pub(super) fn apply(&self, ops: &[Op], only_final: bool) -> Option<Vec<Op>> {
         let mut random = ChaCha8Rng::seed_from_u64(0);
@@ -124,6 +129,7 @@ impl Mutation {
                 continue;
             }
             let (before, is_ok) = (op.completion.clone(), op.kind() == EventKind::Ok);
+            let is_final = op.is_final();
             match (&self.change, &mut op.completion) {
                 (Change::Result(path, edit), Some(end)) if is_ok => {
                     edit_at(&mut end.value, path, edit, &mut is_chosen);
@@ -132,7 +138,7 @@ impl Mutation {
                     end.time = end.time.min(Nanos(op.invocation.time.0 + 1));
                 }
                 (Change::Succeed(result), _) if !is_ok && is_chosen() => op.succeed(result.as_ref()),
-                (Change::Fail, _) if is_ok && is_chosen() => op.fail(),
+                (Change::Fail, _) if is_ok && !is_final && is_chosen() => op.fail(),
                 _ => {}
             }
             has_changed |= op.completion != before;

@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use checker::history::{History, Value};
+use checker::history::{EventKind, History, Value};
 use checker::program::internal::violations;
 use checker::program::{Offer, Program, ProgramError};
 use checker::{CheckOptions, Explain, Verdict};
 
 use super::Review;
 use super::edited::{Op, history_of, ops_of, usual_results};
+use super::errors::{self, Targets};
 use super::mutation::Mutation;
 use crate::system::ProgramCommand;
 
@@ -21,6 +22,8 @@ const SAMPLE: usize = 500;
 const FOR_WARNINGS: Duration = Duration::from_secs(2);
 /// The part of the time limit that a model gets for one change.
 const SHARE_OF_A_CHANGE: u32 = 8;
+/// How many errors are tried in search of one that the rule allows.
+const ALLOWED_ERRORS: usize = 40;
 
 pub(crate) struct MutationTest<'a> {
     pub(crate) command: &'a ProgramCommand,
@@ -82,6 +85,13 @@ impl MutationTest<'_> {
                 tested = ops;
             }
         }
+        if progress.objected.is_none() && !self.only_final {
+            let ops = if sample.is_empty() { &all } else { &sample };
+            if progress.depends_on_errors(ops)? {
+                progress.objected = Some(Instant::now());
+            }
+            is_complete &= !progress.is_over(ops);
+        }
         let mut review = Review::default();
         let mut without_results = Vec::new();
         let eligible = |op: &&Op| op.is_final() || !self.only_final;
@@ -113,6 +123,10 @@ impl Progress<'_> {
     fn try_all(&mut self, ops: &[Op]) -> Result<bool> {
         let functions = BTreeSet::from_iter(ops.iter().map(Op::f)).into_iter();
         let mut mutations = Vec::from_iter(functions.flat_map(|f| (0..).zip(Mutation::all(f, ops))));
+        // A rule that ignores every result, and only requires successes, has not checked what the system did.
+        if ops.iter().filter_map(Op::result).any(|result| !result.is_nil()) {
+            mutations.retain(|(_, mutation)| !mutation.is_failure());
+        }
         mutations.sort_by_key(|(turn, _): &(usize, _)| *turn);
         for (_, mutation) in mutations {
             if self.checked.contains(&mutation.f) || self.objected.is_some() && !mutation.is_of_results() {
@@ -136,6 +150,33 @@ impl Progress<'_> {
             }
         }
         Ok(true)
+    }
+
+    /// Whether the rule objects to some errors, and accepts the same outcomes with another error or none.
+    fn depends_on_errors(&mut self, ops: &[Op]) -> Result<bool> {
+        let texts = errors::texts(self.test.command);
+        let texts = Vec::from_iter(texts.iter().map(|text| Some(text.as_str())));
+        for f in BTreeSet::from_iter(ops.iter().map(Op::f)) {
+            let targets = Targets::of(f, ops);
+            for kind in [EventKind::Fail, EventKind::Info] {
+                let mut reacts = |errors: &[Option<&str>], reaction| {
+                    self.tried += 1;
+                    anyhow::Ok(!self.is_over(ops) && self.react(&targets.ending(kind, errors))? == reaction)
+                };
+                for errors in texts.chunks(targets.places.len()) {
+                    if !reacts(errors, Reaction::Objects)? {
+                        continue;
+                    }
+                    for other in [&None].into_iter().chain(texts[..texts.len() - 1].iter().take(ALLOWED_ERRORS)) {
+                        if reacts(&vec![*other; errors.len()], Reaction::Accepts)? {
+                            return Ok(true);
+                        }
+                    }
+                    break;
+                }
+            }
+        }
+        Ok(false)
     }
 
     /// The time that is left for changes to `ops`.
@@ -199,8 +240,7 @@ impl Progress<'_> {
     fn doubt(&self, functions: &[&str], without_results: &[&str], is_complete: bool) -> String {
         let list = |functions: &[&str]| format!("`{}`", functions.join("`, `"));
         let mut doubt = format!(
-            "the workload's rule may be unable to fail: it objected to none of {} changes to the {}results and outcomes \
-             of {}",
+            "the workload's rule may be unable to fail: no result mattered to it in {} changes to the {}operations of {}",
             self.tried,
             if self.test.only_final { "final " } else { "" },
             list(functions)

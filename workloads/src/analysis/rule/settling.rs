@@ -19,10 +19,14 @@ use crate::record::notation::IS_FINAL;
 use crate::system::ProgramCommand;
 use crate::workload::OwnWorkload;
 
-/// The longest wait without `settle`.
+/// Without `settle`, how long a system gets whose results keep changing.
 const DEFAULT_LIMIT: Duration = Duration::from_secs(60);
-/// How long the results must stay the same before the system counts as idle. Without `settle`, that ends the wait.
+/// How long the results must stay the same before the system counts as idle.
 const QUIET: Duration = Duration::from_secs(10);
+/// Without `settle`, how long it must be idle before work counts as lost. Many queues redeliver after 30 or 60 s.
+const LONG_QUIET: Duration = Duration::from_secs(70);
+/// Replaces [`DEFAULT_LIMIT`] once the system has been idle.
+const LONG_LIMIT: Duration = Duration::from_secs(150);
 /// The shortest and the longest pause between two rounds.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(2));
 
@@ -31,24 +35,50 @@ pub(crate) struct Settling {
     command: ProgramCommand,
     program: Option<Program>,
     began: Instant,
+    wait: Wait,
+}
+
+/// The stage of the wait for invariants that do not hold, without `settle`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Wait {
+    /// Like `First`, but never extended.
+    Short,
+    First,
+    Extended,
+}
+
+impl Wait {
+    /// The stage after `elapsed`, when nothing has changed for `quiet`. `None` ends the wait.
+    fn after(self, elapsed: Duration, quiet: Duration) -> Option<Self> {
+        match (self, quiet >= QUIET) {
+            (Self::Short, true) => None,
+            (Self::First | Self::Extended, true) => (quiet < LONG_QUIET).then_some(Self::Extended),
+            (Self::Short | Self::First, false) => (elapsed < DEFAULT_LIMIT).then_some(self),
+            (Self::Extended, false) => (elapsed < LONG_LIMIT).then_some(self),
+        }
+    }
 }
 
 impl Settling {
-    /// `None` if the `final_operations` of this workload are performed only once.
-    pub(crate) fn of(workload: &OwnWorkload, final_operations: &[Invocation]) -> Option<Self> {
+    /// `None` if the `final_operations` of this workload are performed only once. A wait that `is_short` ends as
+    /// soon as the system is idle.
+    pub(crate) fn of(workload: &OwnWorkload, final_operations: &[Invocation], is_short: bool) -> Option<Self> {
         let only_reads = final_operations.iter().all(|it| workload.reads.contains(&it.f));
         let may_repeat = (workload.command.settle).map_or(only_reads, |limit| !limit.0.is_zero());
         (workload.has_invariants && !final_operations.is_empty() && may_repeat).then(|| Self {
             command: workload.command.clone(),
             program: None,
             began: Instant::now(),
+            wait: if is_short { Wait::Short } else { Wait::First },
         })
     }
 
     /// After a round, which is in the file `history`: the pause before the next, or `None` if the wait is over. An
     /// error ends the wait, and is left to the final check.
     pub(crate) fn pause(&mut self, history: &Path) -> Option<Duration> {
-        let left = limit(&self.command).checked_sub(self.began.elapsed())?;
+        // Reads that fail do not count as quiet, so there is a limit in any case.
+        let longest = self.command.settle.map_or(LONG_LIMIT + LONG_QUIET, |limit| limit.0);
+        let left = longest.checked_sub(self.began.elapsed())?;
         let history = History::open(history, &Default::default()).ok()?;
         let program = match &mut self.program {
             Some(program) => program,
@@ -57,11 +87,21 @@ impl Settling {
         let rounds = Rounds::of(&history)?;
         let may_give_up = self.command.settle.is_none();
         match rounds.standing(program, &history)? {
-            Standing::Holds => None,
-            Standing::BrokenByLoad if may_give_up => None,
-            Standing::Broken if may_give_up && rounds.quiet() >= QUIET => None,
-            _ => Some((self.began.elapsed() / 4).clamp(PAUSES.0, PAUSES.1).min(left)),
+            Standing::Holds => return None,
+            Standing::BrokenByLoad if may_give_up => return None,
+            Standing::Broken if may_give_up => {
+                let next = self.wait.after(self.began.elapsed(), rounds.quiet())?;
+                if std::mem::replace(&mut self.wait, next) != next {
+                    nemesis::say!(
+                        "  the rule does not hold, and nothing has changed for {QUIET:?}. Waiting another {:?} for late \
+                         work; `settle` in its [workload] table sets the limit",
+                        LONG_QUIET - QUIET
+                    );
+                }
+            }
+            _ => {}
         }
+        Some((self.began.elapsed() / 4).clamp(PAUSES.0, PAUSES.1).min(left))
     }
 }
 
@@ -182,7 +222,7 @@ pub(super) fn explain(
     let (waited, quiet) = (rounds.waited(), rounds.quiet());
     let advice = format!(
         "set `settle = \"{}\"` in its [workload] table",
-        Span((limit(command) * 2).max(QUIET))
+        Span((command.settle.map_or(LONG_LIMIT, |limit| limit.0) * 2).max(QUIET))
     );
     let note = match (rounds.standing(program, history)?, &rounds.changed) {
         (Standing::BrokenByLoad, _) => return None,
@@ -217,4 +257,28 @@ pub(super) fn note_on_pass(command: &ProgramCommand, history: &History) -> Optio
          `settle = \"0s\"` in its [workload] table",
         rounds.waited()
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The second in which the wait ends, if the results change in these seconds.
+    fn end(mut wait: Wait, changes: impl Fn(u64) -> bool) -> Option<u64> {
+        let mut changed = 0;
+        (0..1000).find(|&now| {
+            changed = if changes(now) { now } else { changed };
+            let next = wait.after(Duration::from_secs(now), Duration::from_secs(now - changed));
+            next.map(|next| wait = next).is_none()
+        })
+    }
+
+    #[test]
+    fn idle_system_gets_a_longer_wait() {
+        assert_eq!(end(Wait::First, |_| false), Some(70));
+        assert_eq!(end(Wait::First, |now| now == 62), Some(132));
+        assert_eq!(end(Wait::First, |_| true), Some(60));
+        assert_eq!(end(Wait::First, |now| now.is_multiple_of(40)), Some(160));
+        assert_eq!(end(Wait::Short, |_| false), Some(10));
+    }
 }

@@ -153,6 +153,31 @@ fn rule_that_cannot_fail_is_doubted_unless_it_opts_out() {
     }
 }
 
+/// Whether a rule that requires `holds` of the operations `h` is doubted, if every operation returns `result`.
+fn is_doubted(holds: &str, result: &Json) -> bool {
+    let methods = format!("def invariants(self, h): return [] if {holds} else [('broken', [])]");
+    pass(&rule(&methods), &five_writes(result, result)).doubt.is_some()
+}
+
+#[test]
+fn rule_about_errors_is_not_doubted() {
+    for holds in [
+        "not any('WRONGTYPE' in (op.error or '') for op in h)",
+        "not any(op.type == 'info' and op.error == 'deadlock' for op in h[:-1])",
+        "all(op.ok or op.error == 'sold out' for op in h)",
+    ] {
+        assert!(!is_doubted(holds, &json!(1)), "{holds}");
+    }
+}
+
+#[test]
+fn rule_about_successes_is_doubted_if_it_ignores_results() {
+    assert!(is_doubted("any(op.ok for op in h[:-1])", &json!(true)));
+    assert!(is_doubted("all(op.ok for op in h)", &json!(true)));
+    assert!(is_doubted("any(op.ok for op in h[:-1]) and h[-1].ok", &json!(null)));
+    assert!(!is_doubted("all(op.ok for op in h)", &json!(null)));
+}
+
 #[test]
 fn result_that_is_always_null_is_named() {
     let review = pass(&rule(OVERSOLD), &five_writes(&json!(null), &json!([0])));

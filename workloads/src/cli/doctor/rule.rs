@@ -69,7 +69,7 @@ impl RuleTrial {
         node: &Member,
     ) -> Option<Finding> {
         Note::LoadOver { cut_short: None }.record(&self.recorder, "load-over");
-        let mut settling = Settling::of(&self.workload, reads).filter(|_| is_fresh);
+        let mut settling = Settling::of(&self.workload, reads, true).filter(|_| is_fresh);
         loop {
             if settling.is_none() {
                 self.recorder.start_final_phase();
