@@ -97,6 +97,10 @@ impl Flags for DoctorFlags {
         let mut args = DoctorArgs::from_arg_matches(matches)?;
         args.picks_nodes = matches.value_source("nodes") == Some(ValueSource::DefaultValue);
         let placement = placement(matches)?;
+        if args.simulate && placement.is_own() {
+            let message = "--simulate runs local processes: remove --cluster, --compose-file and --endpoints";
+            return Err(clap::Error::raw(clap::error::ErrorKind::ArgumentConflict, message));
+        }
         Ok(Self { args, placement })
     }
 }

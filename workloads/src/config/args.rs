@@ -14,7 +14,7 @@ use crate::workload::{AnyWorkload, Phase, Reserved, Weighed, Workload};
 
 // The headings of `--help`. They are printed in the order of their first flags, after the common flags, which have none.
 pub(super) const FAULTS: &str = "Faults";
-const LOAD: &str = "Load";
+pub(super) const LOAD: &str = "Load";
 pub(super) const CLUSTER: &str = "Cluster";
 pub(super) const CHECKING: &str = "Checking and results";
 

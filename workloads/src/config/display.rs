@@ -67,6 +67,7 @@ impl Settings {
             Pace::Open => "open loop",
         };
         let arrivals = match self.arrivals {
+            _ if self.bursts > 1 => ", in random bursts".to_owned(),
             Arrivals::Even => String::new(),
             Arrivals::Stagger => ", at random intervals".to_owned(),
             Arrivals::Burst(size) => format!(", in bursts of {size}"),
@@ -141,6 +142,7 @@ impl Settings {
     /// The flags of `RunOptions` that have a value, by name.
     pub(super) fn options(&self) -> impl Iterator<Item = (&'static str, String)> {
         let values = [
+            ("bursts", (self.bursts > 1 || self.simulation.is_some()).then(|| self.bursts.to_string())),
             ("consistency", self.consistency.clone()),
             (
                 "spare",
@@ -236,6 +238,9 @@ impl Settings {
         }
         if self.simulation.is_some() {
             words.push("--simulate".to_owned());
+        }
+        if self.short_wait {
+            words.push("--short-wait".to_owned());
         }
         if self.discard_data {
             words.push("--discard-data".to_owned());

@@ -105,6 +105,8 @@ pub(crate) struct Settings {
     pub(crate) phases: Vec<Phase>,
     pub(crate) pace: Pace,
     pub(crate) arrivals: Arrivals,
+    /// The size of the largest random burst. If it is 1, `arrivals` applies.
+    pub(crate) bursts: u32,
     /// The number of clients.
     pub(crate) concurrency: usize,
     pub(crate) reserve: Vec<Reserved>,
@@ -118,6 +120,8 @@ pub(crate) struct Settings {
 
     /// Whether the load continues after a violation.
     pub(crate) keep_going: bool,
+    /// Whether the wait for background work ends as soon as the system is idle.
+    pub(crate) short_wait: bool,
     /// The values of `--known-bug`.
     pub(crate) known_bug: Vec<KnownBug>,
     /// The checker's time limit.
@@ -319,6 +323,8 @@ impl Settings {
             arrivals: (workload.built_in()).map_or(args.arrivals, |it| it.arrivals(args.arrivals)),
             concurrency: usize::from(args.concurrency),
             reserve: args.reserve.clone(),
+            bursts: 1,
+            short_wait: options.short_wait,
             weights: args.weights.clone(),
             nodes: usize::from(args.nodes),
             // Short enough to be easy to retype.
@@ -333,6 +339,7 @@ impl Settings {
             check_limit: args.check_limit,
             store: args.store.clone(),
         };
+        config.bursts = config.largest_burst(options);
         config.own = OwnWorkload::examine(config.workload, &config.system, config.seed)?;
         if let Err(why) = config.load() {
             bail!(why);
@@ -340,6 +347,15 @@ impl Settings {
         triggers::check(&config)?;
         Schedule::of(&config)?;
         Ok(config)
+    }
+
+    /// The value of `--bursts`, or its default. A guest is so fast that evenly spaced operations would never overlap.
+    fn largest_burst(&self, options: &RunOptions) -> u32 {
+        let rate = self.phases.iter().map(|phase| phase.rate).reduce(f64::min);
+        // Long gaps between the bursts would leave short faults without load.
+        let usual = ((rate.unwrap_or(self.rate) / 4.0) as u32).max(4).min(self.concurrency as u32);
+        let is_usual = options.simulate && options.picks_arrivals && self.arrivals == Arrivals::Even;
+        options.bursts.unwrap_or(if is_usual { usual } else { 1 })
     }
 
     /// The provisioner that starts the cluster.
@@ -407,7 +423,7 @@ impl Settings {
             .map_err(flawed("--reserve", joined(&self.reserve)))?;
         let load = self
             .timing()
-            .of(load)
+            .in_bursts(load, self.bursts)
             .map_err(flawed("--phases", joined(&self.phases)))?;
         if self.own.is_none() && !load.shares().iter().any(|(f, _)| is_write(f)) {
             return Err(
@@ -592,6 +608,26 @@ mod tests {
     use crate::cli::{Cli, Command, parse};
     use crate::system::System;
     use clap::Parser;
+
+    #[test]
+    fn simulated_run_has_bursts_and_latency_unless_it_was_recorded_without() {
+        let timing = |flags: &str, is_recorded| {
+            let line = format!("workloads run --simulate{flags}");
+            let (_, mut options) = parse(line.split(' ').map(str::to_owned)).expect("understood");
+            if is_recorded {
+                options.keep_recorded_timing();
+            }
+            let mut run = typed("run --rate 200");
+            (run.bursts, run.simulation) = (run.largest_burst(&options), options.simulation());
+            let shown = run.options().map(|(name, value)| format!("--{name} {value}"));
+            Vec::from_iter(shown).join(" ")
+        };
+        let usual = "--bursts 30 --guest-latency 1ms";
+        assert_eq!(timing("", false), usual);
+        assert_eq!(timing(&format!(" {usual}"), true), usual);
+        assert_eq!(timing(" --arrivals even", false), "--bursts 1 --guest-latency 1ms");
+        assert_eq!(timing("", true), "--bursts 1 --guest-latency 0s");
+    }
 
     fn config(words: &[String]) -> Settings {
         let (cli, options) = parse([&["workloads".to_owned()], words].concat()).expect("understood");

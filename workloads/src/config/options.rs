@@ -5,9 +5,10 @@ use std::time::Duration;
 use anyhow::anyhow;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, FromArgMatches};
+use nemesis::Span;
 use nemesis::fault::FilePattern;
 
-use super::args::{CHECKING, FAULTS, RunArgs, duration, workload};
+use super::args::{CHECKING, FAULTS, LOAD, RunArgs, duration, workload};
 use super::jobs::JobOptions;
 use super::placement::Placement;
 use crate::finding::KnownBug;
@@ -49,12 +50,22 @@ pub struct RunOptions {
     /// Delete the nodes' data directories after a valid run; their logs are kept
     #[arg(long, help_heading = CHECKING)]
     pub discard_data: bool,
+    /// End the wait for background work as soon as the system is idle; for experiments
+    #[arg(long, hide = true)]
+    pub(crate) short_wait: bool,
+    /// Send operations in random bursts of up to N, in place of --arrivals. Default: 1, for none; with --simulate and
+    /// without --arrivals, at most the number of clients
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=4096), value_name = "N", help_heading = LOAD)]
+    pub(crate) bursts: Option<u32>,
     /// Run in a guest kernel with simulated time, so that the seed repeats the run exactly. Needs no privileges
     #[arg(long, help_heading = SIMULATION)]
     pub(crate) simulate: bool,
     /// Vary the guest's timing and randomness, but not the operations and the faults. Default: 0
     #[arg(long, requires = "simulate", value_name = "N", help_heading = SIMULATION)]
     pub(crate) timing_seed: Option<u64>,
+    /// Usual time of a sync, and of a packet between nodes; the seed varies each. 0s for none. Default: 1ms
+    #[arg(long, requires = "simulate", value_parser = latency, value_name = "TIME", help_heading = SIMULATION)]
+    pub(crate) guest_latency: Option<Duration>,
     /// The guest's memory, which also holds the nodes' data. Default: 3072
     #[arg(long, requires = "simulate", value_parser = clap::value_parser!(u32).range(64..=1 << 18), value_name = "MB", help_heading = SIMULATION)]
     pub(crate) guest_memory: Option<u32>,
@@ -75,6 +86,9 @@ pub struct RunOptions {
     /// Whether `--workload`, `--rate` and `--concurrency` were omitted, so that `[load]` of the system file decides.
     #[arg(skip)]
     pub(crate) picks_load: [bool; 3],
+    /// Whether `--arrivals` was omitted.
+    #[arg(skip)]
+    pub(crate) picks_arrivals: bool,
     /// The flags of `--on kubernetes`, if a campaign was given them.
     #[arg(skip)]
     pub(crate) jobs: Option<JobOptions>,
@@ -90,6 +104,7 @@ impl RunOptions {
         Ok(Self {
             open_ended: is_omitted("time_limit"),
             picks_nodes: is_omitted("nodes"),
+            picks_arrivals: is_omitted("arrivals"),
             picks_load: ["workload", "rate", "concurrency"].map(is_omitted),
             ..Self::from_arg_matches(matches)?
         })
@@ -116,14 +131,30 @@ impl RunOptions {
         Ok(args)
     }
 
+    /// For the flags of a stored run: a simulation that names no latency had neither that nor bursts.
+    pub(crate) fn keep_recorded_timing(&mut self) {
+        if self.simulate && self.guest_latency.is_none() {
+            (self.guest_latency, self.picks_arrivals) = (Some(Duration::ZERO), false);
+        }
+    }
+
     pub(super) fn simulation(&self) -> Option<Simulation> {
         let default = Simulation::default();
         self.simulate.then(|| Simulation {
             timing_seed: self.timing_seed.unwrap_or(default.timing_seed),
+            latency: self.guest_latency.unwrap_or(default.latency),
             memory_mb: self.guest_memory.unwrap_or(default.memory_mb),
             timeout: self.guest_timeout.unwrap_or(default.timeout),
             branch: self.branch,
             stop: None,
         })
+    }
+}
+
+/// The kernel counts twenty times a latency in 32 bits of microseconds.
+fn latency(text: &str) -> Result<Duration, String> {
+    match text.parse::<Span>().map_err(|error| error.to_string())? {
+        Span(latency) if latency <= Duration::from_secs(120) => Ok(latency),
+        _ => Err("it must be at most 2m".to_owned()),
     }
 }

@@ -128,10 +128,11 @@ impl Settings {
     /// The settings that were passed to a released function. Reads the system file for the sections that `config` lacks.
     pub(crate) fn from_released(config: &RunConfig, options: &RunOptions) -> Result<Self> {
         let system = SystemSpec::from_released(&config.system)?;
-        Ok(Self {
+        let settings = Self {
             own: OwnWorkload::examine(AnyWorkload::from_released(config.workload), &system, config.seed)?,
             ..Self::assemble(system, config, options)
-        })
+        };
+        Ok(Self { bursts: settings.largest_burst(options), ..settings })
     }
 
     /// The settings of `config` alone; enough to describe it, but not to run it.
@@ -156,7 +157,9 @@ impl Settings {
                     extend_to: options.extend_to,
                     check_gap: options.check_gap,
                     discard_data: options.discard_data,
-        simulation: options.simulation(),
+                    simulation: options.simulation(),
+                    bursts: 1,
+                    short_wait: options.short_wait,
                     own: None,
                     system,
                 })

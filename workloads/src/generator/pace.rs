@@ -57,6 +57,9 @@ impl FromStr for Arrivals {
     }
 }
 
+/// The longest time between two operations of a random burst.
+const LONGEST_GAP_NS: f64 = 1e6;
+
 /// At most `rate` operations a second.
 #[derive(Debug)]
 pub struct Paced<G> {
@@ -70,6 +73,9 @@ pub struct Paced<G> {
     /// The number of operations scheduled in the current burst, which started at `burst_ns`.
     arrived: u32,
     burst_ns: f64,
+    /// If above 1, each burst draws its size up to this, and the `gap_ns` between its operations.
+    largest_burst: u32,
+    gap_ns: f64,
 }
 
 impl<G> Paced<G> {
@@ -90,6 +96,8 @@ impl<G> Paced<G> {
             end_ns: f64::INFINITY,
             arrived: 0,
             burst_ns: 0.0,
+            largest_burst: 1,
+            gap_ns: 0.0,
         }
     }
 
@@ -101,6 +109,11 @@ impl<G> Paced<G> {
             rng: ChaCha12Rng::seed_from_u64(seed),
             ..self
         }
+    }
+
+    /// Replaces the spacing with bursts of random size and density, unless `largest_burst` is 1.
+    pub(crate) fn in_bursts(self, largest_burst: u32) -> Self {
+        Self { largest_burst, ..self }
     }
 
     /// Schedules operations from `begin` up to but excluding `end`, on the run's clock. It never draws an operation
@@ -116,6 +129,11 @@ impl<G> Paced<G> {
 
     /// When the next operation is due, after one that was due at `due_ns`.
     fn next_ns(&mut self, due_ns: f64) -> f64 {
+        if self.largest_burst > 1 && self.arrived == 0 {
+            self.arrivals = Arrivals::Burst(self.rng.random_range(1..=self.largest_burst));
+            // Half of the bursts start at once, for races. In the others, a read may closely follow a write.
+            self.gap_ns = self.rng.random_range(-1.0..1.0_f64).max(0.0) * self.interval_ns.min(LONGEST_GAP_NS);
+        }
         match self.arrivals {
             Arrivals::Even => due_ns + self.interval_ns,
             Arrivals::Stagger => due_ns + self.rng.random_range(0.0..2.0) * self.interval_ns,
@@ -125,7 +143,7 @@ impl<G> Paced<G> {
                 }
                 self.arrived += 1;
                 if self.arrived < size {
-                    return due_ns;
+                    return due_ns + self.gap_ns;
                 }
                 self.arrived = 0;
                 // Bursts are spaced from start to start, however long each one takes.
@@ -279,6 +297,22 @@ mod tests {
         let gaps: Vec<f64> = staggered.windows(2).map(|pair| pair[1] - pair[0]).collect();
         assert!(gaps.iter().all(|gap| *gap < 2.0), "{gaps:?}");
         assert!(gaps.iter().any(|gap| *gap < 0.2) && gaps.iter().any(|gap| *gap > 1.8));
+    }
+
+    #[test]
+    fn random_bursts_keep_the_rate_and_follow_the_seed() {
+        let gaps_us = |seed| {
+            let mut paced = Paced::new(Endless, Pace::Open, 100.0).arriving(Arrivals::Even, seed).in_bursts(20);
+            let due = std::iter::successors(Some(0.0), |due| Some(paced.next_ns(*due)));
+            let due = Vec::from_iter(due.take(1001));
+            assert!(due.is_sorted() && (due[1000] - 10e9).abs() < 0.2e9, "seed {seed}");
+            Vec::from_iter(due.windows(2).map(|pair| (pair[1] - pair[0]) as u64 / 1000))
+        };
+        let gaps = gaps_us(1);
+        for range in [0..1, 1..1000, 5000..100_000, 100_000..200_001] {
+            assert!(gaps.iter().any(|gap| range.contains(gap)), "{range:?}");
+        }
+        assert!(gaps == gaps_us(1) && gaps != gaps_us(2));
     }
 
     #[test]

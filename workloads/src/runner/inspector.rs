@@ -1,4 +1,4 @@
-//! In a guest: saves the disks' calls, and serves `replay --at`.
+//! In a guest: starts the latency of links and disks, saves the disks' calls, and serves `replay --at`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -37,6 +37,7 @@ impl Inspector {
             recorder: recorder.clone(),
             run: run.to_owned(),
         })?;
+        guest::start_latency(inspector.lab.as_ref());
         let waiting = inspector.clone();
         std::thread::spawn(move || guest::end_stop(waiting.serve_stop()));
         Some(inspector)
@@ -92,6 +93,7 @@ impl Inspector {
                 done.status,
                 String::from_utf8_lossy(&done.stdout).trim_end()
             );
+            guest::copy_out_after_exec(&self.run, node.as_str())?;
         }
         Ok(())
     }

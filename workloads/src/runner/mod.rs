@@ -56,7 +56,7 @@ use tokio::sync::watch;
 pub(crate) use analyze::analyze_with;
 pub(crate) use analyze::closing_line;
 pub use analyze::{analyze, last_line};
-pub(crate) use simulated::run_to_stop;
+pub(crate) use simulated::{guest_inputs, run_to_stop};
 
 use crate::analysis::consistency::{self, Consistency};
 use crate::analysis::rule::Settling;
@@ -636,7 +636,7 @@ impl Run<'_> {
         let load_lasted = Duration::from_nanos(recorder.now().0).min(self.config.longest_load());
         // The final reads have their own deadline, and need no stop signal.
         let (_running, never) = watch::channel(false);
-        let settling = (self.config.own.as_ref()).and_then(|own| Settling::of(own, &last(0)));
+        let settling = (self.config.own.as_ref()).and_then(|own| Settling::of(own, &last(0), self.config.short_wait));
         if settling.is_none() {
             recorder.start_final_phase();
         }

@@ -14,6 +14,7 @@ use crate::config::Settings;
 use crate::record::folder::RunDir;
 use crate::record::recorder::Recorder;
 use crate::simulation::{Guest, Inputs, Record, Simulation};
+use crate::system::SystemSpec;
 
 pub(super) fn run(config: &Settings, options: &Simulation) -> Result<u8> {
     let (dir, _) = record(config, options)?;
@@ -34,8 +35,8 @@ pub(crate) fn run_to_stop(config: &Settings, options: &Simulation) -> Result<Pat
 
 /// Fills a run's folder, except for its verdict. Also returns why the guest failed, if it did.
 fn record(config: &Settings, options: &Simulation) -> Result<(RunDir, Option<String>)> {
-    let binary = Binary::of(&config.system, config.bug.as_deref())?;
-    let inputs = inputs(config, &binary)?;
+    let mut inputs = inputs(config)?;
+    inputs.set_latency(options.latency);
     let dir = super::create_folder(config)?;
     let mut record = Record {
         again: config.again(),
@@ -68,6 +69,7 @@ fn record(config: &Settings, options: &Simulation) -> Result<(RunDir, Option<Str
     record
         .inputs
         .extend(processor().map(|model| ("the processor".to_owned(), model)));
+    (record.layout, record.spinning) = (guest.layout(), guest.spinning());
     record.write(dir.path())?;
     match record.failure {
         Some(_) => end_history(&dir.join("history.jsonl"), config)?,
@@ -76,9 +78,10 @@ fn record(config: &Settings, options: &Simulation) -> Result<(RunDir, Option<Str
     Ok((dir, record.failure))
 }
 
-fn inputs(config: &Settings, binary: &Binary) -> Result<Inputs> {
+/// What a guest needs to start `system`, which the user gave as `name`.
+pub(crate) fn guest_inputs(system: &SystemSpec, name: &str, bug: Option<&str>) -> Result<Inputs> {
     const DRIVERS: &str = "ordeal-drivers";
-    let (system, suffix) = (&config.system, config.bug.as_ref().map_or("", |_| "-planted"));
+    let (binary, suffix) = (Binary::of(system, bug)?, bug.map_or("", |_| "-planted"));
     let node = system
         .node
         .cargo
@@ -93,7 +96,11 @@ fn inputs(config: &Settings, binary: &Binary) -> Result<Inputs> {
     if system.rpcs().next().is_some() || client.is_some_and(|it| it.ends_with(DRIVERS)) {
         programs.push((DRIVERS.to_owned(), drivers()?));
     }
-    let mut inputs = Inputs::new(system, &config.system_name, programs)?;
+    Inputs::new(system, name, programs)
+}
+
+fn inputs(config: &Settings) -> Result<Inputs> {
+    let mut inputs = guest_inputs(&config.system, &config.system_name, config.bug.as_deref())?;
     let inside = Settings {
         system_name: inputs.system_name.clone(),
         plan: config

@@ -20,12 +20,14 @@ use nix::sys::prctl::set_pdeathsig;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::Signal;
 use nix::unistd::{Pid, getpid, getppid};
+use sha2::{Digest, Sha256};
 
 use super::IN_GUEST;
-use super::guest::{EXCHANGE, EXIT_CODE, HEARTBEAT, STDERR, STDOUT, STOP, STOPPED};
+use super::guest::{EXCHANGE, EXIT_CODE, HEARTBEAT, LATENCY, STDERR, STDOUT, STOP, STOPPED};
 use super::init::{INPUTS_FD, MOUNTS_FD, passed};
 use super::inputs::{Inputs, SEARCH_PATHS};
 use super::options::Simulation;
+use super::spin;
 
 const KERNEL: &str = "ordeal-linux";
 const KERNEL_LOG: &str = "guest/kernel.log";
@@ -93,10 +95,20 @@ impl Guest<'_> {
         warnings.lines().for_each(|line| nemesis::complain!("{line}"));
         match self.read(EXIT_CODE).parse() {
             Ok(0) if self.options.stop.is_some() => bail!("the run ended before that time"),
-            Ok(0 | STOPPED) => Ok(None),
+            Ok(0 | 1 | STOPPED) => Ok(None),
             Ok(_) => Err(anyhow!("in the guest: {}", error.trim())),
             Err(_) => Ok(Some(self.why_it_died())),
         }
+    }
+
+    /// Whether the guest's command has exited with 1, as `doctor` does if it finds a problem.
+    pub(crate) fn found_problems(&self) -> bool {
+        self.read(EXIT_CODE) == "1"
+    }
+
+    /// A sentence about the programs that have spun for long.
+    pub(crate) fn spinning(&self) -> Option<String> {
+        spin::note(&self.read(KERNEL_LOG))
     }
 
     fn read(&self, name: &str) -> String {
@@ -176,6 +188,7 @@ impl Guest<'_> {
         interrupted: &AtomicBool,
     ) -> Result<Option<String>> {
         let (mut text, mut beats, mut since) = (Vec::new(), 0, Instant::now());
+        let mut spinning = None;
         loop {
             let has_exited = kernel.try_wait()?.is_some();
             output.read_to_end(&mut text)?;
@@ -190,11 +203,12 @@ impl Guest<'_> {
                 return Ok(Some("a signal stopped the guest".to_owned()));
             } else if now != beats {
                 (beats, since) = (now, Instant::now());
+                spinning = spinning.or_else(|| self.spinning().inspect(|note| nemesis::say!("  {note}")));
             } else if since.elapsed() > self.options.timeout {
+                let cause = spin::stuck(&self.read(KERNEL_LOG)).map(|it| format!(": {it} loops without a system call"));
                 return Ok(Some(format!(
-                    "the guest made no progress for {}, as when a program loops without a system call. If it is only \
-                     slow, increase --guest-timeout",
-                    nemesis::Span(self.options.timeout)
+                    "the guest made no progress for {}{}. If it is only slow, increase --guest-timeout",
+                    nemesis::Span(self.options.timeout), cause.unwrap_or_default()
                 )));
             }
             std::thread::sleep(POLL);
@@ -218,29 +232,45 @@ impl Guest<'_> {
 
     /// The kernel and the host's files that the guest has looked at, by the guest's name for them.
     pub(crate) fn files_read(&self) -> Result<BTreeMap<PathBuf, PathBuf>> {
-        let mounts = (MOUNTS_FD..)
-            .map(passed)
-            .zip(self.inputs.order.mounts.iter().zip(&self.inputs.sources));
-        let resolve = |line: &str| {
-            let path = PathBuf::from_iter(&Path::new("/").join(line));
-            let mounted = mounts.clone().find_map(|(fd, (guest, host))| {
-                let rest = path.strip_prefix(fd).ok()?;
-                Some((
-                    guest.iter().chain(rest).collect(),
-                    host.iter().chain(rest).collect(),
-                ))
-            });
-            mounted.or_else(|| (!path.starts_with("/proc")).then(|| (path.clone(), path.clone())))
-        };
         let lines = self.read(INPUTS);
-        let files = BTreeSet::from_iter(lines.lines()).into_iter().filter_map(resolve);
+        let paths = BTreeSet::from_iter(lines.lines()).into_iter().filter_map(|line| self.resolve(line));
+        let files = paths.filter(|(_, host)| host.is_file() && !host.is_symlink());
         Ok(files.chain([(KERNEL.into(), kernel()?)]).collect())
+    }
+
+    /// See [`Record::layout`](super::Record::layout).
+    pub(crate) fn layout(&self) -> BTreeMap<String, String> {
+        let describe = |line: &str| {
+            let (guest, host) = self.resolve(line)?;
+            let name = guest.display().to_string();
+            if line.ends_with("/.") {
+                let names = Vec::from_iter(host.read_dir().ok()?.flatten().map(|entry| entry.file_name()));
+                let digest = Sha256::digest(format!("{names:?}"));
+                Some((name + "/*", digest[..8].iter().map(|byte| format!("{byte:02x}")).collect()))
+            } else if let Ok(target) = host.read_link() {
+                Some((name, format!("link to {}", target.display())))
+            } else {
+                host.is_dir().then(|| (name, "folder".to_owned()))
+            }
+        };
+        self.read(INPUTS).lines().filter_map(describe).collect()
+    }
+
+    /// The guest's and the host's path for one that the kernel has reported.
+    fn resolve(&self, line: &str) -> Option<(PathBuf, PathBuf)> {
+        let path = PathBuf::from_iter(&Path::new("/").join(line));
+        let mut mounts = (MOUNTS_FD..).map(passed).zip(self.inputs.order.mounts.iter().zip(&self.inputs.sources));
+        let mounted = mounts.find_map(|(fd, (guest, host))| {
+            let rest = path.strip_prefix(fd).ok()?;
+            Some((guest.iter().chain(rest).collect(), host.canonicalize().ok()?.iter().chain(rest).collect()))
+        });
+        mounted.or_else(|| (!path.starts_with("/proc")).then(|| (path.clone(), path.clone())))
     }
 
     /// The flags and variables that the guest's run depends on.
     pub(crate) fn settings(&self) -> impl Iterator<Item = (String, String)> {
         let order = &self.inputs.order;
-        let is_path = |(name, _): &(String, String)| name == "PATH" || SEARCH_PATHS.contains(&name.as_str());
+        let is_path = |(name, _): &(String, String)| name == "PATH" || name == LATENCY || SEARCH_PATHS.contains(&name.as_str());
         let paths = order.env.clone().into_iter().filter(is_path);
         paths.chain([("the flags".to_owned(), order.arguments.join(" "))])
     }

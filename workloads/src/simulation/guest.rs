@@ -7,12 +7,17 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use nemesis::lab::Lab;
+use nemesis::lab::internal::set_link_latency;
 use nix::time::{ClockId, clock_gettime};
 
+use super::AFTER_EXEC;
 use super::options::Stop;
 
 /// The variable that is set in a guest.
 pub(super) const MARK: &str = "ORDEAL_GUEST";
+/// The variable with the usual latency of links and disks, in microseconds.
+pub(super) const LATENCY: &str = "ORDEAL_GUEST_LATENCY";
 /// The run's folder on the host. It is the only one that the guest can write to.
 pub(super) const OUT: &str = "/run/ordeal/out";
 /// The subfolder of [`OUT`] through which host and guest communicate, and its files.
@@ -48,6 +53,8 @@ enum Request {
     /// Returns 0 before the branch, and then when the load ends.
     Branch,
     PowerOff,
+    /// Sets the usual duration of a sync, in microseconds.
+    DiskLatency,
 }
 
 fn request(request: Request, first: usize, second: usize) -> i64 {
@@ -61,7 +68,7 @@ pub(crate) fn is_inside() -> bool {
 
 pub(super) fn require_kernel() -> Result<()> {
     ensure!(
-        request(Request::Version, 0, 0) == INTERFACE,
+        request(Request::Version, 0, 0) == INTERFACE && request(Request::DiskLatency, 0, 0) == 0,
         "this is not the guest kernel of this version of Ordeal; build that with nemesis/kernel/build"
     );
     Ok(())
@@ -80,6 +87,15 @@ pub(super) fn preload() -> Result<Vec<u8>> {
 
 pub(super) fn begin() {
     request(Request::Begin, 0, 0);
+}
+
+/// From now on, syncs and packets between nodes take time.
+pub(crate) fn start_latency(lab: Option<&Lab>) {
+    let micros = std::env::var(LATENCY).ok().and_then(|it| it.parse().ok()).unwrap_or(0_u64);
+    request(Request::DiskLatency, micros as usize, 0);
+    if let Some(lab) = lab {
+        set_link_latency(lab, micros);
+    }
 }
 
 /// Once the run has passed its [`Branch`](super::Branch), when its load is to end.
@@ -130,6 +146,12 @@ pub(crate) fn copy_out(run: &Path, extent: Extent) -> Result<()> {
     copy_folder(run, Path::new(OUT), 0, extent).context("cannot copy the run's files out of the guest")
 }
 
+/// Copies a node's folder to the host once more, beside the copy that was made at the stop.
+pub(crate) fn copy_out_after_exec(run: &Path, node: &str) -> Result<()> {
+    let to = Path::new(OUT).join(AFTER_EXEC).join(node);
+    copy_folder(&run.join(node), &to, 1, Extent::WithData).context("cannot copy the command's files out of the guest")
+}
+
 fn copy_folder(from: &Path, to: &Path, depth: usize, extent: Extent) -> io::Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
@@ -148,20 +170,27 @@ fn copy_folder(from: &Path, to: &Path, depth: usize, extent: Extent) -> io::Resu
         if is_left_out {
             continue;
         }
-        if kind.is_dir() {
-            copy_folder(&from, &to, depth + 1, extent)?;
+        let copied = if kind.is_dir() {
+            copy_folder(&from, &to, depth + 1, extent)
         } else if kind.is_symlink() {
-            symlink(from.read_link()?, to)?;
+            from.read_link().and_then(|target| symlink(target, to))
         } else if kind.is_file() {
-            let mut copy = File::options()
-                .create(true)
-                .write(true)
-                .truncate(!grows)
-                .open(to)?;
-            let mut original = File::open(from)?;
-            original.seek(SeekFrom::Start(copy.seek(SeekFrom::End(0))?))?;
-            io::copy(&mut original, &mut copy)?;
+            copy_file(&from, &to, grows)
+        } else {
+            Ok(())
+        };
+        match copied {
+            // A running node may have deleted it.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            copied => copied?,
         }
     }
     Ok(())
+}
+
+fn copy_file(from: &Path, to: &Path, grows: bool) -> io::Result<()> {
+    let mut original = File::open(from)?;
+    let mut copy = File::options().create(true).write(true).truncate(!grows).open(to)?;
+    original.seek(SeekFrom::Start(copy.seek(SeekFrom::End(0))?))?;
+    io::copy(&mut original, &mut copy).map(drop)
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use nemesis::FaultPlan;
 
-use super::guest::MARK;
+use super::guest::{LATENCY, MARK};
 use super::init::{BIN, Order, PLAN, TEMPORARY};
 use crate::record::system_files::SystemFiles;
 use crate::system::{SystemSpec, shipped_text};
@@ -127,6 +127,10 @@ impl Inputs {
     pub(crate) fn set_command(&mut self, arguments: Vec<String>, longest_load: Duration) {
         // The final reads may take as long as the load.
         (self.order.arguments, self.order.limit) = (arguments, longest_load * 3 + OVERHEAD);
+    }
+
+    pub(crate) fn set_latency(&mut self, latency: Duration) {
+        self.order.env.insert(LATENCY.into(), latency.as_micros().to_string());
     }
 
     fn mount(&mut self, source: PathBuf, target: PathBuf) {

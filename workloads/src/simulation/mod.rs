@@ -15,6 +15,7 @@ pub(crate) mod init;
 mod inputs;
 mod options;
 mod record;
+mod spin;
 
 pub(crate) use boot::{Guest, kernel};
 pub(crate) use inputs::Inputs;
@@ -25,5 +26,7 @@ pub(crate) use record::{Divergence, Onset, Record, log_zone};
 pub(crate) const IN_GUEST: &str = "in-guest";
 /// The calls to a node's simulated disk, in its folder. Each line starts with its time in seconds.
 pub(crate) const DISK_CALLS: &str = "disk-calls.log";
+/// The nodes' folders after the command of `replay --exec`, in the run's folder.
+pub(crate) const AFTER_EXEC: &str = "after-exec";
 /// What to add to an error of a lab that lacks privileges.
 pub(crate) const HINT: &str = "`--simulate` needs no privileges";

@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct Simulation {
     /// With the run's seed, this decides the guest's randomness and stalls.
     pub(crate) timing_seed: u64,
+    /// The usual time of a packet between nodes, and of a sync.
+    pub(crate) latency: Duration,
     pub(crate) memory_mb: u32,
     /// The real time after which a guest without progress counts as hung.
     pub(crate) timeout: Duration,
@@ -21,6 +23,7 @@ impl Default for Simulation {
     fn default() -> Self {
         Self {
             timing_seed: 0,
+            latency: Duration::from_millis(1),
             memory_mb: 3072,
             timeout: Duration::from_secs(120),
             branch: None,
@@ -30,7 +33,7 @@ impl Default for Simulation {
 }
 
 impl Simulation {
-    /// The flags that have no default value, by name.
+    /// The flags that have no default value, by name, and the latency: a recorded run without that flag had none.
     pub(crate) fn flags(&self) -> impl Iterator<Item = (&'static str, Option<String>)> + use<> {
         let values = |it: &Self| {
             [
@@ -44,6 +47,7 @@ impl Simulation {
         values(self)
             .into_iter()
             .filter(move |flag| !defaults.contains(flag))
+            .chain([("guest-latency", Some(nemesis::Span(self.latency).to_string()))])
     }
 }
 

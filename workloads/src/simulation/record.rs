@@ -16,6 +16,11 @@ use serde::{Deserialize, Serialize};
 use crate::record::folder::write_whole;
 
 const FILE: &str = "simulation.json";
+/// Files that programs read unasked, and that differ between machines with the same programs.
+const GROUPS: [(&str, &[&str]); 2] = [
+    ("the time zone files", &["/zoneinfo", "/tzdb.dat"]),
+    ("the locale files", &["/lib/locale", "/share/locale", "/gconv"]),
+];
 
 /// Whatever names the host is here and not in the history, which must be the same everywhere.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -34,6 +39,10 @@ pub(crate) struct Record {
     pub(crate) onset: Option<Onset>,
     /// The processor's model, the guest's settings, and the SHA-256 of the kernel and of each file.
     pub(crate) inputs: BTreeMap<String, String>,
+    /// The folders and links that the guest has looked at. `FOLDER/*` is a digest of the names that it listed.
+    pub(crate) layout: BTreeMap<String, String>,
+    /// A sentence about the programs that have spun for long.
+    pub(crate) spinning: Option<String>,
 }
 
 /// The interval in which a failure became almost certain.
@@ -75,26 +84,44 @@ impl Record {
     /// What a reader of the report must know.
     pub(crate) fn note(&self, is_finding: bool) -> String {
         let repeats = match (is_finding, self.exact) {
-            (false, _) => "",
+            (false, _) => ". Threads switch only in system calls, so races within pure computation were not tested",
             (true, true) => ". The finding is exact: a second run had the same history",
             (true, false) => ". `replay` checks whether the run repeats exactly",
         };
-        format!("All times are simulated, so latencies say nothing about speed{repeats}")
+        let spinning = String::from_iter(self.spinning.iter().map(|note| format!("{note}. ")));
+        format!("{spinning}All times are simulated, so latencies say nothing about speed{repeats}")
     }
 
     /// The names of the inputs that differ. One that only one run has read may be an effect, so those come last.
     pub(crate) fn changes(&self, other: &Self) -> Vec<String> {
-        let names = BTreeSet::from_iter(self.inputs.keys().chain(other.inputs.keys()));
-        let (mut changed, mut unshared) = (Vec::new(), Vec::new());
-        for name in names {
-            match (self.inputs.get(name), other.inputs.get(name)) {
-                (Some(old), Some(new)) => changed.extend((old != new).then(|| name.clone())),
-                (Some(_), None) => unshared.push(format!("{name} (no longer read)")),
-                (None, _) => unshared.push(format!("{name} (new)")),
-            }
+        let [mut changed, unshared] = differences(&self.inputs, &other.inputs);
+        let [rearranged, unvisited] = match self.layout.is_empty() || other.layout.is_empty() {
+            true => Default::default(),
+            false => differences(&self.layout, &other.layout),
+        };
+        let mut rest = [rearranged, unshared, unvisited].concat();
+        for (group, marks) in GROUPS {
+            let is_in = |name: &String| marks.iter().any(|mark| name.contains(mark));
+            let first = changed.iter().chain(&rest).find(|name| is_in(name)).cloned();
+            changed.retain(|name| !is_in(name));
+            rest.retain(|name| !is_in(name));
+            changed.extend(first.map(|name| format!("{group}, such as {name}")));
         }
-        [changed, unshared].concat()
+        [changed, rest].concat()
     }
+}
+
+/// The names whose values differ, and those that only one map has.
+fn differences(old: &BTreeMap<String, String>, new: &BTreeMap<String, String>) -> [Vec<String>; 2] {
+    let (mut changed, mut unshared) = (Vec::new(), Vec::new());
+    for name in BTreeSet::from_iter(old.keys().chain(new.keys())) {
+        match (old.get(name), new.get(name)) {
+            (Some(old), Some(new)) => changed.extend((old != new).then(|| name.clone())),
+            (Some(_), None) => unshared.push(format!("{name} (no longer read)")),
+            (None, _) => unshared.push(format!("{name} (new)")),
+        }
+    }
+    [changed, unshared]
 }
 
 /// The time zone of the nodes' logs.
@@ -160,7 +187,29 @@ impl fmt::Display for Divergence {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+
+    #[test]
+    fn time_zone_and_locale_files_are_named_once_and_early() {
+        let record = |inputs, layout| -> Record {
+            serde_json::from_value(json!({"inputs": inputs, "layout": layout})).unwrap()
+        };
+        let old = record(json!({"/a": "1"}), json!({"/usr/share/zoneinfo/*": "1", "/lib/*": "1"}));
+        let new = record(
+            json!({"/usr/lib/locale/a": "1", "/usr/lib/locale/b": "1"}),
+            json!({"/usr/share/zoneinfo/*": "2", "/lib/*": "2"}),
+        );
+        let expected = [
+            "the time zone files, such as /usr/share/zoneinfo/*",
+            "the locale files, such as /usr/lib/locale/a (new)",
+            "/lib/*",
+            "/a (no longer read)",
+        ];
+        assert_eq!(old.changes(&new), expected);
+        assert!(record(json!({"/a": "1"}), json!({})).changes(&old).is_empty());
+    }
 
     #[test]
     fn divergence_is_the_first_differing_event_before_the_limit() {

@@ -95,11 +95,37 @@ fn seeds_decide_the_run_and_the_folder_does_not() {
 
 #[test]
 #[ignore = "needs the guest kernel and etcd"]
+fn default_load_finds_a_stale_replica_without_faults() {
+    let line = "run --simulate --system etcd:serializable --nodes 3 --workload register --nemesis none --seed 1 --time-limit 8s";
+    expect(folder().path(), line, 1);
+}
+
+#[test]
+#[ignore = "needs the guest kernel and redis"]
+fn doctor_examines_a_system_in_a_guest() {
+    let (dir, line) = (with_store("always"), "doctor --simulate system.toml");
+    assert!(expect(dir.path(), line, 0).contains("next: workloads run --system system.toml --simulate"));
+    fs::write(dir.path().join("system.toml"), REDIS.replace("\"GET\"", "\"GOT\"")).unwrap();
+    assert!(expect(dir.path(), line, 1).contains("[operation.get]"));
+}
+
+#[test]
+#[ignore = "needs the guest kernel and redis"]
+fn syncs_take_the_guests_latency() {
+    let dir = with_store("always");
+    expect(dir.path(), &format!("{RUN} --nemesis none --time-limit 2s --guest-latency 10ms"), 0);
+    let history = checker::history::History::open(dir.path().join("store/latest/history.jsonl"), &Default::default()).unwrap();
+    let took = history.operations().filter_map(|op| Some(op.completed_at()?.0 - op.invoked_at().0));
+    assert!(took.filter(|nanos| *nanos > 10_000_000).count() >= 5);
+}
+
+#[test]
+#[ignore = "needs the guest kernel and etcd"]
 fn cluster_in_go_repeats() {
     let histories = [folder(), folder()].map(|dir| {
         let line = "run --simulate --system etcd --nodes 3 --workload register --nemesis kill-one --rate 30 --time-limit 6s --seed 1";
         let out = expect(dir.path(), line, 0);
-        assert!(out.contains("times are simulated"), "{out}");
+        assert!(out.contains("times are simulated") && out.contains("pure computation"), "{out}");
         read(dir.path(), "history.jsonl")
     });
     assert!(histories[0] == histories[1]);
@@ -148,11 +174,13 @@ fn replay_at_copies_the_data_and_runs_a_command_in_the_node() {
     let logged_at = |time: &str| {
         let out = expect(
             dir.path(),
-            &format!("replay --at {time} --exec redis-cli ping; cat /proc/$PID/comm"),
+            &format!("replay --at {time} --exec redis-cli ping; cat /proc/$PID/comm | tee saved"),
             0,
         );
         assert!(out.contains("PONG\nredis-server"), "{out}");
         let copy = Path::new(out.rsplit_once(" are in ").expect(&out).1.trim());
+        assert!(out.contains("this run differs from the finding"), "{out}");
+        assert_eq!(fs::read_to_string(copy.join("after-exec/n1/saved")).unwrap(), "redis-server\n");
         fs::read(copy.join("n1/data/appendonlydir/appendonly.aof.1.incr.aof")).unwrap()
     };
     let (early, late) = (logged_at("1500ms"), logged_at("2500ms"));
@@ -186,7 +214,7 @@ fn guest_that_hangs_or_runs_out_of_memory_is_unknown() {
         (
             "i=0; while :; do i=$((i+1)); done",
             "--guest-timeout=5s",
-            "made no progress",
+            "`sh` on n1 loops without a system call",
         ),
     ] {
         let dir = folder();

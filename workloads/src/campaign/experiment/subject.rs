@@ -55,6 +55,7 @@ impl Subject {
         })?;
         let (mut args, mut options) = parse(&file.arguments)
             .with_context(|| format!("{shown}/test.toml: `arguments` is not a `run` command"))?;
+        options.keep_recorded_timing();
         let findings = findings_of(&folder).context("the run has no verdict yet")?;
         let finding = principal(&findings).with_context(|| {
             format!("{shown}: only an invalid run can be reduced or replayed, and this one is not invalid")

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use crate::campaign::experiment::{Exact, LiveRunner, Outcome, Recipe, Subject};
 use crate::config::{Settings, command_on};
 use crate::runner::run_to_stop;
-use crate::simulation::{Simulation, Stop};
+use crate::simulation::{AFTER_EXEC, Simulation, Stop};
 
 /// Returns 0, or 2 if the run was not that of the finding.
 pub(super) fn look_inside(exact: &Exact<'_>, stop: Stop, store: &Path) -> Result<u8> {
@@ -23,6 +23,15 @@ pub(super) fn look_inside(exact: &Exact<'_>, stop: Stop, store: &Path) -> Result
             ..options
         },
     )?;
+    if folder.join(AFTER_EXEC).exists() {
+        nemesis::say!(
+            "\nWarning: from {} on, this run differs from the finding, because the command changes its timing. What \
+             happened later in the finding may not happen here; to see that, use a later --at.\nThe nodes' folders \
+             after the command, with the files that it wrote, are in {}",
+            nemesis::Span(at),
+            folder.join(AFTER_EXEC).display()
+        );
+    }
     nemesis::say!(
         "\nThe nodes' data and logs at {} are in {}",
         nemesis::Span(at),

@@ -9,6 +9,7 @@ mod node_count;
 mod program;
 mod roles;
 mod rule;
+mod simulated;
 mod transactions;
 mod trial;
 mod workloads;
@@ -34,6 +35,7 @@ use crate::cluster::{Cluster, Member, StartPlan};
 use crate::config::{Placement, duration, simulates_disk};
 use crate::generator::Invocation;
 use crate::record::folder::RunDir;
+use crate::simulation::guest;
 use crate::system::{
     CallTemplate, Clients, Method, Outcome, Step, System, SystemSpec, is_elsewhere, is_read, reply_status,
 };
@@ -64,6 +66,9 @@ pub struct DoctorArgs {
     /// Only validate the file and its rules; start nothing
     #[arg(long)]
     pub check: bool,
+    /// Examine the system in the guest kernel of `run --simulate`. Needs no privileges
+    #[arg(long)]
+    pub(super) simulate: bool,
     /// Request timeout
     #[arg(long, default_value = "2s", value_parser = duration, value_name = "TIME")]
     pub timeout: Duration,
@@ -130,6 +135,13 @@ pub(super) fn examine_system(args: &DoctorArgs, system: &SystemSpec, placement: 
             ref sizes => nodes = sizes[0],
         }
     }
+    if args.simulate {
+        let code = simulated::examine(args, system, nodes)?;
+        if code == 0 {
+            next_step::suggest(args, system, nodes, placement);
+        }
+        return Ok(code);
+    }
     // Planning a power failure turns on the simulated disk. Do so only if a default run would, because a system may
     // work only on a real disk.
     let power = FaultKind::PowerFailure {
@@ -159,12 +171,16 @@ pub(super) fn examine_system(args: &DoctorArgs, system: &SystemSpec, placement: 
         cluster.stop();
         findings
     });
+    if guest::is_inside() {
+        // The guest's first process finds the folder by its link, and the host suggests the next step.
+        return Ok(report(args, system, &findings?));
+    }
     // This is not a run, so `latest` keeps pointing at the last run.
     dir.release()
         .context("cannot update the links in the results directory")?;
     let code = report(args, system, &findings?);
     if code == 0 {
-        next_step::suggest(args.system(), system, nodes, placement);
+        next_step::suggest(args, system, nodes, placement);
     }
     Ok(code)
 }

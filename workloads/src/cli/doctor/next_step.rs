@@ -1,5 +1,6 @@
 //! The `run` command that the doctor suggests for a system.
 
+use super::DoctorArgs;
 use crate::config::{Placement, unsupported_by};
 use crate::system::{SystemSpec, quoted};
 use crate::workload::AnyWorkload;
@@ -9,12 +10,13 @@ pub(super) fn first_workload(system: &SystemSpec) -> Option<AnyWorkload> {
     AnyWorkload::all_of(system).find(|workload| unsupported_by(*workload, system).is_none())
 }
 
-/// Prints a command that tests the system, which the user named as `typed`, on `nodes` nodes.
-pub(super) fn suggest(typed: &str, system: &SystemSpec, nodes: u8, placement: &Placement) {
+/// Prints a command that tests the system on `nodes` nodes.
+pub(super) fn suggest(args: &DoctorArgs, system: &SystemSpec, nodes: u8, placement: &Placement) {
     let Some(workload) = first_workload(system) else {
         return;
     };
-    let mut command = format!("workloads run --system {}", quoted(typed));
+    let mut command = format!("workloads run --system {}", quoted(args.system()));
+    command.extend(args.simulate.then_some(" --simulate"));
     if placement.compose_file.is_some() {
         command += " --cluster compose";
     }

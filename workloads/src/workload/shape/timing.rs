@@ -82,6 +82,11 @@ impl Timing {
     /// # Errors
     /// If a phase names an operation that the load lacks.
     pub fn of(&self, load: Box<dyn Load>) -> Result<Box<dyn Load>, String> {
+        self.in_bursts(load, 1)
+    }
+
+    /// Like [`Self::of`], with random bursts of up to `largest` operations.
+    pub(crate) fn in_bursts(&self, load: Box<dyn Load>, largest: u32) -> Result<Box<dyn Load>, String> {
         let known = load.shares();
         let load = Shared::new(load);
         let mut parts: Vec<AnyGenerator> = Vec::new();
@@ -98,6 +103,7 @@ impl Timing {
             };
             let paced = Paced::new(inner, self.pace, phase.rate)
                 .arriving(self.arrivals, self.seed.wrapping_add(number))
+                .in_bursts(largest)
                 .between(on_the_clock(*begin), on_the_clock(*end));
             parts.push(Box::new(paced));
             let count = stretch.due;

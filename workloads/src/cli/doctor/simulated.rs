@@ -1,0 +1,41 @@
+//! `doctor --simulate`: the same examination, in a guest.
+
+use std::sync::atomic::AtomicBool;
+
+use anyhow::{Context, Result, bail};
+
+use super::DoctorArgs;
+use crate::record::folder::RunDir;
+use crate::runner::guest_inputs;
+use crate::simulation::{Guest, Simulation, kernel};
+use crate::system::SystemSpec;
+
+/// Returns the doctor's exit code.
+pub(super) fn examine(args: &DoctorArgs, system: &SystemSpec, nodes: u8) -> Result<u8> {
+    system.require_file("--simulate")?;
+    kernel()?;
+    let mut inputs = guest_inputs(system, args.system(), None)?;
+    let arguments = vec![
+        "doctor".to_owned(),
+        format!("--system={}", inputs.system_name),
+        format!("--nodes={nodes}"),
+        format!("--timeout={}", nemesis::Span(args.timeout)),
+    ];
+    inputs.set_command(arguments, system.ready_within());
+    let dir = RunDir::create(&args.store, &format!("{}-doctor", system.name), jiff::Timestamp::now())?;
+    dir.release()?;
+    let guest = Guest {
+        inputs: &inputs,
+        options: &Simulation::default(),
+        seed: 0,
+        run: dir.path(),
+    };
+    let files = format!("the examination failed; its files are in {}", dir.path().display());
+    // A signal ends this process, and the kernel with it.
+    if let Some(why) = guest.run(&AtomicBool::new(false)).context(files.clone())? {
+        bail!("{files}: {why}");
+    }
+    let code = guest.found_problems().into();
+    guest.tidy();
+    Ok(code)
+}
