@@ -192,14 +192,17 @@ fn libraries(packages: &[&str], edges: &str) -> BTreeSet<String> {
 
 #[test]
 fn first_run_and_quick_tests_compile_each_dependency_once() {
-    let programs = ["kvnode", "nemesis", "workloads"];
-    let together = libraries(&["checker", "kvnode", "nemesis", "workloads"], "normal,build,dev");
-    for program in programs {
-        let alone = libraries(&[program], "normal,build");
-        let twice: Vec<_> = alone.difference(&together).collect();
+    let all = ["checker", "kvnode", "nemesis", "workloads"];
+    let together = libraries(&all, "normal,build,dev");
+    let linked_together = libraries(&all, "normal,dev,no-proc-macro");
+    for program in ["kvnode", "nemesis", "workloads"] {
+        let linked = libraries(&[program], "normal,no-proc-macro");
+        let mut twice = libraries(&[program], "normal,build");
+        // A library that only macros use gets other flags than one that is also linked.
+        twice.retain(|it| !together.contains(it) || linked.contains(it) != linked_together.contains(it));
         assert!(
             twice.is_empty(),
-            "{program} alone has other features than with the rest and their tests; add what they lack to shared-features/Cargo.toml: {twice:#?}"
+            "{program} alone builds these differently than with the rest and their tests; add them to shared-features/Cargo.toml: {twice:#?}"
         );
     }
 }
