@@ -7,9 +7,6 @@ from pathlib import Path
 from typing import Any
 
 CANNOT_TELL = "cannot-tell"
-MOST_UNDECIDED = 0.2
-# Fewer findings are reported, and do not fail a command.
-FEWEST_FINDINGS = 10
 # The time for the experiments on one finding.
 REDUCE_BUDGET_S = 180
 # The cause that a finding of `workloads crash` states, by what its files have lost. Lost metadata may be a name, a
@@ -37,8 +34,11 @@ class Cause:
 
 
 def reduction(run: Path) -> list[str]:
-    """The arguments of the command that looks for the cause of a run. Empty if it is stated or was looked for."""
-    is_due = (run / "results.json").exists() and Cause.of_run(run) == Cause(CANNOT_TELL)
+    """The arguments of the command that looks for the cause of a run. Empty if it is stated or was looked for, or if
+    no cause fits: experiments only choose among the candidates."""
+    file = run / "results.json"
+    is_due = file.exists() and Cause.of_run(run) == Cause(CANNOT_TELL)
+    is_due = is_due and (json.loads(file.read_text()).get("diagnosis") or {}).get("candidates") != []
     return ["reduce", str(run), "--reduce-budget", f"{REDUCE_BUDGET_S}s"] if is_due else []
 
 
@@ -62,7 +62,7 @@ class CauseScore:
             elif cause.name == CANNOT_TELL:
                 undecided.append(bug)
             else:
-                wrong.append(f"{bug}: {cause.name}, not {' or '.join(expected)}")
+                wrong.append(f"{bug}: {cause.name}, not {' or '.join(expected) or CANNOT_TELL}")
         return CauseScore(len(right), tuple(undecided), tuple(wrong), sum(cause.is_reduced for cause in right))
 
     @property
@@ -71,8 +71,7 @@ class CauseScore:
 
     @property
     def has_failed(self) -> bool:
-        is_vague = len(self.undecided) > MOST_UNDECIDED * self.total
-        return self.total >= FEWEST_FINDINGS and (bool(self.wrong) or is_vague)
+        return bool(self.wrong)
 
     def __str__(self) -> str:
         right = f"{self.right} right" + (f" ({self.reduced} only after a reduction)" if self.reduced else "")

@@ -37,7 +37,8 @@ summary = {"verdict": "invalid" if anomalies else "valid", "finished": True, "ru
 summary |= {"budget_s": int(flag("--budget")[:-1]), "findings": [common | {"anomaly": it} for it in anomalies]}
 summary["faults"] = {"kill": 2, "pause": 2 if sys.argv[0].endswith("older") else 2 * int(flag("--seed")) ** 2}
 summary["scenario_tally"] = {"conclusive": 7, "valid_in_part": 2, "inconclusive": 1}
-(out / "results.json").write_text(json.dumps({"diagnosis": {"cause": script.get("cause", "".join(anomalies[:1]))}}))
+diagnosis = {"cause": script.get("cause", "cannot-tell"), "candidates": script.get("candidates", [])}
+(out / "results.json").write_text(json.dumps({"diagnosis": diagnosis}))
 if "crash" in script:
     summary["crash"] = {"report": str(out / "report.html")}
     (out / "crash.json").write_text(json.dumps({"seconds": 7, "findings": script["crash"]}))
@@ -86,13 +87,13 @@ class RealBugs(unittest.TestCase):
         self.assertIn("| 10 (2) | 4 (2) | 2.5 |", output)
 
     def test_the_cause_of_each_finding_of_a_row_is_scored(self):
-        output = self.run_with(FOUND, "--only", "affected")[1]
-        self.assertIn("2 findings: 1 right, 1 wrong, 0 cannot tell.\n- nats-cas: crash, not non-atomic-cas", output)
+        code, output, _ = self.run_with(FOUND | {"cause": "stale-read"}, "--only", "affected")
+        self.assertIn("2 findings: 0 right, 2 wrong, 0 cannot tell.\n- nats-cas: stale-read, not cannot-tell", output)
+        self.assertEqual(code, 1)
 
     def test_a_finding_is_reduced_once_if_its_run_does_not_tell_the_cause(self):
-        script = FOUND | {"cause": "cannot-tell"}
+        script = FOUND | {"candidates": [{"cause": "stale-read"}]}
         for reduced, score in [
-            ("non-atomic-cas", "1 right (1 only after a reduction), 0 wrong, 0 cannot tell."),
             ("stale-read", "0 right, 1 wrong, 0 cannot tell."),
             ("cannot-tell", "0 right, 0 wrong, 1 cannot tell.\n- nats-cas: cannot-tell"),
         ]:
@@ -130,14 +131,15 @@ class RealBugs(unittest.TestCase):
         for unclear in [("", "metadata"), ("", "data", "torn"), ("",), ("cannot tell the cause", "data")]:
             self.assertEqual(cause(*unclear), "cannot-tell", unclear)
 
-    def test_cannot_tell_is_neither_right_nor_wrong_and_has_a_limit_of_its_own(self):
+    def test_cannot_tell_is_neither_right_nor_wrong_and_has_no_limit(self):
         def has_failed(right, wrong, undecided):
             causes = ["a"] * right + ["b"] * wrong + ["cannot-tell"] * undecided
             return CauseScore.of(("bug", Cause(cause), ["a"]) for cause in causes).has_failed
 
-        self.assertFalse(has_failed(10, 0, 2))
+        self.assertFalse(has_failed(1, 0, 20))
         self.assertTrue(has_failed(20, 1, 0))
-        self.assertTrue(has_failed(10, 0, 3))
+        self.assertTrue(has_failed(0, 1, 0))
+        self.assertIn("1 right (1 only after a reduction)", str(CauseScore.of([("bug", Cause("a", True), ["a"])])))
 
     def test_a_larger_budget_resumes_the_hunts_without_a_finding(self):
         self.run_with(FOUND, "--only", "affected")

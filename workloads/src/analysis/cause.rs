@@ -1,8 +1,8 @@
 //! The causes that a diagnosis can report. Their names appear in `results.json`, so their meanings must not change.
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum CauseKind {
     UnsyncedData,
@@ -14,17 +14,7 @@ pub(crate) enum CauseKind {
     LostInFailover,
     AdminOperation,
     ClockDependence,
-    DroppedWrite,
-    EarlyAcknowledgement,
     StaleRead,
-    ReplicaDivergence,
-    DuplicateApply,
-    FailedWriteApplied,
-    NonAtomicCas,
-    WeakIsolation,
-    WatchDelivery,
-    BrokenLease,
-    CorruptValue,
     CannotTell,
 }
 
@@ -49,29 +39,7 @@ impl CauseKind {
             Self::LostInFailover => "nodes that lacked acknowledged writes took over",
             Self::AdminOperation => "a membership change or an operator's action was not handled safely",
             Self::ClockDependence => "the outcome of a write depends on a node's wall clock",
-            Self::DroppedWrite => "the system drops acknowledged writes in normal operation",
-            Self::EarlyAcknowledgement => "the leader acknowledges writes before its own reads see them",
             Self::StaleRead => "a node served reads from outdated state",
-            Self::ReplicaDivergence => {
-                "a replica skipped, repeated or reordered writes, or does not apply them deterministically"
-            }
-            Self::DuplicateApply => "a retried or replayed request was not deduplicated",
-            Self::FailedWriteApplied => {
-                "a request whose outcome was unknown was reported as failed, by the system or by a rule of the system file"
-            }
-            Self::NonAtomicCas => {
-                "the comparison and the write are separate steps, and another write came between them"
-            }
-            Self::WeakIsolation => {
-                "transactions are not atomic, or run at a weaker isolation level than the one checked"
-            }
-            Self::WatchDelivery => {
-                "a watch resumed from the wrong revision, or is not fed from the committed log"
-            }
-            Self::BrokenLease => {
-                "a lock was granted although its lease had ended, or while another holder's lease was alive"
-            }
-            Self::CorruptValue => "data was corrupted, or mixed up with another key's or another request's",
             Self::CannotTell => "cannot tell from this run",
         }
     }

@@ -10,8 +10,7 @@ use super::failovers::Ownership;
 use super::faults::{FaultLog, Interval};
 use super::lost_file::disk_losses;
 use super::numbers::{count, seconds};
-use super::operations::has_result;
-pub(super) use super::operations::mutates;
+use super::operations::{has_result, mutates};
 use super::restarts::restarts;
 use super::situations::reached;
 use super::timeline::{Injection, injections};
@@ -339,3 +338,6 @@ impl Coverage {
         ))
     }
 }
+
+#[cfg(test)]
+mod tests;

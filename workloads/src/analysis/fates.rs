@@ -34,6 +34,8 @@ pub(super) struct MissedWrite<'a> {
     pub(super) present_at: Nanos,
     /// Whether a read showed later elements of its collection without it, which a node that merely lags never does.
     pub(super) left_gap: bool,
+    /// Whether the node of the first miss returned it afterwards.
+    pub(super) caught_up: bool,
     /// Whether an undecided write is probably lost. That takes two things: it was missed more than once or after a
     /// restart, and it was missed at the leader or at a majority of the nodes.
     pub(super) is_suspect: bool,
@@ -76,6 +78,15 @@ pub(super) fn missed_writes<'a>(
     all
 }
 
+/// The writes that only some nodes kept, if the `proof` misses one of them. Where stale reads are allowed, that tells a
+/// replica that breaks the model from one that may lag.
+pub(super) fn proved_divergence<'a>(history: &'a History, timeline: &Timeline<'_>, load_end: Nanos, proof: &[Operation<'_>]) -> Vec<MissedWrite<'a>> {
+    let mut all = missed_writes(history, timeline, load_end, true);
+    all.retain(|missed| missed.fate == Fate::Diverged);
+    let is_proved = all.iter().flat_map(|missed| &missed.misses).any(|miss| proof.iter().any(|it| it.id() == miss.id()));
+    if is_proved { all } else { Vec::new() }
+}
+
 fn trace<'a>(key: &Key<'a>, place: usize, timeline: &Timeline<'_>, load_end: Nanos) -> MissedWrite<'a> {
     let write = key.writes[place].operation;
     let start = |read: &Read<'_>| read.operation.invoked_at();
@@ -105,6 +116,10 @@ fn trace<'a>(key: &Key<'a>, place: usize, timeline: &Timeline<'_>, load_end: Nan
         .map(|(read, has)| (read.operation.node(), *has))
         .collect();
     let ends_with = |has: bool| finals.values().any(|found| *found == has);
+    // An overwritten write is not lost just because a few nodes end with an even older value.
+    let final_reads = key.reads.iter().filter(|read| start(read) >= load_end);
+    let final_nodes = BTreeSet::from_iter(final_reads.map(|read| read.operation.node()));
+    let is_minority = finals.len() * 2 <= final_nodes.len();
 
     let seen_after = |miss: &Read<'_>| {
         let later = |sighting: &&&Read<'_>| sighting.operation.completed_at() > Some(start(miss));
@@ -136,6 +151,7 @@ fn trace<'a>(key: &Key<'a>, place: usize, timeline: &Timeline<'_>, load_end: Nan
     let fate = match misses.last() {
         _ if ends_with(true) && ends_with(false) || gap_at_one_node => Fate::Diverged,
         Some(last) if seen_after(last).is_some() => Fate::Hidden,
+        Some(_) if ends_with(false) && is_minority && gap.is_none() => Fate::Diverged,
         Some(_) if ends_with(false) || gap.is_some() => Fate::Lost,
         Some(_) if sightings.is_empty() && timeline.is_cut_off(write) && !kept_successor() => Fate::Lost,
         // The write was seen after its first miss, so it survived. The later misses are put down to a lagging node.
@@ -175,6 +191,7 @@ fn trace<'a>(key: &Key<'a>, place: usize, timeline: &Timeline<'_>, load_end: Nan
         misses: all_misses.iter().map(|read| read.operation).collect(),
         first_miss,
         present_at: before_miss.fold(write.invoked_at(), Nanos::max),
+        caught_up: sightings.iter().any(|it| it.operation.node() == first_miss.node() && start(it) > first_miss.invoked_at()),
         left_gap: key.is_collection && gap.is_some(),
         is_suspect: fate == Fate::Undecided
             && (misses.len() > 1 || follows_restart)

@@ -1,8 +1,10 @@
 //! A finding that does not come from the checker, with the facts that a report shows of it.
 
+use std::collections::BTreeSet;
+
 use checker::history::{History, Nanos, Operation, Outcome};
 
-use super::coverage::mutates;
+use super::operations::mutates;
 use crate::finding::IncidentKind;
 use crate::record::results::Finding;
 
@@ -13,6 +15,8 @@ pub(crate) struct Incident {
     pub(crate) headline: String,
     /// What was observed, in time order.
     pub(crate) facts: Vec<(Nanos, String)>,
+    /// The nodes that have stopped working, if it is known which.
+    pub(crate) stuck: BTreeSet<String>,
 }
 
 impl Incident {
@@ -27,7 +31,13 @@ impl Incident {
             finding: Finding { kind, sentence },
             headline,
             facts,
+stuck: BTreeSet::new(),
         }
+    }
+
+    pub(super) fn with_stuck<'a>(mut self, nodes: impl IntoIterator<Item = &'a str>) -> Self {
+        self.stuck.extend(nodes.into_iter().map(str::to_owned));
+        self
     }
 }
 

@@ -92,7 +92,11 @@ impl Liveness {
                 .or_else(|| run.stalled_nodes(Nanos(conduct.load_end_ns)))
         };
         match excuse.is_none().then(incident).flatten() {
-            Some(incident) => Self::Violated(incident),
+            Some(incident) => {
+                let unready = conduct.not_ready.iter().filter_map(|what| what.trim_start_matches("node ").split(' ').next());
+                let nodes = &history.header().nodes;
+                Self::Violated(incident.with_stuck(unready.filter(|name| nodes.iter().any(|it| it == name))))
+            }
             None => run
                 .doubt(excuse)
                 .map_or(Self::Unremarkable, |why| Self::Doubtful {
@@ -123,7 +127,7 @@ fn unresponsive(history: &History) -> Option<Incident> {
             format!("{node} runs, but has stopped working"),
             failure,
             facts,
-        ))
+        ).with_stuck([node.as_str()]))
     })
 }
 
@@ -236,12 +240,9 @@ impl<'a> Healed<'a> {
             .iter()
             .filter_map(|(node, operations)| Some((*node, self.stall(operations, progress)?)));
         let (nodes, stalls): (Vec<&str>, Vec<_>) = stalls.filter(|(_, stall)| is_long(stall)).unzip();
-        let nodes = nodes.join(", ");
-        Some(self.incident(
-            stalls.first()?,
-            Some(&nodes),
-            &format!("{nodes} served no request"),
-        ))
+        let names = nodes.join(", ");
+        let incident = self.incident(stalls.first()?, Some(&names), &format!("{names} served no request"));
+        Some(incident.with_stuck(nodes))
     }
 
     /// The finding for a stall of these `nodes`, or else of the whole system.

@@ -1,7 +1,9 @@
-//! Builds histories for tests. Times are in seconds.
+//! Builds histories for tests. Times are in seconds, except in [`Run`].
 
 use checker::history::History;
 use serde_json::{Value, json};
+
+use super::summary::Conduct;
 
 fn merged(base: &Value, more: &Value) -> Value {
     let fields = [base, more]
@@ -40,4 +42,128 @@ pub(super) fn history(header: &Value, mut events: Vec<(u64, Value)>) -> History 
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&file, text).expect("written");
     History::open(file.path(), &Default::default()).expect("a history")
+}
+
+pub(super) const MS: i64 = 1_000_000;
+
+/// A history builder. Times are in milliseconds, and each operation takes one.
+#[derive(Clone)]
+pub(super) struct Run {
+    pub(super) header: Value,
+    pub(super) events: Vec<(i64, Value)>,
+    pub(super) errors: Vec<String>,
+}
+
+impl Run {
+    pub(super) fn new(model: &str, nodes: usize) -> Self {
+        let nodes: Vec<String> = (1..=nodes).map(|number| format!("n{number}")).collect();
+        Self {
+            header: json!({"ordeal": 1, "model": model, "nodes": nodes, "total-amount": 60, "untouched-balance": 20}),
+            events: Vec::new(),
+            errors: Vec::new(),
+        }
+    }
+
+    pub(super) fn operation(
+        &mut self,
+        at: i64,
+        node: &str,
+        (f, key): (&str, &str),
+        input: Value,
+        (outcome, output): (&str, Value),
+    ) -> &mut Self {
+        let process = self.events.len();
+        for (at, kind, value) in [(at, "invoke", input), (at + 1, outcome, output)] {
+            let mut event = json!({"process": process, "type": kind, "f": f, "value": value, "node": node});
+            if !key.is_empty() {
+                event["key"] = key.into();
+            }
+            self.events.push((at, event));
+        }
+        self
+    }
+
+    pub(super) fn write(&mut self, at: i64, node: &str, f: &str, key: &str, value: Value) -> &mut Self {
+        self.operation(at, node, (f, key), value.clone(), ("ok", value))
+    }
+
+    pub(super) fn set(&mut self, at: i64, node: &str, key: &str, value: i64) -> &mut Self {
+        self.write(at, node, "set", key, value.into())
+    }
+
+    pub(super) fn append(&mut self, at: i64, node: &str, key: &str, value: i64) -> &mut Self {
+        self.write(at, node, "append", key, format!("{value},").into())
+    }
+
+    pub(super) fn get(&mut self, at: i64, node: &str, key: &str, value: impl Into<Value>) -> &mut Self {
+        self.operation(at, node, ("get", key), Value::Null, ("ok", value.into()))
+    }
+
+    pub(super) fn note(&mut self, at: i64, value: Value) -> &mut Self {
+        self.events.push((
+            at,
+            json!({"process": "nemesis", "type": "info", "f": "x", "value": value}),
+        ));
+        self
+    }
+
+    pub(super) fn fault(&mut self, (from, to): (i64, i64), fault: Value, effect: Value) -> &mut Self {
+        let id = self.events.len();
+        self.note(from, json!({"event": "applied", "id": id, "fault": fault, "description": "", "effect": effect, "seen": [], "bit": true, "over": false}));
+        self.note(to, json!({"event": "undone", "id": id, "fault": fault, "description": "", "seen": [], "healed": true}))
+    }
+
+    /// `kind` is `kill`, `pause` or `power-failure`.
+    pub(super) fn stop(&mut self, kind: &str, nodes: &[&str], span: (i64, i64)) -> &mut Self {
+        let (mut fault, mut change) = (json!({"fault": kind, "target": "all"}), json!({"process": kind}));
+        if kind == "power-failure" {
+            (fault["torn"], change["torn"]) = (false.into(), false.into());
+        }
+        let processes: serde_json::Map<_, _> = nodes
+            .iter()
+            .map(|node| ((*node).to_owned(), change.clone()))
+            .collect();
+        self.fault(span, fault, json!({"processes": processes}))
+    }
+
+    /// Each file is a path, a kind of loss, and the times of its first and last change.
+    pub(super) fn lose(&mut self, at: i64, node: &str, files: &[(&str, &str, i64, i64)]) -> &mut Self {
+        let file = |(path, lost, from, to): &(&str, &str, i64, i64)| json!({"path": path, "lost": lost, "bytes": 36, "earlier_path": "tmp", "from_ns": from * MS, "to_ns": to * MS});
+        let files: Vec<Value> = files.iter().map(file).collect();
+        self.note(
+            at,
+            json!({"event": "disk-loss", "node": node, "files": files, "omitted": 0}),
+        )
+    }
+
+    pub(super) fn role(&mut self, at: i64, node: &str, role: &str, term: u64) -> &mut Self {
+        self.note(
+            at,
+            json!({"event": "standing", "node": node, "role": role, "term": term}),
+        )
+    }
+
+    pub(super) fn load_over(&mut self, at: i64) -> &mut Self {
+        self.note(at, json!({"event": "load-over", "cut_short": null}))
+    }
+
+    pub(super) fn crash(&mut self, at: i64, node: &str) -> &mut Self {
+        self.note(
+            at,
+            json!({"event": "crashed", "node": node, "status": {"exited": 1}}),
+        )
+    }
+
+    pub(super) fn history(&mut self) -> History {
+        self.events.sort_by_key(|(at, _)| *at);
+        let mut text = format!("{}\n", self.header);
+        for (index, (at, event)) in self.events.iter_mut().enumerate() {
+            (event["index"], event["time"]) = (index.into(), (*at * MS).into());
+            text += &format!("{event}\n");
+        }
+        let history = History::read(text.as_bytes(), None, &Default::default()).expect("a history");
+        assert_eq!(Conduct::of(&history).unknown_events, 0, "{text}");
+        history
+    }
+
 }

@@ -8,6 +8,7 @@
 mod availability;
 mod balances;
 mod cause;
+mod clues;
 pub(crate) mod consistency;
 mod coverage;
 mod diagnosis;
@@ -35,7 +36,6 @@ mod versions;
 
 pub use crate::record::results::{Cause, Finding};
 pub use availability::{Availability, Reach};
-pub(crate) use cause::CauseKind;
 pub(crate) use coverage::{Coverage, DEPENDENCIES, FEWEST_OPERATIONS, SKIPPED};
 pub use diagnosis::cause;
 pub(crate) use diagnosis::{Diagnosis, OPERATORS, anomaly_name, diagnose};
@@ -57,6 +57,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+/// The field of a history's header that lists the nodes that run the user's own code, if some do not.
+pub(crate) const OWN_NODES: &str = "own_nodes";
 /// The phase in which faults are injected.
 pub const LOAD: &str = "load";
 /// The phase after the final heal.

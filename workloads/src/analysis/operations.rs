@@ -38,3 +38,16 @@ pub(super) fn keys(operation: Operation<'_>) -> Vec<Value> {
     }
     vec![operation.key().unwrap_or_default()]
 }
+
+/// An operation in a few words: `the set 5 of key k via n1 at 0.020 s`.
+pub(super) fn describe(operation: Operation<'_>) -> String {
+    const LONGEST_INPUT: usize = 40;
+    let mut text = format!("the {}", operation.f());
+    let input = operation.input();
+    let input = Some(input.to_string()).filter(|text| !input.is_nil() && text.len() <= LONGEST_INPUT);
+    text.extend(input.map(|input| format!(" {input}")));
+    let key = operation.key().filter(|key| key.as_str() != Some(""));
+    text.extend(key.map(|key| format!(" of key {key}")));
+    text.extend(operation.node().map(|node| format!(" via {node}")));
+    format!("{text} at {}", operation.invoked_at())
+}

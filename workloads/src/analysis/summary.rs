@@ -11,7 +11,7 @@ use nemesis::{FaultKind, LinkMatrix, NodeId};
 use serde::Serialize;
 
 use super::availability::{Availability, Reach};
-use super::coverage::mutates;
+use super::operations::mutates;
 use super::events::{Entry, Note, Role, Standing, Violated};
 use super::faults::{FaultLog, FaultRecord};
 use super::{FINAL, LOAD};

@@ -137,6 +137,11 @@ impl<'a> Timeline<'a> {
         rejoins.map(Nanos).filter(|at| *at <= until).max()
     }
 
+    /// The last fault that stopped a node before `until`.
+    pub(super) fn last_stop(&self, node: &str, until: Nanos) -> Option<&Injection> {
+        (self.faults.iter()).rfind(|it| it.stops_nodes() && it.nodes.contains(node) && it.record.from_ns <= until.0)
+    }
+
     pub(crate) fn is_majority(&self, nodes: usize) -> bool {
         nodes > self.size / 2
     }

@@ -40,6 +40,7 @@ pub struct Results<Figures = IgnoredAny, A = Analysis, C = Conduct, V = Coverage
     pub(crate) findings: Vec<finding::Finding>,
     /// Why the run is inconclusive.
     pub doubts: Vec<String>,
+    pub(crate) notes: Vec<String>,
     pub(crate) violation: Option<Violation>,
     pub(crate) cause: Option<Cause>,
     pub(crate) diagnosis: Option<D>,

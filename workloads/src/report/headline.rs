@@ -3,24 +3,22 @@
 //! The page, the summary, `junit.xml` and the terminal all show one [`Brief`]. A headline names only what was
 //! observed.
 
+use std::collections::BTreeSet;
+
 use checker::broker::BrokerAnomaly;
 use checker::history::Nanos;
 use checker::transactions::{AnomalyKind, Evidence, Shape};
 use checker::{Analysis, Anomaly, Asked, Counterexample, Limit, Verdict};
 
-use super::counterexample::{Look, ProofOperation, counterexample, reach, shown};
+use super::counterexample::{Look, ProofOperation, counterexample, moments, shown};
 use super::escape::shortened;
 use super::promise::{kept, promise};
 use super::scale::{clock, duration, seconds};
-use super::{Details, FaultSpan, Finding, FollowUp, ReportInput, RunOutcome, count};
-use crate::analysis::{Conduct, Coverage, Diagnosis, Violated, incidents};
+use super::{Details, Finding, FollowUp, ReportInput, RunOutcome, context, count};
+use crate::analysis::{Conduct, Coverage, Violated, incidents};
 
 /// The maximum number of operations listed. A longer counterexample shows its first and last ones.
 const MOST_FACTS: usize = 10;
-/// The maximum number of active faults listed. The latest are kept.
-const MOST_FAULTS: usize = 4;
-/// The number of log lines that the nodes involved share.
-const LOG_LINES: usize = 4;
 
 /// The opening summary of a report. All fields are plain text that may quote the system under test.
 #[derive(Debug)]
@@ -74,18 +72,12 @@ impl Brief {
             is_known: details.follow_up.known.is_some(),
         };
         let mut findings = run.anomalies.iter();
-        let span = if let Some(found) = counterexample(input) {
-            brief.violation(input, details, found)
+        if let Some(found) = counterexample(input) {
+            brief.violation(input, details, found);
         } else if let Some(finding) = findings.next() {
-            brief.finding(input, details, finding)
+            brief.finding(input, details, finding);
         } else {
             brief.nothing_found(input);
-            None
-        };
-        match (&details.diagnosis, span) {
-            (Some(diagnosis), _) => brief.diagnosis(input, details, diagnosis),
-            (None, Some(span)) => brief.faults(&run.faults, span, |_| true),
-            (None, None) => {}
         }
         brief.add("Cause", run.cause.iter().map(|cause| cause.sentence.clone()));
         if let Some(diagnosis) = &details.diagnosis {
@@ -111,13 +103,13 @@ impl Brief {
         }
     }
 
-    /// Describes a counterexample, and returns its interval.
+    /// Describes a counterexample.
     fn violation(
         &mut self,
         input: &ReportInput<'_>,
         details: &Details,
         found: &Counterexample,
-    ) -> Option<(Nanos, Nanos)> {
+    ) {
         let diagnosis = details.diagnosis.as_ref();
         let example = diagnosis.and_then(|it| it.example.as_ref());
         let key = example.map_or(found.key.clone(), |it| input.history.operation(it.write).key());
@@ -156,48 +148,40 @@ impl Brief {
             );
         }
         // The user's words and the marks in the proof say the same as the checker's sentence.
-        if rule.is_none() && example.is_none() && diagnosis.is_none_or(|it| it.headline.is_none()) {
+        if rule.is_none() && example.is_none() {
             self.add(EXPLANATION, [found.sentence.clone()]);
         }
-        reach(&operations)
+        self.context(input, details, &moments(&operations), &BTreeSet::new());
     }
 
-    fn diagnosis(&mut self, input: &ReportInput<'_>, details: &Details, diagnosis: &Diagnosis) {
+    /// Adds what the whole run shows, and the faults and log lines at the `moments` of the proof.
+    fn context(&mut self, input: &ReportInput<'_>, details: &Details, moments: &[Nanos], stuck: &BTreeSet<String>) {
+        let diagnosis = details.diagnosis.as_ref();
+        self.add("Whole run", diagnosis.iter().flat_map(|it| it.extent.clone()));
+        self.add("Active faults", context::faults(&input.run.faults, moments, diagnosis));
+        let Some(diagnosis) = diagnosis else { return };
         if let Some(headline) = &diagnosis.headline {
             self.headline.clone_from(headline);
         }
-        self.add("Whole run", diagnosis.extent.clone());
-        let (mut from, to) = diagnosis.failure;
-        if let Some(example) = &diagnosis.example {
-            from = from.min(input.history.operation(example.write).invoked_at());
+        self.add("Restarts", diagnosis.restarts.clone());
+        let span = moments.iter().copied().min().zip(moments.iter().copied().max());
+        let mut nodes = diagnosis.nodes.clone();
+        if !nodes.is_empty() {
+            nodes.extend(shown(input, details).into_iter().filter_map(|it| it.node));
         }
-        self.faults(&input.run.faults, (from, to), |fault| {
-            diagnosis.fault_starts.contains(&fault.from)
-        });
-        let logs = (details.logs.iter())
-            .filter(|(node, _)| diagnosis.nodes.is_empty() || diagnosis.nodes.contains(*node));
-        let each = (LOG_LINES / logs.clone().count().max(1)).max(1);
-        let mut lines = Vec::new();
-        for (node, log) in logs {
-            let unquoted = log
-                .between(from, to, each)
-                .into_iter()
-                .filter(|(_, line)| !self.facts.iter().any(|it| it.text.contains(line)));
-            lines.extend(
-                unquoted.map(|(at, line)| (*at, format!("{node} at {at}: {}", shortened(line, 200)))),
-            );
-        }
-        lines.sort();
-        self.add("Logs", lines.into_iter().map(|(_, line)| line));
+        let nodes = if stuck.is_empty() { (&nodes, false) } else { (stuck, true) };
+        let is_quoted = |line: &str| self.facts.iter().any(|it| it.text.contains(line));
+        let lines = context::log_lines(input, details, nodes, span.unwrap_or(diagnosis.failure), is_quoted);
+        self.add("Logs", lines);
     }
 
-    /// Describes a finding that has no counterexample, and returns its interval.
+    /// Describes a finding that has no counterexample.
     fn finding(
         &mut self,
         input: &ReportInput<'_>,
         details: &Details,
         finding: &Finding,
-    ) -> Option<(Nanos, Nanos)> {
+    ) {
         let history = input.history;
         let last_log_line = |name: &str| {
             let node = input.run.nodes.iter().find(|node| node.name == name)?;
@@ -211,18 +195,19 @@ impl Brief {
             let on_key = conduct.violated.as_ref().map(Violated::on_key);
             self.headline = capital(&shortened(&finding.kind, 40)) + &on_key.unwrap_or_default();
             self.add(EXPLANATION, [finding.sentence.clone()]);
-            return conduct.violated.map(|it| (it.at(), it.at()));
+            let moments = Vec::from_iter(conduct.violated.map(|it| it.at()));
+ return self.context(input, details, &moments, &BTreeSet::new());
         };
         self.headline = incident.headline;
-        let times = || incident.facts.iter().map(|(at, _)| *at);
-        let span = times().min().zip(times().max());
+        let mut moments = Vec::from_iter(incident.facts.iter().map(|(at, _)| *at));
+        moments.extend(details.diagnosis.as_ref().map(|it| it.failure.0));
         let fact = |(number, (at, text)): (usize, (Nanos, String))| Fact {
             number,
             time: format!("{} s", seconds(at.0, 3)),
             text,
         };
         self.facts = (1..).zip(incident.facts).map(fact).collect();
-        span
+        self.context(input, details, &moments, &incident.stuck);
     }
 
     fn nothing_found(&mut self, input: &ReportInput<'_>) {
@@ -262,42 +247,6 @@ impl Brief {
                 [format!("{}{notes} Checked in {took}.", kept(analysis))],
             );
         }
-    }
-
-    /// Adds the relevant faults that were active between two moments or, if none was, the last one before.
-    fn faults(
-        &mut self,
-        faults: &[FaultSpan],
-        (from, to): (Nanos, Nanos),
-        is_relevant: impl Fn(&FaultSpan) -> bool,
-    ) {
-        // A refused fault has no length, and had no effect.
-        let injected = || {
-            faults
-                .iter()
-                .filter(|fault| (fault.bit || fault.to != Some(fault.from)) && is_relevant(fault))
-        };
-        let active: Vec<_> = injected().filter(|fault| fault.touches(from, to)).collect();
-        let (earlier, latest) = active.split_at(active.len().saturating_sub(MOST_FAULTS));
-        let mut lines: Vec<String> = latest.iter().map(|fault| described(fault)).collect();
-        if !earlier.is_empty() {
-            lines.insert(0, format!("{} earlier faults, then", earlier.len()));
-        }
-        if lines.is_empty() {
-            let before = injected()
-                .filter(|fault| fault.from < from)
-                .max_by_key(|fault| fault.to);
-            let is_elsewhere = faults.iter().any(|fault| fault.bit && fault.touches(from, to));
-            let none = if is_elsewhere {
-                "none on the nodes involved"
-            } else {
-                "none"
-            };
-            lines.push(before.map_or(none.to_owned(), |fault| {
-                format!("{none}; the last one was {}", described(fault))
-            }));
-        }
-        self.add("Active faults", lines);
     }
 
     fn add(&mut self, label: &'static str, lines: impl IntoIterator<Item = String>) {
@@ -478,18 +427,6 @@ fn facts(operations: &[ProofOperation], transactions: bool) -> Vec<Fact> {
         }
     };
     listed().map(fact).collect()
-}
-
-fn described(fault: &FaultSpan) -> String {
-    let to = fault
-        .to
-        .map_or("s onward".to_owned(), |to| format!("to {} s", seconds(to.0, 3)));
-    let effect = if fault.bit { "" } else { ", no effect seen" };
-    format!(
-        "{} ({} {to}{effect})",
-        shortened(&fault.description, 120),
-        seconds(fault.from.0, 3)
-    )
 }
 
 /// Why the checker has no verdict: a headline and, if there is more to say, an explanation.

@@ -1,21 +1,23 @@
 //! The lines of a node's log that explain a failure: its first errors, why it crashed, and its last rejoin.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::io::{self, Read, Seek};
 
 use checker::history::Nanos;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use nemesis::internal::RESTART_LINE;
 
+use super::exceptions::{Exception, Exceptions, Handling};
+use super::log_line::{Severity, severity, template};
 use super::logs::{lines, stamp_in};
 
 /// How many of a log's first errors are kept.
 const FIRST_ERRORS: usize = 5;
 /// How many of its last warnings and errors are kept.
 const MOST_NOTABLE: usize = 2000;
-/// How many of its last lines with a timestamp are kept.
-const MOST_STAMPED: usize = 50_000;
+/// How many of the lines are kept that its calm start did not have.
+const MOST_NOVEL: usize = 100_000;
 /// The number of lines kept from before a rejoin.
 const BEFORE_REJOIN: usize = 5;
 /// The total number of lines kept around a rejoin.
@@ -24,79 +26,10 @@ const AROUND_REJOIN: usize = 45;
 const CRASH_LINES: usize = 300;
 /// Panics that are at most this many lines apart are one crash, and the first is its reason.
 const SAME_CRASH: usize = 40;
+/// A line that repeats is kept once in this time, in nanoseconds.
+const REPEAT_NS: i64 = 250_000_000;
 /// The tolerance between a log's timestamps and the times that the runner recorded, in nanoseconds.
 const SLACK_NS: i64 = 500_000_000;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Severity {
-    Warning,
-    Error,
-    /// A message of the highest level, or an exception.
-    Fatal,
-    /// A panic, a failed assertion or a signal.
-    Panic,
-}
-
-/// How languages and logging libraries mark a line, the most severe first.
-const MARKS: [(Severity, &[&str]); 4] = [
-    (
-        Severity::Panic,
-        &[
-            "panicked at",
-            "panic: ",
-            "PANIC",
-            "\"panic\"",
-            "fatal error: ",
-            "Assertion ",
-            "ASSERTION FAILED",
-            "Invariant failure",
-            "terminate called",
-            "Segmentation fault",
-            "crashed by signal",
-            "got signal ",
-            "Guru Meditation",
-        ],
-    ),
-    (
-        Severity::Fatal,
-        &[
-            "FATAL",
-            "Fatal ",
-            "\"fatal\"",
-            "=fatal",
-            "[FTL]",
-            " C | ",
-            "\"s\":\"F\"",
-            "CRITICAL",
-            "Exception in thread",
-        ],
-    ),
-    (
-        Severity::Error,
-        &[
-            "ERROR",
-            "[ERR]",
-            " E | ",
-            "\"level\":\"error\"",
-            "level=error",
-            "\"s\":\"E\"",
-            "Error: ",
-            "[error]",
-        ],
-    ),
-    (
-        Severity::Warning,
-        &[
-            "WARN",
-            "[WRN]",
-            " W | ",
-            "\"level\":\"warn",
-            "level=warn",
-            "\"s\":\"W\"",
-            "[Warning]",
-        ],
-    ),
-];
 
 /// A warning or an error.
 #[derive(Debug, Clone)]
@@ -119,6 +52,10 @@ pub(crate) struct Moments {
     /// When it was last restarted or reconnected before the failure.
     pub(crate) rejoined: Option<Nanos>,
     pub(crate) crashed: Option<Nanos>,
+    /// The end of the run's calm start. Lines that a node logged until then are routine.
+    pub(crate) calm_until: Nanos,
+    /// The log's size over time, which dates the lines without a timestamp.
+    pub(crate) sizes: Vec<(i64, u64)>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -132,25 +69,59 @@ pub(crate) struct LogDigest {
     pub(crate) complaints: Vec<String>,
     /// Its errors that have a timestamp during the run.
     pub(crate) errors: Vec<(Nanos, String)>,
-    stamped: VecDeque<(Nanos, String)>,
+    /// The lines and exceptions that its calm start did not have.
+    novel: Vec<(Option<i64>, Option<Severity>, String)>,
+    exceptions: Vec<Exception>,
+}
+
+/// A line for the verdict.
+pub(super) struct Quote<'a> {
+    pub(super) at: Option<Nanos>,
+    pub(super) is_error: bool,
+    pub(super) text: &'a str,
+}
+
+/// When a log first had the size `end`. A later line was logged after the run.
+fn reached(sizes: &[(i64, u64)], end: u64) -> Option<i64> {
+    sizes.first()?;
+    Some(sizes.get(sizes.partition_point(|(_, size)| *size < end)).map_or(i64::MAX, |(at, _)| *at))
 }
 
 impl LogDigest {
-    /// The most severe lines between two moments, at most `most` and the latest first. Lines that differ only in their
-    /// digits count once.
-    pub(super) fn between(&self, from: Nanos, to: Nanos, most: usize) -> Vec<&(Nanos, String)> {
-        let mut seen = BTreeSet::new();
-        let inside = self
-            .stamped
-            .iter()
-            .rev()
-            .filter(|(at, _)| (from..=to).contains(at));
-        let mut lines: Vec<_> = inside
-            .filter(|(_, line)| seen.insert(line.replace(char::is_numeric, "")))
-            .collect();
-        lines.sort_by_cached_key(|(_, line)| Reverse(severity(line)));
-        lines.truncate(most);
-        lines
+    /// What to quote for a failure between two moments: the worst exception until then, and the first error of that
+    /// time or else of the time before. Without an error of that time, also its first warning or its last line.
+    pub(super) fn quotes(&self, (from, to): (Nanos, Nanos)) -> Vec<Quote<'_>> {
+        let (start, end) = (Some(from.0 as i64), Some(to.0 as i64));
+        // An error may be logged, or be noticed, a moment after its effect.
+        let (early, late) = (start.map(|at| at - SLACK_NS), end.map(|at| at.saturating_add(SLACK_NS)));
+        let exception = self.exceptions.iter().find(|it| it.at_ns <= late);
+        let mut errors = (self.novel.iter()).filter(|(at, severity, _)| *severity >= Some(Severity::Error) && *at <= late);
+        let timely = errors.clone().find(|(at, ..)| *at >= early);
+        let error = timely.or_else(|| errors.next());
+        let mut inside = self.novel.iter().filter(|(at, ..)| (start..=end).contains(at));
+        let other = inside.clone().find(|(_, severity, _)| severity.is_some()).or_else(|| inside.next_back());
+        let quotes = [
+            exception.map(|it| (it.at_ns, true, &it.text)),
+            error.map(|(at, _, text)| (*at, true, text)),
+            other.filter(|_| timely.is_none() && exception.is_none()).map(|(at, _, text)| (*at, false, text)),
+        ];
+        let quotes = quotes.into_iter().flatten().map(|(at, is_error, text)| Quote { at: at.map(|at| Nanos(at.max(0) as u64)), is_error, text });
+        quotes.collect()
+    }
+
+    /// The worst exception of a log that no handler is known to have caught. Much faster than [`Self::read`].
+    pub(crate) fn unhandled(log: impl Read + Seek, sizes: &[(i64, u64)]) -> Option<Exception> {
+        let mut exceptions = Exceptions::default();
+        for (end, line) in lines(log).ok()?.map_while(Result::ok) {
+            exceptions.read(reached(sizes, end), &line);
+        }
+        exceptions.finish().into_iter().find(|it| match it.handling {
+            _ if it.at_ns == Some(i64::MAX) => false,
+            Handling::Uncaught => true,
+            // A role often fails until what it depends on has started.
+            Handling::Unknown => it.at_ns != Some(0),
+            Handling::Logged => false,
+        })
     }
 
     pub(crate) fn read(log: impl Read + Seek, moments: Moments) -> io::Result<Self> {
@@ -159,17 +130,27 @@ impl LogDigest {
         let mut digest = Self::default();
         let (mut notable, mut around) = (VecDeque::<Notable>::new(), VecDeque::new());
         let (mut at_ns, mut has_rejoined) = (None, false);
+        let is_calm = |at: Option<i64>| at.is_some_and(|at| at <= moments.calm_until.0 as i64);
+        // When each template was last kept, or was seen in the calm start.
+        let (mut kept, mut exceptions) = (HashMap::new(), Exceptions::default());
         for (number, line) in lines(log)?.enumerate() {
-            let line = line?;
+            let (end, line) = line?;
             let stamp = moments.zero.zip(stamp_in(&line, &zone));
             at_ns = stamp
                 .map(|(zero, stamp)| stamp.duration_since(zero).as_nanos() as i64)
                 .or(at_ns);
-            if let Some(Ok(at)) = stamp.and(at_ns).map(u64::try_from) {
-                digest.stamped.push_back((Nanos(at), line.clone()));
-                digest
-                    .stamped
-                    .drain(..digest.stamped.len().saturating_sub(MOST_STAMPED));
+            let logged = match stamp {
+                Some(_) => at_ns,
+                // An earlier timestamp is only a lower bound, which cannot put a line into the calm start.
+                None => reached(&moments.sizes, end).or(at_ns.filter(|_| !is_calm(at_ns))),
+            };
+            if !exceptions.read(logged, &line) && !line.contains(RESTART_LINE) && digest.novel.len() < MOST_NOVEL {
+                let template = template(&line);
+                let is_due = |last: &Option<i64>| !is_calm(*last) && logged > last.map(|at| at.saturating_add(REPEAT_NS));
+                if kept.get(&template).is_none_or(is_due) {
+                    kept.insert(template, logged);
+                    digest.novel.extend((!is_calm(logged)).then(|| (logged, severity(&line), line.clone())));
+                }
             }
             has_rejoined |= rejoined.is_some() && at_ns >= rejoined;
             if around.len() < AROUND_REJOIN {
@@ -200,6 +181,8 @@ impl LogDigest {
                 }
             }
         }
+        digest.exceptions = exceptions.finish();
+        digest.exceptions.retain(|it| it.handling == Handling::Uncaught || !is_calm(it.at_ns));
         let is_recent = |line: &&Notable| !line.is_stamped || line.at_ns >= rejoined.map(|at| at - SLACK_NS);
         let recent: Vec<&Notable> = notable.iter().filter(is_recent).collect();
         digest.fatal = moments.crashed.and_then(|crashed| fatal(&recent, crashed));
@@ -238,67 +221,6 @@ fn fatal(lines: &[&Notable], crashed: Nanos) -> Option<String> {
     Some(reason.text.clone())
 }
 
-fn severity(line: &str) -> Option<Severity> {
-    // The frames of a stack trace are indented.
-    if line.starts_with([' ', '\t'])
-        && !line
-            .trim_start()
-            .starts_with(|first: char| first.is_ascii_digit())
-    {
-        return None;
-    }
-    let first_word = line
-        .strip_prefix("Caused by: ")
-        .unwrap_or(line)
-        .split([' ', ':'])
-        .next()?;
-    if first_word.len() > "Error".len()
-        && (first_word.ends_with("Error") || first_word.ends_with("Exception"))
-    {
-        return Some(Severity::Fatal);
-    }
-    // Ignore info and debug lines, even if they quote an error.
-    let head = &line[..line.floor_char_boundary(80)];
-    if [
-        "INFO",
-        "DEBUG",
-        "[INF]",
-        " I | ",
-        "\"level\":\"info\"",
-        "\"s\":\"I\"",
-    ]
-    .iter()
-    .any(|mark| head.contains(mark))
-    {
-        return None;
-    }
-    let marked = MARKS
-        .iter()
-        .find(|(_, marks)| marks.iter().any(|mark| line.contains(mark)));
-    marked.map(|(severity, _)| *severity).or_else(|| {
-        // glog starts a line with a letter and the date. Redis has one mark, `#`, for errors and for notices.
-        let is_glog = first_word.len() == 5 && first_word.bytes().skip(1).all(|digit| digit.is_ascii_digit());
-        let lower = line.to_lowercase();
-        let says_so = [
-            "error",
-            "failed",
-            "failure",
-            "bad ",
-            "can't",
-            "unable",
-            "corrupt",
-            "unexpected",
-        ]
-        .iter()
-        .any(|word| lower.contains(word));
-        match first_word.chars().next() {
-            Some('F') if is_glog => Some(Severity::Fatal),
-            Some('E') if is_glog => Some(Severity::Error),
-            _ => (lower.starts_with("error") || head.contains(" # ") && says_so).then_some(Severity::Error),
-        }
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -308,10 +230,10 @@ mod tests {
     /// The digest of a log whose node rejoined at second 10 and crashed at second 12. `@NN` stands for a stamp.
     fn digest(log: &str) -> LogDigest {
         let moments = Moments {
-            zone: None,
             zero: "2026-11-20T22:40:00Z".parse().ok(),
             rejoined: Some(Nanos(10 * SECOND)),
             crashed: Some(Nanos(12 * SECOND)),
+ ..Moments::default()
         };
         let stamped = |line: &str| match line.strip_prefix('@') {
             Some(rest) => format!("2026-11-20T22:40:{}Z{}\n", &rest[..2], &rest[2..]),

@@ -57,7 +57,7 @@ impl LogExcerpt {
         let mut around: VecDeque<String> = VecDeque::new();
         let mut inside = false;
         for line in lines(log)? {
-            let line = line?;
+            let (_, line) = line?;
             if let Some((from, to)) = window {
                 if let Some(stamp) = stamp_in(&line, zone) {
                     inside = from <= stamp && stamp <= to;
@@ -83,16 +83,16 @@ impl LogExcerpt {
     }
 }
 
-/// The lines of a log as plain text.
-pub(super) fn lines(mut log: impl Read + Seek) -> io::Result<impl Iterator<Item = io::Result<String>>> {
+/// The lines of a log as plain text, each with the offset of its end.
+pub(super) fn lines(mut log: impl Read + Seek) -> io::Result<impl Iterator<Item = io::Result<(u64, String)>>> {
     let length = log.seek(SeekFrom::End(0))?;
-    log.seek(SeekFrom::Start(length.saturating_sub(MOST_BYTES)))?;
+    let mut end = log.seek(SeekFrom::Start(length.saturating_sub(MOST_BYTES)))?;
     let (mut reader, mut bytes) = (BufReader::new(log), Vec::new());
     Ok(std::iter::from_fn(move || {
         bytes.clear();
         match reader.by_ref().take(LONGEST_LINE).read_until(b'\n', &mut bytes) {
             Ok(0) => None,
-            read => Some(read.map(|_| plain(&bytes))),
+            read => Some(read.map(|length| { end += length as u64; (end, plain(&bytes)) })),
         }
     }))
 }

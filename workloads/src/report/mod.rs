@@ -14,15 +14,18 @@
 //! - The page, `junit.xml` and the summary agree on the verdict, because all use [`ReportInput::outcome`].
 
 mod charts;
+mod context;
 mod counterexample;
 mod details;
 mod escape;
+mod exceptions;
 mod figures;
 mod headline;
 mod html;
 mod junit;
 mod lanes;
 mod log_digest;
+mod log_line;
 mod logs;
 mod node_lanes;
 mod onset;

@@ -240,6 +240,20 @@ fn only_faults_that_were_injected_at_the_time_are_active() {
 }
 
 #[test]
+fn long_proof_lists_the_faults_that_follow_its_operations() {
+    let kill = samples::invalid(60).run.faults.remove(1);
+    let faults = Vec::from_iter((1..=40).map(|second| super::FaultSpan {
+        description: format!("f{second}"),
+        from: Nanos(second * 1000 * MS),
+        to: Some(Nanos((second * 1000 + 100) * MS)),
+        ..kill.clone()
+    }));
+    let lines = super::context::faults(&faults, &[4500, 20_500, 50_000].map(|ms| Nanos(ms * MS)), None);
+    let names = Vec::from_iter(lines.iter().filter_map(|line| line.split(' ').next()));
+    assert_eq!(names, ["f5", "f6", "f7", "f21", "f22", "f23", "30"]);
+}
+
+#[test]
 fn a_crash_and_diverged_replicas_have_headlines_and_facts() {
     let text = br#"{"ordeal":1,"model":"register"}
 {"index":0,"time":11000000000,"process":"nemesis","type":"info","f":"x","value":{"event":"crashed","node":"n2","status":null}}

@@ -269,6 +269,9 @@ fn assess(
     doubts.splice(..0, simulation.as_ref().and_then(|it| it.failure.clone()));
     details.follow_up = follow_up::of(dir, &findings, known, &doubts);
     details.follow_up.notes.splice(..0, rule_notes);
+    if findings.is_empty() {
+        details.follow_up.notes.extend(node_logs::exception_note(dir, history));
+    }
     if let Some(simulation) = simulation {
         details
             .follow_up
@@ -320,6 +323,10 @@ fn save(dir: &Path, input: ReportInput<'_>, assessment: &Assessment, brief: &Bri
     } = assessment;
     let (history, outcome) = (input.history, input.outcome());
     let header = history.header();
+    let mut notes = details.follow_up.notes.clone();
+    if outcome == RunOutcome::Valid {
+        notes.extend(checker::internal::notes(history, analysis));
+    }
     let results = Results {
         ordeal: results::VERSION,
         valid: match outcome {
@@ -336,6 +343,7 @@ fn save(dir: &Path, input: ReportInput<'_>, assessment: &Assessment, brief: &Bri
         anomalies: anomalies.clone(),
         findings: findings.clone(),
         doubts: doubts.clone(),
+        notes,
         violation: Violation::of(analysis, conduct, details.diagnosis.as_ref()),
         cause: input.run.cause.clone(),
         diagnosis: details.diagnosis.as_ref(),

@@ -1,14 +1,13 @@
 //! What follows a verdict: the signatures of its findings, the results of experiments, and the next commands.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use nemesis::FaultPlan;
-use serde::Deserialize;
 
-use crate::analysis::{CauseKind, Diagnosis};
+use crate::analysis::Diagnosis;
 use crate::config::command_on;
-use crate::finding::{Finding, KnownBug, Signature, fault_kind, principal, unseen};
+use crate::finding::{Finding, KnownBug, fault_kind, principal, unseen};
 use crate::report::FollowUp;
 
 /// Adds what `reduce` has found out about the run in `dir`.
@@ -40,39 +39,8 @@ pub(super) fn add_experiments(dir: &Path, findings: &mut [Finding], diagnosis: &
         }
         diagnosis.narrow(&kinds);
     }
-    if place == 0 {
-        causes_of_reduced_runs(dir, &symptom).for_each(|causes| diagnosis.keep_common(&causes));
-    }
     let finding = &mut findings[place];
     (finding.signature, finding.evidence) = (explained.signature, explained.evidence);
-}
-
-/// For each run that the reduction kept and whose diagnosis is about `symptom`, the causes that fit that run.
-fn causes_of_reduced_runs(dir: &Path, symptom: &Signature) -> impl Iterator<Item = Vec<CauseKind>> {
-    #[derive(Deserialize)]
-    struct Run {
-        findings: Vec<Finding>,
-        diagnosis: Candidates,
-    }
-    #[derive(Deserialize)]
-    struct Candidates {
-        candidates: Vec<Candidate>,
-    }
-    #[derive(Deserialize)]
-    struct Candidate {
-        cause: CauseKind,
-    }
-    let entries = |folder: PathBuf| {
-        fs::read_dir(folder)
-            .into_iter()
-            .flatten()
-            .flatten()
-            .map(|it| it.path())
-    };
-    let runs = entries(dir.join("reduced/runs")).flat_map(entries);
-    runs.filter_map(|run| serde_json::from_slice::<Run>(&fs::read(run.join("results.json")).ok()?).ok())
-        .filter(|run| run.findings.first().is_some_and(|it| it.fits(symptom)))
-        .map(|run| Vec::from_iter(run.diagnosis.candidates.iter().map(|it| it.cause)))
 }
 
 pub(super) fn of(dir: &Path, findings: &[Finding], known: &[KnownBug], doubts: &[String]) -> FollowUp {
@@ -109,31 +77,5 @@ pub(super) fn of(dir: &Path, findings: &[Finding], known: &[KnownBug], doubts: &
         replay: command("replay"),
         reduce: command("reduce"),
         notes,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn only_reduced_runs_that_diagnose_the_same_symptom_give_causes() {
-        let dir = tempfile::tempdir().unwrap();
-        for (name, symptoms, cause) in [
-            ("1", ["divergence", "crash"], "replica-divergence"),
-            ("2", ["lost-write", "divergence"], "dropped-write"),
-        ] {
-            let run = dir.path().join("reduced/runs/test").join(name);
-            let findings = symptoms.map(|it| Finding::from(Signature::new(it)));
-            let results = json!({"findings": findings, "diagnosis": {"candidates": [{"cause": cause}]}});
-            fs::create_dir_all(&run).unwrap();
-            fs::write(run.join("results.json"), results.to_string()).unwrap();
-        }
-        assert_eq!(
-            Vec::from_iter(causes_of_reduced_runs(dir.path(), &Signature::new("divergence"))),
-            [[CauseKind::ReplicaDivergence]]
-        );
     }
 }

@@ -25,6 +25,11 @@ impl LogTail {
         })
     }
 
+    /// The size of the whole file.
+    pub(super) fn size(&self) -> Option<u64> {
+        Some(self.reader.get_ref().metadata().ok()?.len())
+    }
+
     /// The next complete line without its colours, if there is one yet.
     pub(super) fn next_line(&mut self) -> Option<String> {
         let room = (LONGEST_LINE - self.partial.len()) as u64;

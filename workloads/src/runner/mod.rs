@@ -61,7 +61,7 @@ pub(crate) use simulated::run_to_stop;
 use crate::analysis::consistency::{self, Consistency};
 use crate::analysis::rule::Settling;
 use crate::analysis::{
-    DEPENDENCIES, FEWEST_OPERATIONS, FINAL, LOAD, Minimum, Note, OPERATORS, Plan, Violated, revision_order,
+    DEPENDENCIES, FEWEST_OPERATIONS, FINAL, LOAD, Minimum, Note, OPERATORS, OWN_NODES, Plan, Violated, revision_order,
 };
 use crate::client::Client;
 use crate::cluster::kubernetes::Link;
@@ -296,6 +296,7 @@ struct Recording {
     faults: Watch,
     observer: Arc<Observer>,
     assertions: Arc<Assertions>,
+    logs: tokio::task::JoinHandle<()>,
 }
 
 impl Recording {
@@ -320,6 +321,7 @@ impl Recording {
     /// Records how the run ended: with the note of the final phase, or else by a signal.
     fn record_end(&self, over: Option<Note>, signals: &Signals) {
         self.assertions.finish();
+        self.logs.abort();
         // Record the online checker's violation, because the final check may time out before it reaches that key.
         if let Some(found) = self.violation.borrow().clone() {
             Note::Violated(found).record(&self.recorder, "violation");
@@ -448,7 +450,9 @@ impl Run<'_> {
         let faults = Watch::new(recorder.clone(), live.clone(), stop_early.clone());
         faults.over(&mut self.cluster.nemesis.lock(), &self.cluster.members);
         let nodes = self.cluster.members.iter().map(|member| member.id.to_string());
+        let snapshot_log = self.config.system.snapshot_log.clone();
         Ok(Recording {
+ logs: node_logs::follow(self.dir.path(), &header.nodes, snapshot_log, &recorder),
             assertions: Assertions::follow(self.dir.path(), nodes, recorder.clone(), stop_early.clone()),
             recorder,
             live: live.clone(),
@@ -766,6 +770,10 @@ impl Run<'_> {
             let dependencies = self.cluster.dependencies.iter();
             let nodes = dependencies.map(|it| (it.name.clone(), serde_json::json!(it.nodes)));
             header.other.insert(DEPENDENCIES.to_owned(), nodes.collect());
+        }
+        let own = config.system.deployment.own_nodes(config.nodes);
+        if (1..config.nodes).contains(&own.len()) {
+            header.other.insert(OWN_NODES.to_owned(), own.into());
         }
         let operators = config
             .system

@@ -136,6 +136,10 @@ impl Observer {
         self.state.lock().claims.get(&node).copied()
     }
 
+    pub(super) fn claims(&self) -> BTreeMap<usize, Claim> {
+        self.state.lock().claims.clone()
+    }
+
     /// Whether any node has reported its role yet.
     pub(super) fn has_claims(&self) -> bool {
         !self.state.lock().claims.is_empty()

@@ -1,11 +1,12 @@
 //! Follows one fault that isolates a minority, until the other nodes have taken over.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use nemesis::NodeId;
 use nemesis::internal::Applied;
 
-use super::observer::Observer;
+use super::observer::{Claim, Observer};
 use super::sides::{Nodes, quorum_side};
 use crate::analysis::Isolation;
 
@@ -21,6 +22,7 @@ pub(super) struct Before {
     /// How many writes had been acknowledged.
     pub(super) acknowledged: u64,
     leaders: Nodes,
+    claims: BTreeMap<usize, Claim>,
     writers: Nodes,
     /// A gap in the writes of at least this length counts as a failover.
     gap: Duration,
@@ -35,6 +37,7 @@ impl Before {
             at,
             acknowledged,
             leaders: observer.leaders(),
+claims: observer.claims(),
             writers: observer.writers(at.saturating_sub(gap)),
             gap,
         }
@@ -89,6 +92,13 @@ impl Takeover {
         !self.before.leaders.is_empty() && self.before.leaders.is_disjoint(&self.others)
     }
 
+    /// Whether the fault was aimed at one of several leaders, as in a sharded system, and left a node that can replace it.
+    /// The other leaders write all along, so only a new one shows a failover.
+    fn isolates_shard(&self) -> bool {
+        let leaders = &self.before.leaders;
+        self.aimed && !leaders.is_subset(&self.others) && !self.others.is_subset(leaders)
+    }
+
     /// Whether the nodes that acknowledged writes are all isolated.
     fn isolates_writers(&self) -> bool {
         !self.before.writers.is_empty() && self.before.writers.is_disjoint(&self.others)
@@ -108,6 +118,10 @@ impl Takeover {
         let lead = !observer.leaders().is_disjoint(&self.others);
         let resumed = match self.isolates_leader() {
             true => lead && (write || !self.has_clients),
+            false if self.isolates_shard() => {
+                let is_new = |node: &usize| observer.claim(*node).as_ref() != self.before.claims.get(node);
+                write && observer.leaders().intersection(&self.others).any(is_new)
+            }
             false => write,
         };
         self.resumed = resumed.then_some(now);
@@ -135,7 +149,7 @@ impl Takeover {
     pub(super) fn failover(&self) -> Option<Duration> {
         let resumed = self.resumed?;
         let failed_over = match self.before.leaders.is_empty() {
-            false => self.isolates_leader() || self.aimed && !self.before.leaders.is_subset(&self.others),
+            false => self.isolates_leader() || self.isolates_shard(),
             true => self.isolates_writers() || resumed - self.applied >= self.before.gap || self.aimed,
         };
         failed_over.then(|| resumed - self.before.at)

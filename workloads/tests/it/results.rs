@@ -256,7 +256,6 @@ fn verdict_proves_a_loss_with_a_lost_write_and_quotes_the_nodes_involved() {
         "misses the write in line 2",
         "evicting on n1",
         "Cause:",
-        "Because:",
     ];
     assert!(
         parts
@@ -267,6 +266,47 @@ fn verdict_proves_a_loss_with_a_lost_write_and_quotes_the_nodes_involved() {
     for part in ["earlier on", "later on", "on n2", "Explanation"] {
         assert!(!text.contains(part), "{part} in {text}");
     }
+}
+
+/// The summary and exit code of a run with these events. Each node has logged one text at its start and one later.
+fn summary_with_logs(events: &[Value], logs: [(&str, &str); 2]) -> (String, Option<i32>) {
+    let dir = tempfile::tempdir().expect("a folder");
+    for (node, (start, later)) in ["n1", "n2"].into_iter().zip(logs) {
+        let folder = dir.path().join("run").join(node);
+        fs::create_dir_all(&folder).expect("created");
+        fs::write(folder.join("node.log"), [start, later].concat()).expect("written");
+        let sizes = format!("0 {}\n3000000 {}\n", start.len(), start.len() + later.len());
+        fs::write(folder.join("log-sizes.txt"), sizes).expect("written");
+    }
+    let history = whole(events, json!([])).replacen('{', r#"{"own_nodes":["n2"],"#, 1);
+    let (exit, run) = judged(dir.path(), "run", &history, &[]);
+    (fs::read_to_string(run.join("summary.md")).expect("read"), exit)
+}
+
+const DEAD_THREAD: &str = "Exception in thread Timer:\nTraceback (most recent call last):\n  File x\nOSError: down\n";
+
+#[test]
+fn verdict_quotes_new_errors_and_own_roles_first() {
+    let wrong_read = [client("invoke", "get", Value::Null), client("ok", "get", Value::Null)];
+    let database = ("ERROR 1 overcommit\n", "ERROR 2 overcommit\nERROR disk\nERROR again\n");
+    let (text, _) = summary_with_logs(&wrong_read, [database, ("", DEAD_THREAD)]);
+    let places = ["thread Timer: OSError: down", "ERROR disk"].map(|part| text.find(part).expect(&text));
+    assert!(places.is_sorted() && !text.contains("overcommit") && !text.contains("ERROR again"), "{text}");
+}
+
+#[test]
+fn valid_run_mentions_an_uncaught_exception() {
+    let (text, exit) = summary_with_logs(&[], [("", ""), ("", DEAD_THREAD)]);
+    assert!(text.contains("n2 logged an uncaught exception"), "{text}");
+    assert_eq!(exit, Some(0));
+}
+
+#[test]
+fn no_recovery_quotes_the_stuck_node() {
+    let stuck = json!({"event": "unresponsive", "node": "n1", "lasted_ms": 1, "why": "exit code 1"});
+    let logs = [("waiting for a lock\n", ""), ("", "ERROR peer is slow\n")];
+    let (text, _) = summary_with_logs(&[nemesis("probe", stuck)], logs);
+    assert!(text.contains("waiting for a lock") && !text.contains("peer is slow"), "{text}");
 }
 
 #[test]
@@ -334,6 +374,8 @@ fn every_benchmark_bug_expects_causes_that_a_diagnosis_can_name() {
     let words = schema["$defs"]["diagnosis"]["properties"]["cause"]["enum"]
         .as_array()
         .expect("a list");
+    // The words after this one are retired.
+    let words = words.split_inclusive(|word| word == "cannot-tell").next().expect("some words");
     let manual = read("docs/reports.md");
     for word in words.iter().filter_map(Value::as_str) {
         assert!(
@@ -352,7 +394,7 @@ fn every_benchmark_bug_expects_causes_that_a_diagnosis_can_name() {
             .as_array()
             .unwrap_or_else(|| panic!("{name} has no causes"));
         assert!(
-            !causes.is_empty() && causes.iter().all(|cause| words.contains(cause)),
+            causes.iter().all(|cause| words.contains(cause)),
             "{name}: {causes:?}"
         );
     }

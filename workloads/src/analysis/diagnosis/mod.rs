@@ -21,8 +21,9 @@ use self::symptom::Symptom;
 use super::balances::{Discrepancy, WrongBalance, wrong_balance};
 use super::cause::CauseKind;
 use super::consistency::Consistency;
-use super::coverage::mutates;
-use super::fates::{Fate, MissedWrite, missed_writes};
+use super::clues;
+use super::operations::{describe, mutates};
+use super::fates::{Fate, MissedWrite, missed_writes, proved_divergence};
 use super::lost_file::DecisiveFile;
 use super::numbers::count;
 use super::summary::Conduct;
@@ -63,9 +64,12 @@ pub(crate) struct Diagnosis {
     /// The nodes involved. Empty stands for all.
     #[serde(skip)]
     pub(crate) nodes: BTreeSet<String>,
-    /// The start of each fault that can have affected them.
+    /// Facts that any cause must explain.
     #[serde(skip)]
-    pub(crate) fault_starts: Vec<Nanos>,
+    clues: Vec<String>,
+    /// The last restart of each node of the proof.
+    #[serde(skip)]
+    pub(crate) restarts: Vec<String>,
     pub(crate) fault: Option<BlamedFault>,
     pub(crate) files: Vec<DecisiveFile>,
     acknowledged: u64,
@@ -165,6 +169,7 @@ pub(crate) fn diagnose(
             .cloned()
             .collect(),
         missed: Vec::new(),
+ rollback: None,
         balance: wrong_balance(history, &proof),
         proof,
         timeline: &timeline,
@@ -174,9 +179,14 @@ pub(crate) fn diagnose(
         && !run.is_workload("lease")
         && run.is_about_values()
     {
-        run.missed = missed_writes(history, &timeline, Nanos(conduct.load_end_ns), real_time);
+        let load_end = Nanos(conduct.load_end_ns);
+        run.missed = missed_writes(history, &timeline, load_end, real_time);
+        if !real_time && run.missed.is_empty() {
+            run.missed = proved_divergence(history, &timeline, load_end, &run.proof);
+        }
+        run.rollback = clues::rollback(history, &run.proof).filter(|_| real_time);
     }
-    Some(run.diagnosis())
+    Some(run.diagnosis(real_time))
 }
 
 /// The checker's name for an anomaly.
@@ -199,6 +209,7 @@ struct Observations<'a> {
     findings: &'a [Finding],
     errors: Vec<String>,
     missed: Vec<MissedWrite<'a>>,
+    rollback: Option<String>,
     balance: Option<WrongBalance<'a>>,
 }
 
@@ -220,11 +231,6 @@ impl<'a> Observations<'a> {
         settings.any(|setting| setting[0] == "workload" && setting[1] == name)
     }
 
-    /// A role that performs an operator's actions. The history does not record when.
-    fn operator(&self) -> Option<&str> {
-        self.history.header().other.get(OPERATORS)?.get(0)?.as_str()
-    }
-
     /// Whether the operations read and write the values of keys.
     fn is_about_values(&self) -> bool {
         !(self.history.header().model.as_deref()).is_some_and(crate::workload::is_checked_at_the_end)
@@ -242,7 +248,7 @@ impl<'a> Observations<'a> {
         }
     }
 
-    fn diagnosis(&self) -> Diagnosis {
+    fn diagnosis(&self, real_time: bool) -> Diagnosis {
         use Symptom::*;
         let evidence = Evidence::of(self);
         let (symptom, scope) = (evidence.symptom, &evidence.scope);
@@ -261,6 +267,10 @@ impl<'a> Observations<'a> {
             && evidence.power_failures().is_empty()
             && (self.counterexample)
                 .is_some_and(|it| matches!(it.anomaly, Anomaly::LostWrite | Anomaly::ResurrectedValue));
+        // Without real-time order, a write and a read that misses it prove nothing.
+        let example = self.example(&evidence).filter(|_| real_time);
+        let shown = example.iter().flat_map(|it| &it.proof).map(|id| self.history.operation(*id));
+        let operations = Vec::from_iter(shown.chain(self.proof.iter().copied()));
         let mut diagnosis = Diagnosis {
             signature: Signature::new(if is_unproven { "missing-write" } else { &class }),
             cause: CauseKind::CannotTell,
@@ -272,10 +282,11 @@ impl<'a> Observations<'a> {
             symptom,
             headline: None,
             extent: Vec::new(),
-            example: self.example(&evidence),
+            example,
             failure: (scope.from, scope.to),
             nodes: scope.nodes.clone(),
-            fault_starts: scope.faults.iter().map(|it| Nanos(it.record.from_ns)).collect(),
+clues: self.clues(symptom),
+restarts: clues::restarts(self.history, self.timeline, &operations),
             fault: None,
             files: evidence.files.clone(),
             acknowledged: writes.count() as u64,
@@ -290,7 +301,20 @@ impl<'a> Observations<'a> {
         if let Some(balance) = self.balance.as_ref().filter(|_| symptom != Isolation) {
             diagnosis.describe_balance(balance, self.noun());
         }
+        if self.rollback.is_some() && diagnosis.example.is_none() && matches!(symptom, Stale | Missing | Other) {
+            diagnosis.headline = Some("A read saw a write that was rolled back".to_owned());
+        }
         diagnosis
+    }
+
+    fn clues(&self, symptom: Symptom) -> Vec<String> {
+        let mut clues = Vec::from_iter(self.rollback.clone());
+        if symptom == Symptom::FailedButApplied {
+            clues.push("check whether a rule of the system file calls an unknown outcome `fail`".to_owned());
+        }
+        let operator = (self.history.header().other.get(OPERATORS)).and_then(|roles| roles[0].as_str());
+        clues.extend(operator.map(|role| format!("the role `{role}` performs an operator's actions during the whole run")));
+        clues
     }
 
     /// The violation's name: the checker's, unless the whole run shows it to be something else.
@@ -378,8 +402,6 @@ impl Diagnosis {
             let is_faultless = support.faults.is_empty();
             let is_needed = support.faults.iter().any(|fault| needs(&fault.kind));
             let (fits, is_shown) = match cause {
-                CauseKind::DroppedWrite => (needed.is_empty(), is_loss),
-                CauseKind::CorruptValue => (!needs("damage") && !needs("power-failure"), false),
                 _ if is_faultless => (true, false),
                 CauseKind::BadRecovery => (!needs("power-failure") && (is_needed || needs_restart), is_loss),
                 CauseKind::LostInFailover => (
@@ -388,44 +410,26 @@ impl Diagnosis {
                 ),
                 _ => (is_needed, true),
             };
-            if *cause == CauseKind::DroppedWrite {
-                support.fact = "it also happens without faults".to_owned();
-            }
             support.is_decisive |= is_shown;
             fits
         });
-        // If the failure needs a clock fault or a membership change, the race or the stale read is only its symptom.
-        let fits = |cause| self.candidates.iter().any(|it| it.cause == cause);
-        let superseded = match self.symptom {
-            Symptom::RacingCas if fits(CauseKind::ClockDependence) => Some(CauseKind::NonAtomicCas),
-            Symptom::Stale if fits(CauseKind::AdminOperation) => Some(CauseKind::StaleRead),
-            _ => None,
-        };
-        self.candidates.retain(|it| Some(it.cause) != superseded);
         self.conclude();
     }
 
-    /// Excludes the causes that do not fit another run of the same bug. `causes` are those that do. If the runs have
-    /// none in common, they may show different bugs, and nothing is excluded.
-    pub(crate) fn keep_common(&mut self, causes: &[CauseKind]) {
-        if self.candidates.iter().any(|it| causes.contains(&it.cause)) {
-            self.candidates.retain(|it| causes.contains(&it.cause));
-            self.conclude();
-        }
-    }
-
     /// States the cause if a single one is left, and blames a fault if all that are left need it.
+    /// A wrong response may need no fault, so it must have a fact that points to one.
     fn conclude(&mut self) {
         self.cause = match &self.candidates[..] {
             [only] if only.support.is_decisive => only.cause,
             _ => CauseKind::CannotTell,
         };
         self.summary.sentence = self.cause.sentence().to_owned();
+        let needs_fault = self.symptom.is_node_failure() || self.candidates.iter().any(|it| it.support.is_decisive);
         let mut faults = self.candidates.iter().map(|it| it.support.faults.first());
         let fault = faults
             .next()
             .flatten()
-            .filter(|first| faults.all(|other| other == Some(first)));
+            .filter(|first| needs_fault && faults.all(|other| other == Some(first)));
         self.fault = fault.map(|fault| BlamedFault {
             description: fault.description.clone(),
             from_ns: fault.from_ns,
@@ -440,8 +444,9 @@ impl Diagnosis {
     /// The facts that the cause rests on or, if there is none, those that any cause must explain.
     pub(crate) fn facts(&self) -> Vec<String> {
         let facts = self.candidates.iter().map(|it| it.support.fact.clone());
+        let clues = self.clues.iter().filter(|_| !self.has_cause()).cloned();
         let mut seen = BTreeSet::new();
-        facts.filter(|fact| seen.insert(fact.clone())).collect()
+        clues.chain(facts).filter(|fact| seen.insert(fact.clone())).collect()
     }
 
     fn describe_writes(&mut self, noun: &str) {
@@ -470,6 +475,9 @@ impl Diagnosis {
                 Some(format!("Lost {} {of_all}", count(lost.count)))
             }
             (_, Some(diverged)) if self.symptom == Symptom::Diverged => {
+                if let [node] = Vec::from_iter(&diverged.missed_by)[..] {
+                    self.clues.push(format!("{node} has diverged, unless it was still catching up at the final reads"));
+                }
                 Some(format!("Nodes disagree on {} {of_all}", count(diverged.count)))
             }
             _ => None,
@@ -554,15 +562,3 @@ fn span(from_ns: u64, to_ns: u64) -> String {
     }
 }
 
-/// An operation in a few words: `the set 5 of key k via n1 at 0.020 s`.
-fn describe(operation: Operation<'_>) -> String {
-    const LONGEST_INPUT: usize = 40;
-    let mut text = format!("the {}", operation.f());
-    let input = operation.input();
-    let input = Some(input.to_string()).filter(|text| !input.is_nil() && text.len() <= LONGEST_INPUT);
-    text.extend(input.map(|input| format!(" {input}")));
-    let key = operation.key().filter(|key| key.as_str() != Some(""));
-    text.extend(key.map(|key| format!(" of key {key}")));
-    text.extend(operation.node().map(|node| format!(" via {node}")));
-    format!("{text} at {}", operation.invoked_at())
-}

@@ -1,27 +1,23 @@
 //! One predicate for each cause. It returns the fact that supports its cause, or `None` if the facts exclude it.
 //!
-//! All predicates are evaluated, so their order does not matter.
+//! All predicates are evaluated, so their order does not matter. A cause must say more than the anomaly's name.
 
 use checker::history::Nanos;
 use serde::Serialize;
 
 use super::scope::{IN_FLIGHT_NS, Scope};
 use super::symptom::Symptom::{self, *};
-use super::{Observations, describe};
+use super::Observations;
 use crate::analysis::cause::CauseKind;
 use crate::analysis::disk_loss::LossKind;
 use crate::analysis::fates::{Fate, MissedWrite};
 use crate::analysis::faults::FaultRecord;
 use crate::analysis::lost_file::{Clues, DecisiveFile, decisive_files, disk_losses};
 use crate::analysis::timeline::{Harm, Injection};
-use crate::finding::IncidentKind;
-
-/// How long a change of the leader may go unreported, in nanoseconds.
-const LEADER_LAG_NS: u64 = 1_000_000_000;
 
 type Predicate = fn(&Evidence<'_>) -> Option<Support>;
 
-pub(super) const PREDICATES: [(CauseKind, Predicate); 20] = [
+pub(super) const PREDICATES: [(CauseKind, Predicate); 10] = [
     (CauseKind::UnsyncedData, unsynced_data),
     (CauseKind::UnsyncedName, unsynced_name),
     (CauseKind::TornWrite, torn_write),
@@ -31,29 +27,7 @@ pub(super) const PREDICATES: [(CauseKind, Predicate); 20] = [
     (CauseKind::LostInFailover, lost_in_failover),
     (CauseKind::AdminOperation, admin_operation),
     (CauseKind::ClockDependence, clock_dependence),
-    (CauseKind::DroppedWrite, dropped_write),
-    (CauseKind::EarlyAcknowledgement, early_acknowledgement),
     (CauseKind::StaleRead, stale_read),
-    (CauseKind::ReplicaDivergence, replica_divergence),
-    (CauseKind::NonAtomicCas, non_atomic_cas),
-    (CauseKind::DuplicateApply, |it| {
-        it.shows(AppliedTwice, "one request took effect twice")
-    }),
-    (CauseKind::FailedWriteApplied, |it| {
-        it.shows(FailedButApplied, "a read shows a write that had failed")
-    }),
-    (CauseKind::WeakIsolation, |it| {
-        it.shows(Isolation, "the transactions conflict in any order")
-    }),
-    (CauseKind::WatchDelivery, |it| {
-        it.shows(Watch, "the events differ from the writes")
-    }),
-    (CauseKind::BrokenLease, |it| {
-        it.shows(Lease, "no order of grants and expiries fits")
-    }),
-    (CauseKind::CorruptValue, |it| {
-        it.shows(Garbage, "no client had written the value")
-    }),
 ];
 
 /// Why a cause fits a failure.
@@ -112,10 +86,6 @@ impl<'a> Evidence<'a> {
         evidence
     }
 
-    fn is_node_failure(&self) -> bool {
-        matches!(self.symptom, FailedStart | Crash | Outage)
-    }
-
     /// Whether the loss of some state would explain the symptom.
     fn may_be_loss(&self) -> bool {
         !matches!(
@@ -126,7 +96,7 @@ impl<'a> Evidence<'a> {
 
     /// The restarts at which the state can have gone wrong.
     fn restarts(&self) -> Vec<&'a Injection> {
-        if self.is_node_failure() || self.symptom == Garbage {
+        if self.symptom.is_node_failure() || self.symptom == Garbage {
             self.scope
                 .faults
                 .iter()
@@ -157,10 +127,6 @@ impl<'a> Evidence<'a> {
     /// Lost writes that cluster at some faults exclude the others.
     fn can_blame(&self, fault: &Injection) -> bool {
         !self.is_tied() || self.scope.tied.iter().any(|tied| tied.record == fault.record)
-    }
-
-    fn shows(&self, symptom: Symptom, fact: &str) -> Option<Support> {
-        (self.symptom == symptom).then(|| Support::new(fact, true))
     }
 
     /// Support for a cause that needs one of `faults`.
@@ -201,7 +167,7 @@ impl<'a> Evidence<'a> {
             .errors
             .iter()
             .any(|error| error.to_lowercase().contains(&name));
-        (self.is_node_failure() && is_named && !was_in_flight).then_some("an error names that file")
+        (self.symptom.is_node_failure() && is_named && !was_in_flight).then_some("an error names that file")
     }
 
     fn has_linked_file(&self) -> bool {
@@ -219,21 +185,6 @@ impl<'a> Evidence<'a> {
             fact: facts.join("; "),
             is_decisive: is_linked,
             ..self.after(self.power_failures())?
-        })
-    }
-
-    /// A write that appeared later, and that an undisturbed leader missed. That cannot be replication lag.
-    fn missed_by_leader(&self) -> Option<&MissedWrite<'a>> {
-        let timeline = self.run.timeline;
-        self.run.with_fate(Fate::Hidden).find(|missed| {
-            let (from, read) = (missed.write.invoked_at(), missed.first_miss);
-            let to = read.completed_at().unwrap_or(from);
-            timeline.size > 1
-                && timeline.leader_at(from).is_some_and(|leader| {
-                    Some(&*leader.node) == read.node()
-                        && Some(leader) == timeline.leader_at(Nanos(to.0 + LEADER_LAG_NS))
-                        && Scope::of_nodes(timeline, read.node(), from, to).is_quiet()
-                })
         })
     }
 }
@@ -305,7 +256,7 @@ fn lost_in_failover(it: &Evidence<'_>) -> Option<Support> {
         },
         (None, fact) => Support::new(fact.filter(|_| restarts.is_empty() && !it.is_tied())?, false),
     };
-    (it.may_be_loss() && !it.is_node_failure() && !it.has_linked_file()).then_some(support)
+    (it.may_be_loss() && !it.symptom.is_node_failure() && !it.has_linked_file()).then_some(support)
 }
 
 fn admin_operation(it: &Evidence<'_>) -> Option<Support> {
@@ -315,15 +266,8 @@ fn admin_operation(it: &Evidence<'_>) -> Option<Support> {
     match it.symptom {
         // A node that was removed may go on serving, in a group of its own.
         Stale => it.after(faults.filter(|it| it.record.kind == "membership")),
-        Lost | Missing | Other => match it.run.operator().filter(|_| !it.is_tied()) {
-            // Its actions go on in every experiment, so this cause must not depend on a fault.
-            Some(role) => Some(Support::new(
-                format!("the role `{role}` performs an operator's actions during the whole run"),
-                false,
-            )),
-            None => it.after(faults),
-        },
-        _ => it.after(faults).filter(|_| it.is_node_failure()),
+        Lost | Missing | Other => it.after(faults),
+        _ => it.after(faults).filter(|_| it.symptom.is_node_failure()),
     }
 }
 
@@ -332,78 +276,23 @@ fn clock_dependence(it: &Evidence<'_>) -> Option<Support> {
         .filter(|_| matches!(it.symptom, Lost | Missing | Lease | RacingCas | Other))
 }
 
-fn dropped_write(it: &Evidence<'_>) -> Option<Support> {
-    let fact = match it.scope.is_quiet() {
-        true => "no fault stopped or cut off the nodes involved",
-        false => "nothing shows that it needs a fault",
-    };
-    // A write with a reused revision may have gone to a second copy of its key.
-    let is_decisive =
-        it.symptom == Lost && it.scope.is_quiet() && !it.run.has_finding(IncidentKind::RevisionReused);
-    (matches!(it.symptom, Lost | Missing) && !it.is_tied()).then(|| Support::new(fact, is_decisive))
-}
-
-fn early_acknowledgement(it: &Evidence<'_>) -> Option<Support> {
-    let write = describe(it.missed_by_leader()?.write);
-    it.shows(
-        Stale,
-        &format!("the leader itself missed {write}, which appeared later"),
-    )
-}
-
+/// A rolled-back write and a diverged replica also return old values, so the node must have been away or have caught up.
 fn stale_read(it: &Evidence<'_>) -> Option<Support> {
-    match it.symptom {
-        Missing => Some(Support::new(
-            "no later read shows whether the write still existed",
-            false,
-        )),
-        Stale if it.missed_by_leader().is_some() => None,
-        // A node that merely lags returns a prefix.
-        Stale if it.run.with_fate(Fate::Hidden).any(|missed| missed.left_gap) => {
-            Some(Support::new("the writes appeared later, but out of order", false))
-        }
-        Stale
-            if it
-                .run
-                .proof
-                .iter()
-                .any(|operation| it.run.timeline.is_isolated(*operation)) =>
-        {
-            it.shows(
-                Stale,
-                "the write still existed, and a node had been paused or cut off",
-            )
-        }
-        _ => it.shows(Stale, "the write still existed after the read"),
-    }
-}
-
-fn replica_divergence(it: &Evidence<'_>) -> Option<Support> {
-    let mut support = it.shows(
-        Diverged,
-        "the nodes returned states that do not follow from each other",
-    )?;
-    if it.run.has_finding(IncidentKind::Divergence) {
-        support.fact = "state hashes differ at the same log index".to_owned();
-    } else if let Some(skip) = it.run.skipped_write() {
-        support.fact = format!("a node had later revisions, but not {}", describe(skip.write));
-    } else if it.run.with_fate(Fate::Diverged).next().is_some() && !it.run.has_overtaken_write() {
-        support = Support::new(
-            "some nodes ended without writes that others have, and may still have been catching up",
-            false,
-        );
-    }
-    (it.run.timeline.size > 1).then_some(support)
-}
-
-fn non_atomic_cas(it: &Evidence<'_>) -> Option<Support> {
-    let support = it.shows(
-        RacingCas,
-        "a cas succeeded on a value that an overlapping write had replaced",
-    )?;
-    // Racing writes to one copy of a key would still get a revision each.
-    Some(Support {
-        is_decisive: !it.run.has_finding(IncidentKind::RevisionReused),
-        ..support
-    })
+    let (timeline, hidden) = (it.run.timeline, it.run.with_fate(Fate::Hidden));
+    let any = |test: &dyn Fn(&MissedWrite<'_>) -> bool| hidden.clone().any(test);
+    let is_away = |missed: &MissedWrite<'_>| timeline.is_isolated(missed.first_miss);
+    let leads = |missed: &MissedWrite<'_>| {
+        let leader = timeline.leader_at(missed.first_miss.invoked_at());
+        !is_away(missed) && leader.is_some_and(|leader| Some(&*leader.node) == missed.first_miss.node())
+    };
+    let (fact, is_decisive) = match it.symptom {
+        _ if it.run.rollback.is_some() => return None,
+        Stale if any(&|missed| missed.left_gap) => ("the writes appeared later, but out of order", false),
+        Stale if any(&leads) => ("the leader itself missed a write that appeared later", false),
+        Stale if any(&is_away) => ("the node that missed the write had been paused or cut off", true),
+        Stale if any(&|missed| missed.caught_up) => ("a node missed a write, and returned it later", true),
+        Stale | Missing => ("the reads do not show whether a node was only behind", false),
+        _ => return None,
+    };
+    Some(Support::new(fact, is_decisive))
 }

@@ -44,6 +44,12 @@ pub(super) enum Symptom {
     Other,
 }
 
+impl Symptom {
+    pub(super) fn is_node_failure(self) -> bool {
+ matches!(self, Self::FailedStart | Self::Crash | Self::Outage)
+}
+}
+
 impl<'a> Observations<'a> {
     /// The symptom that the whole run shows, which may be more specific than the counterexample's.
     pub(super) fn symptom(&self) -> (Symptom, Scope<'a>) {
@@ -73,35 +79,6 @@ impl<'a> Observations<'a> {
     fn has_stale_read_in_proof(&self) -> bool {
         let mut misses = self.with_fate(Fate::Hidden).flat_map(|missed| &missed.misses);
         misses.any(|miss| miss.f() != "cas" && self.proof.iter().any(|it| it.id() == miss.id()))
-    }
-
-    /// Whether a node that ends without a write had returned a later one before. A node that merely lags has not.
-    pub(super) fn has_overtaken_write(&self) -> bool {
-        let mut returned = Vec::new();
-        for key in keys(self.history) {
-            let invoked = |source: &usize| key.writes[*source].operation.invoked_at();
-            returned.extend(
-                key.reads
-                    .iter()
-                    .map(|read| (read.operation, read.sources.iter().map(invoked).max())),
-            );
-        }
-        self.with_fate(Fate::Diverged).any(
-            |MissedWrite {
-                 write,
-                 misses,
-                 left_gap,
-                 ..
-             }| {
-                let last = misses[misses.len() - 1];
-                let is_ahead = |(read, newest): &(Operation<'_>, Option<Nanos>)| {
-                    *newest > write.completed_at()
-                        && read.node() == last.node()
-                        && read.completed_at() < Some(last.invoked_at())
-                };
-                *left_gap || returned.iter().any(is_ahead)
-            },
-        )
     }
 
     /// The symptom that the counterexample shows by itself.
@@ -239,7 +216,7 @@ impl<'a> Observations<'a> {
 
     /// In a system with one log, a lagging node lacks every entry from some point on. So a node that lacks one entry
     /// and has later ones has skipped it, unless a restart set it back.
-    pub(super) fn skipped_write(&self) -> Option<&MissedWrite<'a>> {
+    fn skipped_write(&self) -> Option<&MissedWrite<'a>> {
         let writes = self.history.operations().filter(is_acknowledged_write);
         let mut seen = BTreeSet::new();
         let are_unique = writes.filter_map(Operation::told_rev).all(|it| seen.insert(it));

@@ -6,130 +6,10 @@ use checker::CheckOptions;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::analysis::made_up::{MS, Run};
 use crate::analysis::{Coverage, incidents};
 
-const MS: i64 = 1_000_000;
-
-/// A history builder. Times are in milliseconds, and each operation takes one.
-#[derive(Clone)]
-struct Run {
-    header: Value,
-    events: Vec<(i64, Value)>,
-    errors: Vec<String>,
-}
-
 impl Run {
-    fn new(model: &str, nodes: usize) -> Self {
-        let nodes: Vec<String> = (1..=nodes).map(|number| format!("n{number}")).collect();
-        Self {
-            header: json!({"ordeal": 1, "model": model, "nodes": nodes, "total-amount": 60, "untouched-balance": 20}),
-            events: Vec::new(),
-            errors: Vec::new(),
-        }
-    }
-
-    fn operation(
-        &mut self,
-        at: i64,
-        node: &str,
-        (f, key): (&str, &str),
-        input: Value,
-        (outcome, output): (&str, Value),
-    ) -> &mut Self {
-        let process = self.events.len();
-        for (at, kind, value) in [(at, "invoke", input), (at + 1, outcome, output)] {
-            let mut event = json!({"process": process, "type": kind, "f": f, "value": value, "node": node});
-            if !key.is_empty() {
-                event["key"] = key.into();
-            }
-            self.events.push((at, event));
-        }
-        self
-    }
-
-    fn write(&mut self, at: i64, node: &str, f: &str, key: &str, value: Value) -> &mut Self {
-        self.operation(at, node, (f, key), value.clone(), ("ok", value))
-    }
-
-    fn set(&mut self, at: i64, node: &str, key: &str, value: i64) -> &mut Self {
-        self.write(at, node, "set", key, value.into())
-    }
-
-    fn append(&mut self, at: i64, node: &str, key: &str, value: i64) -> &mut Self {
-        self.write(at, node, "append", key, format!("{value},").into())
-    }
-
-    fn get(&mut self, at: i64, node: &str, key: &str, value: impl Into<Value>) -> &mut Self {
-        self.operation(at, node, ("get", key), Value::Null, ("ok", value.into()))
-    }
-
-    fn note(&mut self, at: i64, value: Value) -> &mut Self {
-        self.events.push((
-            at,
-            json!({"process": "nemesis", "type": "info", "f": "x", "value": value}),
-        ));
-        self
-    }
-
-    fn fault(&mut self, (from, to): (i64, i64), fault: Value, effect: Value) -> &mut Self {
-        let id = self.events.len();
-        self.note(from, json!({"event": "applied", "id": id, "fault": fault, "description": "", "effect": effect, "seen": [], "bit": true, "over": false}));
-        self.note(to, json!({"event": "undone", "id": id, "fault": fault, "description": "", "seen": [], "healed": true}))
-    }
-
-    /// `kind` is `kill`, `pause` or `power-failure`.
-    fn stop(&mut self, kind: &str, nodes: &[&str], span: (i64, i64)) -> &mut Self {
-        let (mut fault, mut change) = (json!({"fault": kind, "target": "all"}), json!({"process": kind}));
-        if kind == "power-failure" {
-            (fault["torn"], change["torn"]) = (false.into(), false.into());
-        }
-        let processes: serde_json::Map<_, _> = nodes
-            .iter()
-            .map(|node| ((*node).to_owned(), change.clone()))
-            .collect();
-        self.fault(span, fault, json!({"processes": processes}))
-    }
-
-    /// Each file is a path, a kind of loss, and the times of its first and last change.
-    fn lose(&mut self, at: i64, node: &str, files: &[(&str, &str, i64, i64)]) -> &mut Self {
-        let file = |(path, lost, from, to): &(&str, &str, i64, i64)| json!({"path": path, "lost": lost, "bytes": 36, "earlier_path": "tmp", "from_ns": from * MS, "to_ns": to * MS});
-        let files: Vec<Value> = files.iter().map(file).collect();
-        self.note(
-            at,
-            json!({"event": "disk-loss", "node": node, "files": files, "omitted": 0}),
-        )
-    }
-
-    fn role(&mut self, at: i64, node: &str, role: &str, term: u64) -> &mut Self {
-        self.note(
-            at,
-            json!({"event": "standing", "node": node, "role": role, "term": term}),
-        )
-    }
-
-    fn load_over(&mut self, at: i64) -> &mut Self {
-        self.note(at, json!({"event": "load-over", "cut_short": null}))
-    }
-
-    fn crash(&mut self, at: i64, node: &str) -> &mut Self {
-        self.note(
-            at,
-            json!({"event": "crashed", "node": node, "status": {"exited": 1}}),
-        )
-    }
-
-    fn history(&mut self) -> History {
-        self.events.sort_by_key(|(at, _)| *at);
-        let mut text = format!("{}\n", self.header);
-        for (index, (at, event)) in self.events.iter_mut().enumerate() {
-            (event["index"], event["time"]) = (index.into(), (*at * MS).into());
-            text += &format!("{event}\n");
-        }
-        let history = History::read(text.as_bytes(), None, &Default::default()).expect("a history");
-        assert_eq!(Conduct::of(&history).unknown_events, 0, "{text}");
-        history
-    }
-
     fn diagnose_with(&mut self, more: Option<&str>) -> Option<Diagnosis> {
         let history = self.history();
         let analysis = checker::check(&history, &CheckOptions::default()).expect("checked");
@@ -336,18 +216,18 @@ fn the_nodes_that_a_fault_hit_decide_between_a_restart_and_a_failover() {
             Some("n2")
         );
     }
-    led().expect(CauseKind::DroppedWrite);
+    led().expect(CauseKind::CannotTell);
     // The new leader also loses a write without any fault, so the failover was a coincidence.
     let mut run = led();
     run.stop("kill", &["n1"], (6000, 9000))
         .role(7000, "n2", "leader", 2);
-    run.append(15_000, "n2", "a", 3).expect(CauseKind::DroppedWrite);
+    run.append(15_000, "n2", "a", 3).expect(CauseKind::CannotTell);
     led()
         .stop("kill", &["n1"], (21_000, 22_000))
-        .expect(CauseKind::DroppedWrite);
+        .expect(CauseKind::CannotTell);
     led()
         .stop("kill", &["n3"], (6000, 7000))
-        .expect(CauseKind::DroppedWrite);
+        .expect(CauseKind::CannotTell);
     // Without a leader, n1 may have been a replica, or have had the only copy.
     three_lost(3)
         .stop("kill", &["n1"], (6000, 7000))
@@ -366,7 +246,7 @@ fn a_write_that_appears_again_was_only_hidden() {
     };
     let diagnosis = stale_at("n2").expect(CauseKind::StaleRead);
     assert_eq!((fates(&diagnosis), diagnosis.headline), ([0, 0, 1, 0], None));
-    stale_at("n1").expect(CauseKind::EarlyAcknowledgement);
+    stale_at("n1").expect_open(&[CauseKind::StaleRead]);
 }
 
 #[test]
@@ -407,7 +287,7 @@ fn a_write_that_is_overwritten_before_its_fate_shows_gets_no_guess() {
     assert_eq!(fates(&diagnosis), [0, 0, 0, 1]);
     assert_eq!(
         candidates(&diagnosis),
-        [CauseKind::DroppedWrite, CauseKind::StaleRead]
+        [CauseKind::StaleRead]
     );
     let mut alone = Run::new("kv", 1);
     alone
@@ -418,8 +298,8 @@ fn a_write_that_is_overwritten_before_its_fate_shows_gets_no_guess() {
         .stop("kill", &["n1"], (15, 25))
         .expect(CauseKind::BadRecovery);
     // A cas that succeeds on the old value proves that the write was lost.
-    run.write(35, "n1", "cas", "k", json!([1, 9]))
-        .expect(CauseKind::DroppedWrite);
+    let lost = run.write(35, "n1", "cas", "k", json!([1, 9])).expect_open(&[]);
+    assert_eq!(fates(&lost), [1, 0, 0, 0]);
 }
 
 #[test]
@@ -429,7 +309,7 @@ fn a_write_that_only_some_nodes_keep_is_a_divergence() {
         .append(20, "n1", "k", 2)
         .load_over(100);
     run.get(110, "n1", "k", "1,2,").get(120, "n2", "k", "2,");
-    let diagnosis = run.expect(CauseKind::ReplicaDivergence);
+    let diagnosis = run.expect(CauseKind::CannotTell);
     assert_eq!(
         (fates(&diagnosis), &*diagnosis.summary.class),
         ([0, 1, 0, 0], "divergence")
@@ -444,10 +324,9 @@ fn node_that_lags_at_the_final_reads_has_neither_lost_nor_skipped_writes() {
         .set(30, "n1", "k", 3)
         .set(40, "n1", "later", 1);
     run.load_over(100).get(110, "n1", "k", 3).get(120, "n2", "k", 1);
-    run.clone().expect_open(&[CauseKind::ReplicaDivergence]);
-    run.clone()
-        .get(115, "n2", "later", 1)
-        .expect(CauseKind::ReplicaDivergence);
+    let diagnosis = run.expect_open(&[]);
+    assert_eq!(fates(&diagnosis)[0], 0);
+    assert!(diagnosis.facts()[0].contains("still catching up"));
 
     let mut run = Run::new("kv", 3);
     run.set(10, "n1", "k", 1)
@@ -485,18 +364,6 @@ fn a_revision_that_is_returned_twice_across_a_failover_shows_a_loss() {
     );
 }
 
-#[test]
-fn two_winners_of_a_cas_prove_no_race_if_a_revision_was_reused() {
-    let mut run = Run::new("kv", 2);
-    run.set(10, "n1", "k", 1);
-    run.write(20, "n1", "cas", "k", json!([1, 2]))
-        .write(20, "n2", "cas", "k", json!([1, 3]));
-    run.expect(CauseKind::NonAtomicCas);
-    let diagnosis = run
-        .diagnose_with(Some("revision-reused"))
-        .expect("an invalid run");
-    assert_eq!(diagnosis.cause, CauseKind::CannotTell);
-}
 
 #[test]
 fn a_single_node_has_no_replica_that_diverges() {
@@ -530,15 +397,16 @@ fn a_bank_is_diagnosed_in_transfers() {
         }
         run
     };
-    let twice = bank("ok", [14, 26, 20], [14, 26, 20]).expect(CauseKind::DuplicateApply);
+    let twice = bank("ok", [14, 26, 20], [14, 26, 20]).expect(CauseKind::CannotTell);
     assert_eq!(twice.headline.as_deref(), Some("One transfer was applied twice"));
     assert_eq!(twice.summary.class, "duplicate");
-    bank("fail", [17, 23, 20], [17, 23, 20]).expect(CauseKind::FailedWriteApplied);
-    let hidden = bank("ok", [20, 20, 20], [17, 23, 20]).expect(CauseKind::StaleRead);
+    let failed = bank("fail", [17, 23, 20], [17, 23, 20]).expect_open(&[]);
+    assert_eq!(failed.summary.class, "failed-write-visible");
+    let hidden = bank("ok", [20, 20, 20], [17, 23, 20]).expect_open(&[CauseKind::StaleRead]);
     assert!(hidden.extent[1].ends_with("nothing was lost"), "{hidden:?}");
-    let lost = bank("ok", [20, 20, 20], [20, 20, 20]).expect(CauseKind::DroppedWrite);
+    let lost = bank("ok", [20, 20, 20], [20, 20, 20]).expect(CauseKind::CannotTell);
     assert!(lost.extent[1].ends_with("the loss is permanent"), "{lost:?}");
-    bank("ok", [17, 20, 20], [17, 23, 20]).expect(CauseKind::WeakIsolation);
+    bank("ok", [17, 20, 20], [17, 23, 20]).expect(CauseKind::CannotTell);
     bank("ok", [17, 22, 21], [17, 22, 21]).expect(CauseKind::CannotTell);
 }
 
@@ -579,21 +447,6 @@ fn a_queue_counts_the_elements_that_no_dequeue_can_have_taken() {
     assert_eq!(fates(&queue(&late).expect(CauseKind::StaleRead)), [0, 0, 2, 0]);
 }
 
-#[test]
-fn calls_that_the_disk_does_not_model_are_in_the_summary_once() {
-    let mut run = Run::new("kv", 2);
-    for node in ["n1", "n2"] {
-        let unmodelled = ["`syncfs` has no effect"];
-        run.note(
-            10,
-            json!({"event": "disk-loss", "node": node, "files": [], "omitted": 0, "unmodelled": unmodelled}),
-        );
-    }
-    assert_eq!(
-        Coverage::of(&run.history()).summary()[4..],
-        ["Disk: `syncfs` has no effect"]
-    );
-}
 
 #[test]
 fn a_crash_or_an_outage_after_a_power_failure_names_the_file() {
@@ -692,75 +545,46 @@ fn a_restarted_node_that_runs_but_never_serves_may_have_been_left_behind() {
     run.crash(2100, "n1").expect(CauseKind::BadRecovery);
 }
 
-#[test]
-fn a_lost_write_was_not_simply_dropped_if_a_revision_was_reused() {
-    let mut run = three_lost(3);
-    run.expect(CauseKind::DroppedWrite);
-    let diagnosis = run
-        .diagnose_with(Some("revision-reused"))
-        .expect("an invalid run");
-    assert_eq!(diagnosis.cause, CauseKind::CannotTell);
-}
+
 
 #[test]
-fn a_kill_of_a_node_that_is_still_starting_is_counted_apart() {
-    let mut run = Run::new("kv", 2);
-    run.stop("kill", &["n1"], (100, 110))
-        .stop("kill", &["n1"], (120, 130));
-    run.set(135, "n2", "k", 1).stop("kill", &["n1"], (140, 150));
-    run.set(500, "n1", "k", 2).stop("kill", &["n1"], (600, 610));
-    let summary = Coverage::of(&run.history()).summary()[1].clone();
-    assert!(
-        summary.ends_with("Node restarts: 2, and 2 more of nodes that were still starting"),
-        "{summary}"
-    );
-}
-
-#[test]
-fn deleting_the_pod_of_the_leader_is_a_restart_and_a_failover() {
-    let mut run = Run::new("kv", 3);
-    run.role(0, "n1", "leader", 1);
-    for (at, node) in [(1000, "n1"), (5000, "n3")] {
-        let seen = json!([{"probe": "trial", "node": node, "seen": "succeeded", "as_wanted": true}]);
-        let fault = json!({"fault": "action", "name": "delete-pod", "target": "leader"});
-        run.note(at, json!({"event": "begin"}));
-        run.note(at + 2000, json!({"event": "applied", "id": at, "fault": fault, "description": node, "effect": {}, "seen": seen, "bit": true, "over": true}));
-    }
-    run.role(1200, "n1", "silent", 1).role(1800, "n2", "leader", 2);
-    run.note(9000, json!({"event": "measured", "startup_ms": 1, "recovery_ms": null, "recovery_limit_ms": 1, "planned_rate": 1}));
-    assert_eq!(
-        Coverage::of(&run.history()).summary()[1],
-        "Failovers: 1 (the slowest took 0.8 s); node restarts: 2"
-    );
-}
-
-#[test]
-fn a_system_without_a_leader_gets_no_sentence_about_one() {
-    let mut run = Run::new("kv", 3);
-    run.note(
-        900,
-        json!({"event": "isolation", "aimed": true, "lasted_ms": 500, "failover_ms": null, "limit_ms": 9000}),
-    );
-    let mentions_leader = |run: &mut Run| {
-        let coverage = Coverage::of(&run.history());
-        [coverage.summary().concat(), coverage.doubt().expect("too short")]
-            .map(|text| text.contains("leader"))
+fn rolled_back_write_is_no_stale_read() {
+    let read_at = |node| {
+        let mut run = Run::new("kv", 3);
+        run.set(10, "n1", "k", 1).operation(20, "n1", ("set", "k"), json!(2), ("info", json!(2)));
+        run.get(30, "n1", "k", 2).get(40, node, "k", 1);
+        run
     };
-    assert_eq!(mentions_leader(&mut run), [false; 2]);
-    assert_eq!(mentions_leader(run.role(0, "n1", "leader", 1)), [true; 2]);
+    let diagnosis = read_at("n1").expect_open(&[]);
+    assert_eq!(diagnosis.headline.as_deref(), Some("A read saw a write that was rolled back"));
+    // Another node may lag, and a write that returns was not rolled back.
+    for run in [&mut read_at("n2"), read_at("n1").get(50, "n1", "k", 2)] {
+        assert_eq!(run.expect(CauseKind::CannotTell).headline, None);
+    }
 }
 
 #[test]
-fn coverage_omits_what_cannot_apply_to_the_system() {
-    let mut run = Run::new("kv", 2);
-    let notes = [
-        "kill-leader (the file of system s has no [leader])",
-        "power-failure (excluded by [scope])",
-        "clock (libfaketime is missing)",
-    ];
-    run.header["notes"] = json!(notes.map(|note| format!("{}{note}", crate::analysis::SKIPPED)));
-    assert_eq!(
-        Coverage::of(&run.history()).summary()[..2],
-        ["Faults: 0 applied, 1 skipped (clock)", "Node restarts: 0"]
-    );
+fn replica_that_never_catches_up_has_neither_lost_writes_nor_stale_reads() {
+    let mut run = Run::new("kv", 3);
+    run.set(10, "n1", "k", 1).get(20, "n3", "k", Value::Null).get(30, "n1", "k", 1);
+    run.clone().expect(CauseKind::CannotTell);
+    run.set(40, "n1", "k", 2).load_over(100);
+    run.get(110, "n1", "k", 2).get(120, "n2", "k", 2).get(130, "n3", "k", Value::Null);
+    for consistency in ["linearizable", "sequential"] {
+        run.header["consistency"] = consistency.into();
+        let diagnosis = run.expect_open(&[]);
+        assert_eq!(fates(&diagnosis), [0, 2, 0, 0], "{consistency}");
+        assert!(diagnosis.facts()[0].starts_with("n3 has diverged"));
+        assert_eq!(diagnosis.example.is_some(), consistency == "linearizable");
+    }
+}
+
+#[test]
+fn last_restart_is_shown_however_slow_it_was() {
+    let mut run = Run::new("kv", 3);
+    run.set(10, "n2", "k", 1).stop("kill", &["n1"], (1000, 1500));
+    run.set(60_000, "n1", "k", 2).get(60_010, "n2", "k", 1);
+    let restarts = |run: &mut Run| run.expect(CauseKind::CannotTell).restarts.concat();
+    assert!(restarts(&mut run).contains("was n1's first write after its kill at 1.0"));
+    assert!(restarts(run.set(50_000, "n1", "j", 1)).starts_with("n1 last restarted"));
 }

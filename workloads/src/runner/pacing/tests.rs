@@ -141,6 +141,21 @@ fn the_leader_stays_isolated_until_the_others_have_served_and_then_returns_early
 }
 
 #[test]
+fn leader_of_a_shard_stays_isolated_while_only_another_shard_writes() {
+    let config = settings("--nemesis partition-leader");
+    let mut run = Simulation::new(&config);
+    run.elect(1);
+    run.start();
+    run.write(1);
+    run.after(ms(0));
+    assert_eq!(run.after(ms(12_000)), Action::Wait);
+    run.elect(2);
+    run.after(ms(0));
+    assert_eq!(run.after(config.timeout), Action::End(0));
+    assert_eq!(run.pacing.end(0, run.now).slow_failover, Some(ms(12_000)));
+}
+
+#[test]
 fn a_fault_that_caused_no_failover_is_held_only_once() {
     let config = settings("--nemesis kill-leader");
     let mut run = Simulation::new(&config);

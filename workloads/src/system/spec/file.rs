@@ -183,6 +183,7 @@ pub(in crate::system) struct RawSystem {
     revisions: Revisions,
     #[serde(default)]
     retention: bool,
+    snapshot_log: Option<String>,
     #[serde(default)]
     values: Values,
     #[serde(default)]
@@ -276,6 +277,7 @@ impl From<RawSystem> for SystemSpec {
             workloads: raw.workload,
             revisions: raw.revisions,
             retention: raw.retention,
+snapshot_log: raw.snapshot_log,
             is_piped: false,
             base: System {
                 name: raw.name,

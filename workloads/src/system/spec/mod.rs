@@ -55,6 +55,8 @@ pub(crate) struct SystemSpec {
     pub(crate) revisions: Revisions,
     /// Whether a log may delete its oldest messages.
     pub(crate) retention: bool,
+    /// A part of the line that a node logs when it receives a snapshot.
+    pub(crate) snapshot_log: Option<String>,
     /// Whether the text came from a pipe, which no other process can read again.
     pub(crate) is_piped: bool,
     /// The `defaults` and `scope` of each variant.
@@ -159,6 +161,10 @@ impl SystemSpec {
         self.tls.check(system.driver, is_program)?;
         self.scope.check(&self.deployment)?;
         self.defaults.load.check()?;
+        if self.snapshot_log.as_ref().is_some_and(|text| text.trim().is_empty()) {
+            let message = "`snapshot_log` is empty: give a part of the line that a node logs when it receives a snapshot";
+            return Err(Problem::new("", "snapshot_log", message));
+        }
         grpc::check(
             system,
             matches!(self.protocol, Driver::Grpc | Driver::Grpcs),
@@ -221,6 +227,7 @@ impl SystemSpec {
             workloads: BTreeMap::new(),
             revisions: Revisions::default(),
             retention: false,
+snapshot_log: None,
             is_piped: false,
             variant_settings: BTreeMap::new(),
         }

@@ -53,12 +53,7 @@ impl Run {
 
 /// A run with this cause. No client uses n5.
 fn example(cause: CauseKind) -> Run {
-    let mut run = Run::led(match cause {
-        WeakIsolation => "bank",
-        WatchDelivery => "watch",
-        BrokenLease => "lock",
-        _ => "kv",
-    });
+    let mut run = Run::led("kv");
     let (after, during) = ((T + 500, T + 1000), (T + 150, T + 1000));
     match cause {
         UnsyncedData | UnsyncedName => {
@@ -82,56 +77,7 @@ fn example(cause: CauseKind) -> Run {
             .role(T + 900, "n2", "leader", 2),
         AdminOperation => run.lost_appends().inject("membership", "n1", during),
         ClockDependence => run.lost_appends().inject("clock", "n1", during),
-        DroppedWrite => run.lost_appends(),
-        EarlyAcknowledgement => run.stale_at("n1"),
         StaleRead => run.stale_at("n2"),
-        ReplicaDivergence => {
-            run.lost_appends()
-                .get(T + 5010, "n1", "a", "1,2,3,4,")
-                .get(T + 5020, "n2", "a", "1,3,4,")
-        }
-        DuplicateApply => run.append(T, "n1", "a", 1).get(T + 10, "n1", "a", "1,1,"),
-        FailedWriteApplied => run
-            .operation(T, "n1", ("set", "k"), json!(1), ("fail", json!(1)))
-            .get(T + 10, "n1", "k", 1),
-        NonAtomicCas => run
-            .set(T, "n1", "k", 1)
-            .write(T + 10, "n1", "cas", "k", json!([1, 2]))
-            .write(T + 10, "n2", "cas", "k", json!([1, 3])),
-        WeakIsolation => run
-            .operation(
-                T - 10,
-                "n1",
-                ("read", ""),
-                Value::Null,
-                ("ok", json!({"0": 20, "1": 20, "2": 20})),
-            )
-            .operation(
-                T,
-                "n1",
-                ("read", ""),
-                Value::Null,
-                ("ok", json!({"0": 17, "1": 20, "2": 20})),
-            ),
-        WatchDelivery => {
-            for value in 1..=3 {
-                run.set(T + 10 * value, "n1", "k", value);
-                run.events.last_mut().expect("a completion").1["rev"] = value.into();
-            }
-            run.operation(
-                T + 50,
-                "n2",
-                ("watch", ""),
-                json!({"from": 0}),
-                ("ok", json!([[1, "k", 1], [3, "k", 3]])),
-            )
-        }
-        BrokenLease => {
-            run.header["settings"] = json!([["workload", "lease"]]);
-            run.write(T, "n1", "acquire", "k", Value::Null)
-                .write(T + 10, "n2", "acquire", "k", Value::Null)
-        }
-        CorruptValue => run.set(T, "n1", "k", 1).get(T + 10, "n1", "k", 77),
         CannotTell => run.torn_start(),
     }
     .clone()
@@ -189,10 +135,11 @@ fn irrelevant_fault_never_changes_a_cause() {
 
 #[test]
 fn skewed_clock_may_explain_a_racing_cas() {
-    let mut run = example(NonAtomicCas);
-    let open = (run.inject("clock", "n1", (T - 500, T + 500))).expect_open(&[ClockDependence, NonAtomicCas]);
-    assert_eq!(narrowed(&open, &[]), NonAtomicCas);
-    assert_eq!(narrowed(&open, &["partition"]), NonAtomicCas);
+    let mut run = Run::led("kv");
+    run.set(T, "n1", "k", 1).write(T + 10, "n1", "cas", "k", json!([1, 2])).write(T + 10, "n2", "cas", "k", json!([1, 3]));
+    let open = (run.inject("clock", "n1", (T - 500, T + 500))).expect_open(&[ClockDependence]);
+    assert_eq!(narrowed(&open, &[]), CannotTell);
+    assert_eq!(narrowed(&open, &["partition"]), CannotTell);
     assert_eq!(narrowed(&open, &["clock"]), ClockDependence);
 }
 
@@ -202,39 +149,10 @@ fn membership_change_may_explain_a_stale_read() {
     let open = (run.inject("membership", "n2", (T - 500, T + 500))).expect_open(&[AdminOperation, StaleRead]);
     assert_eq!(narrowed(&open, &[]), StaleRead);
     assert_eq!(narrowed(&open, &["partition"]), StaleRead);
-    assert_eq!(narrowed(&open, &["membership"]), AdminOperation);
+    assert_eq!(narrowed(&open, &["membership"]), CannotTell);
 }
 
-#[test]
-fn another_run_of_the_bug_excludes_causes_but_proves_none() {
-    let mut run = example(NonAtomicCas);
-    let open = (run.inject("clock", "n1", (T - 500, T + 500))).expect_open(&[ClockDependence, NonAtomicCas]);
-    let after = |causes: &[CauseKind]| {
-        let mut diagnosis = open.clone();
-        diagnosis.keep_common(causes);
-        (diagnosis.cause, candidates(&diagnosis))
-    };
-    assert_eq!(
-        after(&[NonAtomicCas, BadRecovery]),
-        (NonAtomicCas, vec![NonAtomicCas])
-    );
-    assert_eq!(after(&[ClockDependence]), (CannotTell, vec![ClockDependence]));
-    assert_eq!(after(&[StaleRead]), (CannotTell, candidates(&open)));
-}
 
-#[test]
-fn operator_role_may_explain_a_loss_that_no_fault_does() {
-    let with_operator = |cause| {
-        let mut run = example(cause);
-        run.header[OPERATORS] = json!(["mover"]);
-        run
-    };
-    let open = with_operator(DroppedWrite).expect_open(&[AdminOperation, DroppedWrite]);
-    assert_eq!(narrowed(&open, &[]), CannotTell);
-    for cause in [UnsyncedData, AdminOperation, StaleRead, DuplicateApply] {
-        with_operator(cause).expect(cause);
-    }
-}
 
 #[test]
 fn loss_during_a_fault_is_not_blamed_on_it_without_evidence() {
@@ -247,9 +165,9 @@ fn loss_during_a_fault_is_not_blamed_on_it_without_evidence() {
         kept.extend((value != 20).then(|| format!("{value},")));
     }
     run.load_over(T + 7000).get(T + 8000, "n2", "a", kept);
-    let open = run.expect_open(&[LostInFailover, DroppedWrite]);
+    let open = run.expect_open(&[LostInFailover]);
     assert!(open.fault.is_none());
-    assert_eq!(narrowed(&open, &[]), DroppedWrite);
+    assert_eq!(narrowed(&open, &[]), CannotTell);
 }
 
 #[test]
@@ -286,12 +204,12 @@ fn node_that_has_later_revisions_skipped_the_write_that_it_lacks() {
         );
         run
     };
-    run("n2", 40, 3).expect(ReplicaDivergence);
+    let class = |run: &mut Run| run.expect(CannotTell).summary.class;
+    assert_eq!(class(&mut run("n2", 40, 3)), "divergence");
     // Another node's read, a concurrent read, a repeated revision and a restart each leave lag possible.
-    run("n3", 40, 3).expect(StaleRead);
-    run("n2", 50, 3).expect(StaleRead);
-    run("n2", 40, 2).expect(StaleRead);
-    run("n2", 40, 3).stop("kill", &["n2"], (43, 47)).expect(StaleRead);
+    for run in [&mut run("n3", 40, 3), &mut run("n2", 50, 3), &mut run("n2", 40, 2), run("n2", 40, 3).stop("kill", &["n2"], (43, 47))] {
+        assert_eq!(class(run), "stale-read");
+    }
 }
 
 #[test]
@@ -301,5 +219,5 @@ fn writes_that_the_new_leader_lost_are_not_blamed_on_the_failover() {
         .append(800, "n2", "a", 1)
         .role(900, "n2", "leader", 2);
     run.load_over(3000).get(3100, "n2", "a", Value::Null);
-    run.expect_open(&[LostInFailover, DroppedWrite]);
+    run.expect_open(&[LostInFailover]);
 }

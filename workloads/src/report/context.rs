@@ -1,0 +1,94 @@
+//! Selects the faults and log lines that a verdict shows beside its proof.
+
+use std::collections::BTreeSet;
+
+use checker::history::{History, Nanos};
+use serde_json::Value;
+
+use super::escape::shortened;
+use super::scale::seconds;
+use super::{Details, FaultSpan, ReportInput};
+use crate::analysis::{DEPENDENCIES, Diagnosis, OWN_NODES};
+
+/// The maximum number of active faults listed, apart from the blamed one.
+const MOST_FAULTS: usize = 6;
+/// The maximum number of log lines quoted.
+const LOG_LINES: usize = 4;
+
+/// The faults from the first of a proof's `moments` to the last or, if there was none, the last one before. Of too many,
+/// those are kept that directly follow a moment.
+pub(super) fn faults(faults: &[FaultSpan], moments: &[Nanos], diagnosis: Option<&Diagnosis>) -> Vec<String> {
+    let Some((&from, &to)) = moments.iter().min().zip(moments.iter().max()) else {
+        return Vec::new();
+    };
+    let blamed = diagnosis.and_then(|it| it.fault.as_ref()).map(|it| Nanos(it.from_ns));
+    // A refused fault has no length, and had no effect.
+    let injected = || faults.iter().filter(|it| it.bit || it.to != Some(it.from));
+    let active = Vec::from_iter(injected().filter(|it| it.touches(from, to)));
+    if active.is_empty() {
+        let before = injected().filter(|it| it.from < from).max_by_key(|it| it.to);
+        let before = before.map(|it| format!("; the last one was {}", described(it)));
+        return vec![format!("none{}", before.unwrap_or_default())];
+    }
+    let next = Vec::from_iter(moments.iter().filter_map(|at| active.iter().position(|it| it.touches(*at, to))));
+    let mut places = Vec::from_iter(0..active.len());
+    places.sort_by_cached_key(|place| next.iter().filter_map(|first| place.checked_sub(*first)).min());
+    places.truncate(MOST_FAULTS);
+    places.extend(active.iter().position(|it| Some(it.from) == blamed));
+    let mut lines = Vec::from_iter(BTreeSet::from_iter(places).into_iter().map(|place| described(active[place])));
+    if lines.len() < active.len() {
+        lines.push(format!("{} more, which report.html shows", active.len() - lines.len()));
+    }
+    lines
+}
+
+fn described(fault: &FaultSpan) -> String {
+    let to = fault
+        .to
+        .map_or("s onward".to_owned(), |to| format!("to {} s", seconds(to.0, 3)));
+    let effect = if fault.bit { "" } else { ", no effect seen" };
+    format!(
+        "{} ({} {to}{effect})",
+        shortened(&fault.description, 120),
+        seconds(fault.from.0, 3)
+    )
+}
+
+/// What `nodes` logged up to the end of `span`; empty stands for all. Errors come before other lines, and the user's own
+/// roles before the rest. A node that `is_stuck` is always quoted.
+pub(super) fn log_lines(
+    input: &ReportInput<'_>,
+    details: &Details,
+    (nodes, is_stuck): (&BTreeSet<String>, bool),
+    span: (Nanos, Nanos),
+    is_quoted: impl Fn(&str) -> bool,
+) -> Vec<String> {
+    let mut lines = Vec::new();
+    for node in &input.run.nodes {
+        let (name, is_own) = (&node.name, is_own(input.history, &node.name));
+        if !nodes.is_empty() && !nodes.contains(name) && (is_stuck || is_own != Some(true)) {
+            continue;
+        }
+        let is_other = is_own == Some(false) && nodes.len() != 1;
+        let mut quotes = details.logs.get(name).map(|log| log.quotes(span)).unwrap_or_default();
+        quotes.retain(|it| (it.is_error || !is_other) && !is_quoted(it.text));
+        if let Some(last) = node.log.tail.last().filter(|_| is_stuck && quotes.is_empty()) {
+            lines.push(((false, false, 0, None), format!("{name}, last line: {}", shortened(last, 240))));
+        }
+        for (place, quote) in quotes.iter().enumerate() {
+            let at = quote.at.map_or_else(String::new, |at| format!(" at {at}"));
+            let line = format!("{name}{at}: {}", shortened(quote.text, 240));
+            lines.push(((!quote.is_error, is_other, place, quote.at), line));
+        }
+    }
+    lines.sort();
+    lines.into_iter().take(LOG_LINES).map(|(_, line)| line).collect()
+}
+
+/// Whether a node runs the user's own code, if the history tells.
+fn is_own(history: &History, node: &str) -> Option<bool> {
+    let has = |nodes: &Value| nodes.as_array().is_some_and(|nodes| nodes.iter().any(|it| it == node));
+    let header = &history.header().other;
+    let is_dependency = header.get(DEPENDENCIES).and_then(Value::as_object).is_some_and(|all| all.values().any(has));
+    header.get(OWN_NODES).map(has).or(is_dependency.then_some(false))
+}
