@@ -178,7 +178,11 @@ pub(crate) fn decide(
             here => here,
         };
         if let Some(passes) = rate.passes_for_fix()
-            && let enough = *if (terms.has_spare_time)() { passes.end() } else { passes.start() }
+            && let enough = *if (terms.has_spare_time)() {
+                passes.end()
+            } else {
+                passes.start()
+            }
             && target.runs.len() >= enough
             && target.rate(&terms.required(evidence)).runs >= enough
         {

@@ -19,7 +19,11 @@ const HURRIED: Terms<'static> = Terms {
 
 fn observed(fails: bool, reached: &[&str]) -> Observation {
     Observation {
-        outcome: if fails { Outcome::Failed(Failure::default()) } else { Outcome::Passed },
+        outcome: if fails {
+            Outcome::Failed(Failure::default())
+        } else {
+            Outcome::Passed
+        },
         reached: reached.iter().map(|it| it.parse().expect(it)).collect(),
     }
 }
@@ -53,7 +57,10 @@ fn measured(failed: usize, runs: usize) -> Evidence {
 
 /// The decision, and the number of runs.
 fn replay(evidence: &mut Evidence, mut target: Side<'_>, terms: &Terms<'_>) -> (Decision, usize) {
-    (decide(evidence, &mut target, None, terms).unwrap().0, target.runs.len())
+    (
+        decide(evidence, &mut target, None, terms).unwrap().0,
+        target.runs.len(),
+    )
 }
 
 /// The share of the seeds that give GONE. Even ones replay before the change, and odd ones give `--original`.
@@ -63,7 +70,10 @@ fn gone(before: f64, now: f64, terms: &Terms<'_>, seeds: u64) -> f64 {
         if let Some(old) = old.take_if(|_| seed.is_multiple_of(2)) {
             replay(&mut evidence, old, terms);
         }
-        decide(&mut evidence, &mut flaky("new", now, *seed), old, terms).unwrap().0 == Decision::Gone
+        decide(&mut evidence, &mut flaky("new", now, *seed), old, terms)
+            .unwrap()
+            .0
+            == Decision::Gone
     };
     let share = (0..seeds).filter(is_gone).count() as f64 / seeds as f64;
     println!("rate {before}, then {now}, seeds 0..{seeds}: GONE in {share}");
@@ -104,7 +114,11 @@ fn budget_lowers_the_passes_but_never_below_ten() {
 #[test]
 fn unchanged_files_are_never_gone_unless_waived() {
     let decision = |name, is_untouched, waived: &[Waiver]| {
-        let terms = Terms { waived, is_untouched, ..PATIENT };
+        let terms = Terms {
+            waived,
+            is_untouched,
+            ..PATIENT
+        };
         replay(&mut measured(3, 3), sound(name), &terms).0
     };
     assert_eq!(decision("old", false, &[]), Decision::Unchanged);
@@ -114,14 +128,23 @@ fn unchanged_files_are_never_gone_unless_waived() {
 
 #[test]
 fn passes_prove_nothing_until_the_bug_has_failed_here() {
-    let copied = Evidence { place: "@copy".to_owned(), ..measured(3, 3) };
+    let copied = Evidence {
+        place: "@copy".to_owned(),
+        ..measured(3, 3)
+    };
     for (mut evidence, first) in [
         (Evidence::default(), (Decision::Unmeasured, 500)),
         (copied, (Decision::NotReproducedHere, 30)),
     ] {
         assert_eq!(replay(&mut evidence, sound("new"), &PATIENT), first);
-        assert_eq!(replay(&mut evidence, flaky("old", 1.0, 1), &PATIENT), (Decision::Back, 3));
-        assert_eq!(replay(&mut evidence, sound("new"), &PATIENT), (Decision::Gone, 30));
+        assert_eq!(
+            replay(&mut evidence, flaky("old", 1.0, 1), &PATIENT),
+            (Decision::Back, 3)
+        );
+        assert_eq!(
+            replay(&mut evidence, sound("new"), &PATIENT),
+            (Decision::Gone, 30)
+        );
     }
 }
 
@@ -132,12 +155,19 @@ fn pass_needs_what_all_failures_reached_except_the_defect() {
     replay(&mut evidence, repeating("old", failures.into()), &PATIENT);
     let mut after = |reached: &[&str], waived: &[Waiver]| {
         let runs = reached.iter().map(|it| observed(false, &[it])).collect();
-        replay(&mut evidence, repeating("new", runs), &Terms { waived, ..PATIENT })
+        replay(
+            &mut evidence,
+            repeating("new", runs),
+            &Terms { waived, ..PATIENT },
+        )
     };
     let missed = Outcome::Missed(vec!["failover".parse().unwrap()]);
     assert_eq!(after(&["overlap"], &[]), (Decision::Untested(missed), 8));
     assert_eq!(after(&["overlap", "failover"], &[]), (Decision::Gone, 60));
-    assert_eq!(after(&["overlap"], &["failover".parse().unwrap()]), (Decision::Gone, 30));
+    assert_eq!(
+        after(&["overlap"], &["failover".parse().unwrap()]),
+        (Decision::Gone, 30)
+    );
 }
 
 #[test]
@@ -146,10 +176,16 @@ fn run_that_was_not_checked_to_its_end_is_no_pass() {
     let unchecked = |known: &[_]| Outcome::of(&crash, |_| false, known, Err("cut short".to_owned()));
     let broken = Outcome::Broken("no such program".to_owned());
     for (outcome, expected) in [
-        (unchecked(&[]), (Decision::AnotherBug(vec![Signature::new("crash")]), 5)),
+        (
+            unchecked(&[]),
+            (Decision::AnotherBug(vec![Signature::new("crash")]), 5),
+        ),
         (
             unchecked(&["crash=reported".parse().unwrap()]),
-            (Decision::Untested(Outcome::Inconclusive("cut short".to_owned())), 5),
+            (
+                Decision::Untested(Outcome::Inconclusive("cut short".to_owned())),
+                5,
+            ),
         ),
         (broken.clone(), (Decision::Untested(broken), 2)),
     ] {

@@ -25,8 +25,8 @@ pub(crate) enum Consistency {
     Durable,
     /// One of Elle's models for transactions.
     Transactions(ConsistencyModel),
-/// Causal consistency or a session guarantee.
-Sessions(Visibility),
+    /// Causal consistency or a session guarantee.
+    Sessions(Visibility),
     /// How a broker's queue delivers its messages.
     Queue(QueuePromise),
 }
@@ -34,8 +34,13 @@ Sessions(Visibility),
 impl Consistency {
     /// The model of this name, or the default.
     pub(crate) fn named(name: Option<&str>) -> Result<Self> {
-        if let Some(rule) = name.and_then(Visibility::named).filter(|rule| rule.has_sessions()) { return Ok(Self::Sessions(rule)); }
-Ok(match name {
+        if let Some(rule) = name
+            .and_then(Visibility::named)
+            .filter(|rule| rule.has_sessions())
+        {
+            return Ok(Self::Sessions(rule));
+        }
+        Ok(match name {
             None | Some("linearizable") => Self::Linearizable,
             Some("sequential") => Self::Sequential,
             Some("durable") => Self::Durable,
@@ -89,8 +94,15 @@ Ok(match name {
                     promised.as_str()
                 )
             }
-            Self::Sessions(rule) if !matches!(name, "register" | "cas-register" | "list-append" | "rw-register") => bail!("{} needs reads that identify their writes; use --workload register, cas-register, rw-register or list-append", rule.as_str()),
-Self::Durable if model != "set" => {
+            Self::Sessions(rule)
+                if !matches!(name, "register" | "cas-register" | "list-append" | "rw-register") =>
+            {
+                bail!(
+                    "{} needs reads that identify their writes; use --workload register, cas-register, rw-register or list-append",
+                    rule.as_str()
+                )
+            }
+            Self::Durable if model != "set" => {
                 bail!("durability is checked with the set workload, not with {name}; use --workload set")
             }
             _ => Ok(()),
@@ -128,7 +140,7 @@ pub(crate) fn check(
     Ok(match consistency {
         Consistency::Sequential => checker::sequential(history, &options)?,
         Consistency::Sessions(rule) => check_visibility(history, &options, &[rule])?.0,
-Consistency::Durable => {
+        Consistency::Durable => {
             Consistency::Durable
                 .require_fit("recorded", history.header().model.as_deref().unwrap_or_default())?;
             checker::durable(history, &options)?
@@ -192,8 +204,8 @@ mod tests {
         assert!(!is_valid("register", "linearizable", &stale(1)));
         assert!(is_valid("register", "sequential", &stale(1)));
         assert!(!is_valid("register", "sequential", &stale(0)));
-assert!(is_valid("register", "causal", &stale(1)));
-assert!(!is_valid("register", "causal", &stale(0)));
+        assert!(is_valid("register", "causal", &stale(1)));
+        assert!(!is_valid("register", "causal", &stale(0)));
     }
 
     #[test]
@@ -246,7 +258,8 @@ assert!(!is_valid("register", "causal", &stale(0)));
             "{error:#}"
         );
         for (name, model, advice) in [
-            ("durable", "kv", "--workload set"),("causal", "set", "--workload register"),
+            ("durable", "kv", "--workload set"),
+            ("causal", "set", "--workload register"),
             ("serializable", "kv", "--workload list-append"),
             ("sequential", "bank", "strong-session-serializable"),
             ("read-committed", "bank", "cannot show a violation"),

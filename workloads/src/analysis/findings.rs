@@ -17,7 +17,8 @@ use crate::finding::{ANY, Circumstances, Death, Finding, KnownBug, Signature, fa
 use crate::record::results;
 
 const UNCHECKED: &str = "the check ended at a known bug, so it says nothing about the rest of the history";
-const OVERWRITTEN: &str = "whether a missed write that was soon overwritten was a `stale-read` or a `lost-write`";
+const OVERWRITTEN: &str =
+    "whether a missed write that was soon overwritten was a `stale-read` or a `lost-write`";
 
 /// A run whose history has been checked.
 pub(crate) struct CheckedRun<'a> {
@@ -36,11 +37,21 @@ impl CheckedRun<'_> {
     /// The distinct findings, and the reason if there may be others behind a known bug.
     pub(crate) fn findings(&self) -> (Vec<Finding>, Option<String>) {
         let losses = disk_losses(self.history);
-        let lost = losses.iter().rev().flat_map(|(at, loss)| loss.files.iter().map(|file| (*at, file)));
-        let suspects = self.diagnosis.files.iter().map(|suspect| (Nanos(0), &suspect.file));
+        let lost = losses
+            .iter()
+            .rev()
+            .flat_map(|(at, loss)| loss.files.iter().map(|file| (*at, file)));
+        let suspects = self
+            .diagnosis
+            .files
+            .iter()
+            .map(|suspect| (Nanos(0), &suspect.file));
         let mut search = Search {
             run: self,
-            lost_files: suspects.chain(lost).map(|(at, file)| (at, file_pattern(&file.path))).collect(),
+            lost_files: suspects
+                .chain(lost)
+                .map(|(at, file)| (at, file_pattern(&file.path)))
+                .collect(),
             found: Vec::new(),
         };
         let mut is_complete = !matches!(self.analysis.verdict, Verdict::Unknown(_));
@@ -49,9 +60,13 @@ impl CheckedRun<'_> {
         }
         let (incidents, _) = incidents(self.history, self.conduct, self.coverage, |_| None);
         for (place, anomaly) in self.anomalies.iter().enumerate() {
-            let facts = incidents.get(place).into_iter().flat_map(|incident| &incident.facts);
+            let facts = incidents
+                .get(place)
+                .into_iter()
+                .flat_map(|incident| &incident.facts);
             let times = Vec::from_iter(facts.map(|(at, _)| *at));
-            let event = (self.history.nemesis_events().iter()).find(|it| it.f == "crash" && times.contains(&it.time));
+            let event =
+                (self.history.nemesis_events().iter()).find(|it| it.f == "crash" && times.contains(&it.time));
             search.add(search.placed(of_incident(anomaly, event), &times));
         }
         let is_hiding = !is_complete && search.found.iter().all(|finding| finding.known.is_some());
@@ -72,10 +87,16 @@ impl Search<'_> {
     fn add(&mut self, mut finding: Finding) -> &mut Finding {
         let symptom = finding.signature.symptom();
         let accepted_by = |it: &Finding| self.run.known.iter().position(|bug| it.fits(&bug.signature));
-        let is_alike = |it: &Finding| it.signature.symptom() == symptom && accepted_by(it) == accepted_by(&finding);
+        let is_alike =
+            |it: &Finding| it.signature.symptom() == symptom && accepted_by(it) == accepted_by(&finding);
         let place = self.found.iter().position(is_alike).unwrap_or(self.found.len());
         if place == self.found.len() {
-            finding.not_checked.extend(finding.known.as_ref().map(|_| format!("other bugs that show as `{symptom}`")));
+            finding.not_checked.extend(
+                finding
+                    .known
+                    .as_ref()
+                    .map(|_| format!("other bugs that show as `{symptom}`")),
+            );
             self.found.push(finding);
         } else if finding.known.is_some() && finding.signature.needs.is_some() {
             self.found[place].signature.needs = finding.signature.needs;
@@ -107,8 +128,8 @@ impl Search<'_> {
             false => Signature::new(&anomaly_name(anomaly)).into(),
         };
         if model == ModelName::Program || matches!(consistency, Consistency::Sessions(_)) {
-None
-} else if model.is_transactional() {
+            None
+        } else if model.is_transactional() {
             options.transactions.time_limit = options.time_limit;
             options.transactions.registers.init = Some(run.analysis.init.clone());
             let checked = checker::transactions::check(run.history, model, &options.transactions).ok()?;
@@ -135,7 +156,9 @@ None
         let (mut explained, mut damaged) = (BTreeSet::new(), BTreeSet::new());
         for group in wrong_reads(run.history, run.conduct, is_linearizable) {
             let names = group.wrong.names();
-            let each = names.iter().map(|name| self.placed(Signature::new(name).into(), &group.between));
+            let each = names
+                .iter()
+                .map(|name| self.placed(Signature::new(name).into(), &group.between));
             let finding = self.add(each.min_by_key(|it| it.known.is_none())?);
             if group.wrong == Wrong::StaleOrLost && finding.known.is_some() && finding.hides.is_empty() {
                 finding.hides.extend(names.iter().map(|it| (*it).to_owned()));
@@ -145,12 +168,15 @@ None
             let is_stored = !matches!(&*finding.signature.what, "stale-read" | "phantom-value");
             for read in group.reads {
                 explained.insert(read.id());
-                damaged.extend((is_stored || mutates(read) && read.outcome() == Outcome::Ok).then(|| read.key()));
+                damaged.extend(
+                    (is_stored || mutates(read) && read.outcome() == Outcome::Ok).then(|| read.key()),
+                );
             }
         }
         self.found.iter().all(|it| it.known.is_some()).then_some(())?;
         let is_split = is_linearizable && run.analysis.subhistories > 1;
-        let rest = (run.history.operations()).filter(|it| !explained.contains(&it.id()) && !damaged.contains(&it.key()));
+        let rest = (run.history.operations())
+            .filter(|it| !explained.contains(&it.id()) && !damaged.contains(&it.key()));
         let mut unfinished = damaged.len();
         for part in parts(run.history, rest, is_split) {
             let options = CheckOptions {
@@ -161,7 +187,8 @@ None
             let analysis = consistency::check(&part, &options, None).ok()?;
             match &analysis.verdict {
                 Verdict::Illegal(found) => {
-                    let is_known = self.add_violation(found, &diagnose(&part, &analysis, run.conduct, &[], &[])?);
+                    let is_known =
+                        self.add_violation(found, &diagnose(&part, &analysis, run.conduct, &[], &[])?);
                     unfinished += (is_known && (is_split || !explained.is_empty())).then_some(1)?;
                 }
                 Verdict::Linearizable(_) | Verdict::Unknown(checker::Limit::NoEvidence { .. }) => {}
@@ -170,8 +197,12 @@ None
         }
         if unfinished > 0 {
             let (first, keys) = (&mut self.found[0], run.analysis.subhistories);
-            first.not_checked.push("the order of operations on the keys that a known bug damaged".to_owned());
-            first.hides.extend((2 * unfinished > keys).then(|| ANY.to_owned()));
+            first
+                .not_checked
+                .push("the order of operations on the keys that a known bug damaged".to_owned());
+            first
+                .hides
+                .extend((2 * unfinished > keys).then(|| ANY.to_owned()));
         }
         Some(())
     }
@@ -185,7 +216,10 @@ None
         let active = earlier().filter(|fault| fault.to_ns.is_none_or(|end| end >= from.0));
         let nearest = active.chain(earlier().max_by_key(|fault| fault.to_ns.unwrap_or(u64::MAX)));
         let mut seen = BTreeSet::new();
-        let lost = self.lost_files.iter().filter(|(at, file)| *at <= to && seen.insert(file));
+        let lost = self
+            .lost_files
+            .iter()
+            .filter(|(at, file)| *at <= to && seen.insert(file));
         finding.circumstances = Circumstances {
             between_s: Some((from.as_seconds(), to.as_seconds())),
             faults: earlier().map(|it| fault_kind(&it.family).to_owned()).collect(),
@@ -201,7 +235,11 @@ None
 }
 
 /// The events of `operations`, together or by key. Each part also has those of the nemesis.
-fn parts<'a>(history: &'a History, operations: impl Iterator<Item = Operation<'a>>, by_key: bool) -> impl Iterator<Item = Vec<Event>> {
+fn parts<'a>(
+    history: &'a History,
+    operations: impl Iterator<Item = Operation<'a>>,
+    by_key: bool,
+) -> impl Iterator<Item = Vec<Event>> {
     let mut events: HashMap<u64, Event> = history.events().into_iter().map(|it| (it.index, it)).collect();
     let mut parts = BTreeMap::<_, Vec<Event>>::new();
     for operation in operations {
@@ -240,19 +278,32 @@ fn of_incident(anomaly: &results::Finding, crash: Option<&Event>) -> Finding {
         return signature.into();
     };
     // Older histories and those of containers have only the quote.
-    let (error, last) = (between("it logged: ", "\n"), between("last log line: ", "; before that, "));
+    let (error, last) = (
+        between("it logged: ", "\n"),
+        between("last log line: ", "; before that, "),
+    );
     let was_signalled = !status.starts_with("exit code");
     let recorded = crash.and_then(|it| serde_json::from_value(it.value.to_json()["death"].take()).ok());
-    let mut finding = recorded.unwrap_or_else(|| Death::of("", error, last, was_signalled)).finding(status);
+    let mut finding = recorded
+        .unwrap_or_else(|| Death::of("", error, last, was_signalled))
+        .finding(status);
     // Released signatures have the words of this line.
-    finding.messages.push(error.or(last.filter(|_| !was_signalled)).unwrap_or(status).to_owned());
+    finding.messages.push(
+        error
+            .or(last.filter(|_| !was_signalled))
+            .unwrap_or(status)
+            .to_owned(),
+    );
     finding.messages.dedup();
     finding
 }
 
 /// The message of a user's invariant, without its key and the number of violations.
 fn rule(found: &Counterexample) -> String {
-    let counted = found.sentence.strip_suffix(" violations in all)").and_then(|it| it.rsplit_once(" ("));
+    let counted = found
+        .sentence
+        .strip_suffix(" violations in all)")
+        .and_then(|it| it.rsplit_once(" ("));
     let key = found.key.as_ref().and_then(|key| key.as_str());
     let is_key = |word: &str| Some(word.trim_matches(|c: char| c.is_ascii_punctuation())) == key;
     let words = counted.map_or(&*found.sentence, |it| it.0).split_whitespace();

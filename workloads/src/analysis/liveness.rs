@@ -92,7 +92,14 @@ impl Liveness {
                 .or_else(|| run.stalled_nodes(Nanos(conduct.load_end_ns)))
         };
         match excuse.is_none().then(incident).flatten() {
-            Some(incident) => Self::Violated(incident),
+            Some(incident) => {
+                let unready = conduct
+                    .not_ready
+                    .iter()
+                    .filter_map(|what| what.trim_start_matches("node ").split(' ').next());
+                let nodes = &history.header().nodes;
+                Self::Violated(incident.with_stuck(unready.filter(|name| nodes.iter().any(|it| it == name))))
+            }
             None => run
                 .doubt(excuse)
                 .map_or(Self::Unremarkable, |why| Self::Doubtful {
@@ -118,12 +125,15 @@ fn unresponsive(history: &History) -> Option<Incident> {
             (since, format!("{node} began to fail its liveness probe")),
             (event.time, failure.clone()),
         ];
-        Some(Incident::new(
-            IncidentKind::NoRecovery,
-            format!("{node} runs, but has stopped working"),
-            failure,
-            facts,
-        ))
+        Some(
+            Incident::new(
+                IncidentKind::NoRecovery,
+                format!("{node} runs, but has stopped working"),
+                failure,
+                facts,
+            )
+            .with_stuck([node.as_str()]),
+        )
     })
 }
 
@@ -236,12 +246,13 @@ impl<'a> Healed<'a> {
             .iter()
             .filter_map(|(node, operations)| Some((*node, self.stall(operations, progress)?)));
         let (nodes, stalls): (Vec<&str>, Vec<_>) = stalls.filter(|(_, stall)| is_long(stall)).unzip();
-        let nodes = nodes.join(", ");
-        Some(self.incident(
+        let names = nodes.join(", ");
+        let incident = self.incident(
             stalls.first()?,
-            Some(&nodes),
-            &format!("{nodes} served no request"),
-        ))
+            Some(&names),
+            &format!("{names} served no request"),
+        );
+        Some(incident.with_stuck(nodes))
     }
 
     /// The finding for a stall of these `nodes`, or else of the whole system.

@@ -46,9 +46,17 @@ pub(super) struct WrongReads<'a> {
 }
 
 /// The worst come first. Without a promise of `real_time` order, a stale read is not wrong.
-pub(super) fn wrong_reads<'a>(history: &'a History, conduct: &Conduct, real_time: bool) -> Vec<WrongReads<'a>> {
+pub(super) fn wrong_reads<'a>(
+    history: &'a History,
+    conduct: &Conduct,
+    real_time: bool,
+) -> Vec<WrongReads<'a>> {
     // A lease deletes its keys without an operation.
-    let settings = history.header().other.get("settings").and_then(|it| it.as_array());
+    let settings = history
+        .header()
+        .other
+        .get("settings")
+        .and_then(|it| it.as_array());
     if settings.is_some_and(|it| it.contains(&serde_json::json!(["workload", "lease"]))) {
         return Vec::new();
     }
@@ -56,7 +64,11 @@ pub(super) fn wrong_reads<'a>(history: &'a History, conduct: &Conduct, real_time
     let mut all = Vec::new();
     let mut add = |wrong, from, shown_by: Operation<'a>, reads| {
         let between = [from, shown_by.completed_at().unwrap_or(from)];
-        all.push(WrongReads { wrong, reads, between });
+        all.push(WrongReads {
+            wrong,
+            reads,
+            between,
+        });
     };
     for missed in missed_writes(history, &timeline, Nanos(conduct.load_end_ns), real_time) {
         let wrong = match missed.fate {
@@ -67,7 +79,8 @@ pub(super) fn wrong_reads<'a>(history: &'a History, conduct: &Conduct, real_time
         };
         add(wrong, missed.write.invoked_at(), missed.first_miss, missed.misses);
     }
-    let outages = (timeline.faults.iter()).filter(|it| real_time && it.stops_nodes() && timeline.is_majority(it.nodes.len()));
+    let outages = (timeline.faults.iter())
+        .filter(|it| real_time && it.stops_nodes() && timeline.is_majority(it.nodes.len()));
     let outages = Vec::from_iter(outages.map(|it| Nanos(it.record.from_ns)));
     for (outage, reads) in rollbacks(&keys, &outages) {
         add(Wrong::Lost, outage, reads[0], reads);
@@ -75,7 +88,10 @@ pub(super) fn wrong_reads<'a>(history: &'a History, conduct: &Conduct, real_time
     let failed = history.operations().filter(|it| it.outcome() == Outcome::Fail);
     let failed = BTreeSet::from_iter(failed.filter_map(|it| Some((it.key(), elements(it.input()).pop()?))));
     for key in &keys {
-        for Read { operation, sources, .. } in &key.reads {
+        for Read {
+            operation, sources, ..
+        } in &key.reads
+        {
             let returned = match operation.f() {
                 "get" | "read" => operation.output(),
                 _ => operation.current().unwrap_or_default(),
@@ -113,7 +129,10 @@ fn elements(value: Value) -> Vec<Value> {
 /// their key empty, or further behind than any stale read of the run.
 fn rollbacks<'a>(keys: &[Key<'a>], outages: &[Nanos]) -> Vec<(Nanos, Vec<Operation<'a>>)> {
     let (mut usual_lag, mut survived, mut suspects) = (1, BTreeSet::new(), Vec::new());
-    for key in keys.iter().filter(|key| !key.is_collection && !outages.is_empty()) {
+    for key in keys
+        .iter()
+        .filter(|key| !key.is_collection && !outages.is_empty())
+    {
         let candidates = key.missed();
         for (place, read) in key.reads.iter().enumerate() {
             let missed = Vec::from_iter(candidates.iter().filter(|write| key.misses(read, **write)));
@@ -126,14 +145,25 @@ fn rollbacks<'a>(keys: &[Key<'a>], outages: &[Nanos]) -> Vec<(Nanos, Vec<Operati
                 continue;
             };
             let mut later = key.reads[place..].iter().flat_map(|it| &it.sources);
-            if later.any(|write| missed.contains(&write) && key.writes[*write].operation.invoked_at() < *outage) {
+            if later
+                .any(|write| missed.contains(&write) && key.writes[*write].operation.invoked_at() < *outage)
+            {
                 survived.insert(outage);
             }
             suspects.push((outage, read, missed.len()));
         }
     }
-    suspects.retain(|(outage, read, lag)| !survived.contains(outage) && *lag > if read.sources.is_empty() { 1 } else { usual_lag });
-    let reads = |outage| Vec::from_iter(suspects.iter().filter(|it| it.0 == outage).map(|it| it.1.operation));
+    suspects.retain(|(outage, read, lag)| {
+        !survived.contains(outage) && *lag > if read.sources.is_empty() { 1 } else { usual_lag }
+    });
+    let reads = |outage| {
+        Vec::from_iter(
+            suspects
+                .iter()
+                .filter(|it| it.0 == outage)
+                .map(|it| it.1.operation),
+        )
+    };
     let each = outages.iter().map(|outage| (*outage, reads(outage)));
     each.filter(|(_, reads)| reads.len() > 1).collect()
 }

@@ -68,15 +68,15 @@ impl Bugs {
             match bugs.iter_mut().find(|bug| bug.includes(finding)) {
                 Some(bug) if bug.folders.contains(folder) => {}
                 Some(bug) => {
-bug.folders.push(folder.clone());
-bug.not_checked.extend(finding.not_checked.clone());
-}
+                    bug.folders.push(folder.clone());
+                    bug.not_checked.extend(finding.not_checked.clone());
+                }
                 None => bugs.push(Bug {
                     signature: finding.signature.clone(),
                     evidence: finding.evidence.clone(),
                     symptoms: finding.all_symptoms(),
                     known: finding.known.clone(),
-not_checked: finding.not_checked.iter().cloned().collect(),
+                    not_checked: finding.not_checked.iter().cloned().collect(),
                     folders: vec![folder.clone()],
                     replay: command_on("replay", folder),
                 }),
@@ -138,7 +138,9 @@ impl fmt::Display for Bugs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (number, bug) in (1..).zip(&self.bugs) {
             writeln!(f, "Bug {number}: {}", bug.title())?;
-            bug.remarks().iter().try_for_each(|line| writeln!(f, "  {line}"))?;
+            bug.remarks()
+                .iter()
+                .try_for_each(|line| writeln!(f, "  {line}"))?;
             writeln!(f, "  reproduce with: {}", bug.replay)?;
         }
         self.known_bugs_not_seen

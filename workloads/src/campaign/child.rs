@@ -417,7 +417,10 @@ pub(super) mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let script = r"printf 'note\nworkloads: n1 exited:\n    ImportError\n    bye\n' >&2; exit 255";
         let ran = program(folder.path(), script).run(&[], folder.path(), BOUND, |_| {});
-        assert_eq!(ran.expect("it ran").last_words, "workloads: n1 exited: | ImportError | bye");
+        assert_eq!(
+            ran.expect("it ran").last_words,
+            "workloads: n1 exited: | ImportError | bye"
+        );
     }
 
     #[test]

@@ -99,7 +99,10 @@ impl Flags for DoctorFlags {
         let placement = placement(matches)?;
         if args.simulate && placement.is_own() {
             let message = "--simulate runs local processes: remove --cluster, --compose-file and --endpoints";
-            return Err(clap::Error::raw(clap::error::ErrorKind::ArgumentConflict, message));
+            return Err(clap::Error::raw(
+                clap::error::ErrorKind::ArgumentConflict,
+                message,
+            ));
         }
         Ok(Self { args, placement })
     }

@@ -142,7 +142,10 @@ impl Settings {
     /// The flags of `RunOptions` that have a value, by name.
     pub(super) fn options(&self) -> impl Iterator<Item = (&'static str, String)> {
         let values = [
-            ("bursts", (self.bursts > 1 || self.simulation.is_some()).then(|| self.bursts.to_string())),
+            (
+                "bursts",
+                (self.bursts > 1 || self.simulation.is_some()).then(|| self.bursts.to_string()),
+            ),
             ("consistency", self.consistency.clone()),
             (
                 "spare",

@@ -355,7 +355,9 @@ impl Settings {
     fn largest_burst(&self, options: &RunOptions) -> u32 {
         let rate = self.phases.iter().map(|phase| phase.rate).reduce(f64::min);
         // Long gaps between the bursts would leave short faults without load.
-        let usual = ((rate.unwrap_or(self.rate) / 4.0) as u32).max(4).min(self.concurrency as u32);
+        let usual = ((rate.unwrap_or(self.rate) / 4.0) as u32)
+            .max(4)
+            .min(self.concurrency as u32);
         let is_usual = options.simulate && options.picks_arrivals && self.arrivals == Arrivals::Even;
         options.bursts.unwrap_or(if is_usual { usual } else { 1 })
     }
@@ -627,7 +629,10 @@ mod tests {
         let usual = "--bursts 30 --guest-latency 1ms";
         assert_eq!(timing("", false), usual);
         assert_eq!(timing(&format!(" {usual}"), true), usual);
-        assert_eq!(timing(" --arrivals even", false), "--bursts 1 --guest-latency 1ms");
+        assert_eq!(
+            timing(" --arrivals even", false),
+            "--bursts 1 --guest-latency 1ms"
+        );
         assert_eq!(timing("", true), "--bursts 1 --guest-latency 0s");
     }
 

@@ -132,7 +132,10 @@ impl Settings {
             own: OwnWorkload::examine(AnyWorkload::from_released(config.workload), &system, config.seed)?,
             ..Self::assemble(system, config, options)
         };
-        Ok(Self { bursts: settings.largest_burst(options), ..settings })
+        Ok(Self {
+            bursts: settings.largest_burst(options),
+            ..settings
+        })
     }
 
     /// The settings of `config` alone; enough to describe it, but not to run it.
@@ -143,26 +146,26 @@ impl Settings {
     fn assemble(mut system: SystemSpec, config: &RunConfig, options: &RunOptions) -> Self {
         system.defaults.spare.clone_from(&options.spare);
         with_shared_fields!(config => Self {
-            workload: AnyWorkload::from_released(config.workload),
-                    left_out: config.left_out.iter().cloned().map(LeftOut::Note).collect(),
-                    families: converted(&config.families),
-                    plan: config.plan.as_ref().map(|(path, plan)| (path.clone(), plan.into())),
-                    consistency: options.consistency.clone().or(system.defaults.consistency.clone()),
-                    fault_duration: options.fault_duration.or(system.defaults.fault_duration),
-                    recovery: options.recovery.or(system.defaults.recovery),
-                    known_bug: options.known_bug.clone(),
-                    placement: options.placement.clone(),
-                    jobs: options.jobs.clone(),
-                    open_ended: options.open_ended,
-                    extend_to: options.extend_to,
-                    check_gap: options.check_gap,
-                    discard_data: options.discard_data,
-                    simulation: options.simulation(),
-                    bursts: 1,
-                    short_wait: options.short_wait,
-                    own: None,
-                    system,
-                })
+        workload: AnyWorkload::from_released(config.workload),
+                left_out: config.left_out.iter().cloned().map(LeftOut::Note).collect(),
+                families: converted(&config.families),
+                plan: config.plan.as_ref().map(|(path, plan)| (path.clone(), plan.into())),
+                consistency: options.consistency.clone().or(system.defaults.consistency.clone()),
+                fault_duration: options.fault_duration.or(system.defaults.fault_duration),
+                recovery: options.recovery.or(system.defaults.recovery),
+                known_bug: options.known_bug.clone(),
+                placement: options.placement.clone(),
+                jobs: options.jobs.clone(),
+                open_ended: options.open_ended,
+                extend_to: options.extend_to,
+                check_gap: options.check_gap,
+                discard_data: options.discard_data,
+                simulation: options.simulation(),
+                bursts: 1,
+                short_wait: options.short_wait,
+                own: None,
+                system,
+            })
     }
 }
 

@@ -6,8 +6,8 @@ use nemesis::disk::TracedCall;
 use nemesis::disk::internal::tear;
 use serde::{Deserialize, Serialize};
 
-use super::timeline::{Disks, Loss, Timeline};
 use super::names::pattern;
+use super::timeline::{Disks, Loss, Timeline};
 use super::workload::Violation;
 
 /// The most losses that are listed of one state.
@@ -75,7 +75,8 @@ pub(super) struct Group {
     is_before_acknowledgement: bool,
     is_early: bool,
     is_delayed: bool,
-check: Option<(String, String)>, }
+    check: Option<(String, String)>,
+}
 
 impl Cause {
     /// The cause of `state`, which must be minimal and must fail on `disks`.
@@ -95,7 +96,8 @@ impl Cause {
             disks.point
         };
         let mut files: Vec<LostFile> = state
-            .iter().take(LISTED)
+            .iter()
+            .take(LISTED)
             .map(|loss| lost_file(timeline, disks, *loss, harmful_from))
             .collect();
         if let (Some(Trigger::Call(call)), []) = (trigger, &state[..]) {
@@ -140,8 +142,10 @@ impl Cause {
         let subjects = Vec::from_iter(cause.files.iter().map(|file| subject(timeline, file)));
         let loss = match &subjects[..] {
             [] => "nothing".to_owned(),
-            subjects if subjects.len() < cause.state.len() => format!("what is unsynced of {} and more", subjects.join(", ")),
-subjects => format!("what is unsynced of {}", subjects.join(", ")),
+            subjects if subjects.len() < cause.state.len() => {
+                format!("what is unsynced of {} and more", subjects.join(", "))
+            }
+            subjects => format!("what is unsynced of {}", subjects.join(", ")),
         };
         Self {
             sentence: format!(
@@ -154,7 +158,7 @@ subjects => format!("what is unsynced of {}", subjects.join(", ")),
     }
 
     /// The key by which failures of one bug are grouped.
-pub(super) fn group(&self, violation: &Violation) -> Group {
+    pub(super) fn group(&self, violation: &Violation) -> Group {
         let has = |condition: fn(&LostFile) -> bool| self.files.iter().any(condition);
         Group {
             files: self.patterns().collect(),
@@ -164,7 +168,7 @@ pub(super) fn group(&self, violation: &Violation) -> Group {
             // An incomplete file can expose two bugs. Misreading it shows at once, and appending to it shows only after
             // further writes.
             is_delayed: violation.is_delayed && has(|file| matches!(file.lost, Lost::Torn | Lost::Nothing)),
-check: violation.check_key(),
+            check: violation.check_key(),
         }
     }
 
@@ -339,4 +343,3 @@ fn kill_sentence(timeline: &Timeline<'_>, trigger: Trigger, mapped: Option<&Trac
         ),
     }
 }
-

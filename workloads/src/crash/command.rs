@@ -20,15 +20,15 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::recording::{CrashState, LIMIT, Load, Recording};
-use super::subject::{Attempt, Cache, Place, Profile, Rerun, Subject, Tester, with_quote};
 use super::stacks::Tracer;
+use super::subject::{Attempt, Cache, Place, Profile, Rerun, Subject, Tester, with_quote};
 use super::timeline::Timeline;
+use super::workload::{CheckFailure, Symptom, Violation};
 use crate::finding::Signature;
+use crate::record::folder::RunDir;
 use crate::record::program_copy::with_its_kind;
 use crate::record::system_files::is_separator;
 use crate::runner::exit_log::ExitLog;
-use super::workload::{CheckFailure, Symptom, Violation};
-use crate::record::folder::RunDir;
 
 /// What `crash.json` and `finding.json` give as the system.
 pub(super) const NAME: &str = "command";
@@ -53,8 +53,8 @@ pub(super) struct CommandSubject {
     rules: Rules,
     /// How the check failed on each state, if it did.
     cache: Cache<Option<Violation>>,
-/// The words that a message of the check may have taken from the data.
-data_words: OnceLock<HashSet<String>>,
+    /// The words that a message of the check may have taken from the data.
+    data_words: OnceLock<HashSet<String>>,
 }
 
 impl CommandSubject {
@@ -62,13 +62,24 @@ impl CommandSubject {
         let cache = Cache::new();
         Self {
             commands,
-            rules, cache, data_words: OnceLock::new() } }
+            rules,
+            cache,
+            data_words: OnceLock::new(),
+        }
+    }
 
     fn shell<'a>(&'a self, dir: &RunDir, handle: &'a LabHandle) -> Result<Shell<'a>> {
         let node = NodeId::numbered(1);
         let dir = dir.node(node.as_str())?.canonicalize()?;
         fs::create_dir_all(dir.join("data"))?;
-        Ok(Shell { subject: self, handle, node, dir, checker: None, tracer: None })
+        Ok(Shell {
+            subject: self,
+            handle,
+            node,
+            dir,
+            checker: None,
+            tracer: None,
+        })
     }
 }
 
@@ -82,19 +93,37 @@ impl Subject for CommandSubject {
         }
     }
 
-    fn tester<'a>(&'a self, dir: &RunDir, handle: &'a LabHandle) -> Result<Box<dyn Tester + 'a>> { Ok(Box::new(self.shell(dir, handle)?)) }
+    fn tester<'a>(&'a self, dir: &RunDir, handle: &'a LabHandle) -> Result<Box<dyn Tester + 'a>> {
+        Ok(Box::new(self.shell(dir, handle)?))
+    }
 
     fn files(&self) -> Result<Vec<PathBuf>> {
-        let (Commands { setup, run, check }, path) = (&self.commands, std::env::var_os("PATH").unwrap_or_default());
-        let words = setup.iter().chain([run, check]).flat_map(|it| it.split(is_separator).chain(it.split(['"', '\''])));
+        let (Commands { setup, run, check }, path) =
+            (&self.commands, std::env::var_os("PATH").unwrap_or_default());
+        let words = setup
+            .iter()
+            .chain([run, check])
+            .flat_map(|it| it.split(is_separator).chain(it.split(['"', '\''])));
         // Joining leaves an absolute path as it is.
-        let find = |word| std::env::split_paths(&path).map(|folder| folder.join(word)).find(|file| file.is_file());
-        Ok(words.filter_map(find).flat_map(|file| with_its_kind(&file)).collect())
+        let find = |word| {
+            std::env::split_paths(&path)
+                .map(|folder| folder.join(word))
+                .find(|file| file.is_file())
+        };
+        Ok(words
+            .filter_map(find)
+            .flat_map(|file| with_its_kind(&file))
+            .collect())
     }
 
     /// Tests the check itself. If it has failed, it must still pass on the intact folder. Otherwise it must fail on a
     /// damaged one.
-    fn doubt(&self, (dir, handle): Place<'_>, timeline: &Timeline<'_>, has_failed: bool) -> Result<Option<String>> {
+    fn doubt(
+        &self,
+        (dir, handle): Place<'_>,
+        timeline: &Timeline<'_>,
+        has_failed: bool,
+    ) -> Result<Option<String>> {
         let (mut shell, end) = (self.shell(dir, handle)?, timeline.calls.len());
         let [before, after] = [0, end].map(|point| timeline.state(&timeline.at(point), &[], end));
         let mut check = |image: &Image| shell.check(image, after.past.output, after.generous_limit());
@@ -107,18 +136,37 @@ impl Subject for CommandSubject {
             );
         }
         let changed = |least_bytes| {
-            let calls = timeline.calls.iter().filter(|(_, call)| !call.is_sync && call.bytes >= least_bytes);
+            let calls = timeline
+                .calls
+                .iter()
+                .filter(|(_, call)| !call.is_sync && call.bytes >= least_bytes);
             Vec::from_iter(BTreeSet::from_iter(calls.filter_map(|(_, call)| call.inode)))
         };
         let (inodes, damages, what) = match spoiled(after, &changed(1), Spoil::Empty) {
-            Some(_) => (changed(1), [(after, Spoil::Empty), (after, Spoil::Garble)], "wrote are emptied or damaged"),
-            None => (changed(0), [(after, Spoil::Remove), (before, Spoil::Remove)], "changed are removed"),
+            Some(_) => (
+                changed(1),
+                [(after, Spoil::Empty), (after, Spoil::Garble)],
+                "wrote are emptied or damaged",
+            ),
+            None => (
+                changed(0),
+                [(after, Spoil::Remove), (before, Spoil::Remove)],
+                "changed are removed",
+            ),
         };
-        let mut damaged = damages.into_iter().flat_map(|(image, how)| {
-            let alone = inodes.chunks(1).filter_map(move |inode| spoiled(image, inode, how));
-            let ends = alone.clone().take(SPOILED_ALONE).chain(alone.rev().take(SPOILED_ALONE));
-            spoiled(image, &inodes, how).into_iter().chain(ends)
-        }).chain([before.clone()]);
+        let mut damaged = damages
+            .into_iter()
+            .flat_map(|(image, how)| {
+                let alone = inodes
+                    .chunks(1)
+                    .filter_map(move |inode| spoiled(image, inode, how));
+                let ends = alone
+                    .clone()
+                    .take(SPOILED_ALONE)
+                    .chain(alone.rev().take(SPOILED_ALONE));
+                spoiled(image, &inodes, how).into_iter().chain(ends)
+            })
+            .chain([before.clone()]);
         let mut seen = HashSet::new();
         while let Some(image) = damaged.find(|image| seen.insert(image.digest())) {
             if check(&image)?.is_some() {
@@ -131,7 +179,9 @@ impl Subject for CommandSubject {
         )))
     }
 
-    fn forget(&self) { self.cache.clear(); }
+    fn forget(&self) {
+        self.cache.clear();
+    }
 
     fn distinct_states(&self) -> usize {
         self.cache.count()
@@ -146,7 +196,7 @@ struct Shell<'a> {
     dir: PathBuf,
     /// The lab whose node is the check.
     checker: Option<Lab>,
-tracer: Option<Arc<Tracer>>,
+    tracer: Option<Arc<Tracer>>,
 }
 
 /// Reads the command's standard output. The disk does so before each call, which orders the two exactly.
@@ -189,8 +239,10 @@ impl Shell<'_> {
             log: self.dir.join("node.log"),
             forward: Vec::new(),
         };
-        if let Some(tracer) = self.tracer.as_ref().filter(|_| records) { tracer.wrap(&mut spec); }
-let (mut extras, mut options) = (NodeExtras::default(), LabOptions::default());
+        if let Some(tracer) = self.tracer.as_ref().filter(|_| records) {
+            tracer.wrap(&mut spec);
+        }
+        let (mut extras, mut options) = (NodeExtras::default(), LabOptions::default());
         (extras.disk_rules, extras.record_limit) = (self.subject.rules, Some(LIMIT));
         options.simulated_disks = records;
         Ok(Lab::start_with(handle, &options, vec![(spec, extras)])?)
@@ -215,12 +267,17 @@ let (mut extras, mut options) = (NodeExtras::default(), LabOptions::default());
             } => format!("fails with {status}"),
             _ => format!("does not finish within {limit:.0?}"),
         };
-        Ok(Some(how)) }
+        Ok(Some(how))
+    }
 
-    fn quote(&self, how: String) -> String { with_quote(how, &self.dir.join("node.log")) }
+    fn quote(&self, how: String) -> String {
+        with_quote(how, &self.dir.join("node.log"))
+    }
 
     fn require_success(&self, what: &str, failure: Option<String>) -> Result<()> {
-        let Some(how) = failure.map(|how| self.quote(how)) else { return Ok(()) };
+        let Some(how) = failure.map(|how| self.quote(how)) else {
+            return Ok(());
+        };
         bail!(
             "without any crash, {what} {how}\nThe commands run in a new folder, without a network: prepare it with --setup, \
              and give your own files by their absolute paths"
@@ -239,7 +296,13 @@ let (mut extras, mut options) = (NodeExtras::default(), LabOptions::default());
         let lab = self.start(self.handle.isolate_thread(&[])?, &commands.run, ">stdout", true)?;
         let output = Arc::new(Mutex::new(Output::default()));
         let (hook, tracer) = (output.clone(), self.tracer.clone());
-before_each_call(&lab, Arc::new(move |_| { tracer.iter().for_each(|tracer| tracer.before_call()); hook.lock().drain(); }));
+        before_each_call(
+            &lab,
+            Arc::new(move |_| {
+                tracer.iter().for_each(|tracer| tracer.before_call());
+                hook.lock().drain();
+            }),
+        );
         // The shell starts the command only when the pipe has a reader.
         let mut reader = output.lock();
         reader.pipe = Some(
@@ -288,7 +351,8 @@ before_each_call(&lab, Arc::new(move |_| { tracer.iter().for_each(|tracer| trace
 }
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
-    text.split(|c| is_separator(c) || "[]{}`".contains(c)).map(|word| word.trim_end_matches('.'))
+    text.split(|c| is_separator(c) || "[]{}`".contains(c))
+        .map(|word| word.trim_end_matches('.'))
 }
 
 /// The names that the command gave to files, and the words in which the lines of its output differ.
@@ -304,9 +368,14 @@ fn data_words(timeline: &Timeline<'_>) -> HashSet<String> {
 fn constant_words(line: &str, data: Option<&HashSet<String>>) -> String {
     let quoted = regex_lite::Regex::new(r#"(^|[\s(\[{=])b?('[^']*'|"[^"]*")"#).expect("valid");
     let line = quoted.replace_all(line, " * ");
-let is_data = |word: &str| !word.is_empty() && !word.contains(char::is_numeric) && data.is_some_and(|data| data.contains(word));
-let kept = Vec::from_iter(words(&line).map(|word| if is_data(word) { "*" } else { word }));
-Signature::new("").with_message(&kept.join(" ")).line.unwrap_or_default()
+    let is_data = |word: &str| {
+        !word.is_empty() && !word.contains(char::is_numeric) && data.is_some_and(|data| data.contains(word))
+    };
+    let kept = Vec::from_iter(words(&line).map(|word| if is_data(word) { "*" } else { word }));
+    Signature::new("")
+        .with_message(&kept.join(" "))
+        .line
+        .unwrap_or_default()
 }
 
 impl Tester for Shell<'_> {
@@ -348,8 +417,12 @@ impl Tester for Shell<'_> {
     fn test(&mut self, state: &CrashState<'_>, attempt: Attempt) -> Result<Option<Violation>> {
         let (subject, input) = (self.subject, state.past.output);
         subject.cache.get(&state.data, input.len(), attempt, || {
-            let Some(status) = self.check(&state.data[0], input, state.generous_limit())? else { return Ok(None) };
-            let line = ExitLog::read(&self.dir.join("node.log")).and_then(ExitLog::line).unwrap_or_default();
+            let Some(status) = self.check(&state.data[0], input, state.generous_limit())? else {
+                return Ok(None);
+            };
+            let line = ExitLog::read(&self.dir.join("node.log"))
+                .and_then(ExitLog::line)
+                .unwrap_or_default();
             let words = constant_words(&line, subject.data_words.get());
             Ok(Some(Violation {
                 symptom: Symptom::CheckFailed,
@@ -380,7 +453,10 @@ mod tests {
         for (line, words) in [
             ("cannot read seg_qwerty.", "cannot read *"),
             ("user alice: 3 rows are lost", "user * rows are lost"),
-            ("ValueError: bad record b'pa' in [\"x y\"]", "ValueError bad record * in *"),
+            (
+                "ValueError: bad record b'pa' in [\"x y\"]",
+                "ValueError bad record * in *",
+            ),
         ] {
             assert_eq!(super::constant_words(line, Some(&data)), words);
         }

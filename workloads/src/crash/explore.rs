@@ -19,14 +19,12 @@ use super::subject::{Attempt, Profile, Tester};
 use super::timeline::{Disks, Loss, Timeline};
 use super::workload::{Symptom, Violation};
 
-
 /// A failure may be reduced for at least this long after the budget has ended.
 const LEAST_OVERTIME: Duration = Duration::from_secs(20);
 /// The lines of each node's log that a finding keeps.
 const LOG_LINES: usize = 100;
 /// How many groups of failures are printed when they are found. Many may turn out to be one bug.
 const ANNOUNCED: usize = 3;
-
 
 /// The inputs of an exploration.
 #[derive(Clone, Copy)]
@@ -38,13 +36,13 @@ pub(super) struct Plan<'a> {
     pub(super) started: Instant,
     pub(super) deadline: Instant,
     pub(super) interrupted: &'a AtomicBool,
-/// When even a reduction must stop.
-pub(super) limit: Option<Instant>,
-/// The number of states after which the optional ones are left out.
-pub(super) enough: Option<u64>,
-pub(super) jobs: usize,
-/// Every test holds it, and a confirmation holds it alone.
-pub(super) turn: &'a RwLock<()>,
+    /// When even a reduction must stop.
+    pub(super) limit: Option<Instant>,
+    /// The number of states after which the optional ones are left out.
+    pub(super) enough: Option<u64>,
+    pub(super) jobs: usize,
+    /// Every test holds it, and a confirmation holds it alone.
+    pub(super) turn: &'a RwLock<()>,
 }
 
 /// The results of an exploration.
@@ -52,16 +50,16 @@ pub(super) turn: &'a RwLock<()>,
 pub(super) struct Explored {
     pub(super) findings: Vec<FailureGroup>,
     pub(super) checked: u64,
-/// How many of those lose something.
-pub(super) lossy: u64,
-/// The number of states that were not checked because a simpler one fails.
-pub(super) implied: u64,
-/// The points that fail without any loss.
-pub(super) masked: BTreeSet<usize>,
-/// Whether the time ended before some failure was reduced.
-pub(super) has_unreduced: bool,
-/// Whether it stopped because a check failed only while others ran.
-pub(super) is_disturbed: bool,
+    /// How many of those lose something.
+    pub(super) lossy: u64,
+    /// The number of states that were not checked because a simpler one fails.
+    pub(super) implied: u64,
+    /// The points that fail without any loss.
+    pub(super) masked: BTreeSet<usize>,
+    /// Whether the time ended before some failure was reduced.
+    pub(super) has_unreduced: bool,
+    /// Whether it stopped because a check failed only while others ran.
+    pub(super) is_disturbed: bool,
     /// The number of states, up to [`COUNTLESS`].
     pub(super) total: u64,
     /// The points at which at least the likeliest states were checked.
@@ -102,7 +100,8 @@ impl<'a> Explorer<'a> {
         let tasks = rounds::schedule(plan.points, plan.timeline.first_failure.is_none());
         let budget = plan.deadline.saturating_duration_since(Instant::now());
         let overtime = plan.deadline + budget.max(LEAST_OVERTIME);
-Self { reduce_until: plan.limit.map_or(overtime, |limit| limit.min(overtime)),
+        Self {
+            reduce_until: plan.limit.map_or(overtime, |limit| limit.min(overtime)),
             plan,
             tasks,
             next: AtomicUsize::new(0),
@@ -156,13 +155,20 @@ Self { reduce_until: plan.limit.map_or(overtime, |limit| limit.min(overtime)),
         explored.recoveries_left += usize::from(is_partial);
         explored.recoveries.1 += second.checked;
         explored.has_unreduced |= second.has_unreduced;
-explored.unconfirmed.extend(second.unconfirmed);
+        explored.unconfirmed.extend(second.unconfirmed);
     }
 
     fn has_new_finding(&self) -> bool {
         let findings = self.findings.lock();
-let is_explained = |new| findings.values().any(|one| !one.known.is_empty() && one.explains(new));
-findings.values().any(|group| group.known.is_empty() && !is_explained(group)) }
+        let is_explained = |new| {
+            findings
+                .values()
+                .any(|one| !one.known.is_empty() && one.explains(new))
+        };
+        findings
+            .values()
+            .any(|group| group.known.is_empty() && !is_explained(group))
+    }
 
     pub(super) fn finish(self) -> Explored {
         let (mut disks, mut total) = (self.plan.timeline.at(0), 0);
@@ -184,10 +190,16 @@ findings.values().any(|group| group.known.is_empty() && !is_explained(group)) }
 
     fn is_over(&self) -> bool {
         let has_covered = |enough| {
-let explored = self.explored.lock();
-explored.checked >= enough && self.plan.points.representatives.iter().all(|point| explored.points.contains(point))
-};
-Instant::now() > self.plan.deadline || self.is_stopped() || self.plan.enough.is_some_and(has_covered)
+            let explored = self.explored.lock();
+            explored.checked >= enough
+                && self
+                    .plan
+                    .points
+                    .representatives
+                    .iter()
+                    .all(|point| explored.points.contains(point))
+        };
+        Instant::now() > self.plan.deadline || self.is_stopped() || self.plan.enough.is_some_and(has_covered)
     }
 
     fn may_reduce(&self) -> bool {
@@ -219,17 +231,23 @@ Instant::now() > self.plan.deadline || self.is_stopped() || self.plan.enough.is_
             if let [loss, ..] = state[..]
                 && (self.fails(tester, disks, &[])?
                     || state.len() == 1 && loss.is_torn() && self.fails(tester, disks, &[whole(loss)])?)
-            { self.explored.lock().implied += 1; continue; }
+            {
+                self.explored.lock().implied += 1;
+                continue;
+            }
             let violation = self.check(tester, disks, &state, disks.point)?;
             self.explored.lock().checked += 1;
-self.explored.lock().lossy += u64::from(!state.is_empty());
+            self.explored.lock().lossy += u64::from(!state.is_empty());
             if violation.is_none() && !self.plan.timeline.is_early(disks.point) {
                 self.note_survival(disks, &state);
             }
             if violation.is_some() {
-self.explored.lock().masked.extend(state.is_empty().then_some(disks.point));
-self.examine(tester, disks, state)?;
-}
+                self.explored
+                    .lock()
+                    .masked
+                    .extend(state.is_empty().then_some(disks.point));
+                self.examine(tester, disks, state)?;
+            }
         }
         self.explored
             .lock()
@@ -239,26 +257,30 @@ self.examine(tester, disks, state)?;
     }
 
     /// Diagnoses a failing state. If the cause is a known bug, checks the state again with that bug's files spared.
-fn examine(&self, tester: &mut dyn Tester, disks: &Disks<'_>, mut state: Vec<Loss>) -> Result<()> {
-    let timeline = self.plan.timeline;
-    let file = |loss: &Loss| loss.deviation.inode().map(|_| pattern(&timeline.call(timeline.first_lost_call(disks, *loss)).path));
-    // A diagnosis needs further starts of the store. So after the budget has ended, a failure is diagnosed only
-    // if there is no new finding yet.
-    while !(self.is_over() && self.has_new_finding()) {
-        let minimal = self.minimise(tester, disks, &state)?;
-        let (spared, before) = (BTreeSet::from_iter(minimal.iter().filter_map(file)), state.len());
-        if !self.diagnose(tester, disks, minimal)? {
-            break;
+    fn examine(&self, tester: &mut dyn Tester, disks: &Disks<'_>, mut state: Vec<Loss>) -> Result<()> {
+        let timeline = self.plan.timeline;
+        let file = |loss: &Loss| {
+            loss.deviation
+                .inode()
+                .map(|_| pattern(&timeline.call(timeline.first_lost_call(disks, *loss)).path))
+        };
+        // A diagnosis needs further starts of the store. So after the budget has ended, a failure is diagnosed only
+        // if there is no new finding yet.
+        while !(self.is_over() && self.has_new_finding()) {
+            let minimal = self.minimise(tester, disks, &state)?;
+            let (spared, before) = (BTreeSet::from_iter(minimal.iter().filter_map(file)), state.len());
+            if !self.diagnose(tester, disks, minimal)? {
+                break;
+            }
+            state.retain(|loss| file(loss).is_some_and(|file| !spared.contains(&file)));
+            if state.len() == before || !self.fails(tester, disks, &state)? {
+                break;
+            }
         }
-        state.retain(|loss| file(loss).is_some_and(|file| !spared.contains(&file)));
-        if state.len() == before || !self.fails(tester, disks, &state)? {
-            break;
-        }
+        Ok(())
     }
-    Ok(())
-}
 
-fn note_survival(&self, disks: &Disks<'_>, state: &[Loss]) {
+    fn note_survival(&self, disks: &Disks<'_>, state: &[Loss]) {
         let (timeline, point, last) = (self.plan.timeline, disks.point, state.last());
         let place = match last {
             Some(loss) => pattern(&timeline.call(timeline.first_lost_call(disks, *loss)).path),
@@ -293,7 +315,7 @@ fn note_survival(&self, disks: &Disks<'_>, state: &[Loss]) {
         point: usize,
     ) -> Result<Option<Violation>> {
         let _shared = self.plan.turn.read();
-let violation = tester.test(&self.plan.timeline.state(disks, state, point), Attempt::Cached)?;
+        let violation = tester.test(&self.plan.timeline.state(disks, state, point), Attempt::Cached)?;
         Ok(violation.filter(|violation| !self.is_excused(violation, state)))
     }
 
@@ -304,12 +326,14 @@ let violation = tester.test(&self.plan.timeline.state(disks, state, point), Atte
     }
 
     /// Adds a minimal failing state to the group of its cause, and returns whether that is a known bug. The first state
-/// of a group is confirmed by another recovery, while no other test runs.
-fn diagnose(&self, tester: &mut dyn Tester, disks: &Disks<'_>, state: Vec<Loss>) -> Result<bool> {
-let timeline = self.plan.timeline;
-// Another thread may have failed to confirm it meanwhile.
-let Some(violation) = self.check(tester, disks, &state, disks.point)? else { return Ok(false) };
-let trigger = self.trigger(tester, disks, &state, &violation)?;
+    /// of a group is confirmed by another recovery, while no other test runs.
+    fn diagnose(&self, tester: &mut dyn Tester, disks: &Disks<'_>, state: Vec<Loss>) -> Result<bool> {
+        let timeline = self.plan.timeline;
+        // Another thread may have failed to confirm it meanwhile.
+        let Some(violation) = self.check(tester, disks, &state, disks.point)? else {
+            return Ok(false);
+        };
+        let trigger = self.trigger(tester, disks, &state, &violation)?;
         // If losing a call is harmful as soon as it is made, the store was already broken just before it.
         if let Some(Trigger::Call(call)) = trigger
             && timeline.is_early(call - 1) == timeline.is_early(disks.point)
@@ -318,47 +342,54 @@ let trigger = self.trigger(tester, disks, &state, &violation)?;
             let older: Vec<Loss> = state.iter().copied().filter(is_older).collect();
             if older.len() < state.len() && self.reduces_to(tester, &timeline.at(call - 1), &older)? {
                 let disks = timeline.at(call - 1);
-let older = self.minimise(tester, &disks, &older)?;
-return self.diagnose(tester, &disks, older);
-} }
-let cause = if self.may_reduce() {
-    Cause::new(timeline, disks, state, trigger)
-} else {
-    self.explored.lock().has_unreduced = true;
-    if !self.findings.lock().is_empty() { return Ok(false); }
-    Cause::unreduced(timeline, disks, state)
-};
-// The check's message counts where the loss first does harm. Later ones are its consequences.
-let example = timeline.at(cause.point);
-let first = match violation.check { Some(_) => self.check(tester, &example, &cause.state, cause.point)?, None => None };
-let violation = first.unwrap_or(violation);
-let group = cause.group(&violation);
-let is_new = || !self.findings.lock().contains_key(&group);
-if let Some(_alone) = is_new().then(|| self.plan.turn.write()).filter(|_| is_new()) {
-    let example = timeline.state(&example, &cause.state, cause.point);
-    let again = tester.test(&example, Attempt::Fresh)?;
-    let Some(again) = again.filter(|violation| !self.is_excused(violation, &cause.state)) else {
-        let mut explored = self.explored.lock();
-        explored.is_disturbed |= self.plan.jobs > 1 && violation.check.is_some();
-        explored.unconfirmed.push(violation);
-        return Ok(false);
-    };
-    let (mut findings, after) = (self.findings.lock(), self.plan.started.elapsed());
-    if findings.len() < ANNOUNCED {
-        nemesis::say!("{:>6.1} s  {}", after.as_secs_f64(), cause.sentence);
+                let older = self.minimise(tester, &disks, &older)?;
+                return self.diagnose(tester, &disks, older);
+            }
+        }
+        let cause = if self.may_reduce() {
+            Cause::new(timeline, disks, state, trigger)
+        } else {
+            self.explored.lock().has_unreduced = true;
+            if !self.findings.lock().is_empty() {
+                return Ok(false);
+            }
+            Cause::unreduced(timeline, disks, state)
+        };
+        // The check's message counts where the loss first does harm. Later ones are its consequences.
+        let example = timeline.at(cause.point);
+        let first = match violation.check {
+            Some(_) => self.check(tester, &example, &cause.state, cause.point)?,
+            None => None,
+        };
+        let violation = first.unwrap_or(violation);
+        let group = cause.group(&violation);
+        let is_new = || !self.findings.lock().contains_key(&group);
+        if let Some(_alone) = is_new().then(|| self.plan.turn.write()).filter(|_| is_new()) {
+            let example = timeline.state(&example, &cause.state, cause.point);
+            let again = tester.test(&example, Attempt::Fresh)?;
+            let Some(again) = again.filter(|violation| !self.is_excused(violation, &cause.state)) else {
+                let mut explored = self.explored.lock();
+                explored.is_disturbed |= self.plan.jobs > 1 && violation.check.is_some();
+                explored.unconfirmed.push(violation);
+                return Ok(false);
+            };
+            let (mut findings, after) = (self.findings.lock(), self.plan.started.elapsed());
+            if findings.len() < ANNOUNCED {
+                nemesis::say!("{:>6.1} s  {}", after.as_secs_f64(), cause.sentence);
+            }
+            let mut confirmed =
+                FailureGroup::new(cause, again.clone(), example.data, tester.log(LOG_LINES), after);
+            confirmed.note(&again, &self.plan.profile.known_bugs);
+            findings.insert(group.clone(), confirmed);
+        }
+        let mut findings = self.findings.lock();
+        let finding = findings.get_mut(&group).expect("confirmed");
+        finding.states += 1;
+        finding.note(&violation, &self.plan.profile.known_bugs);
+        Ok(!finding.known.is_empty())
     }
-    let mut confirmed = FailureGroup::new(cause, again.clone(), example.data, tester.log(LOG_LINES), after);
-    confirmed.note(&again, &self.plan.profile.known_bugs);
-    findings.insert(group.clone(), confirmed);
-}
-let mut findings = self.findings.lock();
-let finding = findings.get_mut(&group).expect("confirmed");
-finding.states += 1;
-finding.note(&violation, &self.plan.profile.known_bugs);
-Ok(!finding.known.is_empty())
-}
 
-/// Reduces `state` until no loss can be removed without making it pass. The result loses as little of a journal as
+    /// Reduces `state` until no loss can be removed without making it pass. The result loses as little of a journal as
     /// it can, and tears a file only if losing all of the file's unsynced data is harmless.
     fn minimise(&self, tester: &mut dyn Tester, disks: &Disks<'_>, state: &[Loss]) -> Result<Vec<Loss>> {
         let (mut state, choices) = (disks.explicit(state), self.choices(disks));
@@ -394,12 +425,20 @@ Ok(!finding.known.is_empty())
                     continue 'smaller;
                 }
             }
-            break; } Ok(state)
+            break;
+        }
+        Ok(state)
     }
 
     /// The event after which `state` begins to fail. `None` if a file is torn, because such a state fails at every
     /// point at which that tear is possible.
-    fn trigger(&self, tester: &mut dyn Tester, disks: &Disks<'_>, state: &[Loss], violation: &Violation) -> Result<Option<Trigger>> {
+    fn trigger(
+        &self,
+        tester: &mut dyn Tester,
+        disks: &Disks<'_>,
+        state: &[Loss],
+        violation: &Violation,
+    ) -> Result<Option<Trigger>> {
         if state.iter().any(|loss| loss.is_torn()) {
             return Ok(None);
         }
@@ -415,9 +454,12 @@ Ok(!finding.known.is_empty())
         while first < last {
             let middle = last.saturating_sub(step).max(first.midpoint(last));
             let earlier = timeline.at(middle);
-let is_same = |other: Violation| other.check_key() == violation.check_key();
-// If the check fails there in another way, and even without the losses, that is another bug.
-if self.reduces_to(tester, &earlier, state)? && (self.check(tester, &earlier, state, middle)?.is_some_and(is_same) || !self.fails(tester, &earlier, &[])?) {
+            let is_same = |other: Violation| other.check_key() == violation.check_key();
+            // If the check fails there in another way, and even without the losses, that is another bug.
+            if self.reduces_to(tester, &earlier, state)?
+                && (self.check(tester, &earlier, state, middle)?.is_some_and(is_same)
+                    || !self.fails(tester, &earlier, &[])?)
+            {
                 (last, step) = (middle, step * 2);
             } else {
                 first = middle + 1;

@@ -46,38 +46,66 @@ pub(super) struct FailureGroup {
 /// The signature of one failure.
 fn signature(cause: &Cause, violation: &Violation) -> Signature {
     let words = violation.check.as_ref().map_or("", |check| &check.words);
-    let mut signature = Signature::new(&violation.symptom.label().replace(' ', "-")).needing([cause.fault()]).with_message(words);
+    let mut signature = Signature::new(&violation.symptom.label().replace(' ', "-"))
+        .needing([cause.fault()])
+        .with_message(words);
     signature.file = path(cause).map(pattern);
     signature
 }
 
 /// The file that stands for a cause.
 fn path(cause: &Cause) -> Option<&str> {
-    let path = cause.files.iter().map(|file| &*file.path).min_by_key(|path| pattern(path));
+    let path = cause
+        .files
+        .iter()
+        .map(|file| &*file.path)
+        .min_by_key(|path| pattern(path));
     path.filter(|path| cause.is_reduced && !path.is_empty())
 }
 
 /// Whether a finding is `bug`. Its reduction has shown that a weaker fault is not enough, so
 /// the faults must be equal. The bug's file is a glob.
 pub(crate) fn is_same_bug(finding: &Finding, bug: &Signature) -> bool {
-let (own, mut finding) = (&finding.signature, finding.clone());
-if let (Some(path), Some(glob)) = (&own.file, bug.file.as_deref().map(file_pattern))
+    let (own, mut finding) = (&finding.signature, finding.clone());
+    if let (Some(path), Some(glob)) = (&own.file, bug.file.as_deref().map(file_pattern))
         && path.matches('/').count() == glob.matches('/').count()
-        && glob.parse().is_ok_and(|glob: FilePattern| glob.matches(Path::new(path)))
+        && glob
+            .parse()
+            .is_ok_and(|glob: FilePattern| glob.matches(Path::new(path)))
     {
         finding.signature.file = Some(glob);
     }
     let is_needed = |fault: &String| own.needs.iter().any(|needs| needs.contains(fault_kind(fault)));
-finding.fits(bug) && bug.needs.iter().flatten().all(is_needed)
+    finding.fits(bug) && bug.needs.iter().flatten().all(is_needed)
 }
 
 impl FailureGroup {
-    pub(super) fn new(cause: Cause, violation: Violation, images: Vec<Image>, log: String, after: Duration) -> Self {
-Self { signature: signature(&cause, &violation), cause, violation, images, log, after, states: 0, symptoms: BTreeSet::new(), recovery: None, known: Vec::new(), code: Vec::new(), sites: None, has_recurred: false }
-}
+    pub(super) fn new(
+        cause: Cause,
+        violation: Violation,
+        images: Vec<Image>,
+        log: String,
+        after: Duration,
+    ) -> Self {
+        Self {
+            signature: signature(&cause, &violation),
+            cause,
+            violation,
+            images,
+            log,
+            after,
+            states: 0,
+            symptoms: BTreeSet::new(),
+            recovery: None,
+            known: Vec::new(),
+            code: Vec::new(),
+            sites: None,
+            has_recurred: false,
+        }
+    }
 
-/// Notes the symptom of one of its states, and the known bugs that it fits.
-pub(super) fn note(&mut self, violation: &Violation, known: &[KnownBug]) {
+    /// Notes the symptom of one of its states, and the known bugs that it fits.
+    pub(super) fn note(&mut self, violation: &Violation, known: &[KnownBug]) {
         self.symptoms.insert(violation.symptom);
         let mut own = signature(&self.cause, violation);
         if self.known.is_empty() && self.symptoms.first() == Some(&violation.symptom) {
@@ -85,7 +113,9 @@ pub(super) fn note(&mut self, violation: &Violation, known: &[KnownBug]) {
         }
         own.file = path(&self.cause).map(str::to_owned);
         let mut finding = Finding::from(own.clone());
-finding.messages.extend(violation.check.iter().map(|check| check.line.clone()));
+        finding
+            .messages
+            .extend(violation.check.iter().map(|check| check.line.clone()));
         for bug in known.iter().filter(|_| self.cause.is_reduced) {
             if !self.known.contains(bug) && is_same_bug(&finding, &bug.signature) {
                 self.signature.what.clone_from(&own.what);
@@ -95,51 +125,113 @@ finding.messages.extend(violation.check.iter().map(|check| check.line.clone()));
     }
 
     pub(super) fn finding(&self) -> Finding {
-        Finding { known: self.known.first().map(|bug| bug.reason.clone()), ..self.signature.clone().into() }
+        Finding {
+            known: self.known.first().map(|bug| bug.reason.clone()),
+            ..self.signature.clone().into()
+        }
     }
 
     /// Whether `other` is the same fault in the code. It may concern another file, which the check may name.
     fn has_the_origin_of(&self, other: &Self) -> bool {
         let effect = |it: &Self| {
-            let name = path(&it.cause).and_then(|path| path.rsplit('/').next()).unwrap_or_default();
+            let name = path(&it.cause)
+                .and_then(|path| path.rsplit('/').next())
+                .unwrap_or_default();
             let check = it.violation.check_key().map(|(status, words)| {
-                let is_name = |word: &&str| name.split(|c: char| !c.is_alphabetic() && c != '_').any(|it| it == *word);
-                (status, String::from_iter(words.split(' ').filter(|word| !is_name(word))))
+                let is_name = |word: &&str| {
+                    name.split(|c: char| !c.is_alphabetic() && c != '_')
+                        .any(|it| it == *word)
+                };
+                (
+                    status,
+                    String::from_iter(words.split(' ').filter(|word| !is_name(word))),
+                )
             });
             let lost = BTreeSet::from_iter(it.cause.files.iter().map(|file| file.lost));
-            (check, lost, it.cause.is_early, it.violation.is_delayed, it.known.clone())
+            (
+                check,
+                lost,
+                it.cause.is_early,
+                it.violation.is_delayed,
+                it.known.clone(),
+            )
         };
-        let is_renamed = || self.signature == other.signature && path(&self.cause).map(pattern) != path(&other.cause).map(pattern);
-        let is_same_site = self.sites.as_ref().zip(other.sites.as_ref()).map(|(own, other)| own == other);
-        is_same_site.unwrap_or_else(is_renamed) && self.signature.what == other.signature.what && effect(self) == effect(other)
+        let is_renamed = || {
+            self.signature == other.signature
+                && path(&self.cause).map(pattern) != path(&other.cause).map(pattern)
+        };
+        let is_same_site = self
+            .sites
+            .as_ref()
+            .zip(other.sites.as_ref())
+            .map(|(own, other)| own == other);
+        is_same_site.unwrap_or_else(is_renamed)
+            && self.signature.what == other.signature.what
+            && effect(self) == effect(other)
     }
 
     /// Whether `other` is an earlier or a harsher form of this failure.
     pub(super) fn explains(&self, other: &Self) -> bool {
-        let effect = |it: &Self| (it.violation.symptom, it.violation.is_delayed, it.violation.check_key());
-        self.cause.continues(&other.cause) || self.cause.is_milder_than(&other.cause) && effect(self) == effect(other)
+        let effect = |it: &Self| {
+            (
+                it.violation.symptom,
+                it.violation.is_delayed,
+                it.violation.check_key(),
+            )
+        };
+        self.cause.continues(&other.cause)
+            || self.cause.is_milder_than(&other.cause) && effect(self) == effect(other)
     }
 }
 
 /// Adds what a second recording shows: the code of each failure, the random names, and whether its calls recur.
-pub(super) fn locate(groups: &mut [FailureGroup], first: &Timeline<'_>, second: &Timeline<'_>, stacks: &Stacks) {
+pub(super) fn locate(
+    groups: &mut [FailureGroup],
+    first: &Timeline<'_>,
+    second: &Timeline<'_>,
+    stacks: &Stacks,
+) {
     let names = RandomNames::new(first, second);
-    let [calls, again] = [(first, &names), (second, &RandomNames::new(second, first))].map(|(timeline, names)| {
-        let numbered = (1..).zip(&timeline.calls).filter(|(_, (_, call))| call.verb != "journal commit");
-        let shapes = numbered.map(|(point, (_, call))| (point, (call.verb, names.pattern(&call.path), timeline.is_acknowledged(point))));
-        shapes.collect::<(Vec<usize>, Vec<_>)>()
-    });
+    let [calls, again] =
+        [(first, &names), (second, &RandomNames::new(second, first))].map(|(timeline, names)| {
+            let numbered = (1..)
+                .zip(&timeline.calls)
+                .filter(|(_, (_, call))| call.verb != "journal commit");
+            let shapes = numbered.map(|(point, (_, call))| {
+                (
+                    point,
+                    (
+                        call.verb,
+                        names.pattern(&call.path),
+                        timeline.is_acknowledged(point),
+                    ),
+                )
+            });
+            shapes.collect::<(Vec<usize>, Vec<_>)>()
+        });
     for group in groups.iter_mut().filter(|group| group.recovery.is_none()) {
         let cause = &group.cause;
-        let lines = cause.calls().into_iter().filter_map(|call| Some(stacks.of(call)?.lines(first.call(call).verb)));
+        let lines = cause
+            .calls()
+            .into_iter()
+            .filter_map(|call| Some(stacks.of(call)?.lines(first.call(call).verb)));
         let mut lines = Vec::from_iter(lines);
         lines.dedup();
         group.code = lines.concat();
-        group.sites = cause.files.iter().map(|file| stacks.of(file.first_call)?.site()).collect();
+        group.sites = cause
+            .files
+            .iter()
+            .map(|file| stacks.of(file.first_call)?.site())
+            .collect();
         group.sites.take_if(|sites| sites.is_empty());
         group.signature.file = path(cause).map(|path| names.pattern(path));
-        let start = cause.calls().first().map_or(cause.point, |call| *call).max(cause.point.saturating_sub(COMPARED_CALLS));
-        let [from, to] = [start, cause.point + 1].map(|point| calls.0.partition_point(|other| *other < point));
+        let start = cause
+            .calls()
+            .first()
+            .map_or(cause.point, |call| *call)
+            .max(cause.point.saturating_sub(COMPARED_CALLS));
+        let [from, to] =
+            [start, cause.point + 1].map(|point| calls.0.partition_point(|other| *other < point));
         group.has_recurred = from < to && again.1.windows(to - from).any(|it| *it == calls.1[from..to]);
     }
 }
@@ -160,16 +252,27 @@ pub(super) fn merged(mut groups: Vec<FailureGroup>) -> Vec<FailureGroup> {
             one.after = one.after.min(other.after);
             one.symptoms.extend(other.symptoms);
             let (own, other) = (&mut one.signature, other.signature);
-            own.file = own.file.take().zip(other.file).and_then(|(own, other)| common(&own, &other));
+            own.file = own
+                .file
+                .take()
+                .zip(other.file)
+                .and_then(|(own, other)| common(&own, &other));
             own.line.take_if(|line| other.line.as_ref() != Some(line));
         }
     }
     // A known bug that names one finding's files exactly does not also accept other files that its glob matches.
     let is_exact = |bug: &KnownBug, own: &Signature| bug.signature.file == own.file;
-    let exact = groups.iter().flat_map(|it| it.known.iter().filter(|bug| is_exact(bug, &it.signature)).cloned());
+    let exact = groups.iter().flat_map(|it| {
+        it.known
+            .iter()
+            .filter(|bug| is_exact(bug, &it.signature))
+            .cloned()
+    });
     let exact = Vec::from_iter(exact);
     for group in &mut groups {
-        group.known.retain(|bug| is_exact(bug, &group.signature) || !exact.contains(bug));
+        group
+            .known
+            .retain(|bug| is_exact(bug, &group.signature) || !exact.contains(bug));
     }
     groups.sort_by_key(|group| (group.cause.is_early, group.cause.point));
     groups
@@ -179,7 +282,10 @@ pub(super) fn merged(mut groups: Vec<FailureGroup>) -> Vec<FailureGroup> {
 mod tests {
     #[test]
     fn known_bug_must_name_the_fault_that_a_finding_needs() {
-        let own = "check-failed needs power-failure in live/file-g: payment is lost".parse::<super::Signature>().expect("valid").into();
+        let own = "check-failed needs power-failure in live/file-g: payment is lost"
+            .parse::<super::Signature>()
+            .expect("valid")
+            .into();
         for (bug, expected) in [
             ("check-failed", true),
             ("check-failed needs power-failure in live/file-*", true),
@@ -187,7 +293,11 @@ mod tests {
             ("check-failed needs kill in live/file-g", false),
             ("check-failed: half a record", false),
         ] {
-            assert_eq!(super::is_same_bug(&own, &bug.parse().expect(bug)), expected, "{bug}");
+            assert_eq!(
+                super::is_same_bug(&own, &bug.parse().expect(bug)),
+                expected,
+                "{bug}"
+            );
         }
     }
 }

@@ -10,7 +10,9 @@ mod barrier;
 mod cause;
 mod command;
 mod explore;
-mod findings; mod names; mod stacks; mod key_value;
+mod findings;
+mod key_value;
+mod names;
 mod own;
 mod page;
 mod points;
@@ -20,6 +22,7 @@ mod results;
 mod rounds;
 mod saved;
 mod second;
+mod stacks;
 mod store;
 mod subject;
 mod system;
@@ -47,13 +50,13 @@ use crate::runner::{closing_line, last_line};
 pub(crate) use args::CrashArgs;
 use command::{CommandSubject, Commands};
 use explore::{Explored, Explorer, Plan};
+use findings::FailureGroup;
+pub(crate) use findings::is_same_bug;
 use points::Points;
 pub(crate) use results::{FindingResult, RESULTS, Summary, findings};
-pub(crate) use findings::is_same_bug;
-use findings::FailureGroup;
-use stacks::Tracer;
 use saved::{Saved, Source};
 use second::SecondFailures;
+use stacks::Tracer;
 use subject::{Place, Profile, Rerun, Subject, Tester};
 use system::SystemSubject;
 pub(crate) use system::unsupported;
@@ -91,8 +94,12 @@ impl Crash {
             // Ask even with --system: the folder also has the nodes' configuration files, which may name programs.
             let system = &*system.get_or_insert_with(|| origin::system(folder, &source.system));
             let programs = commands.as_ref().map_or(system, |commands| &commands.check);
-            let consent = if args.run_program { Consent::Flag(true) } else { Consent::Implied };
-origin::confirm_programs(folder, programs, consent)?;
+            let consent = if args.run_program {
+                Consent::Flag(true)
+            } else {
+                Consent::Implied
+            };
+            origin::confirm_programs(folder, programs, consent)?;
         }
         let (source, subject): (_, Box<dyn Subject>) = if let Some(commands) = commands {
             let subject = CommandSubject::new(commands.clone(), args.disk.unwrap_or_default());
@@ -104,8 +111,8 @@ origin::confirm_programs(folder, programs, consent)?;
         };
         let mut profile = subject.profile();
         profile.known_bugs.extend(args.known_bug.iter().cloned());
-let actions = Vec::from_iter(profile.actions.iter().map(String::as_str));
-crate::finding::validate(&profile.known_bugs, &actions).map_err(anyhow::Error::msg)?;
+        let actions = Vec::from_iter(profile.actions.iter().map(String::as_str));
+        crate::finding::validate(&profile.known_bugs, &actions).map_err(anyhow::Error::msg)?;
         Ok(Self {
             args,
             subject,
@@ -116,16 +123,19 @@ crate::finding::validate(&profile.known_bugs, &actions).map_err(anyhow::Error::m
     }
 
     /// A digest of the programs and files that it tests, wherever they are.
-pub(crate) fn fingerprint(&self) -> Result<String> {
-    self.subject.prepare()?;
-    let files = BTreeSet::from_iter(self.subject.files()?);
-    let mut parts = BTreeSet::from_iter(files.iter().flat_map(|file| cluster::binary::sha256(file)));
-    parts.insert(self.source.variant().to_owned());
-    parts.extend(self.source.bug.clone());
-    Ok(Sha256::digest(String::from_iter(parts))[..8].iter().map(|byte| format!("{byte:02x}")).collect())
-}
+    pub(crate) fn fingerprint(&self) -> Result<String> {
+        self.subject.prepare()?;
+        let files = BTreeSet::from_iter(self.subject.files()?);
+        let mut parts = BTreeSet::from_iter(files.iter().flat_map(|file| cluster::binary::sha256(file)));
+        parts.insert(self.source.variant().to_owned());
+        parts.extend(self.source.bug.clone());
+        Ok(Sha256::digest(String::from_iter(parts))[..8]
+            .iter()
+            .map(|byte| format!("{byte:02x}"))
+            .collect())
+    }
 
-/// Returns the exit code: 0 valid, 1 invalid, 2 unknown. Call it before any thread is started.
+    /// Returns the exit code: 0 valid, 1 invalid, 2 unknown. Call it before any thread is started.
     pub(crate) fn run(&self) -> Result<u8> {
         self.subject.prepare()?;
         let handle = cluster::enter()?;
@@ -185,33 +195,40 @@ pub(crate) fn fingerprint(&self) -> Result<String> {
         // A server spends much of its start waiting, for an election or the like.
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         let usual = processors * if self.profile.is_server { 2 } else { 1 };
-let plan = Plan {
+        let plan = Plan {
             timeline: &timeline,
             points: &points,
             profile: &self.profile,
             seed: args.seed,
             started,
             deadline: Instant::now() + args.budget.saturating_sub(spent),
-            interrupted: &interrupted, limit: args.within.and_then(|time| started.checked_add(time)), enough: args.enough, jobs: args.jobs.map_or(usual, usize::from), turn: &RwLock::new(()), };
-let (mut explored, mut notes) = (self.check_states(plan, dir, handle)?, Vec::new());
-if explored.is_disturbed {
-    // Checks that share something may also have passed wrongly, so no result is reused.
-    self.subject.forget();
-    let alone = self.check_states(Plan { jobs: 1, ..plan }, dir, handle)?;
-    if explored.findings.is_empty() || !alone.findings.is_empty() {
-        explored = alone;
-    }
-    let note = "a check failed only while others ran, so the states were checked again one at a time. If the checks \
+            interrupted: &interrupted,
+            limit: args.within.and_then(|time| started.checked_add(time)),
+            enough: args.enough,
+            jobs: args.jobs.map_or(usual, usize::from),
+            turn: &RwLock::new(()),
+        };
+        let (mut explored, mut notes) = (self.check_states(plan, dir, handle)?, Vec::new());
+        if explored.is_disturbed {
+            // Checks that share something may also have passed wrongly, so no result is reused.
+            self.subject.forget();
+            let alone = self.check_states(Plan { jobs: 1, ..plan }, dir, handle)?;
+            if explored.findings.is_empty() || !alone.findings.is_empty() {
+                explored = alone;
+            }
+            let note = "a check failed only while others ran, so the states were checked again one at a time. If the checks \
                         share a file outside their folder, give --jobs 1";
-    notes.push(note.to_owned());
-}
-let (subject, has_failed, mut doubt) = (&*self.subject, !explored.findings.is_empty(), None);
-if !interrupted.load(Ordering::Relaxed) {
-    doubt = on_thread(|| subject.doubt((dir, handle), &timeline, has_failed))?;
-    let located = self.locate(plan, &mut explored.findings, (dir, handle));
-    notes.extend(located.unwrap_or_else(|error| vec![format!("no stacks, because a second recording failed: {error:#}")]));
-}
-explored.findings = findings::merged(explored.findings);
+            notes.push(note.to_owned());
+        }
+        let (subject, has_failed, mut doubt) = (&*self.subject, !explored.findings.is_empty(), None);
+        if !interrupted.load(Ordering::Relaxed) {
+            doubt = on_thread(|| subject.doubt((dir, handle), &timeline, has_failed))?;
+            let located = self.locate(plan, &mut explored.findings, (dir, handle));
+            notes.extend(located.unwrap_or_else(|error| {
+                vec![format!("no stacks, because a second recording failed: {error:#}")]
+            }));
+        }
+        explored.findings = findings::merged(explored.findings);
 
         for (place, finding) in explored.findings.iter().enumerate() {
             Saved::write(
@@ -226,49 +243,78 @@ explored.findings = findings::merged(explored.findings);
             dir: dir.path(),
             arguments: args.words(&self.source.system),
             calls,
-            subject, doubt, notes, fingerprint: has_failed.then(|| self.fingerprint().ok()).flatten() };
+            subject,
+            doubt,
+            notes,
+            fingerprint: has_failed.then(|| self.fingerprint().ok()).flatten(),
+        };
         let results = Summary::new(&context, &explored);
         write_whole(&dir.join(RESULTS), &serde_json::to_vec_pretty(&results)?)?;
         let report = dir.join("report.html");
         write_whole(&report, page::html(&results, &explored, &timeline).as_bytes())?;
         nemesis::say!("{}report: {}", results.text(), report.display());
-        Ok(results.exit_code.expect("just set")) }
+        Ok(results.exit_code.expect("just set"))
+    }
 
-/// Records the load again, to find the code that made the calls of `groups`. Returns notes.
-fn locate(&self, plan: Plan<'_>, groups: &mut [FailureGroup], (dir, handle): Place<'_>) -> Result<Vec<String>> {
-    let left = plan.limit.map_or(Duration::MAX, |limit| limit.saturating_duration_since(Instant::now()));
-    let reduced = groups.iter().filter(|it| it.cause.is_reduced && it.recovery.is_none());
-    let Some(last) = reduced.map(|it| it.cause.point).max().filter(|_| plan.enough.is_none() && !left.is_zero()) else {
-        return Ok(Vec::new());
-    };
-    let (tracer, folder) = (Tracer::new().map(Arc::new), dir.join("2"));
-    let rerun = &Rerun {
-        tracer: tracer.as_ref().ok().cloned(),
-        limit: (self.args.budget / 4).max(LEAST_RERUN).min(left),
-        writes: plan.timeline.past(last).writes.len() + store::CLIENTS,
-    };
-    std::fs::create_dir_all(&folder)?;
-    let tester = self.subject.tester(&RunDir::existing(&folder), handle);
-    let recording = on_thread(move || tester?.record_again(rerun));
-    // What cannot be removed does no harm.
-    let _ = std::fs::remove_dir_all(&folder);
-    let recording = recording?;
-    let stacks = tracer.map(|tracer| tracer.finish(&plan.timeline.calls, &recording.traces));
-    let notes = stacks.as_ref().map_or_else(|error| vec![format!("{error:#}")], |stacks| stacks.notes().to_vec());
-    findings::locate(groups, plan.timeline, &Timeline::new(&recording), &stacks.unwrap_or_default());
-    Ok(notes)
-}
+    /// Records the load again, to find the code that made the calls of `groups`. Returns notes.
+    fn locate(
+        &self,
+        plan: Plan<'_>,
+        groups: &mut [FailureGroup],
+        (dir, handle): Place<'_>,
+    ) -> Result<Vec<String>> {
+        let left = plan.limit.map_or(Duration::MAX, |limit| {
+            limit.saturating_duration_since(Instant::now())
+        });
+        let reduced = groups
+            .iter()
+            .filter(|it| it.cause.is_reduced && it.recovery.is_none());
+        let Some(last) = reduced
+            .map(|it| it.cause.point)
+            .max()
+            .filter(|_| plan.enough.is_none() && !left.is_zero())
+        else {
+            return Ok(Vec::new());
+        };
+        let (tracer, folder) = (Tracer::new().map(Arc::new), dir.join("2"));
+        let rerun = &Rerun {
+            tracer: tracer.as_ref().ok().cloned(),
+            limit: (self.args.budget / 4).max(LEAST_RERUN).min(left),
+            writes: plan.timeline.past(last).writes.len() + store::CLIENTS,
+        };
+        std::fs::create_dir_all(&folder)?;
+        let tester = self.subject.tester(&RunDir::existing(&folder), handle);
+        let recording = on_thread(move || tester?.record_again(rerun));
+        // What cannot be removed does no harm.
+        let _ = std::fs::remove_dir_all(&folder);
+        let recording = recording?;
+        let stacks = tracer.map(|tracer| tracer.finish(&plan.timeline.calls, &recording.traces));
+        let notes = stacks.as_ref().map_or_else(
+            |error| vec![format!("{error:#}")],
+            |stacks| stacks.notes().to_vec(),
+        );
+        findings::locate(
+            groups,
+            plan.timeline,
+            &Timeline::new(&recording),
+            &stacks.unwrap_or_default(),
+        );
+        Ok(notes)
+    }
 
     fn check_states(&self, plan: Plan<'_>, dir: &RunDir, handle: &LabHandle) -> Result<Explored> {
         let testers = (0..plan.jobs).map(|_| self.subject.tester(dir, handle));
-let testers = testers.collect::<Result<Vec<_>>>()?;
+        let testers = testers.collect::<Result<Vec<_>>>()?;
         let (explorer, second, began) = (OnceLock::new(), SecondFailures::default(), Instant::now());
         // The calibration does not count against the budget.
         let start = || {
             let deadline = plan.deadline + began.elapsed();
-// A third of a limit is kept for reductions.
-let latest = plan.limit.map_or(deadline, |limit| limit - (limit - plan.started) / 3);
-Explorer::new(Plan { deadline: deadline.min(latest),
+            // A third of a limit is kept for reductions.
+            let latest = plan
+                .limit
+                .map_or(deadline, |limit| limit - (limit - plan.started) / 3);
+            Explorer::new(Plan {
+                deadline: deadline.min(latest),
                 ..plan
             })
         };
@@ -317,7 +363,7 @@ Explorer::new(Plan { deadline: deadline.min(latest),
 }
 
 fn on_thread<T: Send>(work: impl FnOnce() -> T + Send) -> T {
-std::thread::scope(|scope| join(scope.spawn(work)))
+    std::thread::scope(|scope| join(scope.spawn(work)))
 }
 
 fn join<T>(thread: ScopedJoinHandle<'_, T>) -> T {

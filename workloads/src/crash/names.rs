@@ -20,7 +20,12 @@ pub(super) fn pattern(path: &str) -> String {
             _ if suffix.len() >= 6 && has(u8::is_ascii_uppercase) && has(u8::is_ascii_lowercase) => {
                 stem.len() - suffix.len()
             }
-            _ => return name.split_inclusive(is_separator).map(without_random_word).collect(),
+            _ => {
+                return name
+                    .split_inclusive(is_separator)
+                    .map(without_random_word)
+                    .collect();
+            }
         };
         format!("{}*{slash}", &stem[..kept])
     };
@@ -47,11 +52,16 @@ pub(super) fn common(one: &str, other: &str) -> Option<String> {
         if one == other {
             return one.to_owned();
         }
-        let mut starts = one.rmatch_indices(is_separator).map(|(at, it)| &one[..at + it.len()]);
+        let mut starts = one
+            .rmatch_indices(is_separator)
+            .map(|(at, it)| &one[..at + it.len()]);
         let start = starts.find(|start| other.starts_with(start)).unwrap_or_default();
         let (one, other) = (&one[start.len()..], &other[start.len()..]);
         let mut ends = one.match_indices(is_separator).map(|(at, _)| &one[at..]);
-        format!("{start}*{}", ends.find(|end| other.ends_with(end)).unwrap_or_default())
+        format!(
+            "{start}*{}",
+            ends.find(|end| other.ends_with(end)).unwrap_or_default()
+        )
     };
     let names = Vec::from_iter(one.split('/').zip(other.split('/')).map(name));
     (one.matches('/').count() == other.matches('/').count()).then(|| file_pattern(&names.join("/")))
@@ -65,9 +75,10 @@ impl RandomNames {
     pub(super) fn new(first: &Timeline<'_>, second: &Timeline<'_>) -> Self {
         let [first, second] = [first, second].map(|timeline| Vec::from_iter(timeline.new_names()));
         let [old, new] = [&first, &second].map(HashSet::<_>::from_iter);
-        let pairs = first.iter().zip(&second).filter(|(one, other)| {
-            !new.contains(one) && !old.contains(other) && one.len() == other.len()
-        });
+        let pairs = first
+            .iter()
+            .zip(&second)
+            .filter(|(one, other)| !new.contains(one) && !old.contains(other) && one.len() == other.len());
         let general = |(one, other): (&&str, &&str)| {
             let is_hidden = pattern(one) == pattern(other);
             Some(((*one).to_owned(), common(one, other).filter(|_| !is_hidden)?))
@@ -77,7 +88,9 @@ impl RandomNames {
 
     /// Like [`pattern`], and also without these names.
     pub(super) fn pattern(&self, path: &str) -> String {
-        let names = path.split('/').map(|name| self.0.get(name).map_or(name, String::as_str));
+        let names = path
+            .split('/')
+            .map(|name| self.0.get(name).map_or(name, String::as_str));
         pattern(&Vec::from_iter(names).join("/"))
     }
 }
@@ -97,7 +110,6 @@ mod tests {
         }
     }
 
-
     #[test]
     fn numbers_and_ids_do_not_distinguish_files() {
         let patterns = ["wal/000012.log", "seg7.dat", "snap-00a3f1.db", "db-wal"].map(super::pattern);
@@ -110,8 +122,21 @@ mod tests {
             "objects/ab/tmp_obj_qwerty",
             "conf.aXbYcz",
             "snapshot.tmp",
-            "CURRENT", "seg_qw3rtyui.dat", "ib_logfile0"]
+            "CURRENT",
+            "seg_qw3rtyui.dat",
+            "ib_logfile0",
+        ]
         .map(super::pattern);
-        assert_eq!(patterns, ["objects/*/tmp*", "conf.*", "snapshot.tmp", "CURRENT", "seg_*.dat", "ib_logfile*"]);
+        assert_eq!(
+            patterns,
+            [
+                "objects/*/tmp*",
+                "conf.*",
+                "snapshot.tmp",
+                "CURRENT",
+                "seg_*.dat",
+                "ib_logfile*"
+            ]
+        );
     }
 }

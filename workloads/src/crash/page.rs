@@ -80,9 +80,13 @@ pub(super) fn html(results: &Summary, explored: &Explored, timeline: &Timeline<'
         let _ = writeln!(body, "<section><h2>{number}. {}</h2>", prose(&finding.cause));
         let _ = writeln!(body, "<p>{}</p>", prose(&finding.facts().join(" ")));
         if !finding.code.is_empty() {
-let _ = writeln!(body, "<pre class=\"calls\">{}</pre>", Escaped(finding.code.join("\n")));
-}
-let shown = shown(timeline, finding);
+            let _ = writeln!(
+                body,
+                "<pre class=\"calls\">{}</pre>",
+                Escaped(finding.code.join("\n"))
+            );
+        }
+        let shown = shown(timeline, finding);
         body += &drawing(timeline, finding, &shown);
         body += "<p>Circles are changes, red if they are lost. Squares are syncs, and triangles acknowledgements. The line is \
                  the crash, and the lost changes are not durable within the shaded window.</p>\n<pre class=\"calls\">";
@@ -112,7 +116,8 @@ let shown = shown(timeline, finding);
             body,
             "</pre>\n<p>Check a fix with <code>{}</code>, or open this state with <code>{}</code>. \
              <a href=\"findings/{number}/store.log\">The store's log</a></p></section>",
-            Escaped(finding.command("replay")), Escaped(finding.command("crash --replay"))
+            Escaped(finding.command("replay")),
+            Escaped(finding.command("crash --replay"))
         );
     }
     let policy = "<meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src 'unsafe-inline'; img-src data:\">\n";

@@ -22,7 +22,7 @@ pub(super) struct Points {
     /// The points, in an order that alternates between situations, so that even a short budget reaches the rare ones.
     pub(super) order: Vec<usize>,
     /// The points that a pass requires: the first of each [`kind`] and each of its [`exposures`]. Responses come first,
-/// and then the other points that have an exposure.
+    /// and then the other points that have an exposure.
     pub(super) representatives: Vec<usize>,
     /// The number of points that were left out because they repeat the calls of earlier ones.
     pub(super) skipped: usize,
@@ -88,8 +88,9 @@ impl Points {
         let order = Vec::from_iter(points.into_iter().map(|(point, _)| point));
         let (mut representatives, mut kinds) = (order.clone(), BTreeSet::new());
         let exposures = exposures(timeline);
-representatives.retain(|point| kinds.insert((kind(timeline, *point), exposures.get(point))));
-representatives.sort_by_key(|point| (!timeline.is_acknowledged(*point), !exposures.contains_key(point)));
+        representatives.retain(|point| kinds.insert((kind(timeline, *point), exposures.get(point))));
+        representatives
+            .sort_by_key(|point| (!timeline.is_acknowledged(*point), !exposures.contains_key(point)));
         Self {
             order,
             representatives,
@@ -104,10 +105,17 @@ fn exposures(timeline: &Timeline<'_>) -> HashMap<usize, BTreeSet<String>> {
     let (mut unsynced, mut exposures) = (Vec::new(), HashMap::new());
     for (point, (node, call)) in (1..).zip(&timeline.calls) {
         let file = (*node, call.inode, &call.path);
-        if call.bytes > 0 && !unsynced.iter().rev().take(EXPOSED_FILES).any(|other| *other == file) {
+        if call.bytes > 0
+            && !unsynced
+                .iter()
+                .rev()
+                .take(EXPOSED_FILES)
+                .any(|other| *other == file)
+        {
             unsynced.push(file);
         } else if call.is_sync {
-            unsynced.retain(|(other, inode, _)| other != node || *inode != call.inode && call.verb != "syncfs");
+            unsynced
+                .retain(|(other, inode, _)| other != node || *inode != call.inode && call.verb != "syncfs");
         }
         let changes_names = ["rename", "exchange", "link", "unlink"].contains(&call.verb);
         if changes_names || timeline.is_acknowledged(point) || point == timeline.calls.len() {

@@ -71,22 +71,31 @@ struct Recorder<'a, 'b> {
     load: Load,
     /// How many more writes may be sent.
     remaining: usize,
-/// When a second recording ends.
-deadline: Option<Instant>,
+    /// When a second recording ends.
+    deadline: Option<Instant>,
 }
 
 /// Starts the store and performs its load.
 pub(super) fn record(store: &mut Store<'_>, size: Size, rerun: Option<&Rerun>) -> Result<Recording> {
-let tracer = rerun.and_then(|rerun| rerun.tracer.clone());
-if let Some(tracer) = &tracer { store.cluster.specs_mut().for_each(|spec| tracer.wrap(spec)); }
+    let tracer = rerun.and_then(|rerun| rerun.tracer.clone());
+    if let Some(tracer) = &tracer {
+        store.cluster.specs_mut().for_each(|spec| tracer.wrap(spec));
+    }
     let dirs = store.cluster.start_recording(store.handle, LIMIT)?;
     let monitor = Arc::new(Monitor::default());
     let hook = monitor.clone();
-    before_each_call(store.cluster.lab()?, Arc::new(move |call| { tracer.iter().for_each(|tracer| tracer.before_call()); hook.before(call); }));
+    before_each_call(
+        store.cluster.lab()?,
+        Arc::new(move |call| {
+            tracer.iter().for_each(|tracer| tracer.before_call());
+            hook.before(call);
+        }),
+    );
     let mut recorder = Recorder {
         store,
         monitor,
-        load: Load::default(), deadline: rerun.map(|rerun| Instant::now() + rerun.limit),
+        load: Load::default(),
+        deadline: rerun.map(|rerun| Instant::now() + rerun.limit),
         remaining: if let Size::Writes(writes) = size {
             writes
         } else {
@@ -129,10 +138,11 @@ impl Recorder<'_, '_> {
     }
 
     fn is_cut_short(&self) -> bool {
-self.deadline.is_some_and(|deadline| self.remaining == 0 || Instant::now() > deadline)
-}
+        self.deadline
+            .is_some_and(|deadline| self.remaining == 0 || Instant::now() > deadline)
+    }
 
-fn read(&mut self) -> Result<Result<Observed, Unusable>> {
+    fn read(&mut self) -> Result<Result<Observed, Unusable>> {
         let reads = self.store.workload.reads(self.past())?;
         Ok(self.store.open(&reads, self.store.system.ready_within()))
     }
@@ -193,7 +203,8 @@ fn read(&mut self) -> Result<Result<Observed, Unusable>> {
                     }
                 }
             }
-            if self.load.failure.is_some() || self.is_cut_short() { return Ok(false);
+            if self.load.failure.is_some() || self.is_cut_short() {
+                return Ok(false);
             }
         }
         Ok(true)

@@ -5,15 +5,15 @@ use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::Relaxed;
 
-use nemesis::disk::{Rules, Trace};
-use serde::{Deserialize, Serialize};
 use anyhow::{Context as _, Result};
 use nemesis::disk::internal::relies_on_write_range;
+use nemesis::disk::{Rules, Trace};
+use serde::{Deserialize, Serialize};
 
 use super::cause::LostFile;
-use super::names::pattern;
-use super::findings::FailureGroup;
 use super::explore::{Explored, Plan};
+use super::findings::FailureGroup;
+use super::names::pattern;
 use super::points::kind;
 use super::rounds::COUNTLESS;
 use super::subject::Subject;
@@ -27,7 +27,8 @@ use crate::system::{Durability, quoted};
 /// The file with the verdict, in the exploration's folder.
 pub(crate) const RESULTS: &str = "crash.json";
 /// The limit of what an exploration shows about the fault that a finding needs.
-const ONE_LOAD: &str = "In the recorded load, a kill at the same call does no harm. With other timing, a kill may be enough.";
+const ONE_LOAD: &str =
+    "In the recorded load, a kill at the same call does no harm. With other timing, a kill may be enough.";
 /// A pass needs this many distinct states, unless every state was checked.
 const FEWEST_STATES: usize = 20;
 
@@ -37,27 +38,27 @@ pub(crate) enum Verdict {
     Valid = 0,
     Invalid = 1,
     #[default]
-Unknown = 2,
+    Unknown = 2,
 }
 
 /// The contents of `crash.json`, which docs/reference/crash.md describes. Older files lack some fields.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Summary {
-ordeal: u32,
-pub(crate) verdict: Verdict,
-/// That of the verdict, unless all findings are known.
-pub(crate) exit_code: Option<u8>,
-/// Why it is no pass, apart from its findings.
-pub(crate) inconclusive: Option<String>,
-pub(crate) arguments: Vec<String>,
-pub(crate) headline: String,
-pub(crate) system: String,
-pub(crate) versions: BTreeMap<String, String>,
-/// A digest of the tested programs, if there is a finding.
-pub(crate) fingerprint: Option<String>,
-pub(crate) situations: Situations,
-nodes: usize,
+    ordeal: u32,
+    pub(crate) verdict: Verdict,
+    /// That of the verdict, unless all findings are known.
+    pub(crate) exit_code: Option<u8>,
+    /// Why it is no pass, apart from its findings.
+    pub(crate) inconclusive: Option<String>,
+    pub(crate) arguments: Vec<String>,
+    pub(crate) headline: String,
+    pub(crate) system: String,
+    pub(crate) versions: BTreeMap<String, String>,
+    /// A digest of the tested programs, if there is a finding.
+    pub(crate) fingerprint: Option<String>,
+    pub(crate) situations: Situations,
+    nodes: usize,
     seed: u64,
     durability: Durability,
     disk: Rules,
@@ -69,20 +70,27 @@ nodes: usize,
     kinds: usize,
     kinds_unchecked: Vec<String>,
     recoveries: usize,
-    recovery_states_checked: u64, pub(crate) states_checked: u64,
+    recovery_states_checked: u64,
+    pub(crate) states_checked: u64,
     states_left: u64,
     images_opened: usize,
-    pub(crate) seconds: f64, pub(crate) findings: Vec<FindingResult>, pub(crate) notes: Vec<String>, }
+    pub(crate) seconds: f64,
+    pub(crate) findings: Vec<FindingResult>,
+    pub(crate) notes: Vec<String>,
+}
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct FindingResult {
-pub(crate) cause: String, pub(crate) effect: String,
-/// The stacks of its calls, as lines.
-pub(crate) code: Vec<String>,
-symptoms: BTreeSet<Symptom>, pub(crate) signature: Option<Signature>, pub(crate) known: Option<String>,
-/// Whether a second recording had the same calls before the crash.
-pub(crate) recurred: bool,
+    pub(crate) cause: String,
+    pub(crate) effect: String,
+    /// The stacks of its calls, as lines.
+    pub(crate) code: Vec<String>,
+    symptoms: BTreeSet<Symptom>,
+    pub(crate) signature: Option<Signature>,
+    pub(crate) known: Option<String>,
+    /// Whether a second recording had the same calls before the crash.
+    pub(crate) recurred: bool,
     /// The call of an earlier power failure. If there is one, the other numbers count the calls of the recovery from it.
     first_failure: Option<usize>,
     pub(super) files: Vec<LostFile>,
@@ -91,7 +99,8 @@ pub(crate) recurred: bool,
     pub(super) durable_at: Option<usize>,
     before_first_acknowledgement: bool,
     kill_is_enough: bool,
-    pub(crate) states: u64, pub(crate) seconds: f64,
+    pub(crate) states: u64,
+    pub(crate) seconds: f64,
     folder: PathBuf,
 }
 
@@ -102,8 +111,10 @@ pub(super) struct Context<'a> {
     pub(super) arguments: Vec<String>,
     pub(super) calls: usize,
     pub(super) subject: &'a dyn Subject,
-/// Why the checks may be unable to fail.
-pub(super) doubt: Option<String>, pub(super) fingerprint: Option<String>, pub(super) notes: Vec<String>,
+    /// Why the checks may be unable to fail.
+    pub(super) doubt: Option<String>,
+    pub(super) fingerprint: Option<String>,
+    pub(super) notes: Vec<String>,
 }
 
 /// The folder of the finding at `place`.
@@ -113,11 +124,20 @@ pub(super) fn folder_of(dir: &Path, place: usize) -> PathBuf {
 
 /// The findings in an exploration's folder, in order. A folder from before signatures has none.
 pub(crate) fn findings(folder: &Path) -> Vec<Finding> {
-    let finding = |it: FindingResult| Some(Finding {
-        evidence: vec![if it.kill_is_enough { "A kill is enough." } else { ONE_LOAD }.to_owned()],
-        known: it.known,
-        ..it.signature?.into()
-    });
+    let finding = |it: FindingResult| {
+        Some(Finding {
+            evidence: vec![
+                if it.kill_is_enough {
+                    "A kill is enough."
+                } else {
+                    ONE_LOAD
+                }
+                .to_owned(),
+            ],
+            known: it.known,
+            ..it.signature?.into()
+        })
+    };
     let summary = Summary::read(folder).ok().flatten().unwrap_or_default();
     summary.findings.into_iter().filter_map(finding).collect()
 }
@@ -129,7 +149,6 @@ impl Summary {
         let read = || anyhow::Ok(serde_json::from_slice(&std::fs::read(&path)?)?);
         (path.is_file().then(read).transpose()).with_context(|| format!("cannot read {}", path.display()))
     }
-
 
     pub(super) fn new(context: &Context<'_>, explored: &Explored) -> Self {
         let Plan {
@@ -145,35 +164,53 @@ impl Summary {
             .filter(|point| !explored.points.contains(point));
         let kinds_unchecked = Vec::from_iter(unchecked.map(|point| kind(timeline, *point)));
         let inconclusive = doubt(context, explored, &kinds_unchecked);
-let (verdict, headline) = match (explored.findings.len(), &inconclusive) {
-(0, None) => (Verdict::Valid, format!("valid: in every state that was checked, {promise}")),
-(0, Some(doubt)) => (Verdict::Unknown, format!("unknown: {doubt}")),
-(count, _) => {
-let plural = if count == 1 { "" } else { "s" };
-(Verdict::Invalid, format!("invalid: {count} finding{plural} against the promise that {promise}"))
-}
-};
-let identities = Vec::from_iter(explored.findings.iter().map(FailureGroup::finding));
-let mut notes = [notes(context.plan, explored, verdict), context.notes.clone()].concat();
-for bug in known {
-    let accepted = explored.findings.iter().find(|group| group.known.contains(bug));
-    let seen = accepted.map(|group| Finding::from(Signature {
-        what: group.signature.what.clone(), needs: group.signature.needs.clone(), ..bug.signature.clone()
-    }));
-    notes.extend(unseen(std::slice::from_ref(bug), seen.as_slice()));
-}
-let checked = inconclusive.clone().map_or(Ok(()), Err);
-let exit = match Outcome::of(&identities, |it| it.known.is_none(), known, checked) {
-    Outcome::Failed(_) => Verdict::Invalid,
-    outcome if outcome.is_pass() => { notes.extend(blind_spots(explored)); Verdict::Valid }
-    _ => {
-        let doubt = inconclusive.iter().filter(|_| verdict == Verdict::Invalid);
-        notes.extend(doubt.map(|doubt| format!("apart from the known bugs, the result is unknown: {doubt}")));
-        Verdict::Unknown
-    }
-};
-let finding = |(place, finding): (usize, &FailureGroup)| FindingResult {
-signature: Some(finding.signature.clone()), known: identities[place].known.clone(), code: finding.code.clone(), recurred: finding.has_recurred,
+        let (verdict, headline) = match (explored.findings.len(), &inconclusive) {
+            (0, None) => (
+                Verdict::Valid,
+                format!("valid: in every state that was checked, {promise}"),
+            ),
+            (0, Some(doubt)) => (Verdict::Unknown, format!("unknown: {doubt}")),
+            (count, _) => {
+                let plural = if count == 1 { "" } else { "s" };
+                (
+                    Verdict::Invalid,
+                    format!("invalid: {count} finding{plural} against the promise that {promise}"),
+                )
+            }
+        };
+        let identities = Vec::from_iter(explored.findings.iter().map(FailureGroup::finding));
+        let mut notes = [notes(context.plan, explored, verdict), context.notes.clone()].concat();
+        for bug in known {
+            let accepted = explored.findings.iter().find(|group| group.known.contains(bug));
+            let seen = accepted.map(|group| {
+                Finding::from(Signature {
+                    what: group.signature.what.clone(),
+                    needs: group.signature.needs.clone(),
+                    ..bug.signature.clone()
+                })
+            });
+            notes.extend(unseen(std::slice::from_ref(bug), seen.as_slice()));
+        }
+        let checked = inconclusive.clone().map_or(Ok(()), Err);
+        let exit = match Outcome::of(&identities, |it| it.known.is_none(), known, checked) {
+            Outcome::Failed(_) => Verdict::Invalid,
+            outcome if outcome.is_pass() => {
+                notes.extend(blind_spots(explored));
+                Verdict::Valid
+            }
+            _ => {
+                let doubt = inconclusive.iter().filter(|_| verdict == Verdict::Invalid);
+                notes.extend(
+                    doubt.map(|doubt| format!("apart from the known bugs, the result is unknown: {doubt}")),
+                );
+                Verdict::Unknown
+            }
+        };
+        let finding = |(place, finding): (usize, &FailureGroup)| FindingResult {
+            signature: Some(finding.signature.clone()),
+            known: identities[place].known.clone(),
+            code: finding.code.clone(),
+            recurred: finding.has_recurred,
             first_failure: finding.recovery.as_ref().map(|(point, _)| *point),
             cause: finding.cause.sentence.clone(),
             effect: finding.violation.text.clone(),
@@ -191,11 +228,15 @@ signature: Some(finding.signature.clone()), known: identities[place].known.clone
             ordeal: 1,
             verdict,
             headline,
-            exit_code: Some(exit as u8), inconclusive, fingerprint: context.fingerprint.clone(), situations: situations(context.plan, explored),
+            exit_code: Some(exit as u8),
+            inconclusive,
+            fingerprint: context.fingerprint.clone(),
+            situations: situations(context.plan, explored),
             arguments: context.arguments.clone(),
             system: profile.name.clone(),
             versions: (context.subject.versions().into_iter())
-                .chain([("ordeal", env!("CARGO_PKG_VERSION").to_owned())]).map(|(name, version)| (name.to_owned(), version))
+                .chain([("ordeal", env!("CARGO_PKG_VERSION").to_owned())])
+                .map(|(name, version)| (name.to_owned(), version))
                 .collect(),
             nodes: timeline.nodes(),
             seed: context.plan.seed,
@@ -241,9 +282,12 @@ signature: Some(finding.signature.clone()), known: identities[place].known.clone
             self.kinds,
             self.seconds
         );
-        let lossy = self.situations.get(&Situation::UnsyncedDataLost).map_or(0, |states| *states);
-let _ = write!(text, " Unsynced changes were lost in {}.", count(lossy));
-if self.recoveries > 0 {
+        let lossy = self
+            .situations
+            .get(&Situation::UnsyncedDataLost)
+            .map_or(0, |states| *states);
+        let _ = write!(text, " Unsynced changes were lost in {}.", count(lossy));
+        if self.recoveries > 0 {
             let states = count(self.recovery_states_checked);
             let _ = write!(
                 text,
@@ -262,7 +306,7 @@ if self.recoveries > 0 {
                 let _ = writeln!(text, "   {line}");
             }
             let _ = writeln!(text, "   reproduce with: {}", finding.command("crash --replay"));
-let _ = writeln!(text, "   check a fix with: {}", finding.command("replay"));
+            let _ = writeln!(text, "   check a fix with: {}", finding.command("replay"));
         }
         let _ = writeln!(text, "\n{}", self.coverage());
         self.notes
@@ -323,10 +367,7 @@ impl FindingResult {
     }
 
     pub(super) fn command(&self, words: &str) -> String {
-        format!(
-            "workloads {words} {}",
-            quoted(&self.folder.to_string_lossy())
-        )
+        format!("workloads {words} {}", quoted(&self.folder.to_string_lossy()))
     }
 }
 
@@ -346,13 +387,16 @@ fn doubt(context: &Context<'_>, explored: &Explored, unchecked: &[String]) -> Op
     } else if context.plan.interrupted.load(Relaxed) {
         "the exploration was interrupted".to_owned()
     } else if explored.has_unreduced {
-"the time ended before a failure was reduced to its cause; increase --budget".to_owned()
-} else if let [first, ..] = unchecked {
+        "the time ended before a failure was reduced to its cause; increase --budget".to_owned()
+    } else if let [first, ..] = unchecked {
         let (left, all) = (unchecked.len(), context.plan.points.representatives.len());
         format!(
             "{left} of {all} kinds of crash point were not checked, such as after {first}; increase --budget"
         )
-    } else if opened < FEWEST_STATES && context.plan.enough.is_none_or(|enough| explored.checked < enough) && explored.checked + explored.implied < explored.total {
+    } else if opened < FEWEST_STATES
+        && context.plan.enough.is_none_or(|enough| explored.checked < enough)
+        && explored.checked + explored.implied < explored.total
+    {
         format!("only {opened} distinct states were checked; increase --budget")
     } else {
         return None;
@@ -361,19 +405,35 @@ fn doubt(context: &Context<'_>, explored: &Explored, unchecked: &[String]) -> Op
 
 /// What was reached. `replay` must not pass a program that now acknowledges nothing, or that excludes the fault.
 fn situations(plan: Plan<'_>, explored: &Explored) -> Situations {
-    let acknowledged = explored.points.iter().filter(|point| plan.timeline.is_acknowledged(**point)).count();
-    let faults = ["power-failure", "torn-write"].into_iter().take_while(|fault| !plan.profile.except.iter().any(|it| it == fault));
-    (faults.map(|fault| (fault, explored.points.len())).chain([("acknowledged", acknowledged)]))
-        .map(|(name, points)| (Situation::CrashState(name.to_owned()), points as u64))
-        .chain([(Situation::UnsyncedDataLost, explored.lossy)])
-        .filter(|(_, count)| *count > 0)
-        .collect()
+    let acknowledged = explored
+        .points
+        .iter()
+        .filter(|point| plan.timeline.is_acknowledged(**point))
+        .count();
+    let faults = ["power-failure", "torn-write"]
+        .into_iter()
+        .take_while(|fault| !plan.profile.except.iter().any(|it| it == fault));
+    (faults
+        .map(|fault| (fault, explored.points.len()))
+        .chain([("acknowledged", acknowledged)]))
+    .map(|(name, points)| (Situation::CrashState(name.to_owned()), points as u64))
+    .chain([(Situation::UnsyncedDataLost, explored.lossy)])
+    .filter(|(_, count)| *count > 0)
+    .collect()
 }
 
 /// What the known bugs of a pass may hide.
 fn blind_spots(explored: &Explored) -> Vec<String> {
-    let files = explored.findings.iter().map(|group| group.signature.file.as_ref().map_or("the same files".to_owned(), |file| format!("`{file}`")));
-    let hidden = |file| format!("not checked: other bugs in {file} that show only in the states in which the known bug does");
+    let files = explored.findings.iter().map(|group| {
+        group
+            .signature
+            .file
+            .as_ref()
+            .map_or("the same files".to_owned(), |file| format!("`{file}`"))
+    });
+    let hidden = |file| {
+        format!("not checked: other bugs in {file} that show only in the states in which the known bug does")
+    };
     let mut notes = Vec::from_iter(BTreeSet::from_iter(files).into_iter().map(hidden));
     if let masked @ 1.. = explored.masked.len() {
         notes.push(format!("not checked: any other bug at {masked} of the crash points, where a kill already shows a known bug"));
@@ -426,12 +486,18 @@ fn notes(plan: Plan<'_>, explored: &Explored, verdict: Verdict) -> Vec<String> {
             first.text
         ));
     }
-    if plan.timeline.at(plan.timeline.calls.len()).replays.iter().any(relies_on_write_range) {
-let advice = "some data is durable only because a sync of another file follows its `sync_file_range`. That holds on ext4 \
+    if plan
+        .timeline
+        .at(plan.timeline.calls.len())
+        .replays
+        .iter()
+        .any(relies_on_write_range)
+    {
+        let advice = "some data is durable only because a sync of another file follows its `sync_file_range`. That holds on ext4 \
                       and xfs, but is not guaranteed: call `fdatasync` on the file itself";
-notes.push(advice.to_owned());
-}
-if profile.disk == Rules::Posix {
+        notes.push(advice.to_owned());
+    }
+    if profile.disk == Rules::Posix {
         notes.push("the POSIX rules allow states that ext4 and xfs do not leave".to_owned());
     }
     notes

@@ -20,7 +20,7 @@ pub(super) const COUNTLESS: u64 = 1 << 60;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Round {
     /// Nothing is lost; all names are kept and all unsynced data is lost; or everything unsynced is lost.
-Likeliest,
+    Likeliest,
     /// One file loses all of its unsynced data, or the journal its end.
     Whole,
     /// One file is torn in each possible way, at a few places.
@@ -59,12 +59,15 @@ impl Round {
     /// The states of this round. Each takes at most one loss from each list of `choices`.
     pub(super) fn states(self, choices: &[Vec<Loss>]) -> Box<dyn Iterator<Item = Vec<Loss>> + '_> {
         let everything: Vec<Loss> = choices.iter().map(|list| list[0]).collect();
-        let data = everything.iter().copied().filter(|loss| loss.deviation.inode().is_some());
-let mut likeliest = vec![Vec::new(), data.collect(), everything];
-likeliest.dedup();
-let total = count(choices);
-let range = match self {
-Self::Likeliest => return Box::new(likeliest.into_iter()),
+        let data = everything
+            .iter()
+            .copied()
+            .filter(|loss| loss.deviation.inode().is_some());
+        let mut likeliest = vec![Vec::new(), data.collect(), everything];
+        likeliest.dedup();
+        let total = count(choices);
+        let range = match self {
+            Self::Likeliest => return Box::new(likeliest.into_iter()),
             Self::Whole | Self::SomeTears | Self::OtherSingles => {
                 let singles = choices.iter().enumerate().flat_map(move |(number, list)| {
                     let is_first = number == 0 || number + FIRST_FILES >= choices.len();
@@ -138,10 +141,15 @@ mod tests {
         for sizes in [&[][..], &[1], &[9], &[1, 1], &[3, 12, 2], &[1; 8]] {
             let list = |(inode, size): (u64, &u64)| {
                 let tails = (1..*size).map(|page| Deviation::Tail { inode, page });
-                [if inode == 2 { Deviation::JournalFrom { call: 1 } } else { Deviation::Data { inode } }].into_iter()
-                    .chain(tails)
-                    .map(|deviation| Loss { node: 0, deviation })
-                    .collect()
+                [if inode == 2 {
+                    Deviation::JournalFrom { call: 1 }
+                } else {
+                    Deviation::Data { inode }
+                }]
+                .into_iter()
+                .chain(tails)
+                .map(|deviation| Loss { node: 0, deviation })
+                .collect()
             };
             let choices: Vec<Vec<Loss>> = (1..).zip(sizes).map(list).collect();
             let points = Points {

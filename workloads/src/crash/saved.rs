@@ -45,7 +45,9 @@ impl Source {
     /// Empty if the system has none.
     pub(super) fn variant(&self) -> &str {
         let variant = self.system.rsplit_once(':').map(|(_, variant)| variant);
-        variant.filter(|variant| !variant.contains('/')).unwrap_or_default()
+        variant
+            .filter(|variant| !variant.contains('/'))
+            .unwrap_or_default()
     }
 }
 

@@ -47,10 +47,10 @@ impl SecondFailures {
             .timeline
             .state(&plan.timeline.at(point), &survived.state, point);
         let shared = plan.turn.read();
-let Some(traces) = tester.record_recovery(&state)? else {
+        let Some(traces) = tester.record_recovery(&state)? else {
             return Ok(());
         };
-drop(shared);
+        drop(shared);
         let traces = Arc::from(traces);
         let mut timeline = plan.timeline.of_recovery(point, &traces);
         let last = timeline.calls.len();
@@ -73,7 +73,8 @@ drop(shared);
             timeline: &timeline,
             points: &points,
             deadline: now + plan.deadline.saturating_duration_since(now) / SLICE + state.limit(),
-            enough: None, ..plan
+            enough: None,
+            ..plan
         });
         while second.step(tester)? {}
         explorer.absorb(second, &traces);

@@ -33,8 +33,8 @@ pub(super) struct Profile {
     pub(super) no_recovery: Vec<String>,
     pub(super) known_bugs: Vec<KnownBug>,
     /// The system's own faults, which a known bug may name.
-pub(super) actions: Vec<String>,
-pub(super) is_server: bool,
+    pub(super) actions: Vec<String>,
+    pub(super) is_server: bool,
 }
 
 /// Where a subject runs.
@@ -62,9 +62,9 @@ pub(super) trait Subject: Sync {
     }
 
     /// The programs and other files that determine its behaviour, as far as they are known.
-fn files(&self) -> Result<Vec<PathBuf>>;
+    fn files(&self) -> Result<Vec<PathBuf>>;
 
-/// A copy that has not been started. It rewrites files that all copies share, so none of them may be running.
+    /// A copy that has not been started. It rewrites files that all copies share, so none of them may be running.
     fn tester<'a>(&'a self, dir: &RunDir, handle: &'a LabHandle) -> Result<Box<dyn Tester + 'a>>;
 
     /// Why its checks may be unable to fail. Called after the exploration, on a thread of its own.
@@ -92,7 +92,7 @@ pub(super) trait Tester: Send {
 
     fn record_again(&mut self, rerun: &Rerun) -> Result<Recording>;
 
-/// Fails if a copy of the disks misbehaves without any crash, since every finding would then be false.
+    /// Fails if a copy of the disks misbehaves without any crash, since every finding would then be false.
     /// `worker` spreads the work over the threads.
     fn calibrate(&mut self, _timeline: &Timeline<'_>, _worker: usize) -> Result<()> {
         Ok(())
@@ -147,9 +147,11 @@ impl<T: Clone> Cache<T> {
         result.clone().map_err(|error| anyhow!(error))
     }
 
-    pub(super) fn clear(&self) { self.0.lock().clear(); }
+    pub(super) fn clear(&self) {
+        self.0.lock().clear();
+    }
 
-pub(super) fn count(&self) -> usize {
+    pub(super) fn count(&self) -> usize {
         self.0.lock().len()
     }
 }

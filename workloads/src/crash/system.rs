@@ -167,15 +167,16 @@ impl Subject for SystemSubject {
             except: system.scope.except.clone(),
             no_recovery: system.scope.no_recovery.clone(),
             known_bugs: system.known_bugs.clone(),
-            actions: system.deployment.faults.keys().cloned().collect(), is_server: !system.is_embedded(),
+            actions: system.deployment.faults.keys().cloned().collect(),
+            is_server: !system.is_embedded(),
         }
     }
 
     fn prepare(&self) -> Result<()> {
         if self.binary.get().is_none() {
-let binary = Binary::of(&self.system, self.source.bug.as_deref())?;
-        self.binary.get_or_init(|| binary);
-}
+            let binary = Binary::of(&self.system, self.source.bug.as_deref())?;
+            self.binary.get_or_init(|| binary);
+        }
         Ok(())
     }
 
@@ -240,7 +241,9 @@ let binary = Binary::of(&self.system, self.source.bug.as_deref())?;
         Ok(self.doubt.lock().clone())
     }
 
-    fn forget(&self) { self.cache.clear(); }
+    fn forget(&self) {
+        self.cache.clear();
+    }
 
     fn distinct_states(&self) -> usize {
         self.cache.count()
@@ -299,7 +302,8 @@ impl Tester for StoreTester<'_> {
         let SystemSubject { system, writes, .. } = self.subject;
         let mut recording = record(
             &mut self.store,
-            writes.map_or(Size::GrowFor(budget / GROWTH_SHARE), Size::Writes), None,
+            writes.map_or(Size::GrowFor(budget / GROWTH_SHARE), Size::Writes),
+            None,
         )?;
         let missing = Vec::from_iter(
             ["txn", "maintain"]
@@ -317,10 +321,10 @@ impl Tester for StoreTester<'_> {
     }
 
     fn record_again(&mut self, rerun: &Rerun) -> Result<Recording> {
-record(&mut self.store, Size::Writes(rerun.writes), Some(rerun))
-}
+        record(&mut self.store, Size::Writes(rerun.writes), Some(rerun))
+    }
 
-/// Repeats each start of the recording on a copy of `{data}`.
+    /// Repeats each start of the recording on a copy of `{data}`.
     fn calibrate(&mut self, timeline: &Timeline<'_>, worker: usize) -> Result<()> {
         let load = &timeline.recording.load;
         let mut states = Vec::from_iter(load.restarts.iter().map(|at| {

@@ -193,7 +193,10 @@ impl<'a> Timeline<'a> {
 
     /// The names that the calls give to files and directories, in order.
     pub(super) fn new_names(&self) -> impl Iterator<Item = &str> {
-        let naming = self.calls.iter().filter(|(_, call)| ["create", "mkdir", "link", "rename"].contains(&call.verb));
+        let naming = self
+            .calls
+            .iter()
+            .filter(|(_, call)| ["create", "mkdir", "link", "rename"].contains(&call.verb));
         naming.filter_map(|(_, call)| call.path.rsplit('/').next())
     }
 

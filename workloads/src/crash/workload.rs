@@ -81,7 +81,9 @@ pub(super) struct Violation {
 impl Violation {
     /// What tells two failures of `--check` apart.
     pub(super) fn check_key(&self) -> Option<(String, String)> {
-        self.check.as_ref().map(|check| (check.status.clone(), check.words.clone()))
+        self.check
+            .as_ref()
+            .map(|check| (check.status.clone(), check.words.clone()))
     }
 }
 

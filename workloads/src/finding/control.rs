@@ -10,10 +10,18 @@ use super::Finding;
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "outcome", rename_all = "kebab-case")]
 pub(crate) enum Control {
-    Passed { evidence: Vec<String>, not_checked: Vec<String> },
+    Passed {
+        evidence: Vec<String>,
+        not_checked: Vec<String>,
+    },
     /// It found a new bug. `folder` is relative to that of the original run.
-    Failed { finding: Box<Finding>, folder: PathBuf },
-    Inconclusive { reason: String },
+    Failed {
+        finding: Box<Finding>,
+        folder: PathBuf,
+    },
+    Inconclusive {
+        reason: String,
+    },
     /// The run is an experiment on another finding.
     Skipped,
 }
@@ -30,6 +38,9 @@ impl Control {
         let (Self::Failed { folder, .. }, run) = (Self::read(run)?, run.canonicalize().ok()?) else {
             return None;
         };
-        run.join(folder).canonicalize().ok().filter(|it| it.starts_with(&run))
+        run.join(folder)
+            .canonicalize()
+            .ok()
+            .filter(|it| it.starts_with(&run))
     }
 }

@@ -7,9 +7,21 @@ use super::words::PANICKED;
 use super::{Finding, IncidentKind, Signature};
 
 /// An error with one of these words explains an exit, whatever was logged after it.
-const DEADLY: [&str; 9] = ["panic", "fatal", "assert", "signal", "exception", "critical", "terminate called", "[ftl]", " c | "];
+const DEADLY: [&str; 9] = [
+    "panic",
+    "fatal",
+    "assert",
+    "signal",
+    "exception",
+    "critical",
+    "terminate called",
+    "[ftl]",
+    " c | ",
+];
 /// A last line with one of these words gives no reason for an exit.
-const ROUTINE: [&str; 10] = ["info", "debug", "[inf]", "[note]", " i | ", " * ", "bye", "exit", "shut", "stop"];
+const ROUTINE: [&str; 10] = [
+    "info", "debug", "[inf]", "[note]", " i | ", " * ", "bye", "exit", "shut", "stop",
+];
 /// A last line with one of these words gives a reason in any case.
 const FAILURES: [&str; 6] = ["fail", "fatal", "cannot", "could not", "unable", "refus"];
 /// A frame of Go, of the JVM or Node.js, of gdb or a sanitizer, and of glibc's `backtrace`.
@@ -28,7 +40,8 @@ impl Death {
     /// `error` is the most severe of the last errors in `log`, and `last` is its last line.
     pub(crate) fn of(log: &str, error: Option<&str>, last: Option<&str>, was_signalled: bool) -> Self {
         let has = |line: &str, words: &[&str]| words.iter().any(|word| line.to_lowercase().contains(word));
-        let is_reason = |line: &str| !line.starts_with([' ', '\t']) && (has(line, &FAILURES) || !has(line, &ROUTINE));
+        let is_reason =
+            |line: &str| !line.starts_with([' ', '\t']) && (has(line, &FAILURES) || !has(line, &ROUTINE));
         let fatal = match (error, last) {
             (Some(error), _) if has(error, &DEADLY) => Some(error),
             // After a signal, the last lines are whatever the process happened to log.
@@ -45,7 +58,9 @@ impl Death {
     /// `status` names a death without a fatal line.
     pub(crate) fn finding(&self, status: &str) -> Finding {
         let line = self.fatal.as_deref().unwrap_or(status);
-        let message = line.split_once(PANICKED).and_then(|(_, rest)| rest.split_once(": "));
+        let message = line
+            .split_once(PANICKED)
+            .and_then(|(_, rest)| rest.split_once(": "));
         let signature = Signature::new(IncidentKind::Crash.name()).with_line(message.map_or(line, |it| it.1));
         let mut finding = Finding::from(signature.at(self.frame.as_deref().unwrap_or_default()));
         finding.messages.push(line.to_owned());
@@ -68,11 +83,29 @@ fn trace_of<'a>(log: &'a str, line: &'a str) -> &'a str {
 /// The innermost function of a stack trace outside the runtime, or the source file of a Rust panic.
 fn top_frame(trace: &str) -> Option<String> {
     let regex = |pattern: &str| Regex::new(pattern).expect("a valid pattern");
-    let name = |pattern: &Regex, line: &str| Some(pattern.captures(line)?.iter().skip(1).flatten().next()?.as_str().to_owned());
+    let name = |pattern: &Regex, line: &str| {
+        Some(
+            pattern
+                .captures(line)?
+                .iter()
+                .skip(1)
+                .flatten()
+                .next()?
+                .as_str()
+                .to_owned(),
+        )
+    };
     let (python, frame, plumbing) = (regex(r#"^  File ".*, in (\S+)"#), regex(FRAME), regex(PLUMBING));
     let lines = || trace.lines().take(200);
     let own = lines().filter(|line| !line.contains("/lib/python") || line.contains("-packages/"));
-    name(&regex(r"panicked at (?:'.*', )?\S*?((?:\w+/)?\w+\.rs):"), lines().next()?)
-        .or_else(|| own.filter_map(|line| name(&python, line)).last())
-        .or_else(|| lines().filter_map(|line| name(&frame, line)).find(|it| !plumbing.is_match(it)))
+    name(
+        &regex(r"panicked at (?:'.*', )?\S*?((?:\w+/)?\w+\.rs):"),
+        lines().next()?,
+    )
+    .or_else(|| own.filter_map(|line| name(&python, line)).last())
+    .or_else(|| {
+        lines()
+            .filter_map(|line| name(&frame, line))
+            .find(|it| !plumbing.is_match(it))
+    })
 }

@@ -63,9 +63,16 @@ impl fmt::Display for KnownBug {
 
 /// Refuses a known bug that can never fit. `actions` are the names of the system's own faults.
 pub(crate) fn validate(known: &[KnownBug], actions: &[&str]) -> Result<(), String> {
-    let built_in = FAULT_NAMES.iter().chain(LATER_FAULT_NAMES).filter_map(|name| specs_named(name));
+    let built_in = FAULT_NAMES
+        .iter()
+        .chain(LATER_FAULT_NAMES)
+        .filter_map(|name| specs_named(name));
     let families = built_in.flatten().map(|fault| fault_kind(fault.kind.family()));
-    let kinds = Vec::from_iter(families.chain(["hold-fsync", "cut", "links"]).chain(actions.iter().copied()));
+    let kinds = Vec::from_iter(
+        families
+            .chain(["hold-fsync", "cut", "links"])
+            .chain(actions.iter().copied()),
+    );
     known.iter().try_for_each(|KnownBug { signature, .. }| {
         let mut needs = signature.needs.iter().flatten();
         check_anomalies(signature)
@@ -77,14 +84,20 @@ pub(crate) fn validate(known: &[KnownBug], actions: &[&str]) -> Result<(), Strin
 fn check_anomalies(signature: &Signature) -> Result<(), String> {
     let names = Vec::from_iter(ANOMALIES.split(' ').chain([ANY]));
     signature.what.split('|').try_for_each(|what| {
-        check_name("anomaly", what.trim_end_matches("-process").trim_end_matches("-realtime"), &names)
+        check_name(
+            "anomaly",
+            what.trim_end_matches("-process").trim_end_matches("-realtime"),
+            &names,
+        )
     })
 }
 
 fn check_name(noun: &str, typed: &str, names: &[&str]) -> Result<(), String> {
     let likeness = |name: &&&str| (strsim::jaro_winkler(typed, name) * 1e6) as u32;
     match names.iter().max_by_key(likeness).filter(|it| **it != typed) {
-        Some(meant) => Err(format!("unknown {noun} `{typed}`; did you mean `{meant}`? Copy the signature from a report")),
+        Some(meant) => Err(format!(
+            "unknown {noun} `{typed}`; did you mean `{meant}`? Copy the signature from a report"
+        )),
         None => Ok(()),
     }
 }
@@ -95,13 +108,22 @@ pub(crate) fn unseen(known: &[KnownBug], findings: &[Finding]) -> Vec<String> {
         if !findings.iter().any(|finding| finding.fits(signature)) {
             return Some(format!("Known bug not seen: {signature} ({reason})"));
         }
-        let faults = signature.needs.iter().flatten().map(|it| (it.as_str(), fault_kind(it).to_owned()));
+        let faults = signature
+            .needs
+            .iter()
+            .flatten()
+            .map(|it| (it.as_str(), fault_kind(it).to_owned()));
         let file = signature.file.iter().map(|it| (it.as_str(), file_pattern(it)));
         let values = signature.line.iter().flat_map(|line| tokens(line));
         let values = values.filter(|it| is_variable(it) && named_file(it).is_none());
         let parts = faults.chain(file).chain(values.map(|it| (it, ANY.to_owned())));
-        let widened = Vec::from_iter(parts.filter(|(typed, read)| typed != read).map(|(typed, read)| format!("`{typed}` as `{read}`")));
-        (!widened.is_empty()).then(|| format!("Known bug `{signature}` is matched with {}", widened.join(", ")))
+        let widened = Vec::from_iter(
+            parts
+                .filter(|(typed, read)| typed != read)
+                .map(|(typed, read)| format!("`{typed}` as `{read}`")),
+        );
+        (!widened.is_empty())
+            .then(|| format!("Known bug `{signature}` is matched with {}", widened.join(", ")))
     };
     known.iter().filter_map(sentence).collect()
 }

@@ -79,9 +79,9 @@ impl From<Signature> for Finding {
             evidence: Vec::new(),
             symptoms: Vec::new(),
             known: None,
-messages: Vec::new(),
-not_checked: Vec::new(),
-hides: BTreeSet::new(),
+            messages: Vec::new(),
+            not_checked: Vec::new(),
+            hides: BTreeSet::new(),
             circumstances: Circumstances::default(),
         }
     }
@@ -110,16 +110,22 @@ impl Finding {
     /// circumstances decide.
     pub(crate) fn fits(&self, bug: &Signature) -> bool {
         let (own, around) = (&self.signature, &self.circumstances);
-        let has = |faults: &BTreeSet<String>, need: &str| faults.iter().any(|fault| includes(fault, fault_kind(need)));
+        let has = |faults: &BTreeSet<String>, need: &str| {
+            faults.iter().any(|fault| includes(fault, fault_kind(need)))
+        };
         let has_faults = bug.needs.iter().filter(|needs| !needs.is_empty()).all(|needs| {
             let nearest = own.needs.as_ref().unwrap_or(&around.nearest_faults);
             let all = own.needs.as_ref().unwrap_or(&around.faults);
             needs.iter().all(|need| has(all, need)) && needs.iter().any(|need| has(nearest, need))
         });
-        let has_file = bug.file.as_deref().map(file_pattern).is_none_or(|file| match &own.file {
-            Some(own) => file_pattern(own) == file,
-            None => around.lost_files.contains(&file),
-        });
+        let has_file = bug
+            .file
+            .as_deref()
+            .map(file_pattern)
+            .is_none_or(|file| match &own.file {
+                Some(own) => file_pattern(own) == file,
+                None => around.lost_files.contains(&file),
+            });
         let has_frame = bug.frame.is_none() || bug.frame == own.frame;
         let has_what = bug.what.split('|').any(|what| what == own.what || what == ANY);
         has_what && has_frame && has_faults && has_file && bug.line.iter().all(|line| self.says(line))
@@ -132,7 +138,8 @@ impl Finding {
                 let mut own = tokens(message).filter_map(named_file);
                 own.any(|own| own.0 == file && (number.is_none() || own.1 == number))
             };
-            constant_words(message).contains(&constant_words(line)) && tokens(line).filter_map(named_file).all(is_named)
+            constant_words(message).contains(&constant_words(line))
+                && tokens(line).filter_map(named_file).all(is_named)
         })
     }
 

@@ -55,7 +55,9 @@ impl Signature {
 
     /// `frame` is a function or a source file, without a line number, which any edit would change.
     pub(crate) fn at(self, frame: &str) -> Self {
-        let frame = frame.replace("::", ".").replace(|c: char| !c.is_alphanumeric() && !"._-/".contains(c), "");
+        let frame = frame
+            .replace("::", ".")
+            .replace(|c: char| !c.is_alphanumeric() && !"._-/".contains(c), "");
         let frame = Some(frame).filter(|it| !it.is_empty());
         Self { frame, ..self }
     }
@@ -174,7 +176,10 @@ impl FromStr for Signature {
             // Without its line, the signature would accept more than was written.
             _ if text.contains(':') && signature.line.is_none() => Err(malformed()),
             [] => Ok(signature),
-            ["in", file] => Ok(Self { file: Some((*file).to_owned()), ..signature }),
+            ["in", file] => Ok(Self {
+                file: Some((*file).to_owned()),
+                ..signature
+            }),
             _ => Err(malformed()),
         }
     }

@@ -37,10 +37,13 @@ fn without_random_parts(name: &str) -> String {
         let has = |first: fn(&u8) -> bool, second: fn(&u8) -> bool| {
             (word.as_bytes().windows(2)).any(|pair| first(&pair[0]) && second(&pair[1]))
         };
-        let is_jumbled = has(u8::is_ascii_digit, u8::is_ascii_alphabetic) && (word.len() == 8 || !word.contains('_'))
+        let is_jumbled = has(u8::is_ascii_digit, u8::is_ascii_alphabetic)
+            && (word.len() == 8 || !word.contains('_'))
             || word.len() == 6 && has(u8::is_ascii_alphanumeric, u8::is_ascii_uppercase);
         let is_added = !previous.is_empty() || name.ends_with(".tmp") || word.len() >= 20;
-        let is_in_uuid = name.matches('-').count() >= 4 && word.len() >= 4 && word.bytes().all(|it| it.is_ascii_hexdigit());
+        let is_in_uuid = name.matches('-').count() >= 4
+            && word.len() >= 4
+            && word.bytes().all(|it| it.is_ascii_hexdigit());
         kept += match word.len() {
             9.. if word.starts_with("tmp") => "tmp*",
             6.. if previous == "tmp" || is_added && is_jumbled => "*",
@@ -79,12 +82,20 @@ pub(super) fn constant_words(line: &str) -> String {
 /// The first words of a message, with placeholders for what varies. A log line loses those of its prefix.
 pub(super) fn readable_words(message: &str, is_log_line: bool) -> String {
     // An apostrophe would end the quotes around a signature in a shell.
-    let message = message.replace("an't", "annot").replace("won't", "will not").replace("n't", " not");
+    let message = message
+        .replace("an't", "annot")
+        .replace("won't", "will not")
+        .replace("n't", " not");
     let mut kept = Vec::new();
     for token in tokens(&message) {
         if token == VALUE || is_variable(token) || without_random_parts(token) != token {
-            let is_number = token.chars().all(|c| c.is_ascii_digit() || "+-.:;%$#".contains(c));
-            if kept.last().map_or(!is_log_line, |last| ![NUMBER, VALUE].contains(last)) {
+            let is_number = token
+                .chars()
+                .all(|c| c.is_ascii_digit() || "+-.:;%$#".contains(c));
+            if kept
+                .last()
+                .map_or(!is_log_line, |last| ![NUMBER, VALUE].contains(last))
+            {
                 kept.push(if is_number { NUMBER } else { VALUE });
             }
         } else if ["a", "<", ">"].contains(&token) {

@@ -113,7 +113,10 @@ impl<G> Paced<G> {
 
     /// Replaces the spacing with bursts of random size and density, unless `largest_burst` is 1.
     pub(crate) fn in_bursts(self, largest_burst: u32) -> Self {
-        Self { largest_burst, ..self }
+        Self {
+            largest_burst,
+            ..self
+        }
     }
 
     /// Schedules operations from `begin` up to but excluding `end`, on the run's clock. It never draws an operation
@@ -132,7 +135,8 @@ impl<G> Paced<G> {
         if self.largest_burst > 1 && self.arrived == 0 {
             self.arrivals = Arrivals::Burst(self.rng.random_range(1..=self.largest_burst));
             // Half of the bursts start at once, for races. In the others, a read may closely follow a write.
-            self.gap_ns = self.rng.random_range(-1.0..1.0_f64).max(0.0) * self.interval_ns.min(LONGEST_GAP_NS);
+            self.gap_ns =
+                self.rng.random_range(-1.0..1.0_f64).max(0.0) * self.interval_ns.min(LONGEST_GAP_NS);
         }
         match self.arrivals {
             Arrivals::Even => due_ns + self.interval_ns,
@@ -302,7 +306,9 @@ mod tests {
     #[test]
     fn random_bursts_keep_the_rate_and_follow_the_seed() {
         let gaps_us = |seed| {
-            let mut paced = Paced::new(Endless, Pace::Open, 100.0).arriving(Arrivals::Even, seed).in_bursts(20);
+            let mut paced = Paced::new(Endless, Pace::Open, 100.0)
+                .arriving(Arrivals::Even, seed)
+                .in_bursts(20);
             let due = std::iter::successors(Some(0.0), |due| Some(paced.next_ns(*due)));
             let due = Vec::from_iter(due.take(1001));
             assert!(due.is_sorted() && (due[1000] - 10e9).abs() < 0.2e9, "seed {seed}");

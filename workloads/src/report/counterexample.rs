@@ -48,10 +48,11 @@ pub(super) enum Look {
 /// The operations in the order of their invocations.
 pub(super) fn operations(found: &Counterexample) -> Vec<ProofOperation> {
     let mut operations: Vec<ProofOperation> = found.operations.iter().map(of).collect();
-// A write whose outcome does not matter is still part of the proof if its place in a cycle or in its process does.
-for operation in &mut operations {
-operation.weakened &= found.anomaly != Anomaly::NoOrder && found.cycle.iter().all(|edge| edge.from != operation.id);
-}
+    // A write whose outcome does not matter is still part of the proof if its place in a cycle or in its process does.
+    for operation in &mut operations {
+        operation.weakened &=
+            found.anomaly != Anomaly::NoOrder && found.cycle.iter().all(|edge| edge.from != operation.id);
+    }
     operations.sort_by_key(|operation| (operation.invoked, operation.index));
     operations
 }

@@ -16,11 +16,11 @@ use serde::{Deserialize, Serialize};
 
 use super::signals::Signals;
 use crate::cluster::kubernetes::Link;
-use crate::simulation::guest;
 use crate::config::Settings;
 use crate::finding::{Control, Finding, KnownBug, Trigger};
 use crate::record::folder::write_whole;
 use crate::record::situation::Situations;
+use crate::simulation::guest;
 
 /// The helper's subcommand.
 pub(crate) const HELPER: &str = "known-bug-control";
@@ -43,7 +43,11 @@ pub(crate) struct Request {
 pub(crate) fn run(config: &Settings, skips_control: bool) -> Result<u8> {
     if skips_control {
         let _ = CONNECTION.set(None);
-    } else if !config.known_bugs().is_empty() && !config.families.is_empty() && !guest::is_inside() && Link::get().is_none() {
+    } else if !config.known_bugs().is_empty()
+        && !config.families.is_empty()
+        && !guest::is_inside()
+        && Link::get().is_none()
+    {
         let helper = start_helper(config).context("cannot start the process for control runs")?;
         let _ = CONNECTION.set(Some(helper));
     }
@@ -73,7 +77,10 @@ fn start_helper(config: &Settings) -> std::io::Result<UnixStream> {
 /// Returns when the helper has exited.
 fn ask(mut helper: &UnixStream, request: &Request, mut signals: Option<&Signals>) -> Result<()> {
     writeln!(helper, "{}", serde_json::to_string(request)?)?;
-    while helper.read(&mut [0]).is_err_and(|it| matches!(it.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted)) {
+    while helper
+        .read(&mut [0])
+        .is_err_and(|it| matches!(it.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted))
+    {
         if signals.take_if(|it| it.came().is_some()).is_some() {
             writeln!(helper)?;
         }
@@ -90,7 +97,8 @@ pub(super) fn apply(
     findings: &mut Vec<Finding>,
     doubts: &mut Vec<String>,
 ) {
-    let triggered = (findings.iter().enumerate()).find_map(|(place, it)| Some((place, Trigger::of(it, known)?)));
+    let triggered =
+        (findings.iter().enumerate()).find_map(|(place, it)| Some((place, Trigger::of(it, known)?)));
     let Some((place, trigger)) = triggered.filter(|_| findings.iter().all(|it| it.known.is_some())) else {
         return;
     };
@@ -101,7 +109,10 @@ pub(super) fn apply(
         reached: reached.clone(),
     };
     // After an error there is no `control.json`, and so no pass.
-    let _ = match CONNECTION.get().filter(|_| signals.and_then(Signals::came).is_none()) {
+    let _ = match CONNECTION
+        .get()
+        .filter(|_| signals.and_then(Signals::came).is_none())
+    {
         Some(Some(helper)) => ask(helper, &request, signals),
         Some(None) => save(dir, &Control::Skipped),
         None => Ok(()),

@@ -77,7 +77,12 @@ impl ExitLog {
     pub(super) fn death(&self, status: Option<EndStatus>) -> Death {
         // A process that aborts has usually just said why.
         let was_signalled = matches!(status, Some(EndStatus::Signaled(signal)) if signal != nix::libc::SIGABRT || self.reason.is_none());
-        Death::of(&self.text, self.reason.as_deref(), self.last_line.as_deref(), was_signalled)
+        Death::of(
+            &self.text,
+            self.reason.as_deref(),
+            self.last_line.as_deref(),
+            was_signalled,
+        )
     }
 
     /// A clause that quotes why the process exited.
@@ -132,8 +137,14 @@ mod tests {
     #[test]
     fn signature_has_the_fatal_line_and_the_top_frame() {
         for (text, signature) in [
-            ("cannot lock the metrics file", "crash: cannot lock the metrics file"),
-            ("checksum mismatch in block 7", "crash: checksum mismatch in block N"),
+            (
+                "cannot lock the metrics file",
+                "crash: cannot lock the metrics file",
+            ),
+            (
+                "checksum mismatch in block 7",
+                "crash: checksum mismatch in block N",
+            ),
             ("ERROR no manifest\nINFO closing", "crash: no manifest"),
             (
                 "panic: bad index\n\ngoroutine 7 [running]:\npanic({0xd4, 0xc0})\n\t/go/panic.go:8 +0x2\n\
@@ -155,7 +166,8 @@ mod tests {
                 "crash at org.db.Log.load: java io EOFException",
             ),
         ] {
-            let death = after_restart(&format!("ERROR client hung up\n{text}")).death(Some(EndStatus::Exited(2)));
+            let death =
+                after_restart(&format!("ERROR client hung up\n{text}")).death(Some(EndStatus::Exited(2)));
             assert_eq!(death.finding("exit code 2").signature.to_string(), signature);
         }
         let death = after_restart("ERROR client hung up").death(Some(EndStatus::Signaled(11)));

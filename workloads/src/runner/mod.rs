@@ -62,7 +62,8 @@ pub(crate) use simulated::{guest_inputs, run_to_stop};
 use crate::analysis::consistency::{self, Consistency};
 use crate::analysis::rule::Settling;
 use crate::analysis::{
-    DEPENDENCIES, FEWEST_OPERATIONS, FINAL, LOAD, Minimum, Note, OPERATORS, Plan, Violated, revision_order,
+    DEPENDENCIES, FEWEST_OPERATIONS, FINAL, LOAD, Minimum, Note, OPERATORS, OWN_NODES, Plan, Violated,
+    revision_order,
 };
 use crate::client::Client;
 use crate::cluster::kubernetes::Link;
@@ -297,6 +298,7 @@ struct Recording {
     faults: Watch,
     observer: Arc<Observer>,
     assertions: Arc<Assertions>,
+    logs: tokio::task::JoinHandle<()>,
 }
 
 impl Recording {
@@ -321,6 +323,7 @@ impl Recording {
     /// Records how the run ended: with the note of the final phase, or else by a signal.
     fn record_end(&self, over: Option<Note>, signals: &Signals) {
         self.assertions.finish();
+        self.logs.abort();
         // Record the online checker's violation, because the final check may time out before it reaches that key.
         if let Some(found) = self.violation.borrow().clone() {
             Note::Violated(found).record(&self.recorder, "violation");
@@ -450,7 +453,9 @@ impl Run<'_> {
         let faults = Watch::new(recorder.clone(), live.clone(), stop_early.clone());
         faults.over(&mut self.cluster.nemesis.lock(), &self.cluster.members);
         let nodes = self.cluster.members.iter().map(|member| member.id.to_string());
+        let snapshot_log = self.config.system.snapshot_log.clone();
         Ok(Recording {
+            logs: node_logs::follow(self.dir.path(), &header.nodes, snapshot_log, &recorder),
             assertions: Assertions::follow(self.dir.path(), nodes, recorder.clone(), stop_early.clone()),
             recorder,
             live: live.clone(),
@@ -463,8 +468,15 @@ impl Run<'_> {
 
     /// How long the cluster may take to be ready after a fault. An experiment waits no longer than its recovery limit.
     fn ready_again_within(&self) -> Duration {
-        let limit = self.config.recovery.and_then(|range| range.max).filter(|_| control::is_experiment());
-        self.config.system.ready_within().min(limit.unwrap_or(Duration::MAX))
+        let limit = self
+            .config
+            .recovery
+            .and_then(|range| range.max)
+            .filter(|_| control::is_experiment());
+        self.config
+            .system
+            .ready_within()
+            .min(limit.unwrap_or(Duration::MAX))
     }
 
     /// The nodes that clients use.
@@ -644,7 +656,8 @@ impl Run<'_> {
         let load_lasted = Duration::from_nanos(recorder.now().0).min(self.config.longest_load());
         // The final reads have their own deadline, and need no stop signal.
         let (_running, never) = watch::channel(false);
-        let settling = (self.config.own.as_ref()).and_then(|own| Settling::of(own, &last(0), self.config.short_wait));
+        let settling =
+            (self.config.own.as_ref()).and_then(|own| Settling::of(own, &last(0), self.config.short_wait));
         if settling.is_none() {
             recorder.start_final_phase();
         }
@@ -774,6 +787,10 @@ impl Run<'_> {
             let dependencies = self.cluster.dependencies.iter();
             let nodes = dependencies.map(|it| (it.name.clone(), serde_json::json!(it.nodes)));
             header.other.insert(DEPENDENCIES.to_owned(), nodes.collect());
+        }
+        let own = config.system.deployment.own_nodes(config.nodes);
+        if (1..config.nodes).contains(&own.len()) {
+            header.other.insert(OWN_NODES.to_owned(), own.into());
         }
         let operators = config
             .system

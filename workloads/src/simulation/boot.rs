@@ -205,10 +205,12 @@ impl Guest<'_> {
                 (beats, since) = (now, Instant::now());
                 spinning = spinning.or_else(|| self.spinning().inspect(|note| nemesis::say!("  {note}")));
             } else if since.elapsed() > self.options.timeout {
-                let cause = spin::stuck(&self.read(KERNEL_LOG)).map(|it| format!(": {it} loops without a system call"));
+                let cause = spin::stuck(&self.read(KERNEL_LOG))
+                    .map(|it| format!(": {it} loops without a system call"));
                 return Ok(Some(format!(
                     "the guest made no progress for {}{}. If it is only slow, increase --guest-timeout",
-                    nemesis::Span(self.options.timeout), cause.unwrap_or_default()
+                    nemesis::Span(self.options.timeout),
+                    cause.unwrap_or_default()
                 )));
             }
             std::thread::sleep(POLL);
@@ -233,7 +235,9 @@ impl Guest<'_> {
     /// The kernel and the host's files that the guest has looked at, by the guest's name for them.
     pub(crate) fn files_read(&self) -> Result<BTreeMap<PathBuf, PathBuf>> {
         let lines = self.read(INPUTS);
-        let paths = BTreeSet::from_iter(lines.lines()).into_iter().filter_map(|line| self.resolve(line));
+        let paths = BTreeSet::from_iter(lines.lines())
+            .into_iter()
+            .filter_map(|line| self.resolve(line));
         let files = paths.filter(|(_, host)| host.is_file() && !host.is_symlink());
         Ok(files.chain([(KERNEL.into(), kernel()?)]).collect())
     }
@@ -246,7 +250,10 @@ impl Guest<'_> {
             if line.ends_with("/.") {
                 let names = Vec::from_iter(host.read_dir().ok()?.flatten().map(|entry| entry.file_name()));
                 let digest = Sha256::digest(format!("{names:?}"));
-                Some((name + "/*", digest[..8].iter().map(|byte| format!("{byte:02x}")).collect()))
+                Some((
+                    name + "/*",
+                    digest[..8].iter().map(|byte| format!("{byte:02x}")).collect(),
+                ))
             } else if let Ok(target) = host.read_link() {
                 Some((name, format!("link to {}", target.display())))
             } else {
@@ -259,10 +266,15 @@ impl Guest<'_> {
     /// The guest's and the host's path for one that the kernel has reported.
     fn resolve(&self, line: &str) -> Option<(PathBuf, PathBuf)> {
         let path = PathBuf::from_iter(&Path::new("/").join(line));
-        let mut mounts = (MOUNTS_FD..).map(passed).zip(self.inputs.order.mounts.iter().zip(&self.inputs.sources));
+        let mut mounts = (MOUNTS_FD..)
+            .map(passed)
+            .zip(self.inputs.order.mounts.iter().zip(&self.inputs.sources));
         let mounted = mounts.find_map(|(fd, (guest, host))| {
             let rest = path.strip_prefix(fd).ok()?;
-            Some((guest.iter().chain(rest).collect(), host.canonicalize().ok()?.iter().chain(rest).collect()))
+            Some((
+                guest.iter().chain(rest).collect(),
+                host.canonicalize().ok()?.iter().chain(rest).collect(),
+            ))
         });
         mounted.or_else(|| (!path.starts_with("/proc")).then(|| (path.clone(), path.clone())))
     }
@@ -270,7 +282,9 @@ impl Guest<'_> {
     /// The flags and variables that the guest's run depends on.
     pub(crate) fn settings(&self) -> impl Iterator<Item = (String, String)> {
         let order = &self.inputs.order;
-        let is_path = |(name, _): &(String, String)| name == "PATH" || name == LATENCY || SEARCH_PATHS.contains(&name.as_str());
+        let is_path = |(name, _): &(String, String)| {
+            name == "PATH" || name == LATENCY || SEARCH_PATHS.contains(&name.as_str())
+        };
         let paths = order.env.clone().into_iter().filter(is_path);
         paths.chain([("the flags".to_owned(), order.arguments.join(" "))])
     }

@@ -91,7 +91,10 @@ pub(super) fn begin() {
 
 /// From now on, syncs and packets between nodes take time.
 pub(crate) fn start_latency(lab: Option<&Lab>) {
-    let micros = std::env::var(LATENCY).ok().and_then(|it| it.parse().ok()).unwrap_or(0_u64);
+    let micros = std::env::var(LATENCY)
+        .ok()
+        .and_then(|it| it.parse().ok())
+        .unwrap_or(0_u64);
     request(Request::DiskLatency, micros as usize, 0);
     if let Some(lab) = lab {
         set_link_latency(lab, micros);
@@ -149,7 +152,8 @@ pub(crate) fn copy_out(run: &Path, extent: Extent) -> Result<()> {
 /// Copies a node's folder to the host once more, beside the copy that was made at the stop.
 pub(crate) fn copy_out_after_exec(run: &Path, node: &str) -> Result<()> {
     let to = Path::new(OUT).join(AFTER_EXEC).join(node);
-    copy_folder(&run.join(node), &to, 1, Extent::WithData).context("cannot copy the command's files out of the guest")
+    copy_folder(&run.join(node), &to, 1, Extent::WithData)
+        .context("cannot copy the command's files out of the guest")
 }
 
 fn copy_folder(from: &Path, to: &Path, depth: usize, extent: Extent) -> io::Result<()> {
@@ -190,7 +194,11 @@ fn copy_folder(from: &Path, to: &Path, depth: usize, extent: Extent) -> io::Resu
 
 fn copy_file(from: &Path, to: &Path, grows: bool) -> io::Result<()> {
     let mut original = File::open(from)?;
-    let mut copy = File::options().create(true).write(true).truncate(!grows).open(to)?;
+    let mut copy = File::options()
+        .create(true)
+        .write(true)
+        .truncate(!grows)
+        .open(to)?;
     original.seek(SeekFrom::Start(copy.seek(SeekFrom::End(0))?))?;
     io::copy(&mut original, &mut copy).map(drop)
 }

@@ -130,7 +130,9 @@ impl Inputs {
     }
 
     pub(crate) fn set_latency(&mut self, latency: Duration) {
-        self.order.env.insert(LATENCY.into(), latency.as_micros().to_string());
+        self.order
+            .env
+            .insert(LATENCY.into(), latency.as_micros().to_string());
     }
 
     fn mount(&mut self, source: PathBuf, target: PathBuf) {

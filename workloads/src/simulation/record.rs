@@ -84,7 +84,9 @@ impl Record {
     /// What a reader of the report must know.
     pub(crate) fn note(&self, is_finding: bool) -> String {
         let repeats = match (is_finding, self.exact) {
-            (false, _) => ". Threads switch only in system calls, so races within pure computation were not tested",
+            (false, _) => {
+                ". Threads switch only in system calls, so races within pure computation were not tested"
+            }
             (true, true) => ". The finding is exact: a second run had the same history",
             (true, false) => ". `replay` checks whether the run repeats exactly",
         };
@@ -196,7 +198,10 @@ mod tests {
         let record = |inputs, layout| -> Record {
             serde_json::from_value(json!({"inputs": inputs, "layout": layout})).unwrap()
         };
-        let old = record(json!({"/a": "1"}), json!({"/usr/share/zoneinfo/*": "1", "/lib/*": "1"}));
+        let old = record(
+            json!({"/a": "1"}),
+            json!({"/usr/share/zoneinfo/*": "1", "/lib/*": "1"}),
+        );
         let new = record(
             json!({"/usr/lib/locale/a": "1", "/usr/lib/locale/b": "1"}),
             json!({"/usr/share/zoneinfo/*": "2", "/lib/*": "2"}),

@@ -31,7 +31,8 @@ pub(super) fn note(log: &str) -> Option<String> {
     }
     spins.retain(|_, count| *count >= MANY_SPINS);
     let names = Vec::from_iter(spins.into_keys()).join(" and ");
-    (!names.is_empty()).then(|| format!("{names} spun in a loop without system calls, which slows the guest down"))
+    (!names.is_empty())
+        .then(|| format!("{names} spun in a loop without system calls, which slows the guest down"))
 }
 
 #[cfg(test)]
@@ -42,7 +43,10 @@ mod tests {
     fn only_a_long_spin_or_an_unfinished_computation_is_named() {
         let brief = "thread spins n1 java\nthread computes n3 store\nthread continues n3 store\n";
         assert_eq!((stuck(brief), note(brief)), (None, None));
-        let log = format!("{brief}{}thread computes - my client\n", "thread spins n2 store\n".repeat(MANY_SPINS));
+        let log = format!(
+            "{brief}{}thread computes - my client\n",
+            "thread spins n2 store\n".repeat(MANY_SPINS)
+        );
         assert_eq!(stuck(&log).as_deref(), Some("`my client`"));
         assert!(note(&log).is_some_and(|it| it.starts_with("`store` on n2 spun")));
     }

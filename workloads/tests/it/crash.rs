@@ -324,15 +324,25 @@ fn command_that_fails_without_a_crash_is_an_error() {
 fn new_signatures(dir: &Path) -> Vec<String> {
     let findings = results(dir)["findings"].as_array().expect("a list").clone();
     let new = findings.iter().filter(|it| it["known"].is_null());
-    new.map(|it| it["signature"].as_str().expect("text").to_owned()).collect()
+    new.map(|it| it["signature"].as_str().expect("text").to_owned())
+        .collect()
 }
 
 #[test]
 #[ignore = "needs FUSE"]
 fn required_states_show_one_rename_without_a_sync() {
     let run = "for n in 1 2 3 4 5 6; do echo $n >t; test $n = 4 || sync t; mv t f; done";
-    let out = command(folder().path(), run, "grep -q '[o0-9]' f", &["--enough=0", "--jobs=1"], 1);
-    assert!(out.contains("`f` must be durable before call 15 (rename"), "{out}");
+    let out = command(
+        folder().path(),
+        run,
+        "grep -q '[o0-9]' f",
+        &["--enough=0", "--jobs=1"],
+        1,
+    );
+    assert!(
+        out.contains("`f` must be durable before call 15 (rename"),
+        "{out}"
+    );
 }
 
 #[test]
@@ -342,7 +352,11 @@ fn pass_requires_a_check_that_notices_damage() {
         ("echo saving >log", "grep -q old f", 2),
         ("mv f g", "true", 2),
         ("mv f g", "test -e f -o -e g", 0),
-        ("echo a >data; sync; echo b >mark", "! grep -q b mark || grep -q a data", 0),
+        (
+            "echo a >data; sync; echo b >mark",
+            "! grep -q b mark || grep -q a data",
+            0,
+        ),
     ] {
         let out = command(folder().path(), run, check, &[], code);
         assert_eq!(out.contains("the check cannot fail"), code == 2, "{out}");
@@ -366,9 +380,24 @@ fn checks_that_share_a_file_cause_no_finding() {
 fn known_bug_hides_no_other_fault_or_failure() {
     let dir = folder();
     let check = "case $(cat f)/$(cat) in /*) echo nothing left;; pa/*) echo half a record;; paid/done) echo lost;; *) exit 0;; esac; false";
-    let known = ["--known-bug", "check-failed needs kill in f: nothing left=reported"];
-    command(dir.path(), "printf pa >f; printf id >>f; sync; echo 2 >>f; echo done", check, &known, 1);
-    assert_eq!(new_signatures(dir.path()), ["check-failed needs kill in f: half a record", "check-failed needs power-failure in f: lost"]);
+    let known = [
+        "--known-bug",
+        "check-failed needs kill in f: nothing left=reported",
+    ];
+    command(
+        dir.path(),
+        "printf pa >f; printf id >>f; sync; echo 2 >>f; echo done",
+        check,
+        &known,
+        1,
+    );
+    assert_eq!(
+        new_signatures(dir.path()),
+        [
+            "check-failed needs kill in f: half a record",
+            "check-failed needs power-failure in f: lost"
+        ]
+    );
     let out = command(dir.path(), "echo new >f; sync", check, &known, 0);
     assert!(out.contains("not checked: other bugs in `f`"), "{out}");
 }
@@ -380,8 +409,17 @@ fn required_state_is_checked_again_with_the_known_file_spared() {
     for (known, other) in [("a", "b"), ("b", "a")] {
         let bug = format!("--known-bug=check-failed needs power-failure in {known}=reported");
         let run = ": >a; : >b; sync; echo 1 >>a; echo 1 >>b; echo done";
-        command(dir.path(), run, "! read -r _ || test -s a -a -s b", &[&bug, "--enough=0", "--jobs=1"], 1);
-        assert_eq!(new_signatures(dir.path()), [format!("check-failed needs power-failure in {other}")]);
+        command(
+            dir.path(),
+            run,
+            "! read -r _ || test -s a -a -s b",
+            &[&bug, "--enough=0", "--jobs=1"],
+            1,
+        );
+        assert_eq!(
+            new_signatures(dir.path()),
+            [format!("check-failed needs power-failure in {other}")]
+        );
     }
 }
 
@@ -393,12 +431,21 @@ fn one_missing_sync_is_one_finding_with_its_line() {
     let source = "import os\nos.mkdir('stage')\nfor name in 'one', 'two':\n    \
                   open(f'stage/part-{name}', 'wb', 0).write(b'x')\nos.rename('stage', 'live')\n";
     fs::write(&script, source).expect("writable");
-    let (run, check) = (format!("python3 {}", script.display()), "! find . -path './live/*' -empty | grep -q .");
+    let (run, check) = (
+        format!("python3 {}", script.display()),
+        "! find . -path './live/*' -empty | grep -q .",
+    );
     let out = command(dir.path(), &run, check, &["--budget=10m"], 1);
     assert!(out.contains("save.py:4") && out.contains("save.py:5"), "{out}");
     let signature = "check-failed needs power-failure in live/part-*";
     assert_eq!(new_signatures(dir.path()), [signature]);
-    command(dir.path(), &run, check, &[&format!("--known-bug={signature}=reported"), "--enough=0"], 0);
+    command(
+        dir.path(),
+        &run,
+        check,
+        &[&format!("--known-bug={signature}=reported"), "--enough=0"],
+        0,
+    );
 }
 
 #[test]
@@ -406,8 +453,17 @@ fn one_missing_sync_is_one_finding_with_its_line() {
 fn random_name_stays_out_of_the_signature() {
     let dir = folder();
     let run = "n=$(mktemp -u seg-XXXXXXXXXXXX | tr 0-9A-Z g-pa-z); echo x >$n; ln -sf $n f";
-    command(dir.path(), run, "test -s f || ! echo $(readlink f) is empty", &[], 1);
-    assert_eq!(new_signatures(dir.path()), ["check-failed needs power-failure in seg-*: * is empty"]);
+    command(
+        dir.path(),
+        run,
+        "test -s f || ! echo $(readlink f) is empty",
+        &[],
+        1,
+    );
+    assert_eq!(
+        new_signatures(dir.path()),
+        ["check-failed needs power-failure in seg-*: * is empty"]
+    );
 }
 
 #[test]

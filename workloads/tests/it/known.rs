@@ -16,7 +16,11 @@ const STALE: Bug = ("stale", "stale-read needs no fault", &["`stale-read`"]);
 const GARBLE: Bug = ("garble:0.2", "phantom-value needs no fault", &[]);
 const REFUSE: Bug = ("refuse:0.3", "failed-write-visible needs no fault", &[]);
 const DROP: Bug = ("drop:0.5", "lost-write needs no fault", &["`lost-write`"]);
-const FORGET: Bug = ("forget", "lost-write needs kill", &["need kill", "show as `lost-write`"]);
+const FORGET: Bug = (
+    "forget",
+    "lost-write needs kill",
+    &["need kill", "show as `lost-write`"],
+);
 const LOSS: &[&str] = &["power-failure", "show as `lost-write`"];
 const EVEN: Bug = ("lazy-even", "lost-write needs power-failure in even.log", LOSS);
 const ODD: Bug = ("lazy-odd", "lost-write needs power-failure in odd.log", LOSS);
@@ -29,12 +33,20 @@ const PLAN: &str = r#"{"seed":1,"length":"4s","steps":[
 
 /// The exit code and the output of `run` with `accepted` known, on a store that also has `other`.
 fn run(dir: &Path, accepted: Bug, other: Bug) -> (i32, String) {
-    let variant = format!("[variant.both.params]\nmode = 'durable {} {}'", accepted.0, other.0);
-    let flags = format!("run {}:both --keys 6 --rate 60 --seed 1 --recovery 1s..8s --plan", fragile_with(dir, &variant));
+    let variant = format!(
+        "[variant.both.params]\nmode = 'durable {} {}'",
+        accepted.0, other.0
+    );
+    let flags = format!(
+        "run {}:both --keys 6 --rate 60 --seed 1 --recovery 1s..8s --plan",
+        fragile_with(dir, &variant)
+    );
     fs::write(dir.join("plan.json"), PLAN).expect("written");
     let mut command = workloads(dir);
     command.args(flags.split(' ')).arg(dir.join("plan.json"));
-    let output = command.arg(format!("--known-bug={}=accepted", accepted.1)).output();
+    let output = command
+        .arg(format!("--known-bug={}=accepted", accepted.1))
+        .output();
     let (code, out, errors) = said(&output.expect("starts"));
     (code.expect("not killed"), out + &errors)
 }
@@ -45,13 +57,32 @@ fn control_decides_between_two_bugs_with_one_symptom() {
     let dir = folder();
     let latest = dir.path().join("store/latest");
     let (code, out) = run(dir.path(), EVEN, ODD);
-    assert!(code == 1 && out.contains("with even.log spared still fails"), "{out}");
-    assert!(fs::read_to_string(latest.join("test.toml")).expect("a run").contains("--spare"));
+    assert!(
+        code == 1 && out.contains("with even.log spared still fails"),
+        "{out}"
+    );
+    assert!(
+        fs::read_to_string(latest.join("test.toml"))
+            .expect("a run")
+            .contains("--spare")
+    );
 
     let (code, out) = run(dir.path(), EVEN, EVEN);
-    assert!(code == 0 && out.contains("Not checked: other bugs that need the loss of even.log"), "{out}");
+    assert!(
+        code == 0 && out.contains("Not checked: other bugs that need the loss of even.log"),
+        "{out}"
+    );
     schema::results(&latest.join("results.json")).expect("as its schema says");
-    let analyzed = || said(&workloads(dir.path()).arg("analyze").arg(&latest).output().expect("starts")).0;
+    let analyzed = || {
+        said(
+            &workloads(dir.path())
+                .arg("analyze")
+                .arg(&latest)
+                .output()
+                .expect("starts"),
+        )
+        .0
+    };
     assert_eq!(analyzed(), Some(0));
     fs::remove_file(latest.join("control.json")).expect("it had a control");
     assert_eq!(analyzed(), Some(2));
@@ -60,7 +91,9 @@ fn control_decides_between_two_bugs_with_one_symptom() {
 #[test]
 #[ignore = "needs FUSE"]
 fn accepted_bug_hides_no_other() {
-    let all = [STALE, GARBLE, REFUSE, DROP, FORGET, EVEN, ODD, METRICS, RAFT, WEDGED];
+    let all = [
+        STALE, GARBLE, REFUSE, DROP, FORGET, EVEN, ODD, METRICS, RAFT, WEDGED,
+    ];
     let pairs = match std::env::var_os("ORDEAL_ALL_PAIRS") {
         Some(_) => all.map(|accepted| all.map(|other| (accepted, other))).concat(),
         None => vec![(STALE, FORGET)],
@@ -79,7 +112,9 @@ fn accepted_bug_hides_no_other() {
     };
     // The runs mostly wait.
     let failures = std::thread::scope(|threads| {
-        let start = |part: &'static [(Bug, Bug)]| threads.spawn(move || String::from_iter(part.iter().filter_map(failure)));
+        let start = |part: &'static [(Bug, Bug)]| {
+            threads.spawn(move || String::from_iter(part.iter().filter_map(failure)))
+        };
         let running = Vec::from_iter(pairs.leak().chunks(25).map(start));
         String::from_iter(running.into_iter().map(|it| it.join().expect("no panic")))
     });

@@ -105,7 +105,11 @@ fn default_load_finds_a_stale_replica_without_faults() {
 fn doctor_examines_a_system_in_a_guest() {
     let (dir, line) = (with_store("always"), "doctor --simulate system.toml");
     assert!(expect(dir.path(), line, 0).contains("next: workloads run --system system.toml --simulate"));
-    fs::write(dir.path().join("system.toml"), REDIS.replace("\"GET\"", "\"GOT\"")).unwrap();
+    fs::write(
+        dir.path().join("system.toml"),
+        REDIS.replace("\"GET\"", "\"GOT\""),
+    )
+    .unwrap();
     assert!(expect(dir.path(), line, 1).contains("[operation.get]"));
 }
 
@@ -113,9 +117,17 @@ fn doctor_examines_a_system_in_a_guest() {
 #[ignore = "needs the guest kernel and redis"]
 fn syncs_take_the_guests_latency() {
     let dir = with_store("always");
-    expect(dir.path(), &format!("{RUN} --nemesis none --time-limit 2s --guest-latency 10ms"), 0);
-    let history = checker::history::History::open(dir.path().join("store/latest/history.jsonl"), &Default::default()).unwrap();
-    let took = history.operations().filter_map(|op| Some(op.completed_at()?.0 - op.invoked_at().0));
+    expect(
+        dir.path(),
+        &format!("{RUN} --nemesis none --time-limit 2s --guest-latency 10ms"),
+        0,
+    );
+    let history =
+        checker::history::History::open(dir.path().join("store/latest/history.jsonl"), &Default::default())
+            .unwrap();
+    let took = history
+        .operations()
+        .filter_map(|op| Some(op.completed_at()?.0 - op.invoked_at().0));
     assert!(took.filter(|nanos| *nanos > 10_000_000).count() >= 5);
 }
 
@@ -180,7 +192,10 @@ fn replay_at_copies_the_data_and_runs_a_command_in_the_node() {
         assert!(out.contains("PONG\nredis-server"), "{out}");
         let copy = Path::new(out.rsplit_once(" are in ").expect(&out).1.trim());
         assert!(out.contains("this run differs from the finding"), "{out}");
-        assert_eq!(fs::read_to_string(copy.join("after-exec/n1/saved")).unwrap(), "redis-server\n");
+        assert_eq!(
+            fs::read_to_string(copy.join("after-exec/n1/saved")).unwrap(),
+            "redis-server\n"
+        );
         fs::read(copy.join("n1/data/appendonlydir/appendonly.aof.1.incr.aof")).unwrap()
     };
     let (early, late) = (logged_at("1500ms"), logged_at("2500ms"));

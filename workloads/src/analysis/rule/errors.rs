@@ -11,7 +11,13 @@ use super::edited::Op;
 use crate::record::program_copy::with_its_kind;
 use crate::system::ProgramCommand;
 
-const COMMON: [&str; 5] = ["timeout", "refused", "400 bad request", "500 internal error", "503 unavailable"];
+const COMMON: [&str; 5] = [
+    "timeout",
+    "refused",
+    "400 bad request",
+    "500 internal error",
+    "503 unavailable",
+];
 const MOST_TEXTS: usize = 300;
 const LARGEST_FILE: u64 = 16 << 20;
 /// Above the id of any client.
@@ -21,7 +27,10 @@ const FIRST_PROCESS: u64 = 1 << 30;
 pub(super) fn texts(command: &ProgramCommand) -> Vec<String> {
     let named = command.words.iter().map(|word| command.dir.join(word));
     let files = named.flat_map(|path| with_its_kind(&path));
-    let files = files.filter(|path| path.metadata().is_ok_and(|it| it.is_file() && it.len() <= LARGEST_FILE));
+    let files = files.filter(|path| {
+        path.metadata()
+            .is_ok_and(|it| it.is_file() && it.len() <= LARGEST_FILE)
+    });
     let mut sources = vec![command.words.join("\n").into_bytes()];
     sources.extend(files.filter_map(|path| fs::read(path).ok()));
 
@@ -29,11 +38,20 @@ pub(super) fn texts(command: &ProgramCommand) -> Vec<String> {
     let scripts = sources.iter().filter_map(|bytes| str::from_utf8(bytes).ok());
     let strings = scripts.flat_map(|text| quoted.captures_iter(text).map(|it| it.extract::<1>().1[0]));
     let mut seen = HashSet::new();
-    let distinct = COMMON.into_iter().chain(strings).filter(|text| seen.insert(*text));
+    let distinct = COMMON
+        .into_iter()
+        .chain(strings)
+        .filter(|text| seen.insert(*text));
     let mut texts = Vec::from_iter(distinct.take(MOST_TEXTS).map(str::to_owned));
 
-    let runs = sources.iter().flat_map(|bytes| bytes.split(|byte| !(b' '..=b'~').contains(byte)));
-    texts.push(runs.filter(|run| run.len() >= 12).filter_map(|run| str::from_utf8(run).ok()).collect());
+    let runs = sources
+        .iter()
+        .flat_map(|bytes| bytes.split(|byte| !(b' '..=b'~').contains(byte)));
+    texts.push(
+        runs.filter(|run| run.len() >= 12)
+            .filter_map(|run| str::from_utf8(run).ok())
+            .collect(),
+    );
     texts
 }
 
@@ -46,7 +64,10 @@ pub(super) struct Targets<'a> {
 impl<'a> Targets<'a> {
     pub(super) fn of(f: &str, ops: &'a [Op]) -> Self {
         let places = (0..ops.len()).rev().filter(|place| ops[*place].f() == f);
-        Self { ops, places: places.step_by(2).collect() }
+        Self {
+            ops,
+            places: places.step_by(2).collect(),
+        }
     }
 
     /// All operations, after a target has ended in each of `errors`.

@@ -167,7 +167,10 @@ impl Progress<'_> {
                     if !reacts(errors, Reaction::Objects)? {
                         continue;
                     }
-                    for other in [&None].into_iter().chain(texts[..texts.len() - 1].iter().take(ALLOWED_ERRORS)) {
+                    for other in [&None]
+                        .into_iter()
+                        .chain(texts[..texts.len() - 1].iter().take(ALLOWED_ERRORS))
+                    {
                         if reacts(&vec![*other; errors.len()], Reaction::Accepts)? {
                             return Ok(true);
                         }

@@ -62,7 +62,11 @@ impl Wait {
 impl Settling {
     /// `None` if the `final_operations` of this workload are performed only once. A wait that `is_short` ends as
     /// soon as the system is idle.
-    pub(crate) fn of(workload: &OwnWorkload, final_operations: &[Invocation], is_short: bool) -> Option<Self> {
+    pub(crate) fn of(
+        workload: &OwnWorkload,
+        final_operations: &[Invocation],
+        is_short: bool,
+    ) -> Option<Self> {
         let only_reads = final_operations.iter().all(|it| workload.reads.contains(&it.f));
         let may_repeat = (workload.command.settle).map_or(only_reads, |limit| !limit.0.is_zero());
         (workload.has_invariants && !final_operations.is_empty() && may_repeat).then(|| Self {
@@ -77,7 +81,10 @@ impl Settling {
     /// error ends the wait, and is left to the final check.
     pub(crate) fn pause(&mut self, history: &Path) -> Option<Duration> {
         // Reads that fail do not count as quiet, so there is a limit in any case.
-        let longest = self.command.settle.map_or(LONG_LIMIT + LONG_QUIET, |limit| limit.0);
+        let longest = self
+            .command
+            .settle
+            .map_or(LONG_LIMIT + LONG_QUIET, |limit| limit.0);
         let left = longest.checked_sub(self.began.elapsed())?;
         let history = History::open(history, &Default::default()).ok()?;
         let program = match &mut self.program {

@@ -46,7 +46,12 @@ impl<Recipe: Serialize + DeserializeOwned> Baseline<Recipe> {
         if !path.exists() {
             return Ok(new);
         }
-        let damaged = || format!("{} is damaged; delete it to measure the rate again", path.display());
+        let damaged = || {
+            format!(
+                "{} is damaged; delete it to measure the rate again",
+                path.display()
+            )
+        };
         let mut stored: Self =
             serde_json::from_slice(&fs::read(&path).with_context(damaged)?).with_context(damaged)?;
         let is_count = |rate: &Rate| rate.failed <= rate.runs && rate.runs <= 1_000_000;
@@ -98,7 +103,11 @@ fn named_files(config: &Settings) -> Option<BTreeSet<PathBuf>> {
 /// records no fingerprint.
 pub(crate) fn is_untouched(folder: &Path, config: &Settings) -> Result<bool> {
     let changed = |file: &Path| file.metadata().ok().map(|it| (it.ctime(), it.ctime_nsec()));
-    let started = folder.join(origin::FILE).metadata().ok().map(|it| (it.mtime(), it.mtime_nsec()));
+    let started = folder
+        .join(origin::FILE)
+        .metadata()
+        .ok()
+        .map(|it| (it.mtime(), it.mtime_nsec()));
     let mut files = named_files(config).unwrap_or_default();
     files.extend(crate::campaign::files(&config.system));
     let program = config.provisioner()?.fingerprint();

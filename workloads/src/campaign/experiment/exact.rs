@@ -89,7 +89,10 @@ impl<'a> Exact<'a> {
         };
         let matches = self.compare(&folder, branch.at_ns)?;
         let (results, finding) = (Results::read(&folder)?, &self.subject.finding);
-        let again = results.findings().into_iter().find(|it| it.shows(&finding.all_symptoms()));
+        let again = results
+            .findings()
+            .into_iter()
+            .find(|it| it.shows(&finding.all_symptoms()));
         let proofs = again.and_then(|it| finding.circumstances.between_s.zip(it.circumstances.between_s));
         let load_end = results.conduct.load_end_ns as f64 / 1e9;
         let is_fresh = proofs.is_some_and(|(old, new)| is_fresh(old, new, load_end));
@@ -140,10 +143,13 @@ impl<'a> Exact<'a> {
             .context("the run's test.toml lacks --simulate")?
             .branch = branch;
         let is_finished = |run: &PathBuf| matches!(Record::read(run), Ok(Some(Record { failure: None, .. })));
-        Ok(run_in_budget(executor, job("the same seed", &config), &config)?.map(|ran| {
-            let outcome = observe(&ran, &self.subject.finding.all_symptoms(), &config.known_bugs()).outcome;
-            (outcome, ran.results.and(ran.folder).filter(is_finished))
-        }))
+        Ok(
+            run_in_budget(executor, job("the same seed", &config), &config)?.map(|ran| {
+                let outcome =
+                    observe(&ran, &self.subject.finding.all_symptoms(), &config.known_bugs()).outcome;
+                (outcome, ran.results.and(ran.folder).filter(is_finished))
+            }),
+        )
     }
 }
 
@@ -171,7 +177,10 @@ mod tests {
     #[test]
     fn failure_at_another_time_of_the_load_is_fresh() {
         let proofs = [(1.0, 2.0), (7.0, 7.1), (4.5, 7.0), (5.2, 5.3), (8.2, 8.2)];
-        assert_eq!(proofs.map(|it| is_fresh((4.0, 5.0), it, 8.0)), [true, true, false, false, false]);
+        assert_eq!(
+            proofs.map(|it| is_fresh((4.0, 5.0), it, 8.0)),
+            [true, true, false, false, false]
+        );
     }
 
     #[test]

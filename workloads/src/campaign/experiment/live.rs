@@ -133,14 +133,20 @@ impl<'a> LiveRunner<'a> {
             return Ok(None);
         };
         let run = match ran.code {
-            None if ran.took >= timeout => Outcome::Inconclusive(format!("abandoned after {:.0?}", ran.took)).into(),
+            None if ran.took >= timeout => {
+                Outcome::Inconclusive(format!("abandoned after {:.0?}", ran.took)).into()
+            }
             _ => observe(&ran, &self.symptoms, &self.config.known_bugs()),
         };
         if ran.results.is_some() {
             self.overtimes.push(ran.took.saturating_sub(longer.length()));
         }
         let outcome = required.judge(&run);
-        let held = if longer.plan.steps == recipe.plan.steps { "" } else { ", with longer faults" };
+        let held = if longer.plan.steps == recipe.plan.steps {
+            ""
+        } else {
+            ", with longer faults"
+        };
         announce(&format!("{label}{held}"), &outcome, ran.took);
         self.pressure.0.push((recipe.clone(), outcome));
         let folder = keep_if_telling(self.executor.store, ran.folder, &run.outcome);
@@ -168,7 +174,10 @@ pub(super) fn run_in_budget(executor: &Executor<'_>, mut job: Job, config: &Sett
     let ran = executor.run(&job);
     executor.attempts.interrupt_at(None);
     let (mut ran, is_late) = (ran?, executor.deadline.is_some_and(|it| it <= Instant::now()));
-    if let Some(folder) = ran.take_if(|it| is_late && it.code != Some(1)).and_then(|it| it.folder) {
+    if let Some(folder) = ran
+        .take_if(|it| is_late && it.code != Some(1))
+        .and_then(|it| it.folder)
+    {
         forget(executor.store, &folder);
     }
     Ok(ran)
@@ -181,7 +190,11 @@ pub(crate) fn announce(label: &str, outcome: &Outcome, took: Duration) {
 }
 
 /// Deletes a run's folder, unless it has a bug, or the logs of a system that did not start.
-pub(crate) fn keep_if_telling(store: &Path, mut folder: Option<PathBuf>, outcome: &Outcome) -> Option<PathBuf> {
+pub(crate) fn keep_if_telling(
+    store: &Path,
+    mut folder: Option<PathBuf>,
+    outcome: &Outcome,
+) -> Option<PathBuf> {
     let is_kept = matches!(outcome, Outcome::Failed(_) | Outcome::Broken(_)) || !outcome.others().is_empty();
     folder.take_if(|_| !is_kept).inspect(|it| forget(store, it));
     folder

@@ -20,12 +20,17 @@ pub(super) struct Pressure(pub(super) Vec<(Recipe, Outcome)>);
 
 impl Pressure {
     fn outcomes<'a>(&'a self, recipe: &'a Recipe) -> impl Iterator<Item = &'a Outcome> {
-        self.0.iter().filter(move |(it, _)| it == recipe).map(|(_, it)| it)
+        self.0
+            .iter()
+            .filter(move |(it, _)| it == recipe)
+            .map(|(_, it)| it)
     }
 
     /// The recipe's inconclusive runs, up to three.
     pub(super) fn retries(&self, recipe: &Recipe) -> u32 {
-        let runs = self.outcomes(recipe).filter(|it| matches!(it, Outcome::Inconclusive(_)));
+        let runs = self
+            .outcomes(recipe)
+            .filter(|it| matches!(it, Outcome::Inconclusive(_)));
         runs.take(3).count() as u32
     }
 
@@ -34,7 +39,10 @@ impl Pressure {
         // If some recipe passed only with more load, all start with it.
         let is_slow = (self.0.iter()).any(|(it, outcome)| outcome.is_pass() && self.retries(it) > 0);
         let is_brief = |it: &&Outcome| misses(it).iter().any(Situation::needs_long_fault);
-        let brief = self.outcomes(recipe).take_while(|it| !it.is_pass()).filter(is_brief);
+        let brief = self
+            .outcomes(recipe)
+            .take_while(|it| !it.is_pass())
+            .filter(is_brief);
         let is_aimed = recipe.faults().into_iter().any(removes_leader);
         let level = brief.skip(if is_aimed { 0 } else { UNLUCKY }).count();
         let hold = Duration::from_secs(HOLDS[level.min(HOLDS.len() - 1)]);
@@ -44,12 +52,17 @@ impl Pressure {
 
     /// Whether operations must start together in order to overlap.
     pub(super) fn needs_bursts(&self) -> bool {
-        self.0.iter().any(|(_, it)| misses(it).contains(&Situation::Overlap))
+        self.0
+            .iter()
+            .any(|(_, it)| misses(it).contains(&Situation::Overlap))
     }
 
     /// Whether another symptom may end the run. What shows without faults can show in every run.
     pub(super) fn is_masked(&self, recipe: &Recipe) -> bool {
-        let mut ended = self.0.iter().filter(|(_, it)| matches!(it, Outcome::AnotherBug(_)));
+        let mut ended = self
+            .0
+            .iter()
+            .filter(|(_, it)| matches!(it, Outcome::AnotherBug(_)));
         ended.any(|(it, _)| it == recipe || it.plan.steps.is_empty())
     }
 }

@@ -25,7 +25,9 @@ const FOLDER: &str = "crash";
 pub(super) struct CrashStage {
     headline: String,
     states_checked: u64,
-    findings: Vec<FindingResult>, report: PathBuf }
+    findings: Vec<FindingResult>,
+    report: PathBuf,
+}
 
 /// The command line of the stage, unless the system or the user's flags rule it out.
 pub(super) fn arguments(args: &HuntArgs, typed: &Flags, config: &Settings) -> Option<Vec<String>> {
@@ -50,7 +52,7 @@ pub(super) fn arguments(args: &HuntArgs, typed: &Flags, config: &Settings) -> Op
         format!("--system={}", config.system_name),
         format!("--seed={}", args.seed),
         format!("--budget={}s", budget.as_secs()),
-format!("--within={}s", args.budget.as_secs() / 4 * 3),
+        format!("--within={}s", args.budget.as_secs() / 4 * 3),
     ];
     Some(
         flags
@@ -64,7 +66,7 @@ format!("--within={}s", args.budget.as_secs() / 4 * 3),
 impl CrashStage {
     /// Runs the stage. If it reaches no verdict, the hunt's runs will show why.
     pub(super) fn run(arguments: &[String], attempts: &Attempts, out: &Path, budget: Duration) -> Result<()> {
-let limit = budget.saturating_add(GRACE).min(bound(LIMITS.1, LIMITS.1));
+        let limit = budget.saturating_add(GRACE).min(bound(LIMITS.1, LIMITS.1));
         let ran = attempts.run(arguments, &out.join(FOLDER), limit, |_| ())?;
         let outcome = Self::read(out).map_or(ran.last_words, |stage| stage.line());
         nemesis::say!("  a power failure at each call: {outcome}");
@@ -74,8 +76,17 @@ let limit = budget.saturating_add(GRACE).min(bound(LIMITS.1, LIMITS.1));
     /// The results of the stage of the hunt in `out`, if it had one.
     pub(super) fn read(out: &Path) -> Option<Self> {
         let folder = out.join(FOLDER).join("latest").canonicalize().ok()?;
-        let Summary { headline, states_checked, findings, .. } = Summary::read(&folder).ok()??;
-Some(Self { headline, states_checked, findings, report: folder.join("report.html"),
+        let Summary {
+            headline,
+            states_checked,
+            findings,
+            ..
+        } = Summary::read(&folder).ok()??;
+        Some(Self {
+            headline,
+            states_checked,
+            findings,
+            report: folder.join("report.html"),
         })
     }
 

@@ -39,7 +39,7 @@ pub(crate) use pods::Pods;
 use super::experiment::Subject;
 use super::reduce::{self, Reduced};
 use super::{
-    Attempts, Edition, Executor, Job, Journal, Ran, STOPPED, Strategy, Trial, Verdict, timeout_of, keep, soak,
+    Attempts, Edition, Executor, Job, Journal, Ran, STOPPED, Strategy, Trial, Verdict, keep, soak, timeout_of,
 };
 use crate::config::Settings;
 use crate::record::folder::write_whole;
@@ -440,8 +440,15 @@ impl Strategy for Session<'_> {
 
     /// The first run may always finish, so that a hunt has a result.
     fn stop_at(&self) -> Option<Instant> {
-        let left = self.hunt.args.budget.saturating_sub(self.earlier).saturating_add(GRACE);
-        self.started.checked_add(left).filter(|_| !self.journal.entries().is_empty())
+        let left = self
+            .hunt
+            .args
+            .budget
+            .saturating_sub(self.earlier)
+            .saturating_add(GRACE);
+        self.started
+            .checked_add(left)
+            .filter(|_| !self.journal.entries().is_empty())
     }
 
     fn start_limit(&self) -> Option<Duration> {
@@ -450,7 +457,9 @@ impl Strategy for Session<'_> {
 
     fn record(&mut self, (experiment, config): Self::Pending, ran: Ran) -> Result<()> {
         // A cluster that was stopped while it started has not failed to start.
-        if matches!(ran.verdict(), Verdict::Broken(_)) && self.stop_at().is_some_and(|at| at <= Instant::now()) {
+        if matches!(ran.verdict(), Verdict::Broken(_))
+            && self.stop_at().is_some_and(|at| at <= Instant::now())
+        {
             return Ok(());
         }
         let observation = ran
@@ -459,7 +468,8 @@ impl Strategy for Session<'_> {
             .map(|folder| Observation::of(folder, &self.known));
         let planned = experiment.plan().map(|plan| plan.steps).unwrap_or_default();
         let entry = Entry {
-            executed: (ran.folder.as_ref()).and_then(|folder| Executed::read(folder, &planned, ran.code == Some(0))),
+            executed: (ran.folder.as_ref())
+                .and_then(|folder| Executed::read(folder, &planned, ran.code == Some(0))),
             experiment,
             trial: Trial::of(&config, ran, &self.out.join("runs")),
             observation: observation.unwrap_or_default(),

@@ -133,18 +133,22 @@ impl Observation {
         let had_effect = conduct.faults.iter().any(|fault| fault.bit);
         // The budget may end before the recovery limit does.
         let mut last = history.operations().skip(history.len().saturating_sub(STALLED));
-        let was_stopped_in_stall = conduct.cut_short.is_some() && conduct.crashes.is_empty() && had_effect && last.all(|it| it.outcome() != checker::history::Outcome::Ok);
+        let was_stopped_in_stall = conduct.cut_short.is_some()
+            && conduct.crashes.is_empty()
+            && had_effect
+            && last.all(|it| it.outcome() != checker::history::Outcome::Ok);
         observation.missing_faults = missing_faults(conduct, plan.unwrap_or_default());
         observation
             .missing_faults
             .extend(Note::incomplete_faults(&history).filter(|_| had_effect));
-        observation.unrecovered = was_stopped_in_stall || matches!(
-            liveness,
-            Liveness::Doubtful {
-                is_excused: false,
-                ..
-            }
-        );
+        observation.unrecovered = was_stopped_in_stall
+            || matches!(
+                liveness,
+                Liveness::Doubtful {
+                    is_excused: false,
+                    ..
+                }
+            );
         let faults = observation.read_events(&history);
         observation.read_errors(&history, &faults);
         for node in &history.header().nodes {

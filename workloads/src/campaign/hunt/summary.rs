@@ -347,7 +347,11 @@ pub(super) fn verdict(past: &[Entry], has_faults: bool, end: End) -> (Outcome, S
     } else {
         let mut sentence = format!(
             "VALID: no {}violation in {} runs, of which {} were conclusive",
- if others().any(|entry| entry.trial.has_finding()) { "new " } else { "" },
+            if others().any(|entry| entry.trial.has_finding()) {
+                "new "
+            } else {
+                ""
+            },
             past.len() - known,
             valid().count()
         );

@@ -58,7 +58,14 @@ impl<'a> Trials<'a> {
     /// What a control must reach. It has the system and the load of the failures, so a result that it lacks was the
     /// work of the fault that it removes. A weaker fault must still cause a failover, or it was only too short.
     pub(super) fn required_of(self, control: &Recipe) -> Required {
-        let aims = |it: &Recipe| Vec::from_iter(it.plan.steps.iter().map(|step| (step.at, step.fault.kind.target().cloned())));
+        let aims = |it: &Recipe| {
+            Vec::from_iter(
+                it.plan
+                    .steps
+                    .iter()
+                    .map(|step| (step.at, step.fault.kind.target().cloned())),
+            )
+        };
         let mut failing = self.failures().map(|it| &it.recipe);
         let has_same_aims = failing.any(|it| aims(it) == aims(control));
         let has_failed = self.failures().any(|it| it.recipe == *control);
@@ -74,13 +81,17 @@ impl<'a> Trials<'a> {
 
     pub(super) fn needs_full_limit(self, recipe: &Recipe, tries: usize) -> bool {
         let failures = self.failures().filter(|it| it.recipe == *recipe).count();
-        self.is_only_slow() || failures >= SHORT_FAILURES.min(tries.saturating_sub(1)) && self.is_unconfirmed(recipe)
+        self.is_only_slow()
+            || failures >= SHORT_FAILURES.min(tries.saturating_sub(1)) && self.is_unconfirmed(recipe)
     }
 
     /// Whether a recipe that failed with a short limit went on to pass with the full one.
     pub(super) fn is_only_slow(self) -> bool {
         self.failures().filter(|it| it.has_short_limit).any(|short| {
-            let full = self.0.iter().filter(|it| it.recipe == short.recipe && !it.has_short_limit);
+            let full = self
+                .0
+                .iter()
+                .filter(|it| it.recipe == short.recipe && !it.has_short_limit);
             let telling = full.map(|it| &it.outcome).filter(|it| Rate::of([*it]).runs > 0);
             telling.take_while(|it| it.is_pass()).count() >= FULL_PASSES
         })
@@ -94,9 +105,18 @@ mod tests {
     fn tried(fails: bool, has_short_limit: bool) -> Tried {
         Tried {
             recipe: Recipe::example(&["kill"]),
-            outcome: if fails { Outcome::Failed(Default::default()) } else { Outcome::Passed },
+            outcome: if fails {
+                Outcome::Failed(Default::default())
+            } else {
+                Outcome::Passed
+            },
             folder: None,
-            reached: [Situation::Fault("kill".into()), Situation::Failover, Situation::Overlap].into(),
+            reached: [
+                Situation::Fault("kill".into()),
+                Situation::Failover,
+                Situation::Overlap,
+            ]
+            .into(),
             has_short_limit,
         }
     }
@@ -110,7 +130,10 @@ mod tests {
                 runs.push(tried(is_stall || is_short, is_short));
             }
             assert_eq!(runs.iter().filter(|it| !it.has_short_limit).count(), full_runs);
-            assert_eq!(Rate::of(Trials(&runs).outcomes().iter().map(|it| &it.1)).failed, failures);
+            assert_eq!(
+                Rate::of(Trials(&runs).outcomes().iter().map(|it| &it.1)).failed,
+                failures
+            );
             assert_eq!(Trials(&runs).is_unconfirmed(&recipe), !is_stall);
         }
     }
@@ -118,8 +141,15 @@ mod tests {
     #[test]
     fn control_must_fail_over_only_if_it_keeps_the_fault() {
         let runs = [tried(true, false)];
-        let judged = |kinds: &[&str]| Trials(&runs).required_of(&Recipe::example(kinds)).judge(&Outcome::Passed.into());
-        assert_eq!(judged(&["pause"]), Outcome::Missed(vec![Situation::Failover, Situation::Overlap]));
+        let judged = |kinds: &[&str]| {
+            Trials(&runs)
+                .required_of(&Recipe::example(kinds))
+                .judge(&Outcome::Passed.into())
+        };
+        assert_eq!(
+            judged(&["pause"]),
+            Outcome::Missed(vec![Situation::Failover, Situation::Overlap])
+        );
         assert_eq!(judged(&[]), Outcome::Missed(vec![Situation::Overlap]));
     }
 }

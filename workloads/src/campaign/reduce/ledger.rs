@@ -52,7 +52,8 @@ impl Ledger {
     /// client can fail, but never pass.
     pub(super) fn to_replay(&self) -> &Recipe {
         let whole = self.alike().filter(|it| it.size() == self.adopted[0].size());
-        let costs = whole.filter_map(|it| Some((it.length() * *self.rate(it).passes_for_fix()?.end() as u32, it)));
+        let costs =
+            whole.filter_map(|it| Some((it.length() * *self.rate(it).passes_for_fix()?.end() as u32, it)));
         costs
             .min_by_key(|(cost, _)| *cost)
             .map_or(self.best(), |(_, recipe)| recipe)
@@ -135,7 +136,9 @@ impl Ledger {
             self.outcomes(control).count(),
         );
         // Each of these has made the next run's faults longer.
-        let missed = self.outcomes(control).filter(|it| matches!(it, Outcome::Missed(_)));
+        let missed = self
+            .outcomes(control)
+            .filter(|it| matches!(it, Outcome::Missed(_)));
         self.is_futile(control) && all - telling >= telling + 2 + missed.take(3).count()
     }
 

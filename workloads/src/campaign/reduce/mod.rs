@@ -31,7 +31,7 @@ use crate::finding::{EXPLAINED, Finding};
 use crate::record::folder::write_whole;
 use crate::record::origin::{Consent, confirm_programs};
 use crate::simulation::Onset;
-use journal::{Tried, Trials};
+use journal::{Trials, Tried};
 use ledger::Ledger;
 use search::Search;
 
@@ -46,7 +46,8 @@ const JOURNAL: &str = "experiments.jsonl";
 const RECOVERY_FACTOR: u32 = 3;
 const SHORTEST_RECOVERY: Duration = Duration::from_secs(5);
 const LONGEST_RECOVERY: Duration = Duration::from_secs(60);
-const UNCONFIRMED: &str = "no run has failed with the full recovery limit yet, so nothing is concluded; run `reduce` again";
+const UNCONFIRMED: &str =
+    "no run has failed with the full recovery limit yet, so nothing is concluded; run `reduce` again";
 
 /// Flags of `reduce`.
 #[derive(Debug, Clone, Args)]
@@ -128,7 +129,11 @@ impl Failing {
     /// Like [`Failing::open`], with the value of `--run-program`.
     pub(crate) fn open_trusting(args: &ReduceArgs, run_program: bool) -> Result<Self> {
         let subject = Subject::open(&args.run)?;
-        let consent = if run_program { Consent::Flag(true) } else { Consent::Implied };
+        let consent = if run_program {
+            Consent::Flag(true)
+        } else {
+            Consent::Implied
+        };
         confirm_programs(&subject.folder, &subject.args.system, consent)?;
         Ok(Self {
             config: subject.settings()?,
@@ -264,7 +269,11 @@ fn experiment(
     let system = &live.config.system;
     let mut ledger = Ledger::new(original.clone());
     ledger.runs = Trials(journal.entries()).outcomes();
-    let given = live.config.recovery.and_then(|it| it.max).unwrap_or(LONGEST_RECOVERY);
+    let given = live
+        .config
+        .recovery
+        .and_then(|it| it.max)
+        .unwrap_or(LONGEST_RECOVERY);
     let is_stall = subject.finding.all_symptoms()[0].is_stall() && live.config.simulation.is_none();
     let short_limit = (is_stall.then(|| subject.slowest_recovery()).flatten())
         .map(|slowest| (slowest * RECOVERY_FACTOR).max(SHORTEST_RECOVERY))
@@ -281,7 +290,10 @@ fn experiment(
             return Ok(None);
         }
         live.recovery_limit = short_limit.filter(|_| !trials.needs_full_limit(recipe, tries));
-        let note = live.recovery_limit.map(|it| format!(", {it:.0?} to recover")).unwrap_or_default();
+        let note = live
+            .recovery_limit
+            .map(|it| format!(", {it:.0?} to recover"))
+            .unwrap_or_default();
         let required = trials.required_of(recipe);
         let Some((run, folder)) = live.run(&format!("{recipe}{note}"), recipe, &required)? else {
             return Ok(None);
@@ -306,7 +318,9 @@ fn experiment(
     };
     let complete = search.run()?;
     if Trials(journal.entries()).is_only_slow() && !was_slow {
-        nemesis::say!("  the system recovers if it gets more time, so the experiments start again with the full limit");
+        nemesis::say!(
+            "  the system recovers if it gets more time, so the experiments start again with the full limit"
+        );
         return experiment(subject, onset, live, journal, tries);
     }
     Ok((ledger, complete))

@@ -25,7 +25,10 @@ pub(super) fn find(
     let Some(mut exact) = Exact::open(subject, None, executor.store)? else {
         return Ok(None);
     };
-    exact.record.onset.take_if(|it| !is_proof(it.branches, it.failed_before));
+    exact
+        .record
+        .onset
+        .take_if(|it| !is_proof(it.branches, it.failed_before));
     if exact.record.onset.is_some()
         || !exact.record.exact && !matches!(exact.repeat(executor)?, Some((_, true)))
     {
@@ -58,7 +61,10 @@ pub(super) fn find(
 
 /// Whether this many branches from each end are as much evidence as a needed fault takes.
 fn is_proof(runs: usize, failed_before: usize) -> bool {
-    Rate { failed: runs, runs }.rules_out(Rate { failed: failed_before, runs })
+    Rate { failed: runs, runs }.rules_out(Rate {
+        failed: failed_before,
+        runs,
+    })
 }
 
 /// `run(at, seed)` runs a branch. Returns `None` once that does, or if no interval is proven.
@@ -107,7 +113,12 @@ fn bisect(
     // The failure may have been possible for a while before it became certain.
     for from_ns in earlier.into_iter().rev().take(2) {
         if all(from_ns, branches, Sequel::Passes)? == Some(true) {
-            return Ok(Some(Onset { from_ns, to_ns, branches, failed_before: 0 }));
+            return Ok(Some(Onset {
+                from_ns,
+                to_ns,
+                branches,
+                failed_before: 0,
+            }));
         }
     }
     Ok(None)
@@ -126,7 +137,11 @@ mod tests {
         let mut counts = [0, 0];
         for seed in 0..2000 {
             let mut rng = SmallRng::seed_from_u64(seed);
-            let decisive = if seed % 2 == 0 { 3200 } else { rng.random_range(1..3200) };
+            let decisive = if seed % 2 == 0 {
+                3200
+            } else {
+                rng.random_range(1..3200)
+            };
             let run = |at, _| {
                 Ok(Some(match (at >= decisive, rng.random_bool(chance)) {
                     (true, _) => Sequel::SameFailure,
@@ -159,7 +174,12 @@ mod tests {
 
     #[test]
     fn no_interval_without_a_change_of_outcome() {
-        for sequel in [Some(Sequel::SameFailure), Some(Sequel::FreshFailure), Some(Sequel::Passes), None] {
+        for sequel in [
+            Some(Sequel::SameFailure),
+            Some(Sequel::FreshFailure),
+            Some(Sequel::Passes),
+            None,
+        ] {
             assert_eq!(bisect(3200, 3, |_, _| Ok(sequel)).unwrap(), None);
         }
     }

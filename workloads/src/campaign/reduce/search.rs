@@ -175,8 +175,7 @@ impl Search<'_> {
         }
         let alone = kinds.iter().map(|kind| best.only(kind).compact(LEAD));
         if kinds.len() > 1 && self.is_flaky() {
-            candidates
-                .extend(alone.map(|it| it.repeated().filter(|_| it.length() < SHORT).unwrap_or(it)));
+            candidates.extend(alone.map(|it| it.repeated().filter(|_| it.length() < SHORT).unwrap_or(it)));
         } else if kinds.len() > 2 {
             candidates.extend(alone);
         }
@@ -203,7 +202,11 @@ impl Search<'_> {
         }));
         // Shorter runs leave more of the budget for controls.
         candidates.extend(Some(best.compact(LEAD)).filter(|it| it.length() * 3 <= best.length() * 2));
-        if kinds.len() == 1 && self.ledger.rate(best).failed > 0 && round <= self.tries && !self.ledger.knows_needs() {
+        if kinds.len() == 1
+            && self.ledger.rate(best).failed > 0
+            && round <= self.tries
+            && !self.ledger.knows_needs()
+        {
             // Only a much shorter recipe can repay the run that tries it.
             candidates.retain(|it| match self.ledger.rate(it) {
                 Rate { runs: 0, .. } => it.kinds() != kinds || it.length() * 3 <= best.length() * 2,

@@ -326,7 +326,11 @@ fn needs(original: &Recipe, mut outcome: impl FnMut(&Recipe) -> Outcome) -> (Vec
     let mut runner = |recipe: &Recipe| {
         let cost = recipe.length().as_secs_f64() + 4.0;
         Ok((cost <= left).then(|| outcome(recipe)).inspect(|it| {
-            left -= if it.is_failure() && recipe.plan.steps.is_empty() { left } else { cost };
+            left -= if it.is_failure() && recipe.plan.steps.is_empty() {
+                left
+            } else {
+                cost
+            };
         }))
     };
     let search = Search {
@@ -344,7 +348,11 @@ fn needs(original: &Recipe, mut outcome: impl FnMut(&Recipe) -> Outcome) -> (Vec
 /// Asserts that at most 5% of the seeds blame the fault for a bug that has this chance in any run.
 fn assert_rarely_blamed(chance: f64) {
     let originals = [Recipe::example(&["partition"]), Recipe::example(&["kill"])];
-    let is_blamed = |seed: &u64| !needs(&originals[*seed as usize % 2], bug(*seed, |_| chance)).0.is_empty();
+    let is_blamed = |seed: &u64| {
+        !needs(&originals[*seed as usize % 2], bug(*seed, |_| chance))
+            .0
+            .is_empty()
+    };
     let blamed = (0..1000).filter(is_blamed).count();
     println!("chance {chance}, seeds 0..1000: {blamed} invented needs");
     assert!(blamed <= 50);
@@ -369,7 +377,13 @@ fn need_is_rarely_invented_for_a_frequent_bug() {
 #[test]
 fn bug_that_needs_its_original_timing_is_explained_before_any_smaller_load() {
     let original = Recipe::example(&["clock", "pause", "partition"]).lasting(Duration::from_secs(15));
-    let is_warm = |it: &Recipe| it.only("partition").plan.steps.iter().any(|step| step.at.0.as_secs() >= 12);
+    let is_warm = |it: &Recipe| {
+        it.only("partition")
+            .plan
+            .steps
+            .iter()
+            .any(|step| step.at.0.as_secs() >= 12)
+    };
     let (needs, ledger) = needs(&original, bug(1, |it| f64::from(is_warm(it))));
     let runs = Vec::from_iter(ledger.runs.iter().map(|(recipe, it)| format!("{recipe}: {it}")));
     assert_eq!(needs, ["partition"], "{runs:#?}");

@@ -40,9 +40,15 @@ pub(super) fn conclusion(decision: &Decision, before: Rate, now: Rate, waived: &
 
 fn gone(before: Rate, now: Rate, waived: &[Waiver]) -> String {
     let (passes, one_in) = (now.runs, now.excludes_one_in());
-    let mut text = format!("GONE: {passes} passes exclude a rate of 1 run in {one_in} or more, with 95% confidence.");
-    if let Some(wanted) = before.passes_for_fix().map(|it| *it.end()).filter(|it| *it > passes) {
-        text += &format!(" To exclude a bug that became ten times rarer, give a --budget for {wanted} passes.");
+    let mut text =
+        format!("GONE: {passes} passes exclude a rate of 1 run in {one_in} or more, with 95% confidence.");
+    if let Some(wanted) = before
+        .passes_for_fix()
+        .map(|it| *it.end())
+        .filter(|it| *it > passes)
+    {
+        text +=
+            &format!(" To exclude a bug that became ten times rarer, give a --budget for {wanted} passes.");
     }
     text.extend(waived.iter().map(|it| format!(" Waived: {it}.")));
     text
@@ -56,9 +62,19 @@ mod tests {
     fn conclusion_states_the_excluded_rate_or_the_missing_situation() {
         let sold_out = Outcome::Missed(vec!["result:book:true".parse().unwrap()]);
         for (decision, runs, code, parts) in [
-            (Decision::Gone, 30, 0, ["1 run in 10 ", "confidence. Waived: changed-files."]),
+            (
+                Decision::Gone,
+                30,
+                0,
+                ["1 run in 10 ", "confidence. Waived: changed-files."],
+            ),
             (Decision::Gone, 12, 0, ["1 run in 4 ", "for 30 passes"]),
-            (Decision::Untested(sold_out), 0, 2, ["`book` no longer returns true", "--waive result:book:true"]),
+            (
+                Decision::Untested(sold_out),
+                0,
+                2,
+                ["`book` no longer returns true", "--waive result:book:true"],
+            ),
         ] {
             let (before, now) = (Rate { failed: 3, runs: 3 }, Rate { failed: 0, runs });
             let (exit, text) = conclusion(&decision, before, now, &[Waiver::ChangedFiles]);

@@ -36,20 +36,42 @@ pub(crate) struct CrashReplay {
 impl CrashReplay {
     /// `None` unless `given` is an exploration's folder or its `findings/N`.
     pub(super) fn open(given: &Path, args: &ReplayArgs) -> Result<Option<Self>> {
-        let given = given.canonicalize().with_context(|| format!("no run found at {}", given.display()))?;
+        let given = given
+            .canonicalize()
+            .with_context(|| format!("no run found at {}", given.display()))?;
         let mut folders = given.ancestors().step_by(2).take(2);
-        let Some(exploration) = folders.find(|it| it.join(RESULTS).is_file()) else { return Ok(None) };
+        let Some(exploration) = folders.find(|it| it.join(RESULTS).is_file()) else {
+            return Ok(None);
+        };
         let summary = Summary::read(exploration)?.unwrap_or_default();
-        let (number, finding) = (1..).zip(summary.findings.clone())
+        let (number, finding) = (1..)
+            .zip(summary.findings.clone())
             .filter(|(number, _)| given == exploration || given.ends_with(format!("{number}")))
             .min_by_key(|(_, finding)| finding.known.is_some())
             .with_context(|| format!("{} has no finding to replay", given.display()))?;
-        let bug = finding.signature.clone().filter(|_| !summary.arguments.is_empty())
-            .with_context(|| format!("{} does not record its command; use `workloads crash --replay`", given.display()))?;
-        origin::confirm_programs(exploration, &summary.arguments.join(" "), Consent::Flag(args.run_program))?;
+        let bug = finding
+            .signature
+            .clone()
+            .filter(|_| !summary.arguments.is_empty())
+            .with_context(|| {
+                format!(
+                    "{} does not record its command; use `workloads crash --replay`",
+                    given.display()
+                )
+            })?;
+        origin::confirm_programs(
+            exploration,
+            &summary.arguments.join(" "),
+            Consent::Flag(args.run_program),
+        )?;
         Ok(Some(Self {
             folder: exploration.join(format!("findings/{number}")),
-            bug, exploration: exploration.to_owned(), summary, finding, known: args.known_bug.clone(), passes: Cell::new(0),
+            bug,
+            exploration: exploration.to_owned(),
+            summary,
+            finding,
+            known: args.known_bug.clone(),
+            passes: Cell::new(0),
         }))
     }
 
@@ -67,7 +89,11 @@ impl CrashReplay {
             take("--bug");
         }
         arguments.extend(commands.into_iter().flatten());
-        arguments.extend(system.or(recorded.as_deref()).map(|system| format!("--system={system}")));
+        arguments.extend(
+            system
+                .or(recorded.as_deref())
+                .map(|system| format!("--system={system}")),
+        );
         arguments.extend(self.known.iter().map(|bug| format!("--known-bug={bug}")));
         arguments
     }
@@ -82,14 +108,30 @@ impl CrashReplay {
     pub(super) fn found(&self) -> (Option<String>, Rate, BTreeSet<Situation>) {
         let Self { summary, finding, .. } = self;
         let is_frequent = finding.states >= FREQUENT.max(summary.states_checked / FREQUENT);
-        let runs = if is_frequent { 3 } else { 1 + usize::from(finding.recurred) };
-        (summary.fingerprint.clone(), Rate { failed: runs, runs }, summary.situations.keys().cloned().collect())
+        let runs = if is_frequent {
+            3
+        } else {
+            1 + usize::from(finding.recurred)
+        };
+        (
+            summary.fingerprint.clone(),
+            Rate { failed: runs, runs },
+            summary.situations.keys().cloned().collect(),
+        )
     }
 
     /// Records and explores once. `None` after a signal, or when the budget ends.
-    pub(super) fn explore(&self, system: Option<&str>, executor: &Executor<'_>) -> Result<Option<(Observation, Option<PathBuf>)>> {
+    pub(super) fn explore(
+        &self,
+        system: Option<&str>,
+        executor: &Executor<'_>,
+    ) -> Result<Option<(Observation, Option<PathBuf>)>> {
         let Self { summary, finding, .. } = self;
-        let left = || executor.deadline.map_or(Duration::MAX, |end| end.saturating_duration_since(Instant::now()));
+        let left = || {
+            executor
+                .deadline
+                .map_or(Duration::MAX, |end| end.saturating_duration_since(Instant::now()))
+        };
         // The exploration after the first pass is complete, since a partial fix may fail in later states.
         let enough = match self.passes.get() {
             1 => u64::MAX,
@@ -102,15 +144,28 @@ impl CrashReplay {
             timeout: left(),
             log: None,
         };
-        let Some(ran) = executor.run(&job)? else { return Ok(None) };
+        let Some(ran) = executor.run(&job)? else {
+            return Ok(None);
+        };
         let Some(now) = ran.folder.as_deref().map(Summary::read).transpose()?.flatten() else {
             return Ok((!left().is_zero()).then(|| (Outcome::Broken(ran.last_words).into(), ran.folder)));
         };
         let mut found = ran.folder.as_deref().map(findings).unwrap_or_default();
-found.retain(|it| it.known.is_none() || is_back(&self.bug, it));
-        let outcome = Outcome::of(&found, |it| is_back(&self.bug, it), &[], now.inconclusive.map_or(Ok(()), Err));
+        found.retain(|it| it.known.is_none() || is_back(&self.bug, it));
+        let outcome = Outcome::of(
+            &found,
+            |it| is_back(&self.bug, it),
+            &[],
+            now.inconclusive.map_or(Ok(()), Err),
+        );
         self.passes.update(|count| count + usize::from(outcome.is_pass()));
-        Ok(Some((Observation { outcome, reached: now.situations.into_keys().collect() }, ran.folder)))
+        Ok(Some((
+            Observation {
+                outcome,
+                reached: now.situations.into_keys().collect(),
+            },
+            ran.folder,
+        )))
     }
 }
 

@@ -12,11 +12,14 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 
-
 use super::experiment::{
-Baseline, Exact, LiveRunner, Recipe, Subject, announce, findings_of, fingerprint, is_untouched, keep_if_telling};
+    Baseline, Exact, LiveRunner, Recipe, Subject, announce, findings_of, fingerprint, is_untouched,
+    keep_if_telling,
+};
 use super::{Attempts, Executor};
-use crate::absence::{Decision, Evidence, Observation, Outcome, Required, Side, Terms, Waiver, decide, measure};
+use crate::absence::{
+    Decision, Evidence, Observation, Outcome, Required, Side, Terms, Waiver, decide, measure,
+};
 use crate::config::{Settings, duration, latest};
 use crate::finding::{KnownBug, Signature, principal};
 use crate::record::folder::results_below;
@@ -176,7 +179,12 @@ fn new_store(folder: &Path) -> Result<PathBuf> {
 impl<'a> Session<'a> {
     fn start(args: &'a ReplayArgs, store: PathBuf, bug: &Signature) -> Result<Self> {
         nemesis::say!("replaying `{bug}`");
-        Ok(Self { args, attempts: Attempts::new()?, store, started: Instant::now() })
+        Ok(Self {
+            args,
+            attempts: Attempts::new()?,
+            store,
+            started: Instant::now(),
+        })
     }
 
     fn executor(&self) -> Executor<'_> {
@@ -209,7 +217,11 @@ impl<'a> Session<'a> {
             }
             Ok(Some(run))
         };
-        Side { run: Box::new(run), fingerprint, runs: Vec::new() }
+        Side {
+            run: Box::new(run),
+            fingerprint,
+            runs: Vec::new(),
+        }
     }
 
     /// Counts runs, prints the conclusion, and returns the exit code.
@@ -251,7 +263,11 @@ impl<'a> Session<'a> {
 fn replay_crash(finding: &CrashReplay, args: &ReplayArgs) -> Result<u8> {
     let mut baseline = Baseline::open(&finding.folder, ())?;
     let (found_on, rate, reached) = finding.found();
-    baseline.evidence.rates.entry(found_on.unwrap_or_default()).or_insert(rate);
+    baseline
+        .evidence
+        .rates
+        .entry(found_on.unwrap_or_default())
+        .or_insert(rate);
     baseline.evidence.required.add_failure(&reached);
     let session = &Session::start(args, new_store(&finding.folder)?, &finding.bug)?;
     let side = |name, system: Option<String>| {
@@ -267,7 +283,12 @@ fn replay_crash(finding: &CrashReplay, args: &ReplayArgs) -> Result<u8> {
         }))
     };
     let original = (args.system != args.original).then(|| side(ORIGINAL, args.original.clone()));
-    let code = session.count(&mut baseline.evidence, side("run", args.system.clone())?, original, false)?;
+    let code = session.count(
+        &mut baseline.evidence,
+        side("run", args.system.clone())?,
+        original,
+        false,
+    )?;
     baseline.write(&finding.folder)?;
     Ok(code)
 }
@@ -328,7 +349,12 @@ impl RunReplay {
         nemesis::say!("  with {recipe}");
         let original = self.original.as_ref().filter(|_| args.system != args.original);
         let is_untouched = args.system.is_none() && is_untouched(folder, &self.target)?;
-        let code = session.count(evidence, target, original.map(|it| side(ORIGINAL, it)), is_untouched)?;
+        let code = session.count(
+            evidence,
+            target,
+            original.map(|it| side(ORIGINAL, it)),
+            is_untouched,
+        )?;
         self.baseline.write(folder)?;
         Ok(code)
     }

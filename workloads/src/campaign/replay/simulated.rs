@@ -46,7 +46,11 @@ pub(super) fn look_inside(exact: &Exact<'_>, stop: Stop, store: &Path) -> Result
 /// Runs `recipe` in guests until it fails. Returns 1 if it does, and otherwise 2.
 pub(super) fn bring_in(mut runner: LiveRunner<'_>, recipe: &Recipe) -> Result<u8> {
     let mut runs = 0;
-    while let Some((run, folder)) = runner.run(&format!("simulated run {}", runs + 1), recipe, &Required::default())? {
+    while let Some((run, folder)) = runner.run(
+        &format!("simulated run {}", runs + 1),
+        recipe,
+        &Required::default(),
+    )? {
         runs += 1;
         match (run.outcome, folder) {
             (Outcome::Failed(_), Some(folder)) => {

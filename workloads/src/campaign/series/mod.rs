@@ -13,7 +13,9 @@ use clap::Args;
 
 use super::reduce;
 use super::reduce::{Reduced, ReductionArgs};
-use super::{Attempts, Edition, Ending, Executor, Job, Journal, Ran, Strategy, Trial, Verdict, timeout_of, keep};
+use super::{
+    Attempts, Edition, Ending, Executor, Job, Journal, Ran, Strategy, Trial, Verdict, keep, timeout_of,
+};
 use crate::config::{RunArgs, RunConfig, RunOptions, Settings, command_on, duration};
 pub(crate) use pods::Pods;
 

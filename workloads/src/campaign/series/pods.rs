@@ -9,7 +9,7 @@ use anyhow::Result;
 
 use super::{AROUND, Campaign, ManyArgs, NamedRun};
 use crate::campaign::kubernetes::{Inputs, Order, Remote};
-use crate::campaign::{Edition, Ending, Ran, Trial, Verdict, timeout_of, forget};
+use crate::campaign::{Edition, Ending, Ran, Trial, Verdict, forget, timeout_of};
 use crate::config::{Privilege, Settings};
 
 /// The pods of a campaign that was given `--on kubernetes`.

@@ -22,7 +22,11 @@ pub(super) fn examine(args: &DoctorArgs, system: &SystemSpec, nodes: u8) -> Resu
         format!("--timeout={}", nemesis::Span(args.timeout)),
     ];
     inputs.set_command(arguments, system.ready_within());
-    let dir = RunDir::create(&args.store, &format!("{}-doctor", system.name), jiff::Timestamp::now())?;
+    let dir = RunDir::create(
+        &args.store,
+        &format!("{}-doctor", system.name),
+        jiff::Timestamp::now(),
+    )?;
     dir.release()?;
     let guest = Guest {
         inputs: &inputs,
@@ -30,7 +34,10 @@ pub(super) fn examine(args: &DoctorArgs, system: &SystemSpec, nodes: u8) -> Resu
         seed: 0,
         run: dir.path(),
     };
-    let files = format!("the examination failed; its files are in {}", dir.path().display());
+    let files = format!(
+        "the examination failed; its files are in {}",
+        dir.path().display()
+    );
     // A signal ends this process, and the kernel with it.
     if let Some(why) = guest.run(&AtomicBool::new(false)).context(files.clone())? {
         bail!("{files}: {why}");
