@@ -500,6 +500,9 @@ fn fitting_workload(
         _ if matches!(consistency, Consistency::Queue(_)) => named("broker"),
         // The default workload overwrites its values, so it cannot show that every write has survived.
         _ if consistency == Consistency::Durable => named("set"),
+        _ if matches!(consistency, Consistency::Sessions(_)) && system.operation.contains_key("get") => {
+            named("register")
+        }
         // The client program runs transactions but has no `get`, so it cannot run the default workload.
         lists if lists.is_interactive(system) && !system.operation.contains_key("get") => {
             AnyWorkload::BuiltIn(lists)
