@@ -33,7 +33,12 @@ pub fn consistency_note(analysis: &Analysis) -> Option<String> {
 
 /// Like [`consistency_note`], for the full results of transactions.
 pub fn transactions_note(analysis: &TransactionAnalysis) -> Option<String> {
-partial_check(analysis.model, &analysis.consistency_models, analysis.witness.is_some()).filter(|_| analysis.valid == Validity::True)
+    partial_check(
+        analysis.model,
+        &analysis.consistency_models,
+        analysis.witness.is_some(),
+    )
+    .filter(|_| analysis.valid == Validity::True)
 }
 
 /// What a run's valid verdict does not show. An [`Analysis`] has no notes, so a broker's history is checked again.

@@ -374,12 +374,26 @@ impl Check {
                 ));
             }
             Asked::Sequential => in_order(history, options).map(CheckResult::Operations),
-            Asked::Visibility(rules, _) if self.all => return Err(about(history, format!("--all cannot be used with -c {}; remove it", rules[0].as_str()))),
-Asked::Visibility(consistency_models, transactions) => {
-let options = CheckOptions { transactions, ..options.clone() };
-check_visibility(history, &options, &consistency_models).map(|(analysis, notes)| CheckResult::Visibility { analysis, consistency_models, notes })
-}
-Asked::Transactions(mut wanted) => {
+            Asked::Visibility(rules, _) if self.all => {
+                return Err(about(
+                    history,
+                    format!("--all cannot be used with -c {}; remove it", rules[0].as_str()),
+                ));
+            }
+            Asked::Visibility(consistency_models, transactions) => {
+                let options = CheckOptions {
+                    transactions,
+                    ..options.clone()
+                };
+                check_visibility(history, &options, &consistency_models).map(|(analysis, notes)| {
+                    CheckResult::Visibility {
+                        analysis,
+                        consistency_models,
+                        notes,
+                    }
+                })
+            }
+            Asked::Transactions(mut wanted) => {
                 wanted.registers.init = options.init.clone();
                 wanted.time_limit = options.time_limit;
                 wanted.memory_limit = options.memory_limit;
@@ -403,7 +417,10 @@ Asked::Transactions(mut wanted) => {
         }
         match checked {
             _ if self.quiet => checked.limits().iter().for_each(|note| warn(file, note)),
-CheckResult::Visibility { analysis, notes, .. } => { notes.iter().for_each(|note| warn(file, note)); explain_analysis(file, analysis); }
+            CheckResult::Visibility { analysis, notes, .. } => {
+                notes.iter().for_each(|note| warn(file, note));
+                explain_analysis(file, analysis);
+            }
             CheckResult::Operations(analysis) => explain_analysis(file, analysis),
             CheckResult::Transactions(analysis) => transactions::explain_anomalies(file, analysis),
             CheckResult::Broker(result) => explain_findings(file, result),
@@ -505,8 +522,14 @@ impl Report {
 enum CheckResult {
     Operations(Analysis),
     Transactions(checker::transactions::TransactionAnalysis),
-    Visibility { #[serde(flatten)] analysis: Analysis, consistency_models: Vec<Visibility>, #[serde(skip_serializing_if = "Vec::is_empty")] notes: Vec<String> },
-Broker(BrokerAnalysis),
+    Visibility {
+        #[serde(flatten)]
+        analysis: Analysis,
+        consistency_models: Vec<Visibility>,
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        notes: Vec<String>,
+    },
+    Broker(BrokerAnalysis),
     Set(Explained<SetFull>),
     Staleness(Explained<StaleBound>),
     Audit(Explained<Audit>),
@@ -534,7 +557,10 @@ impl CheckResult {
     /// The explanation, if the result is that of a single-pass checker. The other results contain their own.
     fn sentence(&self) -> Option<&str> {
         match self {
-            CheckResult::Operations(_) | CheckResult::Transactions(_) | CheckResult::Visibility { .. } | CheckResult::Broker(_) => None,
+            CheckResult::Operations(_)
+            | CheckResult::Transactions(_)
+            | CheckResult::Visibility { .. }
+            | CheckResult::Broker(_) => None,
             CheckResult::Set(found) => found.sentence.as_deref(),
             CheckResult::Staleness(found) => found.sentence.as_deref(),
             CheckResult::Audit(found) => found.sentence.as_deref(),
@@ -542,17 +568,21 @@ impl CheckResult {
     }
 
     /// What a valid verdict does not show.
-fn limits(&self) -> Vec<String> { match self {
-CheckResult::Operations(found) => Vec::from_iter(consistency_note(found)),
-CheckResult::Transactions(found) => Vec::from_iter(transactions_note(found)),
-CheckResult::Visibility { notes, .. } => notes.clone(),
-CheckResult::Broker(found) => broker_notes(found).to_vec(),
-_ => Vec::new(),
-}}
-
-fn valid(&self) -> Validity {
+    fn limits(&self) -> Vec<String> {
         match self {
-            CheckResult::Operations(found) | CheckResult::Visibility { analysis: found, .. } => found.verdict.valid(),
+            CheckResult::Operations(found) => Vec::from_iter(consistency_note(found)),
+            CheckResult::Transactions(found) => Vec::from_iter(transactions_note(found)),
+            CheckResult::Visibility { notes, .. } => notes.clone(),
+            CheckResult::Broker(found) => broker_notes(found).to_vec(),
+            _ => Vec::new(),
+        }
+    }
+
+    fn valid(&self) -> Validity {
+        match self {
+            CheckResult::Operations(found) | CheckResult::Visibility { analysis: found, .. } => {
+                found.verdict.valid()
+            }
             CheckResult::Transactions(found) => found.valid,
             CheckResult::Broker(found) => found.analysis.verdict.valid(),
             CheckResult::Set(found) => found.result.valid,

@@ -30,12 +30,16 @@ impl Explain {
 }
 
 fn report(history: &History, analysis: &Analysis) -> String {
-let is_commit_order = analysis.question == Asked::Transactions && analysis.consistency_models.is_empty();
+    let is_commit_order = analysis.question == Asked::Transactions && analysis.consistency_models.is_empty();
     match &analysis.verdict {
-        Verdict::Linearizable(witness) if (witness.orders.is_empty() || is_commit_order) && analysis.operations > 0 => format!(
-            "valid: no anomaly in {} operations violates the requested consistency (model {})\n",
-            analysis.operations, analysis.model
-        ),
+        Verdict::Linearizable(witness)
+            if (witness.orders.is_empty() || is_commit_order) && analysis.operations > 0 =>
+        {
+            format!(
+                "valid: no anomaly in {} operations violates the requested consistency (model {})\n",
+                analysis.operations, analysis.model
+            )
+        }
         Verdict::Linearizable(_) => format!(
             "valid: a linearization covers {} (model {}, initially {})\n",
             match analysis.operations {
@@ -111,8 +115,8 @@ fn violation(history: &History, analysis: &Analysis, found: &Counterexample) -> 
 fn left_out(found: &Counterexample, asked: Asked) -> String {
     let looked = match found.dropped {
         0 => None,
-count if asked == Asked::Transactions => Some(format!("{count} of the history's operations")),
-1 => Some("one read".to_owned()),
+        count if asked == Asked::Transactions => Some(format!("{count} of the history's operations")),
+        1 => Some("one read".to_owned()),
         more => Some(format!("{more} reads")),
     };
     let free = match (found.weakened, asked) {

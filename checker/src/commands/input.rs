@@ -267,7 +267,9 @@ impl CheckedInput {
         let analysis = match asked {
             Asked::Sequential => in_order(history, &options),
             Asked::Durable => durable(history, &options),
-Asked::Visibility(rules, _) => check_visibility(history, &options, &rules).map(|(analysis, _)| analysis),
+            Asked::Visibility(rules, _) => {
+                check_visibility(history, &options, &rules).map(|(analysis, _)| analysis)
+            }
             Asked::Linearizable | Asked::Transactions(_) => check(history, &options),
         };
         analysis.map_err(|error| error.to_string())

@@ -81,7 +81,12 @@ impl Forbidden {
             ));
         }
         let mut asked = flags.asked(model)?;
-if let Asked::Visibility(..) = asked { return Err("--anomalies cannot be combined with this consistency model; check them separately".to_owned()); }
+        if let Asked::Visibility(..) = asked {
+            return Err(
+                "--anomalies cannot be combined with this consistency model; check them separately"
+                    .to_owned(),
+            );
+        }
         if let Asked::Transactions(options) = &mut asked
             && !flags.names_models()
         {
@@ -116,7 +121,7 @@ enum Promise {
     Sequential,
     Durable,
     Transactions(ConsistencyModel),
-Sessions(Visibility),
+    Sessions(Visibility),
 }
 
 impl FromStr for Promise {
@@ -129,7 +134,10 @@ impl FromStr for Promise {
             "durable" => Ok(Promise::Durable),
             // elle-cli users pass an empty name to check only --anomalies.
             "" => Ok(Promise::Transactions(ConsistencyModel::ReadUncommitted)),
-            _ => match Visibility::named(name).filter(|rule| rule.has_sessions()) { Some(rule) => Ok(Promise::Sessions(rule)), None => name.parse().map(Promise::Transactions) },
+            _ => match Visibility::named(name).filter(|rule| rule.has_sessions()) {
+                Some(rule) => Ok(Promise::Sessions(rule)),
+                None => name.parse().map(Promise::Transactions),
+            },
         }
     }
 }
@@ -140,7 +148,7 @@ pub(crate) enum Asked {
     Sequential,
     Durable,
     Transactions(TransactionOptions),
-Visibility(Vec<Visibility>, TransactionOptions),
+    Visibility(Vec<Visibility>, TransactionOptions),
 }
 
 impl Asked {
@@ -154,7 +162,7 @@ impl Asked {
             }
             Asked::Sequential => "sequential consistency",
             Asked::Durable => "durability",
-Asked::Visibility(rules, _) => rules[0].as_str(),
+            Asked::Visibility(rules, _) => rules[0].as_str(),
         };
         Err(format!(
             "{name} needs a complete history; use `checker check` without --stream"
@@ -231,13 +239,16 @@ impl Flags {
             return Err(format!("durable applies to model set, not to {model}"));
         }
         if let Some(rules) = self.visibility(model) {
-if self.sequential_keys || self.linearizable_keys {
-return Err(format!("--sequential-keys and --linearizable-keys do not apply to {}; remove them", rules[0].as_str()));
-}
-let mut options = TransactionOptions::default();
-options.registers.unwritten = self.unwritten;
-Ok(Asked::Visibility(rules, options))
-} else if model.is_transactional() {
+            if self.sequential_keys || self.linearizable_keys {
+                return Err(format!(
+                    "--sequential-keys and --linearizable-keys do not apply to {}; remove them",
+                    rules[0].as_str()
+                ));
+            }
+            let mut options = TransactionOptions::default();
+            options.registers.unwritten = self.unwritten;
+            Ok(Asked::Visibility(rules, options))
+        } else if model.is_transactional() {
             self.options().map(Asked::Transactions)
         } else {
             self.order(model)
@@ -245,16 +256,20 @@ Ok(Asked::Visibility(rules, options))
     }
 
     /// The requested rules, if there is nothing else to check, and the checker of Elle's models cannot check them.
-fn visibility(&self, model: ModelName) -> Option<Vec<Visibility>> {
-let rules = self.consistency_models.iter().map(|promise| match promise {
-Promise::Sessions(rule) => Some(*rule),
-Promise::Transactions(model) => Visibility::named(model.as_str()),
-_ => None,
-});
-rules.collect::<Option<Vec<_>>>().filter(|rules| rules.iter().any(|rule| rule.has_sessions() || model.is_register()))
-}
+    fn visibility(&self, model: ModelName) -> Option<Vec<Visibility>> {
+        let rules = self.consistency_models.iter().map(|promise| match promise {
+            Promise::Sessions(rule) => Some(*rule),
+            Promise::Transactions(model) => Visibility::named(model.as_str()),
+            _ => None,
+        });
+        rules.collect::<Option<Vec<_>>>().filter(|rules| {
+            rules
+                .iter()
+                .any(|rule| rule.has_sessions() || model.is_register())
+        })
+    }
 
-/// The strongest requested property for a non-transactional model. Each operation counts as one transaction,
+    /// The strongest requested property for a non-transactional model. Each operation counts as one transaction,
     /// so strict serializability means linearizability, and strong session serializability sequential consistency.
     fn order(&self, model: ModelName) -> Result<Asked, String> {
         let mut asked = match self.consistency_models[..] {
@@ -273,7 +288,7 @@ rules.collect::<Option<Vec<_>>>().filter(|rules| rules.iter().any(|rule| rule.ha
                     return Err("durable cannot be combined with other consistency models".to_owned());
                 }
                 Promise::Sessions(rule) => return Err(not_combined(*rule)),
-Promise::Transactions(other) => {
+                Promise::Transactions(other) => {
                     return Err(format!(
                         "{other} applies to transactions, and model {model} has none; use linearizable or \
                          sequential"
@@ -287,7 +302,7 @@ Promise::Transactions(other) => {
     fn options(&self) -> Result<TransactionOptions, String> {
         let models = self.consistency_models.iter().map(|promise| match promise {
             Promise::Transactions(asked) => Ok(*asked),
-Promise::Sessions(rule) => Err(not_combined(*rule)),
+            Promise::Sessions(rule) => Err(not_combined(*rule)),
             // Parsing these fails with a message that names the model to use instead.
             Promise::Linearizable => "linearizable".parse(),
             Promise::Sequential => "sequential".parse(),
@@ -316,7 +331,12 @@ Promise::Sessions(rule) => Err(not_combined(*rule)),
     }
 }
 
-fn not_combined(rule: Visibility) -> String { format!("{} cannot be combined with these consistency models; check it separately", rule.as_str()) }
+fn not_combined(rule: Visibility) -> String {
+    format!(
+        "{} cannot be combined with these consistency models; check it separately",
+        rule.as_str()
+    )
+}
 
 /// Prints the anomalies on stderr.
 pub(crate) fn explain_anomalies(file: &Path, analysis: &TransactionAnalysis) {

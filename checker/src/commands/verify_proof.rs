@@ -64,8 +64,11 @@ impl VerifyProof {
         let asked = asked.map_err(|problem| about(&history, problem))?;
         let insists = self.transactions.names_models();
         let mut rules = Vec::new();
-let wanted = match asked {
-Asked::Visibility(asked, transactions) => { (rules, options.transactions) = (asked, transactions); checker::Asked::Transactions }
+        let wanted = match asked {
+            Asked::Visibility(asked, transactions) => {
+                (rules, options.transactions) = (asked, transactions);
+                checker::Asked::Transactions
+            }
             // A lost write is proved as a violation of linearizability.
             Asked::Linearizable | Asked::Durable => checker::Asked::Linearizable,
             Asked::Sequential => checker::Asked::Sequential,
@@ -77,7 +80,8 @@ Asked::Visibility(asked, transactions) => { (rules, options.transactions) = (ask
                 checker::Asked::Transactions
             }
         };
-        let proof = verify_under(&text, &history, &options, &rules).map_err(|error| format!("{results}: {error}"))?;
+        let proof =
+            verify_under(&text, &history, &options, &rules).map_err(|error| format!("{results}: {error}"))?;
         Ok(match proof {
             Proof::Holds { question, .. } if insists && question != wanted => Proof::Wrong(Fault {
                 place: "question".to_owned(),

@@ -31,7 +31,10 @@ pub(crate) fn as_transactions<'h>(
     for (operation, record) in history.operations().zip(&mut rewritten.records) {
         let malformed = |flaw| history.malformed(operation.id(), flaw);
         let call = domain.call(operation, true).map_err(malformed)?;
-        let mut effect = call.as_ref().map(|call| Effect::of(domain.name, call)).unwrap_or_default();
+        let mut effect = call
+            .as_ref()
+            .map(|call| Effect::of(domain.name, call))
+            .unwrap_or_default();
         if effect.added.is_some() || effect.made == Some(Value::Nil) {
             let problem = format!(
                 "reads cannot be traced to this {}; this consistency model needs get, set and cas of unique values",
@@ -41,12 +44,16 @@ pub(crate) fn as_transactions<'h>(
         }
         match call.map(|call| call.result) {
             Some(Observed::Mismatch(_)) => record.outcome = Outcome::Ok,
-            None if Function::named(operation.f()) == Some(Function::Set) => effect.made = Some(operation.input()),
+            None if Function::named(operation.f()) == Some(Function::Set) => {
+                effect.made = Some(operation.input())
+            }
             _ => {}
         }
-        let steps = [("r", effect.saw), ("w", effect.made)].into_iter().filter_map(|(f, value)| {
-            value.map(|value| Value::List(vec![f.into(), operation.key().unwrap_or_default(), value]))
-        });
+        let steps = [("r", effect.saw), ("w", effect.made)]
+            .into_iter()
+            .filter_map(|(f, value)| {
+                value.map(|value| Value::List(vec![f.into(), operation.key().unwrap_or_default(), value]))
+            });
         record.input = rewritten.pool.add_for("txn", Value::List(steps.collect()));
         record.output = record.input;
     }

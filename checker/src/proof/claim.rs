@@ -116,16 +116,32 @@ impl Claim {
     }
 
     /// The rules that were checked, if the results are those of a check of visibility alone. A run names its rule only
-/// in the history's header.
-pub(super) fn visibility(&self, history: &History, model: ModelName) -> Vec<Visibility> {
-let names = self.consistency_models.as_ref().and_then(Json::as_array).map(Vec::as_slice);
-let names = names.or(history.header().other.get("consistency").map(std::slice::from_ref)).unwrap_or_default();
-let rules: Option<Vec<Visibility>> = names.iter().map(|name| Visibility::named(name.as_str()?)).collect();
-let applies = |rules: &Vec<Visibility>| model.is_register() || rules.iter().any(|rule| rule.has_sessions());
-rules.filter(|rules| self.question == Some(Asked::Transactions) && applies(rules)).unwrap_or_default()
-}
+    /// in the history's header.
+    pub(super) fn visibility(&self, history: &History, model: ModelName) -> Vec<Visibility> {
+        let names = self
+            .consistency_models
+            .as_ref()
+            .and_then(Json::as_array)
+            .map(Vec::as_slice);
+        let names = names
+            .or(history
+                .header()
+                .other
+                .get("consistency")
+                .map(std::slice::from_ref))
+            .unwrap_or_default();
+        let rules: Option<Vec<Visibility>> = names
+            .iter()
+            .map(|name| Visibility::named(name.as_str()?))
+            .collect();
+        let applies =
+            |rules: &Vec<Visibility>| model.is_register() || rules.iter().any(|rule| rule.has_sessions());
+        rules
+            .filter(|rules| self.question == Some(Asked::Transactions) && applies(rules))
+            .unwrap_or_default()
+    }
 
-/// Returns a fault if the claim's model, question or operation count does not match the history.
+    /// Returns a fault if the claim's model, question or operation count does not match the history.
     pub(super) fn contradicts(&self, history: &History, model: ModelName) -> Option<Fault> {
         let claimed = self.model.as_ref().and_then(Json::as_str);
         if claimed != Some(model.as_str()) {
@@ -136,7 +152,8 @@ rules.filter(|rules| self.question == Some(Asked::Transactions) && applies(rules
             return Some(Fault::new("model", problem));
         }
         if let Some(question) = self.question
-            && model != ModelName::Program && self.visibility(history, model).is_empty()
+            && model != ModelName::Program
+            && self.visibility(history, model).is_empty()
             && (question == Asked::Transactions) != model.is_transactional()
         {
             let problem = format!("{question} does not apply to model {model}");

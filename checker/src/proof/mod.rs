@@ -53,14 +53,19 @@ pub enum ProofError {
 /// # Errors
 /// [`ProofError`] if `results` cannot be parsed, or the history cannot be checked with these options.
 pub fn verify(results: &str, history: &History, options: &CheckOptions) -> Result<Proof, ProofError> {
-verify_under(results, history, options, &[])
+    verify_under(results, history, options, &[])
 }
 
 /// Like [`verify`], and requires that the results are about the `wanted` rules, if there are any.
 ///
 /// # Errors
 /// As [`verify`].
-pub fn verify_under(results: &str, history: &History, options: &CheckOptions, wanted: &[Visibility]) -> Result<Proof, ProofError> {
+pub fn verify_under(
+    results: &str,
+    history: &History,
+    options: &CheckOptions,
+    wanted: &[Visibility],
+) -> Result<Proof, ProofError> {
     let claim = Claim::read(results, history.file())?;
     if let ClaimedVerdict::Other(question) = &claim.verdict {
         let why = format!(
@@ -78,13 +83,23 @@ pub fn verify_under(results: &str, history: &History, options: &CheckOptions, wa
         return Ok(fault.into());
     }
     let rules = claim.visibility(history, model);
-let wants_other = match wanted {
-[] => !rules.is_empty() && model.is_transactional() && !options.transactions.consistency_models.is_empty(),
-wanted => wanted != rules,
-};
-let proof = match model.is_transactional() {
-_ if wants_other => Fault::new("consistency_models", "are not those requested; change --consistency-models to match").into(),
-_ if !rules.is_empty() => transactions::verify_visibility(&claim, history, model, options, &rules, validate)?,
+    let wants_other = match wanted {
+        [] => {
+            !rules.is_empty()
+                && model.is_transactional()
+                && !options.transactions.consistency_models.is_empty()
+        }
+        wanted => wanted != rules,
+    };
+    let proof = match model.is_transactional() {
+        _ if wants_other => Fault::new(
+            "consistency_models",
+            "are not those requested; change --consistency-models to match",
+        )
+        .into(),
+        _ if !rules.is_empty() => {
+            transactions::verify_visibility(&claim, history, model, options, &rules, validate)?
+        }
         true => transactions::verify(&claim, history, model, options, validate)?,
         false => of_operations(&claim, history, options, model)?,
     };

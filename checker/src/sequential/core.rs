@@ -62,14 +62,17 @@ pub(super) fn counterexample<D: Domain>(
         };
         reduction.smallest(&[], &required)
     } else {
-        causal_core(question, &required).unwrap_or(required) };
+        causal_core(question, &required).unwrap_or(required)
+    };
     core.cold_sort();
     let left: FxHashSet<OpId> = core.iter().copied().collect();
     let pieces = program.processes.iter().flatten().copied();
     let left_out = pieces.filter(|piece| piece.need == Need::Required && !left.contains(&piece.op));
     let (dropped, weakened): (Vec<Piece>, Vec<Piece>) = left_out.partition(|piece| piece.observes);
     let (concerned, unlisted) = concerned(history, domain, &ops, &core);
-let story = Story { concerned, unlisted,
+    let story = Story {
+        concerned,
+        unlisted,
         core,
         weakened: weakened.len(),
         dropped: dropped.len(),
@@ -80,10 +83,15 @@ let story = Story { concerned, unlisted,
 
 /// The required operations of a violation of causal consistency, which is found without a search.
 fn causal_core(question: &Question<'_>, required: &[OpId]) -> Option<Vec<OpId>> {
-let (analysis, _) = check_visibility(question.history, question.options, &[Visibility::Causal]).ok()?;
-let Verdict::Illegal(found) = analysis.verdict else { return None };
-let named = found.operations.iter().map(|operation| operation.id);
-Some(Vec::from_iter(named.filter(|op| required.binary_search(op).is_ok()))).filter(|core| !core.is_empty())
+    let (analysis, _) = check_visibility(question.history, question.options, &[Visibility::Causal]).ok()?;
+    let Verdict::Illegal(found) = analysis.verdict else {
+        return None;
+    };
+    let named = found.operations.iter().map(|operation| operation.id);
+    Some(Vec::from_iter(
+        named.filter(|op| required.binary_search(op).is_ok()),
+    ))
+    .filter(|core| !core.is_empty())
 }
 
 /// QuickXplain (Junker 2004): finds a minimal invalid subset by bisection.
@@ -125,8 +133,8 @@ impl<F: FnMut(&[OpId]) -> bool> Reduction<F> {
 struct Story {
     core: Vec<OpId>,
     concerned: Vec<OpId>,
-/// The number of other writes whose process order may matter.
-unlisted: usize,
+    /// The number of other writes whose process order may matter.
+    unlisted: usize,
     weakened: usize,
     dropped: usize,
     minimal: bool,
@@ -134,29 +142,53 @@ unlisted: usize,
 
 /// The writes outside `core` of the values that it saw, and of those that a cas replaced with one of them. Also counts
 /// the other writes that may matter. `core` must be sorted.
-fn concerned<D: Domain>(history: &History, domain: &D, candidates: &[OpId], core: &[OpId]) -> (Vec<OpId>, usize) {
-let keys: FxHashSet<_> = core.iter().map(|&op| history.operation(op).key_word()).collect();
-let (mut seen, mut writes, mut is_traceable) = (FxHashSet::default(), Vec::new(), domain.compares_values());
-for &op in candidates {
-let (operation, is_core) = (history.operation(op), core.binary_search(&op).is_ok());
-let key = operation.key_word();
-let Some(call) = domain.call(operation, is_core).ok().flatten().filter(|_| keys.contains(&key)) else { continue };
-let effect = Effect::of(domain.name(), &call);
-is_traceable &= effect.missed.is_none() && effect.added.is_none() && call.asked_rev.is_none();
-if is_core {
-seen.insert((key, effect.saw.or_else(|| (!domain.compares_values()).then(|| operation.output()))));
-} else if !domain.rules().only_observes(&call) {
-writes.push((op, (key, effect.made.or(Some(call.input))), (key, effect.saw)));
-}}
-let (mut listed, most) = (Vec::new(), core.len().min(MOST_PROCESSES) + MOST_CONCERNED);
-let lists_all = !is_traceable && writes.len() <= MOST_CONCERNED;
-while let Some(at) = writes.iter().position(|(_, made, _)| lists_all || seen.contains(made)) {
-if listed.len() == most { return (listed, writes.len()); }
-let (op, _, replaced) = writes.remove(at);
-listed.push(op);
-seen.insert(replaced);
-}
-(listed, if is_traceable { 0 } else { writes.len() })
+fn concerned<D: Domain>(
+    history: &History,
+    domain: &D,
+    candidates: &[OpId],
+    core: &[OpId],
+) -> (Vec<OpId>, usize) {
+    let keys: FxHashSet<_> = core.iter().map(|&op| history.operation(op).key_word()).collect();
+    let (mut seen, mut writes, mut is_traceable) =
+        (FxHashSet::default(), Vec::new(), domain.compares_values());
+    for &op in candidates {
+        let (operation, is_core) = (history.operation(op), core.binary_search(&op).is_ok());
+        let key = operation.key_word();
+        let Some(call) = domain
+            .call(operation, is_core)
+            .ok()
+            .flatten()
+            .filter(|_| keys.contains(&key))
+        else {
+            continue;
+        };
+        let effect = Effect::of(domain.name(), &call);
+        is_traceable &= effect.missed.is_none() && effect.added.is_none() && call.asked_rev.is_none();
+        if is_core {
+            seen.insert((
+                key,
+                effect
+                    .saw
+                    .or_else(|| (!domain.compares_values()).then(|| operation.output())),
+            ));
+        } else if !domain.rules().only_observes(&call) {
+            writes.push((op, (key, effect.made.or(Some(call.input))), (key, effect.saw)));
+        }
+    }
+    let (mut listed, most) = (Vec::new(), core.len().min(MOST_PROCESSES) + MOST_CONCERNED);
+    let lists_all = !is_traceable && writes.len() <= MOST_CONCERNED;
+    while let Some(at) = writes
+        .iter()
+        .position(|(_, made, _)| lists_all || seen.contains(made))
+    {
+        if listed.len() == most {
+            return (listed, writes.len());
+        }
+        let (op, _, replaced) = writes.remove(at);
+        listed.push(op);
+        seen.insert(replaced);
+    }
+    (listed, if is_traceable { 0 } else { writes.len() })
 }
 
 /// `process 0 wrote x=1, then wrote x=2; process 1 read x=2`.
@@ -197,8 +229,14 @@ fn tell<D: Domain>(history: &History, domain: &D, story: &Story) -> Counterexamp
         "no order consistent with process order explains these operations: {}",
         by_process(history, domain, &[&story.core[..], &story.concerned].concat())
     );
-    if story.unlisted > 0 { let _ = write!(sentence, ". This also rests on the process order of up to {} other writes", story.unlisted); }
-let mut listed: Vec<(OpId, bool)> = story.core.iter().map(|&op| (op, false)).collect();
+    if story.unlisted > 0 {
+        let _ = write!(
+            sentence,
+            ". This also rests on the process order of up to {} other writes",
+            story.unlisted
+        );
+    }
+    let mut listed: Vec<(OpId, bool)> = story.core.iter().map(|&op| (op, false)).collect();
     listed.extend(story.concerned.iter().map(|&op| (op, true)));
     listed.cold_sort();
     let operations = listed.into_iter().map(|(op, weakened)| {

@@ -10,8 +10,8 @@ use super::order::TransactionOrder;
 use crate::history::{History, OpId, Outcome, Value};
 use crate::sort::ColdSort;
 use crate::verdict::{
-    AnomalyKind, Asked, Visibility, ConsistencyModel, CoreOperation, TransactionOptions, Validity,
-    boundary, partial_check, seconds,
+    AnomalyKind, Asked, ConsistencyModel, CoreOperation, TransactionOptions, Validity, Visibility, boundary,
+    partial_check, seconds,
 };
 
 /// The full result of checking a transactional history.
@@ -46,9 +46,9 @@ pub struct TransactionAnalysis {
     /// was abandoned.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub witness: Option<TransactionOrder>,
-/// Without a witness, the proof of read atomic, causal or prefix consistency.
-#[serde(skip_serializing_if = "Option::is_none")]
-pub(super) commit_order: Option<Vec<OpId>>,
+    /// Without a witness, the proof of read atomic, causal or prefix consistency.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) commit_order: Option<Vec<OpId>>,
     /// Why the verdict is unknown, if it is.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unknown: Option<String>,
@@ -153,12 +153,16 @@ impl TransactionAnalysis {
                 || frame.expected.iter().any(|model| model.forbids(kind))
                 || frame.named.iter().any(|&named| kind.implies(named))
         };
-        let broken = findings.broken; let (not, also_not) = boundary(&kinds, broken);
+        let broken = findings.broken;
+        let (not, also_not) = boundary(&kinds, broken);
         let mut anomalies: Vec<Anomalies> = findings
             .into_kinds()
             .map(|(kind, cases)| Anomalies {
                 kind,
-                meaning: broken.filter(|_| breaks_rule(kind)).map_or(kind.meaning(), |rule| rule.violation().1),forbidden: forbidden(kind),
+                meaning: broken
+                    .filter(|_| breaks_rule(kind))
+                    .map_or(kind.meaning(), |rule| rule.violation().1),
+                forbidden: forbidden(kind),
                 count: cases.count,
                 cases: cases
                     .examples
@@ -211,7 +215,8 @@ impl TransactionAnalysis {
             not,
             also_not,
             witness: frame.witness.filter(|_| valid == Validity::True),
-            commit_order: None, unknown,
+            commit_order: None,
+            unknown,
             gave_up,
             notes,
             elapsed: frame.elapsed,

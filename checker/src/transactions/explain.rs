@@ -84,7 +84,7 @@ pub(super) fn no_order(
         Evidence::Realtime => ", respecting real-time order",
     };
     let (count, did) = (core.len(), listed(transactions, &core));
-let sentence = match snapshots {
+    let sentence = match snapshots {
         false => format!(
             "no serial order of {count} transactions{how} explains what they read, under any order of \
              their writes. {did}"
@@ -99,13 +99,19 @@ let sentence = match snapshots {
 
 /// Explains that the transactions of `core` did not all see prefixes of one commit order.
 pub(super) fn long_fork(transactions: &Transactions<'_>, core: Vec<OpId>) -> Finding {
-let sentence = format!("in whichever order {} transactions committed, one of them saw a later commit and missed an earlier one. {}", core.len(), listed(transactions, &core));
-Finding::new(None, sentence, core)
+    let sentence = format!(
+        "in whichever order {} transactions committed, one of them saw a later commit and missed an earlier one. {}",
+        core.len(),
+        listed(transactions, &core)
+    );
+    Finding::new(None, sentence, core)
 }
 
 fn listed(transactions: &Transactions<'_>, ids: &[OpId]) -> String {
-let each = ids.iter().map(|&id| format!("T{} did {}", id.0, transactions.describe(id)));
-each.collect::<Vec<_>>().join("; ")
+    let each = ids
+        .iter()
+        .map(|&id| format!("T{} did {}", id.0, transactions.describe(id)));
+    each.collect::<Vec<_>>().join("; ")
 }
 
 fn in_process(history: &History, edge: &Edge) -> String {

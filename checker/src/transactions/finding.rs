@@ -39,8 +39,8 @@ pub struct CaseEdge {
 #[derive(Debug, Default)]
 pub(super) struct Findings {
     kinds: BTreeMap<AnomalyKind, Cases>,
-/// The rule that the cases of [`Visibility::KIND`] break, unless a search for an order found them.
-pub(super) broken: Option<Visibility>,
+    /// The rule that the cases of [`Visibility::KIND`] break, unless a search for an order found them.
+    pub(super) broken: Option<Visibility>,
 }
 
 #[derive(Debug, Default)]
@@ -78,9 +78,12 @@ impl Findings {
         }
     }
 
-    pub(super) fn add_violations(&mut self, rule: Visibility, cases: Cases) { self.broken = Some(rule); self.kinds.insert(Visibility::KIND, cases); }
+    pub(super) fn add_violations(&mut self, rule: Visibility, cases: Cases) {
+        self.broken = Some(rule);
+        self.kinds.insert(Visibility::KIND, cases);
+    }
 
-/// Counts a case that resembles an earlier one, and keeps no example of it.
+    /// Counts a case that resembles an earlier one, and keeps no example of it.
     pub(super) fn count(&mut self, kind: AnomalyKind) {
         self.kinds.entry(kind).or_default().count += 1;
     }

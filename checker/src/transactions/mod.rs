@@ -98,7 +98,7 @@ use std::time::Instant;
 
 use crate::history::{History, HistoryError, OpId, Outcome};
 use crate::search::available;
-use crate::verdict::{Visibility, Criteria, ModelName, Validity};
+use crate::verdict::{Criteria, ModelName, Validity, Visibility};
 use analysis::Frame;
 use budget::{Bounds, Stopped, WorkBudget};
 use explain::Explain;
@@ -373,26 +373,30 @@ fn analyze(
             let is_forbidden = |kind| kind == Visibility::KIND || criteria.forbids(kind);
             let is_clean = |findings: &Findings| !findings.kinds().into_iter().any(is_forbidden);
             let models = &criteria.options.consistency_models;
-if let Some(rule) = Visibility::required_by(transactions.form.as_str(), models) && is_clean(&findings) {
-let accesses = Accesses::of(transactions, prefilled, false);
-match visibility::commit_order(&accesses, rule, &mut WorkBudget::new(budget.bounds())) {
-Some(Ok(order)) => commit_order = Some(order),
-Some(Err((rule, cases))) => findings.add_violations(rule, cases),
-None => given_up.push(Visibility::KIND),
-}}
-if is_clean(&findings) {
+            if let Some(rule) = Visibility::required_by(transactions.form.as_str(), models)
+                && is_clean(&findings)
+            {
+                let accesses = Accesses::of(transactions, prefilled, false);
+                match visibility::commit_order(&accesses, rule, &mut WorkBudget::new(budget.bounds())) {
+                    Some(Ok(order)) => commit_order = Some(order),
+                    Some(Err((rule, cases))) => findings.add_violations(rule, cases),
+                    None => given_up.push(Visibility::KIND),
+                }
+            }
+            if is_clean(&findings) {
                 let seeker = Seeker {
                     transactions,
                     graph: &graph,
                     happened: &happened,
                     prefilled,
                     deadline,
-                    snapshots: false, allows_conflicts: false,
+                    snapshots: false,
+                    allows_conflicts: false,
                 };
                 witness = seek(seeker, criteria, &mut findings, &mut notes, &mut given_up);
-if witness.is_none() && commit_order.is_some() && criteria.forbids(AnomalyKind::LongFork) {
-commit_order = seek_prefixes(seeker, &mut findings, &mut given_up);
-}
+                if witness.is_none() && commit_order.is_some() && criteria.forbids(AnomalyKind::LongFork) {
+                    commit_order = seek_prefixes(seeker, &mut findings, &mut given_up);
+                }
             }
         }
     }
@@ -414,23 +418,30 @@ commit_order = seek_prefixes(seeker, &mut findings, &mut given_up);
         ..frame(transactions.history, transactions.form, criteria, budget)
     };
     let mut analysis = TransactionAnalysis::new(frame, findings, |id| transactions.describe(id));
-analysis.commit_order = commit_order.filter(|_| analysis.valid == Validity::True && analysis.witness.is_none());
-analysis
+    analysis.commit_order =
+        commit_order.filter(|_| analysis.valid == Validity::True && analysis.witness.is_none());
+    analysis
 }
 
 /// Searches for a commit order of which each transaction saw a prefix. Adds a long fork if there is none.
-fn seek_prefixes(seeker: Seeker<'_, '_>, findings: &mut Findings, given_up: &mut Vec<AnomalyKind>) -> Option<Vec<OpId>> {
-match seeker.seek_prefixes() {
-Sought::Found(TransactionOrder { mut order, .. }) => {
-let mut has_begun = vec![false; seeker.happened.len()];
-order.retain(|id| std::mem::replace(&mut has_begun[id.0 as usize], true));
-return Some(order);
-}
-Sought::Impossible(_, core) => findings.add(AnomalyKind::LongFork, || explain::long_fork(seeker.transactions, core)),
-Sought::Open => given_up.push(AnomalyKind::LongFork),
-Sought::Unclear => {}
-}
-None
+fn seek_prefixes(
+    seeker: Seeker<'_, '_>,
+    findings: &mut Findings,
+    given_up: &mut Vec<AnomalyKind>,
+) -> Option<Vec<OpId>> {
+    match seeker.seek_prefixes() {
+        Sought::Found(TransactionOrder { mut order, .. }) => {
+            let mut has_begun = vec![false; seeker.happened.len()];
+            order.retain(|id| std::mem::replace(&mut has_begun[id.0 as usize], true));
+            return Some(order);
+        }
+        Sought::Impossible(_, core) => findings.add(AnomalyKind::LongFork, || {
+            explain::long_fork(seeker.transactions, core)
+        }),
+        Sought::Open => given_up.push(AnomalyKind::LongFork),
+        Sought::Unclear => {}
+    }
+    None
 }
 
 /// Searches for a serial order that explains every read, strongest guarantee first, and failing that for an

@@ -235,9 +235,12 @@ impl<'a> Transactions<'a> {
     }
 
     /// The index of a write among the steps of its transaction.
-pub(super) fn step_of(&self, id: WriteId) -> usize { let write = self.write(id); (write.step - self.get(write.by).first_step) as usize }
+    pub(super) fn step_of(&self, id: WriteId) -> usize {
+        let write = self.write(id);
+        (write.step - self.get(write.by).first_step) as usize
+    }
 
-/// The value that a write wrote.
+    /// The value that a write wrote.
     #[inline]
     pub(super) fn value(&self, id: WriteId) -> Packed<'_> {
         self.written(id.0).1

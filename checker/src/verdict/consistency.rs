@@ -303,7 +303,7 @@ pub(crate) fn partial_check(data_model: &str, models: &[M], has_witness: bool) -
     let is_complete = |model: M| match data_model {
         "bank" | "long-fork" => false,
         "list-append" if M::StrongReadCommitted.implies(model) => true,
-"list-append" | "rw-register" if matches!(model, M::ReadAtomic | M::Causal | M::Prefix) => true,
+        "list-append" | "rw-register" if matches!(model, M::ReadAtomic | M::Causal | M::Prefix) => true,
         _ => models
             .iter()
             .any(|other| other.implies(model) && other.implies(M::SnapshotIsolation)),
@@ -372,13 +372,19 @@ impl FromStr for ConsistencyModel {
                 );
             }
             let sessions = Visibility::OF_SESSIONS.map(Visibility::as_str);
-if let Some(single) = sessions.into_iter().chain(["PRAM"]).find(|single| is(single)) {
+            if let Some(single) = sessions.into_iter().chain(["PRAM"]).find(|single| is(single)) {
                 return format!(
                     "{single} is not supported here. Check a stronger model that implies it: sequential, or \
                      strong-session-serializable for transactions"
                 );
             }
-            let known: Vec<&str> = M::ALL.iter().map(|model| model.as_str()).chain(sessions).collect(); format!( "unknown consistency model {name:?}; known models: {}",
+            let known: Vec<&str> = M::ALL
+                .iter()
+                .map(|model| model.as_str())
+                .chain(sessions)
+                .collect();
+            format!(
+                "unknown consistency model {name:?}; known models: {}",
                 known.join(", ")
             )
         })

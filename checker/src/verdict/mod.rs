@@ -201,15 +201,15 @@ pub enum Anomaly {
     NoOrder,
     /// An invariant of a user's program is violated.
     Invariant,
-/// A transaction saw only some of another one's writes.
-FracturedRead,
-/// A read missed an earlier write of its own process.
-MissedOwnWrite,
-/// The writes of one process were seen in another order.
-WritesOutOfOrder,
-/// A read missed a write on which an observed one depends.
-CausalityViolation,
-/// A transaction isolation anomaly.
+    /// A transaction saw only some of another one's writes.
+    FracturedRead,
+    /// A read missed an earlier write of its own process.
+    MissedOwnWrite,
+    /// The writes of one process were seen in another order.
+    WritesOutOfOrder,
+    /// A read missed a write on which an observed one depends.
+    CausalityViolation,
+    /// A transaction isolation anomaly.
     #[serde(untagged)]
     Isolation(AnomalyKind),
     /// An anomaly of a broker's queue or log.

@@ -36,7 +36,12 @@ use Visibility as V;
 impl Visibility {
     /// The rules that involve sessions. The others have a [`ConsistencyModel`].
     pub const OF_SESSIONS: [Visibility; 6] = [
-        V::Causal, V::SessionReadAtomic, V::ReadYourWrites, V::MonotonicReads, V::MonotonicWrites, V::WritesFollowReads,
+        V::Causal,
+        V::SessionReadAtomic,
+        V::ReadYourWrites,
+        V::MonotonicReads,
+        V::MonotonicWrites,
+        V::WritesFollowReads,
     ];
 
     /// The released kind that contains the violations of the rules without sessions: no snapshots explain them. If
@@ -76,7 +81,10 @@ impl Visibility {
 
     /// Whether all reads of a transaction see the same transactions.
     pub(crate) fn is_atomic(self) -> bool {
-        matches!(self, V::ReadAtomic | V::Transitive | V::SessionReadAtomic | V::Causal)
+        matches!(
+            self,
+            V::ReadAtomic | V::Transitive | V::SessionReadAtomic | V::Causal
+        )
     }
 
     /// The model whose anomalies are forbidden too.
@@ -100,11 +108,23 @@ impl Visibility {
     /// The name and the meaning of a violation.
     pub(crate) fn violation(self) -> (Anomaly, &'static str) {
         match self {
-            V::MonotonicAtomic | V::ReadAtomic | V::SessionReadAtomic => (Anomaly::FracturedRead, "fractured read: a transaction saw only some of another one's writes"),
-            V::Transitive | V::Causal | V::WritesFollowReads => (Anomaly::CausalityViolation, "causality violation: an effect was seen without its cause"),
+            V::MonotonicAtomic | V::ReadAtomic | V::SessionReadAtomic => (
+                Anomaly::FracturedRead,
+                "fractured read: a transaction saw only some of another one's writes",
+            ),
+            V::Transitive | V::Causal | V::WritesFollowReads => (
+                Anomaly::CausalityViolation,
+                "causality violation: an effect was seen without its cause",
+            ),
             V::ReadYourWrites => (Anomaly::MissedOwnWrite, "a process missed its own write"),
-            V::MonotonicReads => (Anomaly::ReadsGoBackwards, "a process read an older value than it had read before"),
-            V::MonotonicWrites => (Anomaly::WritesOutOfOrder, "the writes of one process were seen out of order"),
+            V::MonotonicReads => (
+                Anomaly::ReadsGoBackwards,
+                "a process read an older value than it had read before",
+            ),
+            V::MonotonicWrites => (
+                Anomaly::WritesOutOfOrder,
+                "the writes of one process were seen out of order",
+            ),
         }
     }
 

@@ -230,7 +230,9 @@ fn what_is_to_be_satisfied_fits_the_history_or_is_refused() {
         ("session-serializable", 0, 0),
         ("1SR", 254, 0),
         ("read-committed", 254, 0),
-        ("causal", 0, 0), ("read-your-writes", 0, 0), ("PRAM", 254, 254),
+        ("causal", 0, 0),
+        ("read-your-writes", 0, 0),
+        ("PRAM", 254, 254),
     ] {
         for (history, code) in [(&register, of_register), (&transactions, of_transactions)] {
             for command in ["check", "explain"] {

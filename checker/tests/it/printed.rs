@@ -38,12 +38,20 @@ fn counterexample(history: &History, consistency: &str) -> Option<Counterexample
 /// The printed operations, with every other write as an indeterminate one of a new process. Without these, any read of
 /// their values would make the excerpt invalid.
 fn excerpt(history: &History, found: &Counterexample) -> History {
-    let mut events: BTreeMap<_, _> = history.events().into_iter().map(|event| (event.index, event)).collect();
-    for other in history.operations().filter(|op| found.operations.iter().all(|printed| printed.id != op.id())) {
+    let mut events: BTreeMap<_, _> = history
+        .events()
+        .into_iter()
+        .map(|event| (event.index, event))
+        .collect();
+    for other in history
+        .operations()
+        .filter(|op| found.operations.iter().all(|printed| printed.id != op.id()))
+    {
         other.completed_index().and_then(|index| events.remove(&index));
         let mut event = events.remove(&other.invoked_index()).expect("its invocation");
         assert_eq!(event.kind, EventKind::Invoke);
-        let is_consumer = matches!(other.f(), "poll" | "receive" | "drain" | "ack") || other.f() == "dequeue" && matches!(found.anomaly, Anomaly::Broker(_));
+        let is_consumer = matches!(other.f(), "poll" | "receive" | "drain" | "ack")
+            || other.f() == "dequeue" && matches!(found.anomaly, Anomaly::Broker(_));
         if other.outcome() != Outcome::Fail && !is_consumer {
             event.process = Process::Client(ProcessId(1_000_000 + event.index));
             events.insert(event.index, event);
@@ -65,11 +73,18 @@ fn arbitrary(model: ModelName, forms: &[&str], seed: u64) -> History {
             Some(operation) if random.random_bool(0.1) => ("info", operation, 1),
             Some(operation) => ("ok", operation, 2),
             None => {
-                let form = if time == 0 { forms[0] } else { forms.choose(&mut random).expect("forms") };
+                let form = if time == 0 {
+                    forms[0]
+                } else {
+                    forms.choose(&mut random).expect("forms")
+                };
                 let [one, other] = [(); 2].map(|()| random.random_range(1..=newest.max(1)));
                 newest += u32::from(form.contains('N'));
                 let key = if form.contains('O') { one } else { newest } % 2;
-                let form = form.replace('N', &newest.to_string()).replace('O', &one.to_string()).replace('P', &(other + u32::from(one == other)).to_string());
+                let form = form
+                    .replace('N', &newest.to_string())
+                    .replace('O', &one.to_string())
+                    .replace('P', &(other + u32::from(one == other)).to_string());
                 let operation = serde_json::from_str(&format!("[{form},{key}]")).expect("JSON");
                 ("invoke", open[process].insert(operation).clone(), 1)
             }
@@ -88,16 +103,43 @@ fn arbitrary(model: ModelName, forms: &[&str], seed: u64) -> History {
 
 fn history(model: ModelName, seed: u64) -> History {
     let forms: &[&str] = match model {
-        ModelName::Register | ModelName::Kv => &[r#""set",N,N"#, r#""set",N,N"#, r#""get",null,O"#, r#""get",null,O"#, r#""get",null,null"#],
+        ModelName::Register | ModelName::Kv => &[
+            r#""set",N,N"#,
+            r#""set",N,N"#,
+            r#""get",null,O"#,
+            r#""get",null,O"#,
+            r#""get",null,null"#,
+        ],
         ModelName::CasRegister => &[r#""set",N,N"#, r#""get",null,O"#, r#""cas",[O,N],[O,N]"#],
         ModelName::Set => &[r#""add",N,N"#, r#""read",null,[O]"#, r#""read",null,[O,P]"#],
         ModelName::Counter => &[r#""add",N,N"#, r#""read",null,O"#],
-        ModelName::Queue | ModelName::TotalQueue => &[r#""enqueue",N,N"#, r#""dequeue",null,O"#, r#""dequeue",null,null"#],
+        ModelName::Queue | ModelName::TotalQueue => &[
+            r#""enqueue",N,N"#,
+            r#""dequeue",null,O"#,
+            r#""dequeue",null,null"#,
+        ],
         ModelName::Lock => &[r#""acquire",null,null"#, r#""release",null,null"#],
-        ModelName::MultiRegister => &[r#""txn",[["w",0,N],["w",1,N]],[["w",0,N],["w",1,N]]"#, r#""txn",[["r",0,null]],[["r",0,O]]"#, r#""txn",[["r",1,null]],[["r",1,O]]"#],
-        ModelName::LongFork => &[r#""txn",[["w",N,1]],[["w",N,1]]"#, r#""txn",[["r",1,null],["r",2,null]],[["r",1,1],["r",2,null]]"#, r#""txn",[["r",1,null],["r",2,null]],[["r",1,null],["r",2,1]]"#],
-        ModelName::BrokerQueue => &[r#""publish",N,N"#, r#""receive",null,O"#, r#""ack",O,O"#, r#""drain",null,[O]"#],
-        ModelName::KafkaLog => &[r#""send",[["send",7,N]],[["send",7,[N,N]]]"#, r#""poll",[["poll"]],[["poll",{"7":[[O,O]]}]]"#, r#""poll",[["poll"]],[["poll",{"7":[]}]]"#],
+        ModelName::MultiRegister => &[
+            r#""txn",[["w",0,N],["w",1,N]],[["w",0,N],["w",1,N]]"#,
+            r#""txn",[["r",0,null]],[["r",0,O]]"#,
+            r#""txn",[["r",1,null]],[["r",1,O]]"#,
+        ],
+        ModelName::LongFork => &[
+            r#""txn",[["w",N,1]],[["w",N,1]]"#,
+            r#""txn",[["r",1,null],["r",2,null]],[["r",1,1],["r",2,null]]"#,
+            r#""txn",[["r",1,null],["r",2,null]],[["r",1,null],["r",2,1]]"#,
+        ],
+        ModelName::BrokerQueue => &[
+            r#""publish",N,N"#,
+            r#""receive",null,O"#,
+            r#""ack",O,O"#,
+            r#""drain",null,[O]"#,
+        ],
+        ModelName::KafkaLog => &[
+            r#""send",[["send",7,N]],[["send",7,[N,N]]]"#,
+            r#""poll",[["poll"]],[["poll",{"7":[[O,O]]}]]"#,
+            r#""poll",[["poll"]],[["poll",{"7":[]}]]"#,
+        ],
         ModelName::UniqueIds => &[r#""generate",null,N"#, r#""generate",null,O"#],
         ModelName::ListAppend => return random_history(seed, Workload::ListAppend),
         ModelName::RwRegister => return random_history(seed, Workload::RwRegister),
@@ -112,9 +154,15 @@ fn history(model: ModelName, seed: u64) -> History {
 fn consistencies(model: ModelName) -> Vec<&'static str> {
     let sessions = Visibility::OF_SESSIONS.map(Visibility::as_str);
     match model {
-        ModelName::ListAppend | ModelName::RwRegister => ConsistencyModel::ALL.iter().map(|model| model.as_str()).chain(sessions).collect(),
+        ModelName::ListAppend | ModelName::RwRegister => ConsistencyModel::ALL
+            .iter()
+            .map(|model| model.as_str())
+            .chain(sessions)
+            .collect(),
         _ if model.is_register() => [&["linearizable", "sequential"][..], &sessions].concat(),
-        _ if model.is_transactional() || model.is_broker() || model == ModelName::UniqueIds => vec!["default"],
+        _ if model.is_transactional() || model.is_broker() || model == ModelName::UniqueIds => {
+            vec!["default"]
+        }
         _ => vec!["linearizable", "sequential"],
     }
 }
@@ -123,16 +171,30 @@ fn consistencies(model: ModelName) -> Vec<&'static str> {
 fn printed_operations_are_invalid_alone_in_every_model() {
     let mut wrong = BTreeMap::new();
     // A program's invariants choose their own operations, and its model is searched like the others.
-    for &model in ModelName::ALL.iter().filter(|&&model| model != ModelName::Program) {
+    for &model in ModelName::ALL
+        .iter()
+        .filter(|&&model| model != ModelName::Program)
+    {
         let mut proofs = 0;
         for (seed, at) in seeds(setting("CHECKER_SEED", 1), setting("CHECKER_CASES", 1000)).zip(0..) {
             let (history, all) = (history(model, seed), consistencies(model));
             let consistency = all[at % all.len()];
-            let Some(found) = counterexample(&history, consistency) else { continue };
+            let Some(found) = counterexample(&history, consistency) else {
+                continue;
+            };
             proofs += 1;
-            if !RESTS_ON.iter().any(|words| found.sentence.contains(words)) && counterexample(&excerpt(&history, &found), consistency).is_none() {
-                let printed: Vec<_> = found.operations.iter().map(|op| (op.id.0, op.outcome, &op.said)).collect();
-                wrong.insert(format!("{model}, {:?}", found.anomaly), format!("seed {seed}, {consistency}: {} {printed:?}", found.sentence));
+            if !RESTS_ON.iter().any(|words| found.sentence.contains(words))
+                && counterexample(&excerpt(&history, &found), consistency).is_none()
+            {
+                let printed: Vec<_> = found
+                    .operations
+                    .iter()
+                    .map(|op| (op.id.0, op.outcome, &op.said))
+                    .collect();
+                wrong.insert(
+                    format!("{model}, {:?}", found.anomaly),
+                    format!("seed {seed}, {consistency}: {} {printed:?}", found.sentence),
+                );
             }
         }
         assert!(proofs > 0, "no history of {model} is invalid");
@@ -141,7 +203,14 @@ fn printed_operations_are_invalid_alone_in_every_model() {
 }
 
 fn stale_reads(seed: u64, operations: u64) -> History {
-    let simulation = Simulation { seed, operations, values: Values::Distinct, unknown: 0.1, bug: Bug::StaleReads(0.2), ..Simulation::default() };
+    let simulation = Simulation {
+        seed,
+        operations,
+        values: Values::Distinct,
+        unknown: 0.1,
+        bug: Bug::StaleReads(0.2),
+        ..Simulation::default()
+    };
     simulation.history().expect("a history")
 }
 
@@ -150,9 +219,22 @@ fn cycle_of_a_stale_read_reaches_that_read() {
     let mut cycles = 0;
     for seed in seeds(setting("CHECKER_SEED", 1), setting("CHECKER_CASES", 1000)) {
         let found = counterexample(&stale_reads(seed, 40), "linearizable");
-        let Some(found) = found.filter(|found| found.anomaly == Anomaly::StaleRead && !found.cycle.is_empty()) else { continue };
-        let read = found.operations.iter().find(|op| op.completed_at == Some(found.prefix.last_time)).expect("the last operation");
-        assert!(found.cycle.iter().any(|edge| edge.to == read.id), "seed {seed}: {} {:?}", found.sentence, found.cycle);
+        let Some(found) =
+            found.filter(|found| found.anomaly == Anomaly::StaleRead && !found.cycle.is_empty())
+        else {
+            continue;
+        };
+        let read = found
+            .operations
+            .iter()
+            .find(|op| op.completed_at == Some(found.prefix.last_time))
+            .expect("the last operation");
+        assert!(
+            found.cycle.iter().any(|edge| edge.to == read.id),
+            "seed {seed}: {} {:?}",
+            found.sentence,
+            found.cycle
+        );
         cycles += 1;
     }
     assert!(cycles > 0);

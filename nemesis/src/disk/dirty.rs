@@ -49,8 +49,12 @@ impl Model {
     pub(super) fn first_lost_for(&self, inode: Inode, is_lost: &dyn Fn(&Pending) -> bool) -> usize {
         let first = match self.rules {
             // The lost changes are the end of the journal.
-            Rules::Journaled => self.journal.get(self.journal.partition_point(|pending| !is_lost(pending))),
-            Rules::Posix => self.changes_of(inode).find(|pending| !pending.change.discarded().is_empty() && is_lost(pending)),
+            Rules::Journaled => self
+                .journal
+                .get(self.journal.partition_point(|pending| !is_lost(pending))),
+            Rules::Posix => self
+                .changes_of(inode)
+                .find(|pending| !pending.change.discarded().is_empty() && is_lost(pending)),
         };
         first.map_or(usize::MAX, |pending| pending.call)
     }

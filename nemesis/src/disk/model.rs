@@ -100,7 +100,11 @@ impl Model {
             last_sync: 0,
             calls: 0,
             durable: image.clone(),
-            journal: VecDeque::new(), journaled: BTreeSet::new(), committed: 0, submitted: BTreeMap::new(), relies_on_write_range: false,
+            journal: VecDeque::new(),
+            journaled: BTreeSet::new(),
+            committed: 0,
+            submitted: BTreeMap::new(),
+            relies_on_write_range: false,
             files: image.nodes.keys().map(|inode| (*inode, status.clone())).collect(),
             orphans: BTreeSet::new(),
             next_inode: image.nodes.keys().max().map_or(1, |last| last + 1),
@@ -169,7 +173,10 @@ impl Model {
             Call::Write {
                 inode, offset, data, ..
             } => self.write(*inode, *offset, data, now),
-            Call::Sync { inode, began, scope } => { self.sync(*inode, *began, scope); self.flush_device(*began); }
+            Call::Sync { inode, began, scope } => {
+                self.sync(*inode, *began, scope);
+                self.flush_device(*began);
+            }
             Call::FailedSync { inode } => {
                 let status = self.status(*inode);
                 status.sync_failed |= !status.dirty.is_empty();
@@ -188,7 +195,7 @@ impl Model {
                 }
             }
             Call::WriteRange { inode, pages, flags } => self.write_range(*inode, pages, *flags),
-Call::SyncAll => {
+            Call::SyncAll => {
                 self.commit(self.calls);
                 for inode in Vec::from_iter(self.files.keys().copied()) {
                     self.sync(inode, self.calls, &SyncScope::All);
@@ -198,7 +205,7 @@ Call::SyncAll => {
             Call::WriteBack { inode } => {
                 self.commit(self.files.get(inode).map_or(0, |status| status.reshaped));
                 self.write_out(*inode, ALL_PAGES, self.calls, 0);
-self.submitted.retain(|(file, _), _| file != inode);
+                self.submitted.retain(|(file, _), _| file != inode);
             }
         }
         if call.is_sync() {
@@ -265,7 +272,7 @@ self.submitted.retain(|(file, _), _| file != inode);
             self.status(inode).reshaped = call;
         }
         self.journaled.insert((inode, call));
-self.journal.push_back(Pending {
+        self.journal.push_back(Pending {
             call,
             at: now,
             change,
@@ -316,7 +323,7 @@ self.journal.push_back(Pending {
     fn note_version(&mut self, inode: Inode, number: u64, before: u64, overwrites: bool) {
         let Ok(live) = self.live.file(inode) else { return };
         self.submitted.remove(&(inode, number));
-let clamp = |length: u64| length.clamp(number * PAGE as u64, (number + 1) * PAGE as u64);
+        let clamp = |length: u64| length.clamp(number * PAGE as u64, (number + 1) * PAGE as u64);
         let mut version = Version {
             call: self.calls,
             bytes: live.snapshot(number),
@@ -367,10 +374,19 @@ let clamp = |length: u64| length.clamp(number * PAGE as u64, (number + 1) * PAGE
 
     fn write_range(&mut self, inode: Inode, pages: &Range<u64>, flags: u32) {
         let status = self.files.entry(inode).or_default();
-        if status.dirty.keys().next().is_some_and(|lowest| *lowest < pages.start) {
+        if status
+            .dirty
+            .keys()
+            .next()
+            .is_some_and(|lowest| *lowest < pages.start)
+        {
             status.reordered = self.calls;
         }
-        for (page, _) in status.dirty.range(pages.clone()).filter(|_| self.rules == Rules::Journaled) {
+        for (page, _) in status
+            .dirty
+            .range(pages.clone())
+            .filter(|_| self.rules == Rules::Journaled)
+        {
             if let Some(waited) = self.submitted.get_mut(&(inode, *page)) {
                 let waits = flags & (SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WAIT_AFTER) != 0;
                 *waited = waited.or(waits.then_some(self.calls));
@@ -384,10 +400,15 @@ let clamp = |length: u64| length.clamp(number * PAGE as u64, (number + 1) * PAGE
     /// Makes the pages durable that were in the device's cache when call `began` ended, if the journal locates them.
     fn flush_device(&mut self, began: usize) {
         for ((inode, number), waited) in std::mem::take(&mut self.submitted) {
-            let (Some(status), Ok(durable)) = (self.files.get(&inode), self.durable.file(inode)) else { continue };
-            let Some(page) = status.dirty.get(&number) else { continue };
+            let (Some(status), Ok(durable)) = (self.files.get(&inode), self.durable.file(inode)) else {
+                continue;
+            };
+            let Some(page) = status.dirty.get(&number) else {
+                continue;
+            };
             let is_in_place = durable.has(number) && page.end() <= durable.length();
-            let is_located = |call| status.reshaped <= self.committed && (is_in_place || call <= self.committed);
+            let is_located =
+                |call| status.reshaped <= self.committed && (is_in_place || call <= self.committed);
             if waited.is_some_and(|call| call <= began && is_located(call)) {
                 self.write_out(inode, number..number + 1, began, 0);
                 self.relies_on_write_range = true;
@@ -444,7 +465,7 @@ let clamp = |length: u64| length.clamp(number * PAGE as u64, (number + 1) * PAGE
 
     /// Makes the journal durable up to and including this call.
     fn commit(&mut self, call: usize) {
-self.committed = self.committed.max(call);
+        self.committed = self.committed.max(call);
         while let Some(pending) = self
             .journal
             .pop_front_if(|oldest| oldest.call <= call || oldest.is_synced)
@@ -456,7 +477,7 @@ self.committed = self.committed.max(call);
     /// Applies a change to the durable image, and removes the bytes that it discards from the older versions of pages.
     fn make_durable(&mut self, pending: &Pending) {
         let (inode, bytes) = (pending.change.inode(), pending.change.discarded());
-self.journaled.remove(&(inode, pending.call));
+        self.journaled.remove(&(inode, pending.call));
         let is_resize = matches!(pending.change, Change::Resize { .. });
         let grows = is_resize
             && self

@@ -202,9 +202,7 @@ impl Model {
         };
         let (start, unit) = (page * PAGE as u64, self.atomic_write.0);
         let end = durable.length().min(start + PAGE as u64);
-        let discards_it = |pending: &Pending| {
-            pending.change.discarded().contains(&(end - 1))
-        };
+        let discards_it = |pending: &Pending| pending.change.discarded().contains(&(end - 1));
         if !durable.has(page) || self.changes_of(inode).any(discards_it) {
             return Vec::new();
         }
@@ -246,7 +244,8 @@ impl Model {
             .flat_map(|(_, page)| &page.versions)
             .map(|version| version.growth.end)
             .chain(self.files[&inode].extra_lengths.values().copied());
-        let cuts = self.changes_of(inode)
+        let cuts = self
+            .changes_of(inode)
             .map(|pending| pending.change.discarded())
             .filter(|bytes| bytes.end == u64::MAX);
         let least = cuts
@@ -275,7 +274,9 @@ impl Model {
         if status.dirty.is_empty() || !(has_name(&self.live) || has_name(&self.durable) || is_journaled()) {
             return Vec::new();
         }
-        let is_reshaped = self.changes_of(inode).any(|pending| pending.call == status.reshaped);
+        let is_reshaped = self
+            .changes_of(inode)
+            .any(|pending| pending.call == status.reshaped);
         let differs = |number, version: &Version| {
             is_reshaped
                 || version.growth.end > durable.length()
@@ -295,11 +296,10 @@ impl Model {
     /// deviation of its own.
     pub(crate) fn explicit(&self, state: &[Deviation]) -> Vec<Deviation> {
         let (mut explicit, (journal, files)) = (state.to_vec(), split(state));
-for inode in self.files.keys().copied() {
-let call = self.first_lost_for(inode, &|pending| loses(&journal, pending));
+        for inode in self.files.keys().copied() {
+            let call = self.first_lost_for(inode, &|pending| loses(&journal, pending));
             let is_later = |page: &DirtyPage| page.versions.iter().any(|version| version.call >= call);
-            if files.contains_key(&inode)
-                || !self.changed_pages(inode).iter().any(|(_, page)| is_later(page))
+            if files.contains_key(&inode) || !self.changed_pages(inode).iter().any(|(_, page)| is_later(page))
             {
                 continue;
             }
@@ -317,7 +317,8 @@ let call = self.first_lost_for(inode, &|pending| loses(&journal, pending));
     /// The contents of the disk in `state`.
     pub(crate) fn image(&self, state: &[Deviation]) -> Image {
         let (mut image, (journal, files)) = (self.durable.clone(), split(state));
-        let (lost, kept): (Vec<_>, Vec<_>) = self.journal.iter().partition(|pending| loses(&journal, pending));
+        let (lost, kept): (Vec<_>, Vec<_>) =
+            self.journal.iter().partition(|pending| loses(&journal, pending));
         kept.iter().for_each(|pending| image.apply(&pending.change));
         for (inode, time) in lost.iter().rev().flat_map(|pending| &pending.former_times) {
             image
@@ -331,13 +332,15 @@ let call = self.first_lost_for(inode, &|pending| loses(&journal, pending));
             .iter()
             .filter(|(_, status)| !status.dirty.is_empty() || status.sync_failed)
         {
-            image.change_file(*inode, |file| *file = self.file(*inode, &journal, files.get(inode).copied()));
+            image.change_file(*inode, |file| {
+                *file = self.file(*inode, &journal, files.get(inode).copied())
+            });
         }
         image
     }
 
     /// The contents of one file, with these deviations of the journal and its own.
-fn file(&self, inode: Inode, journal: &[Deviation], deviation: Option<Deviation>) -> Pages {
+    fn file(&self, inode: Inode, journal: &[Deviation], deviation: Option<Deviation>) -> Pages {
         let survivors = deviation
             .map(|deviation| self.survivors(inode, deviation))
             .unwrap_or_default();

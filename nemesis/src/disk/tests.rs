@@ -88,7 +88,10 @@ impl Story {
                     data: text.into(),
                     is_mapped: false,
                 },
-                ["write-back", path, page, ref flags @ ..] => Call::WriteRange { inode: self.inode(path), pages: number(page)..u64::MAX, flags: flags.first().map_or(7, |flags| number(flags) as u32),
+                ["write-back", path, page, ref flags @ ..] => Call::WriteRange {
+                    inode: self.inode(path),
+                    pages: number(page)..u64::MAX,
+                    flags: flags.first().map_or(7, |flags| number(flags) as u32),
                 },
                 ["cut", path, bytes] => Call::Change(Change::Resize {
                     inode: self.inode(path),
@@ -182,17 +185,35 @@ fn check(rules: Rules, stories: &[(&str, &str)]) {
 #[test]
 fn written_range_is_durable_after_a_wait_and_a_later_sync() {
     let commit = "create g; fsync g";
-    check(Rules::Journaled, &[
-        (&format!("write f 1 a; write-back f 0; {commit}"), "f=oa g="),
-        (&format!("write f 1 a; write-back f 0 2; write-back f 0 1; {commit}"), "f=oa g="),
-        (&format!("write f 1 a; write-back f 0 3; {commit}"), "f=o g= | f=oa g="),
-        (&format!("write f 1 a; write-back f 0 5; {commit}"), "f=o g= | f=oa g="),
-        (&format!("write f 0 a; write-back f 0; write f 1 b; {commit}"), "f=a g= | f=ab g="),
-        ("write f 0 a; write-back f 0", "f=o | f=a"),
-        // This sync flushes the device, but has nothing to commit.
-        ("write f 0 ab; write-back f 0; fsync .", "f=a | f=ab"),
-    ]);
-    check(Rules::Posix, &[("write f 0 a; write-back f 0; fsync .", "f=o | f=a")]);
+    check(
+        Rules::Journaled,
+        &[
+            (&format!("write f 1 a; write-back f 0; {commit}"), "f=oa g="),
+            (
+                &format!("write f 1 a; write-back f 0 2; write-back f 0 1; {commit}"),
+                "f=oa g=",
+            ),
+            (
+                &format!("write f 1 a; write-back f 0 3; {commit}"),
+                "f=o g= | f=oa g=",
+            ),
+            (
+                &format!("write f 1 a; write-back f 0 5; {commit}"),
+                "f=o g= | f=oa g=",
+            ),
+            (
+                &format!("write f 0 a; write-back f 0; write f 1 b; {commit}"),
+                "f=a g= | f=ab g=",
+            ),
+            ("write f 0 a; write-back f 0", "f=o | f=a"),
+            // This sync flushes the device, but has nothing to commit.
+            ("write f 0 ab; write-back f 0; fsync .", "f=a | f=ab"),
+        ],
+    );
+    check(
+        Rules::Posix,
+        &[("write f 0 a; write-back f 0; fsync .", "f=o | f=a")],
+    );
 }
 
 #[test]

@@ -242,7 +242,9 @@ impl Paths {
                     SyncScope::Written { pages, .. } => ("sync", *inode, range(pages)),
                 }
             }
-            Call::WriteRange { inode, pages, .. } => ("sync_file_range", *inode, format!("from page {}", pages.start)),
+            Call::WriteRange { inode, pages, .. } => {
+                ("sync_file_range", *inode, format!("from page {}", pages.start))
+            }
             Call::Expose { inode, length } => ("fallocate", *inode, format!("up to byte {length}")),
             Call::FailedSync { inode } => ("failed fsync", *inode, String::new()),
             Call::WriteBack { inode } => ("write-back", *inode, "by the kernel".to_owned()),

@@ -7,9 +7,10 @@ use checker::history::{Event, History, Nanos, Operation, Outcome};
 use checker::{Analysis, Anomaly, CheckOptions, CoreOperation, Counterexample, ModelName, Verdict};
 
 use super::consistency::{self, Consistency};
-use super::coverage::{Coverage, mutates};
+use super::coverage::Coverage;
 use super::diagnosis::{Diagnosis, anomaly_name, diagnose};
 use super::lost_file::disk_losses;
+use super::operations::mutates;
 use super::recovery::incidents;
 use super::summary::Conduct;
 use super::wrong_reads::{Wrong, wrong_reads};

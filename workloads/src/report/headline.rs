@@ -121,7 +121,9 @@ impl Brief {
             (.., Some("stale-read")) => title(Anomaly::StaleRead) + &on_key,
             _ => title(found.anomaly) + &on_key,
         };
-        self.model = input.analysis.and_then(violated_model);
+        self.model = input
+            .analysis
+            .and_then(|it| violated_model(it, input.history.header()));
         let operations = shown(input, details);
         let are_transactions = matches!(found.anomaly, Anomaly::Isolation(_));
         self.facts = facts(&operations, are_transactions);
@@ -242,7 +244,7 @@ impl Brief {
                 true => "under faults",
                 false => "without faults",
             };
-            let mut model = format!("{}, {faults}", promise(analysis));
+            let mut model = format!("{}, {faults}", promise(analysis, input.history.header()));
             let spared = Coverage::of(input.history).never_faulted;
             if !spared.is_empty() && input.run.faults.iter().any(|fault| fault.bit) {
                 model += &format!("; never faulted: {}", spared.join(", "));
@@ -391,10 +393,10 @@ fn transaction_title(kind: AnomalyKind) -> String {
 }
 
 /// The model that a violation rules out. A broken invariant, such as the bank's, is named by the headline alone.
-fn violated_model(analysis: &Analysis) -> Option<String> {
+fn violated_model(analysis: &Analysis, header: &checker::history::Header) -> Option<String> {
     let named =
         analysis.question != Asked::Transactions || matches!(&*analysis.model, "list-append" | "rw-register");
-    (named && analysis.model != "program").then(|| format!("not {}", promise(analysis)))
+    (named && analysis.model != "program").then(|| format!("not {}", promise(analysis, header)))
 }
 
 /// The operations of a counterexample. The checker's explanation calls transactions `T7`.

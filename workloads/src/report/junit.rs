@@ -147,7 +147,10 @@ fn verdict_case(input: &ReportInput<'_>, brief: &Brief) -> Case {
         None => unknown(NOT_CHECKED.to_owned()),
     };
     Case {
-        name: input.analysis.map_or_else(|| "linearizable".to_owned(), promise),
+        name: input.analysis.map_or_else(
+            || "linearizable".to_owned(),
+            |it| promise(it, input.history.header()),
+        ),
         seconds,
         problem,
     }

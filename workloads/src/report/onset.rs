@@ -30,7 +30,7 @@ impl OnsetDetails {
             let (log, calls) = (format!("{node}/node.log"), format!("{node}/{DISK_CALLS}"));
             let mut is_inside = false;
             let logged = File::open(run.join(&log)).and_then(lines).into_iter().flatten();
-            let logged = logged.map_while(Result::ok).filter(|line| {
+            let logged = logged.map_while(Result::ok).map(|(_, line)| line).filter(|line| {
                 if let Some((at, zero)) = stamp_in(line, &TimeZone::UTC).zip(zero) {
                     is_inside = seconds.contains(&at.duration_since(zero).as_secs_f64());
                 }

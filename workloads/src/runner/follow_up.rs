@@ -8,7 +8,7 @@ use nemesis::FaultPlan;
 
 use crate::analysis::Diagnosis;
 use crate::config::command_on;
-use crate::finding::{Control, Finding, KnownBug, Signature, fault_kind, principal, unseen};
+use crate::finding::{Control, Finding, KnownBug, fault_kind, principal, unseen};
 use crate::report::FollowUp;
 
 /// Adds what `reduce` has found out about the run in `dir`.

@@ -33,8 +33,8 @@ pub(super) enum Case {
     Passed(MessageId, Sighting),
     /// A message that was not polled, and the final poll that found the end of its key.
     Unseen(MessageId, OpId),
-/// Like `Unseen`, for an indeterminate transaction of which another message had been polled.
-Torn(MessageId, OpId, Sighting),
+    /// Like `Unseen`, for an indeterminate transaction of which another message had been polled.
+    Torn(MessageId, OpId, Sighting),
     /// A message that was polled once, and the last poll of a read from the beginning that lacks it.
     Vanished(MessageId, OpId),
     Jump(Jump),

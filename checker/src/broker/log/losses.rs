@@ -110,17 +110,24 @@ impl Losses {
             };
             let key = message.key as usize;
             // A batch of sends need not be atomic, but a transaction is committed once one of its messages is polled.
-let is_transaction = log.history.operation(writer).f() == "txn";
-let is_acknowledged = message.outcome == Some(Outcome::Ok);
-let commit = self.keys[key].end.filter(|_| is_transaction && !is_acknowledged).and_then(|end| polled_before(log, writer, message.key, end));
-let end = self.keys[key].end.filter(|&end| log.precedes(writer, end) || commit.is_some());
+            let is_transaction = log.history.operation(writer).f() == "txn";
+            let is_acknowledged = message.outcome == Some(Outcome::Ok);
+            let commit = self.keys[key]
+                .end
+                .filter(|_| is_transaction && !is_acknowledged)
+                .and_then(|end| polled_before(log, writer, message.key, end));
+            let end = self.keys[key]
+                .end
+                .filter(|&end| log.precedes(writer, end) || commit.is_some());
             let is_below = |bound: u32| message.indexes.is_some_and(|(_, last)| last <= bound);
             let is_certain =
                 !log.has_blind_poll || end.is_some() || self.keys[key].reached.is_some_and(is_below);
             match (highest[key].filter(|&(bound, _)| is_below(bound)), end) {
                 (Some((_, later)), _) if is_certain => self.lost.push(Case::Passed(id, later)),
                 (Some(_), _) => self.undecided.push(id),
-                (None, Some(end)) => self.unseen.push(commit.map_or(Case::Unseen(id, end), |seen| Case::Torn(id, end, seen))),
+                (None, Some(end)) => self
+                    .unseen
+                    .push(commit.map_or(Case::Unseen(id, end), |seen| Case::Torn(id, end, seen))),
                 (None, None) if is_acknowledged || is_transaction => self.undecided.push(id),
                 (None, None) => {}
             }
@@ -184,12 +191,24 @@ let end = self.keys[key].end.filter(|&end| log.precedes(writer, end) || commit.i
 
 /// A message of `writer` that was polled before the operation `end` found the end of `key`.
 fn polled_before(log: &Log<'_>, writer: OpId, key: KeyId, end: OpId) -> Option<Sighting> {
-let polls = &log.empty_polls[..log.empty_polls.partition_point(|poll| poll.0 <= end)];
-let &(.., earlier) = polls.iter().rfind(|poll| poll.1 == key)?;
-log.entries(writer).iter().filter(|entry| entry.is_send).find_map(|entry| {
-let message = entry.message;
-let is_in_end = || log.entries(end)[..earlier].iter().any(|polled| polled.message == message);
-let reader = log.message(message).reader?;
-let op = if log.precedes(reader, end) { reader } else { is_in_end().then_some(end)? };
-Some(Sighting { message, op })
-})}
+    let polls = &log.empty_polls[..log.empty_polls.partition_point(|poll| poll.0 <= end)];
+    let &(.., earlier) = polls.iter().rfind(|poll| poll.1 == key)?;
+    log.entries(writer)
+        .iter()
+        .filter(|entry| entry.is_send)
+        .find_map(|entry| {
+            let message = entry.message;
+            let is_in_end = || {
+                log.entries(end)[..earlier]
+                    .iter()
+                    .any(|polled| polled.message == message)
+            };
+            let reader = log.message(message).reader?;
+            let op = if log.precedes(reader, end) {
+                reader
+            } else {
+                is_in_end().then_some(end)?
+            };
+            Some(Sighting { message, op })
+        })
+}

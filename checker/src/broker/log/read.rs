@@ -73,8 +73,8 @@ pub(super) struct Log<'h> {
     /// The successful operations with a poll whose result was not recorded, in order.
     pub(super) without_result: Vec<OpId>,
     /// Each empty list that a successful poll returned for a key, in order, with the number of entries in the earlier
-/// steps of its operation.
-pub(super) empty_polls: Vec<(OpId, KeyId, usize)>,
+    /// steps of its operation.
+    pub(super) empty_polls: Vec<(OpId, KeyId, usize)>,
     by_packed: FxHashMap<Packed<'h>, KeyId>,
     by_name: FxHashMap<Value, KeyId>,
 }
@@ -296,7 +296,7 @@ impl<'h> Log<'h> {
 
     fn add_poll(&mut self, operation: Operation<'h>, polled: Packed<'h>) -> Option<()> {
         let earlier = self.entries.len() - self.starts[operation.id().0 as usize];
-for (key, pairs) in polled.entries()? {
+        for (key, pairs) in polled.entries()? {
             let (key, pairs) = (self.key(key), pairs.elements()?);
             if pairs.len() == 0 && operation.outcome() == Outcome::Ok {
                 self.empty_polls.push((operation.id(), key, earlier));

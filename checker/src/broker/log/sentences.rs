@@ -23,7 +23,10 @@ pub(super) fn describe(anomaly: BrokerAnomaly, case: &Case, log: &Log<'_>, names
     let message = match case {
         Case::Conflict(placement, _) => Some(placement.message),
         Case::Polled(sighting) | Case::Jump(Jump { to: sighting, .. }) => Some(sighting.message),
-        Case::Passed(message, _) | Case::Unseen(message, _) | Case::Torn(message, ..) | Case::Vanished(message, _) => Some(*message),
+        Case::Passed(message, _)
+        | Case::Unseen(message, _)
+        | Case::Torn(message, ..)
+        | Case::Vanished(message, _) => Some(*message),
         Case::Cycle(_) => None,
     };
     let key = message.map(|message| log.keys[log.message(message).key as usize].name.clone());
@@ -102,13 +105,24 @@ impl Sentence<'_> {
                 self.the(end)
             ),
             Case::Torn(message, end, seen) => format!(
-"{} was lost from a torn transaction: {} sent it with {}, which {} returned, but no poll returned it, and \
-                 then {} found the end of the log", self.located(message), self.writer(message), self.value(seen.message), self.the(seen.op), self.the(end)),
-Case::Vanished(message, last) => format!(
+                "{} was lost from a torn transaction: {} sent it with {}, which {} returned, but no poll returned it, and \
+                 then {} found the end of the log",
+                self.located(message),
+                self.writer(message),
+                self.value(seen.message),
+                self.the(seen.op),
+                self.the(end)
+            ),
+            Case::Vanished(message, last) => format!(
                 "{} was lost: {} sent it and {} returned it, but it is missing from a read of the log from its \
                  beginning, up to {}; if the log deletes old messages by design, declare its retention",
                 self.located(message),
-                self.writer(message), self.log.message(message).reader.map_or_else(String::new, |reader| self.the(reader)), self.the(last)
+                self.writer(message),
+                self.log
+                    .message(message)
+                    .reader
+                    .map_or_else(String::new, |reader| self.the(reader)),
+                self.the(last)
             ),
             Case::Jump(jump) => self.jump(anomaly, jump),
             Case::Cycle(ref operations) => {

@@ -197,11 +197,17 @@ fn reads_of(facts: &Facts<'_>, id: OpId, key: &Value, fits: impl Fn(OpId, usize)
 /// Whether a transaction read an unwritten, aborted, intermediate or future value. If it `is_atomic`, its reads must
 /// also agree with its own earlier steps.
 pub(super) fn has_bad_read(facts: &Facts<'_>, id: OpId, is_atomic: bool) -> bool {
-facts.keys(id).into_iter().any(|key| {
-let is_replaced = |by, at| !facts.lists && by != id && facts.writes(by, key).any(|(later, _)| later > at);
-garbage(facts, id, key) || future(facts, id, key) || is_atomic && internal(facts, id, key)
-|| reads_of(facts, id, key, |by, at| facts.of_id(by).outcome == Outcome::Fail || is_replaced(by, at))
-})}
+    facts.keys(id).into_iter().any(|key| {
+        let is_replaced =
+            |by, at| !facts.lists && by != id && facts.writes(by, key).any(|(later, _)| later > at);
+        garbage(facts, id, key)
+            || future(facts, id, key)
+            || is_atomic && internal(facts, id, key)
+            || reads_of(facts, id, key, |by, at| {
+                facts.of_id(by).outcome == Outcome::Fail || is_replaced(by, at)
+            })
+    })
+}
 
 fn garbage(facts: &Facts<'_>, id: OpId, key: &Value) -> bool {
     let known = facts.lists || facts.garbage == Unwritten::Garbage;

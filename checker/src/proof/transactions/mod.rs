@@ -35,8 +35,8 @@ use crate::history::{History, HistoryError, Outcome};
 use crate::model::{CheckError, as_transactions};
 use crate::sort::ColdSort;
 use crate::verdict::{
-    AnomalyKind, Asked, Visibility, CheckOptions, ConsistencyModel, Criteria, Evidence, ModelName,
-    OwnAppends, TransactionOptions, boundary,
+    AnomalyKind, Asked, CheckOptions, ConsistencyModel, Criteria, Evidence, ModelName, OwnAppends,
+    TransactionOptions, Visibility, boundary,
 };
 use cases::{ClaimedCase, operation};
 use facts::Facts;
@@ -89,35 +89,62 @@ pub(super) fn verify(
 }
 
 /// Verifies the results of a check against `rules`. See [`verify`] for `validate`.
-pub(super) fn verify_visibility(claim: &Claim, history: &History, model: ModelName, options: &CheckOptions, rules: &[Visibility],
- validate: fn(&History, ModelName, &TransactionOptions) -> Result<(), HistoryError>) -> Result<Proof, CheckError> {
-let (steps, model, mut options) = as_transactions(history, options, model)?;
-options.consistency_models = rules.iter().map(|rule| rule.base()).collect();
-validate(&steps, model, &options)?;
-let question = Question { history: &steps, model, options: &options, anomalies: &[] };
-let proof = claim.check_settings(&options.registers.init_of(history), 1).and_then(|()| match &claim.verdict {
-ClaimedVerdict::Legal(witness) => {
-let (facts, mut is_complete) = (question.facts()?, true);
-for (at, &rule) in rules.iter().enumerate() {
-let place = format!("witness.orders[{at}].order");
-let order = operations(&witness["orders"][at]["order"], &place, history)?;
-is_complete &= visibility::replay(&facts, &order, rule, false, &place)?;
-}
-Ok(by_commit_order(is_complete, &Vec::from_iter(rules.iter().map(|rule| rule.as_str())).join(", ")))
-}
-ClaimedVerdict::Illegal(found) => question.violation(found, history, rules),
-_ => Ok(Proof::Undecided(UNKNOWN.to_owned())),
-});
-Ok(proof.unwrap_or_else(Proof::from))
+pub(super) fn verify_visibility(
+    claim: &Claim,
+    history: &History,
+    model: ModelName,
+    options: &CheckOptions,
+    rules: &[Visibility],
+    validate: fn(&History, ModelName, &TransactionOptions) -> Result<(), HistoryError>,
+) -> Result<Proof, CheckError> {
+    let (steps, model, mut options) = as_transactions(history, options, model)?;
+    options.consistency_models = rules.iter().map(|rule| rule.base()).collect();
+    validate(&steps, model, &options)?;
+    let question = Question {
+        history: &steps,
+        model,
+        options: &options,
+        anomalies: &[],
+    };
+    let proof = claim
+        .check_settings(&options.registers.init_of(history), 1)
+        .and_then(|()| match &claim.verdict {
+            ClaimedVerdict::Legal(witness) => {
+                let (facts, mut is_complete) = (question.facts()?, true);
+                for (at, &rule) in rules.iter().enumerate() {
+                    let place = format!("witness.orders[{at}].order");
+                    let order = operations(&witness["orders"][at]["order"], &place, history)?;
+                    is_complete &= visibility::replay(&facts, &order, rule, false, &place)?;
+                }
+                Ok(by_commit_order(
+                    is_complete,
+                    &Vec::from_iter(rules.iter().map(|rule| rule.as_str())).join(", "),
+                ))
+            }
+            ClaimedVerdict::Illegal(found) => question.violation(found, history, rules),
+            _ => Ok(Proof::Undecided(UNKNOWN.to_owned())),
+        });
+    Ok(proof.unwrap_or_else(Proof::from))
 }
 
 fn by_commit_order(is_complete: bool, models: &str) -> Proof {
-match is_complete {
-true => holds(format!("valid: a commit order explains every read under {models}")),
-false => Proof::Undecided("search limit reached: too many reads are far behind the commit order".to_owned()),
-}}
+    match is_complete {
+        true => holds(format!(
+            "valid: a commit order explains every read under {models}"
+        )),
+        false => Proof::Undecided(
+            "search limit reached: too many reads are far behind the commit order".to_owned(),
+        ),
+    }
+}
 
-fn holds(shown: String) -> Proof { Proof::Holds { question: Asked::Transactions, shown, notes: Vec::new() } }
+fn holds(shown: String) -> Proof {
+    Proof::Holds {
+        question: Asked::Transactions,
+        shown,
+        notes: Vec::new(),
+    }
+}
 
 /// The consistency models that the results name, or a run's defaults if they name none.
 fn claimed_models(claim: &Claim) -> Result<Vec<ConsistencyModel>, Fault> {
@@ -177,30 +204,51 @@ impl Question<'_> {
     }
 
     /// Verifies a counterexample to one of `rules`. `recorded` is the history before it was rewritten as transactions.
-fn violation(&self, found: &Json, recorded: &History, rules: &[Visibility]) -> Result<Proof, Fault> {
-let name = found["anomaly"].as_str().unwrap_or_default();
-let kind = facts::kind(name).filter(|&kind| self.criteria().forbids(kind));
-let claimed = ClaimedCase::read(found, kind.unwrap_or(Visibility::KIND), "counterexample", "operations", recorded)?;
-let mut checked = Err(Fault::new("counterexample.anomaly", "is allowed by the requested consistency models"));
-if kind.is_some() { checked = self.case(&claimed); }
-for rule in rules.iter().flat_map(|rule| rule.simpler().iter().chain([rule])) {
-if checked.is_err() && serde_json::json!(rule.violation().0) == name {
-checked = visibility::check(&claimed, &self.facts()?, *rule);
-}}
-checked.map(|()| holds(format!("invalid: {name}, confirmed by the reads and writes of {} operations", claimed.named.len())))
-}
+    fn violation(&self, found: &Json, recorded: &History, rules: &[Visibility]) -> Result<Proof, Fault> {
+        let name = found["anomaly"].as_str().unwrap_or_default();
+        let kind = facts::kind(name).filter(|&kind| self.criteria().forbids(kind));
+        let claimed = ClaimedCase::read(
+            found,
+            kind.unwrap_or(Visibility::KIND),
+            "counterexample",
+            "operations",
+            recorded,
+        )?;
+        let mut checked = Err(Fault::new(
+            "counterexample.anomaly",
+            "is allowed by the requested consistency models",
+        ));
+        if kind.is_some() {
+            checked = self.case(&claimed);
+        }
+        for rule in rules.iter().flat_map(|rule| rule.simpler().iter().chain([rule])) {
+            if checked.is_err() && serde_json::json!(rule.violation().0) == name {
+                checked = visibility::check(&claimed, &self.facts()?, *rule);
+            }
+        }
+        checked.map(|()| {
+            holds(format!(
+                "invalid: {name}, confirmed by the reads and writes of {} operations",
+                claimed.named.len()
+            ))
+        })
+    }
 
-/// Verifies the commit order of a valid verdict, if the requested models need no more than that.
-fn committed(&self, listed: &Json) -> Result<Proof, Fault> {
-let rule = self.visibility().filter(|_| self.criteria().are_met_by(ConsistencyModel::Prefix));
-let Some(rule) = rule.filter(|rule| rule.is_atomic()) else { return self.legal(None) };
-let (place, is_prefix) = ("commit_order", self.forbidden(AnomalyKind::LongFork));
-let order = operations(listed, place, self.history)?;
-let is_complete = visibility::replay(&self.facts()?, &order, rule, is_prefix, place)?;
-Ok(by_commit_order(is_complete, &self.names()))
-}
+    /// Verifies the commit order of a valid verdict, if the requested models need no more than that.
+    fn committed(&self, listed: &Json) -> Result<Proof, Fault> {
+        let rule = self
+            .visibility()
+            .filter(|_| self.criteria().are_met_by(ConsistencyModel::Prefix));
+        let Some(rule) = rule.filter(|rule| rule.is_atomic()) else {
+            return self.legal(None);
+        };
+        let (place, is_prefix) = ("commit_order", self.forbidden(AnomalyKind::LongFork));
+        let order = operations(listed, place, self.history)?;
+        let is_complete = visibility::replay(&self.facts()?, &order, rule, is_prefix, place)?;
+        Ok(by_commit_order(is_complete, &self.names()))
+    }
 
-/// Verifies results in the format of `check --json`.
+    /// Verifies results in the format of `check --json`.
     fn results(&self, results: &Json) -> Result<Proof, Fault> {
         let empty = Vec::new();
         let listed = results["anomalies"].as_array().unwrap_or(&empty);
@@ -220,7 +268,10 @@ Ok(by_commit_order(is_complete, &self.names()))
                 let here = place(&format!("cases[{at}]"));
                 let claimed = ClaimedCase::read(case, kind, &here, "transactions", self.history)?;
                 self.case(&claimed)?;
-                proven += 1; if at == 0 { broken = broken.or(self.simplest_broken(&claimed)?); }
+                proven += 1;
+                if at == 0 {
+                    broken = broken.or(self.simplest_broken(&claimed)?);
+                }
             }
         }
         kinds.cold_sort();
@@ -249,7 +300,7 @@ Ok(by_commit_order(is_complete, &self.names()))
                 format!("is not false, but there is a {kind}"),
             )),
             (_, None) if results["commit_order"].is_array() => self.committed(&results["commit_order"]),
-(_, None) => self.legal(results.get("witness")),
+            (_, None) => self.legal(results.get("witness")),
         }
     }
 
@@ -268,7 +319,7 @@ Ok(by_commit_order(is_complete, &self.names()))
         }
         match claimed.kind {
             AnomalyKind::LongFork => orders::check(claimed, &facts, Evidence::Data, true),
-AnomalyKind::NoSerialOrder(respects) => orders::check(claimed, &facts, respects, false),
+            AnomalyKind::NoSerialOrder(respects) => orders::check(claimed, &facts, respects, false),
             AnomalyKind::NoSnapshotOrder(respects) => orders::check(claimed, &facts, respects, true),
             AnomalyKind::Cycle(..) | AnomalyKind::IncompatibleOrder | AnomalyKind::G1b
                 if self.criteria().own_appends() == OwnAppends::Pending =>
@@ -324,7 +375,9 @@ AnomalyKind::NoSerialOrder(respects) => orders::check(claimed, &facts, respects,
                 }
                 Err((id, problem)) => return Err(Fault::at(self.history, id, "valid", problem)),
             };
-            return Ok(holds(format!("valid: {count} {what}, none of which shows an anomaly")));
+            return Ok(holds(format!(
+                "valid: {count} {what}, none of which shows an anomaly"
+            )));
         }
         let Some(listed) = witness.and_then(|witness| witness["order"].as_array()) else {
             return Ok(Proof::Undecided(format!(
@@ -380,7 +433,9 @@ AnomalyKind::NoSerialOrder(respects) => orders::check(claimed, &facts, respects,
             true => format!("the snapshots and commits of {} transactions", order.len() / 2),
             false => format!("{} transactions in serial order", order.len()),
         };
-        Ok(holds(format!("valid: {shown} explain every read, so {satisfied}")))
+        Ok(holds(format!(
+            "valid: {shown} explain every read, so {satisfied}"
+        )))
     }
 
     fn facts(&self) -> Result<Facts<'_>, Fault> {
@@ -412,13 +467,17 @@ AnomalyKind::NoSerialOrder(respects) => orders::check(claimed, &facts, respects,
     }
 
     /// The simplest rule that a verified case breaks, if it is about visibility.
-fn simplest_broken(&self, claimed: &ClaimedCase<'_>) -> Result<Option<Visibility>, Fault> {
-let Some(rule) = self.broken_rule(claimed.kind) else { return Ok(None) };
-let (facts, mut simpler) = (self.facts()?, rule.simpler().iter().copied());
-Ok(simpler.find(|&simpler| visibility::check(claimed, &facts, simpler).is_ok()).or(Some(rule)))
-}
+    fn simplest_broken(&self, claimed: &ClaimedCase<'_>) -> Result<Option<Visibility>, Fault> {
+        let Some(rule) = self.broken_rule(claimed.kind) else {
+            return Ok(None);
+        };
+        let (facts, mut simpler) = (self.facts()?, rule.simpler().iter().copied());
+        Ok(simpler
+            .find(|&simpler| visibility::check(claimed, &facts, simpler).is_ok())
+            .or(Some(rule)))
+    }
 
-fn is_strict(&self) -> bool {
+    fn is_strict(&self) -> bool {
         let models = &self.options.consistency_models;
         models
             .iter()
@@ -454,7 +513,7 @@ fn is_strict(&self) -> bool {
             },
         );
         holds(format!(
-                "invalid: {kind}, which {by} forbids{more}, confirmed by the transactions' reads and writes"
-            ))
+            "invalid: {kind}, which {by} forbids{more}, confirmed by the transactions' reads and writes"
+        ))
     }
 }

@@ -35,7 +35,8 @@ pub(super) fn check(
         named,
         respects,
         snapshots,
-        allows_conflicts: claimed.kind == AnomalyKind::LongFork, dead: FxHashSet::default(),
+        allows_conflicts: claimed.kind == AnomalyKind::LongFork,
+        dead: FxHashSet::default(),
     };
     let mut stages = vec![Stage::Left; orders.named.len()];
     match orders.any(&mut stages, &FxHashMap::default()) {
@@ -79,8 +80,8 @@ struct Orders<'f, 'a> {
     respects: Evidence,
     snapshots: bool,
     /// Whether writers of one key may overlap, as under prefix consistency.
-allows_conflicts: bool,
-/// States already known to be dead ends.
+    allows_conflicts: bool,
+    /// States already known to be dead ends.
     dead: FxHashSet<Stand>,
 }
 

@@ -38,37 +38,69 @@ impl<'f> Members<'f> {
         let mut ids: Vec<OpId> = ids.iter().copied().filter(|&id| facts.happened(id)).collect();
         ids.cold_sort();
         ids.dedup();
-        let (mut reads, mut previous, mut latest) = (FxHashMap::default(), FxHashMap::default(), FxHashMap::default());
+        let (mut reads, mut previous, mut latest) =
+            (FxHashMap::default(), FxHashMap::default(), FxHashMap::default());
         let mut misses_own = None;
         for &id in &ids {
             let transaction = facts.of_id(id);
             let is_ok = transaction.outcome == Outcome::Ok;
-            for key in facts.keys(id).into_iter().map(Some).chain([None]).filter(|_| rule.has_sessions()) {
-                previous.extend(latest.get(&(transaction.process, key)).map(|&before| ((id, key), before)));
+            for key in facts
+                .keys(id)
+                .into_iter()
+                .map(Some)
+                .chain([None])
+                .filter(|_| rule.has_sessions())
+            {
+                previous.extend(
+                    latest
+                        .get(&(transaction.process, key))
+                        .map(|&before| ((id, key), before)),
+                );
                 latest.extend(is_ok.then_some(((transaction.process, key), id)));
             }
             let reads: &mut Vec<Read<'_>> = reads.entry(id).or_default();
-            for (at, step) in transaction.steps.iter().enumerate().filter(|(_, step)| is_ok && !step.writes) {
+            for (at, step) in transaction
+                .steps
+                .iter()
+                .enumerate()
+                .filter(|(_, step)| is_ok && !step.writes)
+            {
                 let (key, shown) = (&step.key, facts.shown(&step.value));
                 let own = facts.writes(id, key).filter(|write| write.0 < at).last();
-                if rule == Visibility::ReadYourWrites && own.is_some_and(|(_, own)| shown.last() != Some(own)) {
+                if rule == Visibility::ReadYourWrites && own.is_some_and(|(_, own)| shown.last() != Some(own))
+                {
                     misses_own = Some(id);
                 }
                 let writer = |value| facts.writer(key, value).map(|(by, _)| by);
                 let is_initial = !facts.lists && step.value == *facts.start(key);
-                let last = shown.iter().rposition(|value| !is_initial && writer(value) != Some(id));
+                let last = shown
+                    .iter()
+                    .rposition(|value| !is_initial && writer(value) != Some(id));
                 let values = &shown[..last.map_or(0, |last| last + 1)];
-                let sources: Vec<OpId> = values.iter().filter_map(writer).filter(|by| ids.binary_search(by).is_ok()).collect();
+                let sources: Vec<OpId> = values
+                    .iter()
+                    .filter_map(writer)
+                    .filter(|by| ids.binary_search(by).is_ok())
+                    .collect();
                 if facts.lists || is_initial || !sources.is_empty() {
                     reads.push(Read { key, values, sources });
                 }
             }
         }
-        Members { facts, rule, ids, reads, previous, misses_own }
+        Members {
+            facts,
+            rule,
+            ids,
+            reads,
+            previous,
+            misses_own,
+        }
     }
 
     fn sources(&self, id: OpId) -> impl Iterator<Item = OpId> {
-        self.reads[&id].iter().flat_map(|read| read.sources.iter().copied())
+        self.reads[&id]
+            .iter()
+            .flat_map(|read| read.sources.iter().copied())
     }
 
     /// The earlier transactions of a session, or those on one key, latest first.
@@ -104,24 +136,45 @@ impl<'f> Members<'f> {
         let observed = so_far.chain(session(reader).flat_map(|id| self.sources(id)));
         let on_key = || self.earlier(reader, Some(read.key));
         let own = on_key().take_while(relevant);
-        let mut before = reads[..at].iter().rev().chain(on_key().flat_map(|id| self.reads[&id].iter().rev()));
-        let last_seen = before.find(|before| before.key == read.key).and_then(|before| before.sources.last().copied());
+        let mut before = reads[..at]
+            .iter()
+            .rev()
+            .chain(on_key().flat_map(|id| self.reads[&id].iter().rev()));
+        let last_seen = before
+            .find(|before| before.key == read.key)
+            .and_then(|before| before.sources.last().copied());
         let source = read.sources.last().copied();
         let mut visible = match self.rule {
             Visibility::MonotonicAtomic => observed.collect(),
-            Visibility::ReadAtomic | Visibility::SessionReadAtomic => self.sources(reader).chain(own).collect(),
-            Visibility::Transitive | Visibility::Causal => closure(self.predecessors(reader), &|id| self.predecessors(id)),
+            Visibility::ReadAtomic | Visibility::SessionReadAtomic => {
+                self.sources(reader).chain(own).collect()
+            }
+            Visibility::Transitive | Visibility::Causal => {
+                closure(self.predecessors(reader), &|id| self.predecessors(id))
+            }
             Visibility::ReadYourWrites => own.collect(),
             Visibility::MonotonicReads => Vec::from_iter(last_seen),
             Visibility::MonotonicWrites => {
                 let previous = |id| Vec::from_iter(self.earlier(id, None).next());
                 let follows = |&id: &OpId| session(id).any(|earlier| Some(earlier) == source);
-                [closure(observed.flat_map(previous).collect(), &previous), Vec::from_iter(last_seen.filter(follows))].concat()
+                [
+                    closure(observed.flat_map(previous).collect(), &previous),
+                    Vec::from_iter(last_seen.filter(follows)),
+                ]
+                .concat()
             }
             Visibility::WritesFollowReads => {
                 let past = closure(observed.collect(), &|id| self.predecessors(id));
-                let follows = |&id: &OpId| session(id).chain([id]).flat_map(|id| self.sources(id)).any(|seen| Some(seen) == source);
-                past.into_iter().flat_map(|id| self.sources(id)).chain(last_seen.filter(follows)).collect()
+                let follows = |&id: &OpId| {
+                    session(id)
+                        .chain([id])
+                        .flat_map(|id| self.sources(id))
+                        .any(|seen| Some(seen) == source)
+                };
+                past.into_iter()
+                    .flat_map(|id| self.sources(id))
+                    .chain(last_seen.filter(follows))
+                    .collect()
             }
         };
         visible.extend(source);
@@ -134,15 +187,35 @@ pub(super) fn check(claimed: &ClaimedCase<'_>, facts: &Facts<'_>, rule: Visibili
     let members = Members::of(facts, &claimed.named, rule);
     let mut edges: FxHashSet<(OpId, OpId)> = FxHashSet::default();
     for &reader in &members.ids {
-        edges.extend(members.predecessors(reader).into_iter().map(|before| (before, reader)));
+        edges.extend(
+            members
+                .predecessors(reader)
+                .into_iter()
+                .map(|before| (before, reader)),
+        );
         for (at, read) in members.reads[&reader].iter().enumerate() {
-            let is_absent = |id: &OpId| facts.writes(*id, read.key).any(|(_, value)| !read.values.contains(value));
-            let mut absent = members.visible(reader, at, &|_| true).into_iter().filter(is_absent);
-            let mut order: Vec<(OpId, OpId)> = read.sources.windows(2).map(|pair| (pair[0], pair[1])).collect();
+            let is_absent = |id: &OpId| {
+                facts
+                    .writes(*id, read.key)
+                    .any(|(_, value)| !read.values.contains(value))
+            };
+            let mut absent = members
+                .visible(reader, at, &|_| true)
+                .into_iter()
+                .filter(is_absent);
+            let mut order: Vec<(OpId, OpId)> =
+                read.sources.windows(2).map(|pair| (pair[0], pair[1])).collect();
             match read.sources.last() {
                 Some(&source) if !facts.lists => order.extend(absent.map(|older| (older, source))),
                 _ if absent.next().is_some() => return Ok(()),
-                Some(&source) => order.extend(members.ids.iter().copied().filter(is_absent).map(|later| (source, later))),
+                Some(&source) => order.extend(
+                    members
+                        .ids
+                        .iter()
+                        .copied()
+                        .filter(is_absent)
+                        .map(|later| (source, later)),
+                ),
                 None => {}
             }
             edges.extend(order.into_iter().filter(|(from, to)| from != to));
@@ -154,20 +227,39 @@ pub(super) fn check(claimed: &ClaimedCase<'_>, facts: &Facts<'_>, rule: Visibili
         edges.retain(|edge| sources.contains(&edge.1));
     }
     match edges.is_empty() && members.misses_own.is_none() {
-        true => Err(Fault::new(claimed.place.clone(), format!("these operations do not violate {}", rule.as_str()))),
+        true => Err(Fault::new(
+            claimed.place.clone(),
+            format!("these operations do not violate {}", rule.as_str()),
+        )),
         false => Ok(()),
     }
 }
 
 /// Checks a commit order under `rule`. With `is_prefix`, everything before a visible transaction is visible too.
 /// Returns whether the check was completed.
-pub(super) fn replay(facts: &Facts<'_>, order: &[OpId], rule: Visibility, is_prefix: bool, place: &str) -> Result<bool, Fault> {
-    let fault = |id: OpId, problem: &str| Err(Fault::at(facts.history, id, place, format!("operation {} {problem}", id.0)));
+pub(super) fn replay(
+    facts: &Facts<'_>,
+    order: &[OpId],
+    rule: Visibility,
+    is_prefix: bool,
+    place: &str,
+) -> Result<bool, Fault> {
+    let fault = |id: OpId, problem: &str| {
+        Err(Fault::at(
+            facts.history,
+            id,
+            place,
+            format!("operation {} {problem}", id.0),
+        ))
+    };
     let members = Members::of(facts, order, rule);
     let positions: FxHashMap<OpId, usize> = order.iter().copied().zip(1..).collect();
     let happened = (0..facts.all.len() as u32).filter(|&id| facts.happened(OpId(id)));
     if members.ids.len() != order.len() || happened.count() != order.len() {
-        return Err(Fault::new(place, "must list each operation that took effect once, and no other"));
+        return Err(Fault::new(
+            place,
+            "must list each operation that took effect once, and no other",
+        ));
     }
     let mut versions: FxHashMap<&Value, Vec<(usize, &Value)>> = FxHashMap::default();
     let mut work = 0;
@@ -175,8 +267,15 @@ pub(super) fn replay(facts: &Facts<'_>, order: &[OpId], rule: Visibility, is_pre
         if members.misses_own == Some(id) || has_bad_read(facts, id, rule.is_atomic()) {
             return fault(id, "contradicts itself, or read what was not committed");
         }
-        if members.predecessors(id).iter().any(|before| positions[before] >= position) {
-            return fault(id, "precedes what it read, or an earlier operation of its process");
+        if members
+            .predecessors(id)
+            .iter()
+            .any(|before| positions[before] >= position)
+        {
+            return fault(
+                id,
+                "precedes what it read, or an earlier operation of its process",
+            );
         }
         for (at, read) in members.reads[&id].iter().enumerate() {
             let source = read.sources.last().map_or(0, |source| positions[source]);
@@ -186,10 +285,17 @@ pub(super) fn replay(facts: &Facts<'_>, order: &[OpId], rule: Visibility, is_pre
                 return fault(id, "read a list that this order does not produce");
             }
             let Some(&(next, _)) = newer.first() else { continue };
-            let visible = members.visible(id, at, &|other| positions[other] >= if rule.is_atomic() { next } else { source });
-            let is_missed = |other: &&OpId| positions[*other] >= next && (is_prefix || facts.writes(**other, read.key).next().is_some());
+            let visible = members.visible(id, at, &|other| {
+                positions[other] >= if rule.is_atomic() { next } else { source }
+            });
+            let is_missed = |other: &&OpId| {
+                positions[*other] >= next && (is_prefix || facts.writes(**other, read.key).next().is_some())
+            };
             if let Some(missed) = visible.iter().find(is_missed) {
-                return fault(id, &format!("read an older version than operation {} allows", missed.0));
+                return fault(
+                    id,
+                    &format!("read an older version than operation {} allows", missed.0),
+                );
             }
             work += visible.len();
             if work > MOST_VISIBLE {
@@ -197,7 +303,10 @@ pub(super) fn replay(facts: &Facts<'_>, order: &[OpId], rule: Visibility, is_pre
             }
         }
         for step in facts.of_id(id).steps.iter().filter(|step| step.writes) {
-            versions.entry(&step.key).or_default().push((position, &step.value));
+            versions
+                .entry(&step.key)
+                .or_default()
+                .push((position, &step.value));
         }
     }
     Ok(true)

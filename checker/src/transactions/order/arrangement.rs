@@ -178,10 +178,13 @@ fn polygraph(
         for (key, write) in footprint.finds {
             polygraph.add_read(at, key, version(key, write));
         }
-        for (key, write) in footprint.extends { polygraph.add_read(parts.commit(at), key, version(key, write)); }
-for (key, write) in footprint.leaves {
+        for (key, write) in footprint.extends {
+            polygraph.add_read(parts.commit(at), key, version(key, write));
+        }
+        for (key, write) in footprint.leaves {
             polygraph.add_write(parts.commit(at), key, version(key, write));
-            if parts.apart && !seeker.allows_conflicts { let mark = version(key, write) + writes;
+            if parts.apart && !seeker.allows_conflicts {
+                let mark = version(key, write) + writes;
                 polygraph.add_write(at, keys + key, mark);
                 polygraph.add_read(parts.commit(at), keys + key, mark);
             }

@@ -18,8 +18,8 @@ const OUTSIDE: u32 = u32::MAX - 1;
 pub(super) struct Footprint {
     pub(super) finds: Vec<(u32, u32)>,
     pub(super) leaves: Vec<(u32, u32)>,
-/// The lists that its commit must find, if they may have grown since its snapshot.
-pub(super) extends: Vec<(u32, u32)>,
+    /// The lists that its commit must find, if they may have grown since its snapshot.
+    pub(super) extends: Vec<(u32, u32)>,
     /// Whether a read was skipped because it returned an unwritten value or contradicted the transaction's
     /// earlier steps.
     pub(super) passed_over: bool,
@@ -34,8 +34,10 @@ impl Footprint {
             Form::RwRegister => ids
                 .map(|id| (id.0 as usize, on_registers(seeker, id, among, &mut met)))
                 .collect(),
-            Form::ListAppend if seeker.allows_conflicts => deferred_appends(seeker.transactions, among, &mut met),
-Form::ListAppend => {
+            Form::ListAppend if seeker.allows_conflicts => {
+                deferred_appends(seeker.transactions, among, &mut met)
+            }
+            Form::ListAppend => {
                 let lists = Projection::of(seeker.transactions, among);
                 ids.map(|id| (id.0 as usize, lists.footprint(id, &mut met)))
                     .collect()
@@ -108,30 +110,47 @@ fn on_registers(seeker: Seeker<'_, '_>, id: OpId, among: &[bool], met: &mut Met)
 
 /// The footprints of list transactions whose appends are placed at their commits, without the elements of the
 /// transactions outside `among`.
-fn deferred_appends(transactions: &Transactions<'_>, among: &[bool], met: &mut Met) -> Vec<(usize, Footprint)> {
-let ids = transactions.ids().filter(|id| among[id.0 as usize]);
-let mut footprints: Vec<_> = ids.map(|id| (id.0 as usize, Footprint::default())).collect();
-let mut before = vec![None; transactions.writes.len()];
-for (at, footprint) in &mut footprints {
-for step in transactions.steps(OpId(*at as u32)) {
-let Step::Read { key, seen } = step else { continue };
-let (elements, mut last) = (seen.elements().unwrap_or(Elements::NONE), INITIAL);
-for write in elements.iter().filter_map(|element| transactions.writer(key, element)) {
-let by = transactions.write(write).by.0 as usize;
-if among[by] && by != *at { before[write.0 as usize] = Some(std::mem::replace(&mut last, write.0)); }
-}
-footprint.finds.push((key, last));
-}}
-for (at, footprint) in &mut footprints {
-met.begin();
-for step in transactions.steps(OpId(*at as u32)) {
-let Step::Write(id) = step else { continue };
-let write = transactions.write(id);
-let (_, is_first) = met.meet(write.key);
-footprint.extends.extend(before[id.0 as usize].filter(|_| is_first).map(|version| (write.key, version)));
-footprint.leaves.extend((!write.replaced).then_some((write.key, id.0)));
-}}
-footprints
+fn deferred_appends(
+    transactions: &Transactions<'_>,
+    among: &[bool],
+    met: &mut Met,
+) -> Vec<(usize, Footprint)> {
+    let ids = transactions.ids().filter(|id| among[id.0 as usize]);
+    let mut footprints: Vec<_> = ids.map(|id| (id.0 as usize, Footprint::default())).collect();
+    let mut before = vec![None; transactions.writes.len()];
+    for (at, footprint) in &mut footprints {
+        for step in transactions.steps(OpId(*at as u32)) {
+            let Step::Read { key, seen } = step else { continue };
+            let (elements, mut last) = (seen.elements().unwrap_or(Elements::NONE), INITIAL);
+            for write in elements
+                .iter()
+                .filter_map(|element| transactions.writer(key, element))
+            {
+                let by = transactions.write(write).by.0 as usize;
+                if among[by] && by != *at {
+                    before[write.0 as usize] = Some(std::mem::replace(&mut last, write.0));
+                }
+            }
+            footprint.finds.push((key, last));
+        }
+    }
+    for (at, footprint) in &mut footprints {
+        met.begin();
+        for step in transactions.steps(OpId(*at as u32)) {
+            let Step::Write(id) = step else { continue };
+            let write = transactions.write(id);
+            let (_, is_first) = met.meet(write.key);
+            footprint.extends.extend(
+                before[id.0 as usize]
+                    .filter(|_| is_first)
+                    .map(|version| (write.key, version)),
+            );
+            footprint
+                .leaves
+                .extend((!write.replaced).then_some((write.key, id.0)));
+        }
+    }
+    footprints
 }
 
 /// The lists as a subset of the transactions read them, without the elements of other transactions. An order

@@ -101,8 +101,8 @@ pub(super) struct Seeker<'s, 'a> {
     pub(super) deadline: Option<Instant>,
     /// Whether an order of snapshots and commits is enough.
     pub(super) snapshots: bool,
-/// Whether writers of one key may overlap, as under prefix consistency.
-pub(super) allows_conflicts: bool,
+    /// Whether writers of one key may overlap, as under prefix consistency.
+    pub(super) allows_conflicts: bool,
 }
 
 /// Maximum number of transactions in a reported refutation.
@@ -148,21 +148,30 @@ impl Seeker<'_, '_> {
     }
 
     /// Searches for an order of snapshots and commits in which writers of one key may overlap.
-pub(super) fn seek_prefixes(mut self) -> Sought {
-(self.snapshots, self.allows_conflicts) = (true, true);
-let respects = Evidence::Data;
-match arrange(self, self.happened, |_| false, true) {
-Tried::Found(order) => Sought::Found(TransactionOrder { respects, snapshots: true, order }),
-Tried::Nothing(needed) => {
-let these: Vec<OpId> = self.transactions.ids().filter(|id| needed[id.0 as usize]).collect();
-let among = Some(self.with_readers(&these)).filter(|among| self.has_none(among, respects));
-self.impossible(among.unwrap_or_else(|| self.happened.to_vec()), respects)
-}
-Tried::Open => Sought::Open,
-Tried::Unclear => Sought::Unclear,
-}}
+    pub(super) fn seek_prefixes(mut self) -> Sought {
+        (self.snapshots, self.allows_conflicts) = (true, true);
+        let respects = Evidence::Data;
+        match arrange(self, self.happened, |_| false, true) {
+            Tried::Found(order) => Sought::Found(TransactionOrder {
+                respects,
+                snapshots: true,
+                order,
+            }),
+            Tried::Nothing(needed) => {
+                let these: Vec<OpId> = self
+                    .transactions
+                    .ids()
+                    .filter(|id| needed[id.0 as usize])
+                    .collect();
+                let among = Some(self.with_readers(&these)).filter(|among| self.has_none(among, respects));
+                self.impossible(among.unwrap_or_else(|| self.happened.to_vec()), respects)
+            }
+            Tried::Open => Sought::Open,
+            Tried::Unclear => Sought::Unclear,
+        }
+    }
 
-/// The parts to be ordered.
+    /// The parts to be ordered.
     fn parts(self) -> Parts {
         Parts {
             transactions: self.graph.transactions,

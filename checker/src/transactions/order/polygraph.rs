@@ -32,8 +32,8 @@ pub(super) struct Node {
     pub(super) completed: u32,
     /// Whether the transaction is indeterminate, so that `completed` is only an estimate.
     pub(super) is_estimated: bool,
-/// Whether `completed` is instead the latest time at which it can have taken effect.
-is_late: bool,
+    /// Whether `completed` is instead the latest time at which it can have taken effect.
+    is_late: bool,
     /// The versions that it reads, and those that it then writes.
     finds: Vec<u32>,
     leaves: Vec<u32>,
@@ -80,7 +80,8 @@ impl Polygraph {
         let node = Node {
             invoked: 0,
             completed: NEVER,
-            is_estimated: false, is_late: false,
+            is_estimated: false,
+            is_late: false,
             finds: Vec::new(),
             leaves: Vec::new(),
             predecessors: Vec::new(),
@@ -149,10 +150,15 @@ impl Polygraph {
             let node = &self.nodes[at];
             (!node.leaves.is_empty()).then_some((deadlines[at], node.completed))
         })?;
-        for (node, deadline) in self.nodes.iter_mut().zip(deadlines).filter(|(node, _)| node.completed == NEVER) {
-(node.completed, node.is_late) = (deadline, true);
-}
-let parts = self.independent_parts();
+        for (node, deadline) in self
+            .nodes
+            .iter_mut()
+            .zip(deadlines)
+            .filter(|(node, _)| node.completed == NEVER)
+        {
+            (node.completed, node.is_late) = (deadline, true);
+        }
+        let parts = self.independent_parts();
         let mut sizes = vec![0_u32; parts.len()];
         order.iter().for_each(|&at| sizes[parts[at as usize]] += 1);
         order.sort_by_key(|&at| (sizes[parts[at as usize]], parts[at as usize]));
@@ -301,10 +307,12 @@ impl Search {
                     staleness > 0 && second.invoked < first.completed.saturating_add(slack)
                 });
                 let time = writer(read).map(|first| first.completed).filter(|_| swaps);
-if let (Some(time), Some(at)) = (time, versions[found as usize].writer) && nodes[at as usize].is_late {
-self.graph.nodes[at as usize].completed = time;
-}
-let literal = self.literal(read, found);
+                if let (Some(time), Some(at)) = (time, versions[found as usize].writer)
+                    && nodes[at as usize].is_late
+                {
+                    self.graph.nodes[at as usize].completed = time;
+                }
+                let literal = self.literal(read, found);
                 return Some(if swaps { !literal } else { literal });
             }
             for &version in &node.leaves {

@@ -38,7 +38,11 @@ pub(in crate::transactions) struct Accesses<'a> {
 }
 
 impl<'a> Accesses<'a> {
-    pub(in crate::transactions) fn of(transactions: &'a Transactions<'a>, prefilled: &Prefilled<'_>, are_operations: bool) -> Self {
+    pub(in crate::transactions) fn of(
+        transactions: &'a Transactions<'a>,
+        prefilled: &Prefilled<'_>,
+        are_operations: bool,
+    ) -> Self {
         let mut accesses = Accesses {
             transactions,
             are_operations,
@@ -64,15 +68,30 @@ impl<'a> Accesses<'a> {
                     Step::Read { key, seen } => {
                         let (own, value) = &mut latest[place];
                         accesses.has_irregular_read |= value.replace(seen).is_some_and(|value| value != seen);
-                        accesses.add(Read { by, step, key, version: None, len: 0 }, seen, *own, prefilled);
+                        accesses.add(
+                            Read {
+                                by,
+                                step,
+                                key,
+                                version: None,
+                                len: 0,
+                            },
+                            seen,
+                            *own,
+                            prefilled,
+                        );
                     }
                 }
             }
             let first = accesses.writes.len();
             let left = latest.iter().filter_map(|&(write, _)| write);
-            accesses.writes.extend(left.map(|write| (transactions.write(write).key, write)));
+            accesses
+                .writes
+                .extend(left.map(|write| (transactions.write(write).key, write)));
             accesses.writes[first..].sort_unstable();
-            accesses.starts.push((accesses.reads.len() as u32, accesses.writes.len() as u32));
+            accesses
+                .starts
+                .push((accesses.reads.len() as u32, accesses.writes.len() as u32));
         }
         accesses
     }
@@ -80,14 +99,21 @@ impl<'a> Accesses<'a> {
     fn add(&mut self, mut read: Read, seen: Packed<'_>, own: Option<WriteId>, prefilled: &Prefilled<'_>) {
         let transactions = self.transactions;
         let elements = seen.elements().unwrap_or(Elements::NONE);
-        let last = if self.are_lists() { elements.last() } else { Some(seen) };
+        let last = if self.are_lists() {
+            elements.last()
+        } else {
+            Some(seen)
+        };
         let missed = own.filter(|&own| Some(transactions.value(own)) != last);
         self.own_misses.extend(missed.map(|own| (own, read)));
         if self.are_lists() {
             let (list, longest) = &mut self.lists[read.key as usize];
             let known = list.len();
             let more = elements.split_at(known.min(elements.len())).1;
-            list.extend(more.iter().map_while(|element| transactions.writer(read.key, element)));
+            list.extend(
+                more.iter()
+                    .map_while(|element| transactions.writer(read.key, element)),
+            );
             let mut shown = list.iter().take(elements.len());
             let last = shown.rposition(|&write| transactions.write(write).by != read.by);
             (read.version, read.len) = last.map_or((None, 0), |at| (Some(list[at]), at as u32 + 1));
@@ -99,7 +125,9 @@ impl<'a> Accesses<'a> {
         } else if own.is_none() || missed.is_some() {
             read.version = transactions.writer(read.key, seen);
             let is_committed = match read.version.map(|write| transactions.write(write)) {
-                Some(write) => write.by != read.by && !write.replaced && transactions.outcome(write.by) != Outcome::Fail,
+                Some(write) => {
+                    write.by != read.by && !write.replaced && transactions.outcome(write.by) != Outcome::Fail
+                }
                 None => seen == prefilled.start(read.key),
             };
             self.has_irregular_read |= !is_committed;

@@ -16,7 +16,10 @@ use crate::transactions::transaction::Step;
 const SHORTCUTS: usize = 4;
 
 pub(super) fn finding(graph: &Graph<'_>, contradiction: &Contradiction) -> Finding {
-    let mut text = Text { graph, named: Vec::new() };
+    let mut text = Text {
+        graph,
+        named: Vec::new(),
+    };
     let (_, meaning) = graph.rule.violation();
     let sentence = match contradiction {
         Contradiction::Missed(demand) => format!("{meaning}: {}", text.demand(*demand)),
@@ -48,16 +51,29 @@ fn shortened(graph: &Graph<'_>, cycle: &[Edge]) -> Vec<Edge> {
 }
 
 /// The path that `follow` accepts with the fewest edges between sessions. Consecutive edges of a session are joined.
-fn shortest_path(graph: &Graph<'_>, start: OpId, end: OpId, follow: impl Fn(Stage, Edge) -> Option<Stage>) -> Vec<Edge> {
+fn shortest_path(
+    graph: &Graph<'_>,
+    start: OpId,
+    end: OpId,
+    follow: impl Fn(Stage, Edge) -> Option<Stage>,
+) -> Vec<Edge> {
     let mut parents: FxHashMap<(OpId, Stage), Option<(Edge, Stage)>> = FxHashMap::default();
-    let (mut queue, mut at) = (VecDeque::from([((start, Stage::Start), None)]), (end, Stage::Visible));
+    let (mut queue, mut at) = (
+        VecDeque::from([((start, Stage::Start), None)]),
+        (end, Stage::Visible),
+    );
     while !parents.contains_key(&at) {
         let ((from, stage), parent) = queue.pop_front().expect("the sort found a path");
-        let Entry::Vacant(entry) = parents.entry((from, stage)) else { continue };
+        let Entry::Vacant(entry) = parents.entry((from, stage)) else {
+            continue;
+        };
         entry.insert(parent);
         for &(reason, to) in &graph.edges[from.0 as usize] {
             let edge = (from, reason, to);
-            match (follow(stage, edge).map(|next| ((to, next), Some((edge, stage)))), reason) {
+            match (
+                follow(stage, edge).map(|next| ((to, next), Some((edge, stage)))),
+                reason,
+            ) {
                 (Some(next), Reason::Session(_)) => queue.push_front(next),
                 (next, _) => queue.extend(next),
             }
@@ -89,7 +105,10 @@ impl Text<'_> {
         let reasons: Vec<String> = edges.iter().map(|&edge| self.edge(edge)).collect();
         match edges[0].1 {
             Reason::Demand(_) => format!("{meaning}: {}. But {}", reasons[0], reasons[1..].join("; ")),
-            _ => format!("these operations precede each other in a cycle: {}", reasons.join("; ")),
+            _ => format!(
+                "these operations precede each other in a cycle: {}",
+                reasons.join("; ")
+            ),
         }
     }
 
@@ -97,8 +116,15 @@ impl Text<'_> {
         let (accesses, transactions) = (self.graph.accesses, self.graph.accesses.transactions);
         self.named.extend([from, to]);
         match reason {
-            Reason::Session(_) if accesses.are_operations => self.actions(&[from, to].map(|id| (id, transactions.steps(id).len() - 1))),
-            Reason::Session(_) => format!("process {} ran T{} before T{}", transactions.get(to).process, from.0, to.0),
+            Reason::Session(_) if accesses.are_operations => {
+                self.actions(&[from, to].map(|id| (id, transactions.steps(id).len() - 1)))
+            }
+            Reason::Session(_) => format!(
+                "process {} ran T{} before T{}",
+                transactions.get(to).process,
+                from.0,
+                to.0
+            ),
             Reason::Read(read) => self.actions(&self.read_from(from, read)),
             Reason::List(read) => {
                 let read = self.actions(&self.read_from(from, read)[1..]);
@@ -107,7 +133,10 @@ impl Text<'_> {
             Reason::Demand(number) => {
                 let demand = self.graph.demands[number as usize];
                 let value = |write| transactions.value(write).to_value();
-                let (old, new) = (value(demand.write), demand.read.version.map(value).unwrap_or_default());
+                let (old, new) = (
+                    value(demand.write),
+                    demand.read.version.map(value).unwrap_or_default(),
+                );
                 format!("{}, so {new} must be newer than {old}", self.demand(demand))
             }
         }
@@ -123,7 +152,9 @@ impl Text<'_> {
             Via::Path => shortest_path(graph, writer, read.by, |stage, (_, reason, to)| {
                 let is_later = matches!(reason, Reason::Read(seen) if to == read.by && accesses.reads[seen as usize].step > read.step);
                 let may_lead = graph.ranks[to.0 as usize] >= graph.ranks[read.by.0 as usize];
-                stage.after(reason, graph.rule).filter(|_| may_lead && (graph.rule.is_atomic() || !is_later))
+                stage
+                    .after(reason, graph.rule)
+                    .filter(|_| may_lead && (graph.rule.is_atomic() || !is_later))
             }),
         };
         let mut actions = vec![(writer, accesses.transactions.step_of(write))];
@@ -141,8 +172,13 @@ impl Text<'_> {
     fn read_from(&self, writer: OpId, read: u32) -> [Action; 2] {
         let accesses = self.graph.accesses;
         let read = &accesses.reads[read as usize];
-        let write = accesses.sources(read).iter().rfind(|&&write| accesses.writer(write) == writer);
-        let step = accesses.transactions.step_of(*write.expect("the edge came from this read"));
+        let write = accesses
+            .sources(read)
+            .iter()
+            .rfind(|&&write| accesses.writer(write) == writer);
+        let step = accesses
+            .transactions
+            .step_of(*write.expect("the edge came from this read"));
         [(writer, step), (read.by, read.step as usize)]
     }
 
@@ -161,13 +197,25 @@ impl Text<'_> {
                 (_, true) => format!("{start}process {process}"),
                 (_, false) => format!("{start}T{}", id.0),
             };
-            let step = transactions.steps(id).nth(step).expect("a step of this transaction");
+            let step = transactions
+                .steps(id)
+                .nth(step)
+                .expect("a step of this transaction");
             let key = transactions.key(transactions.key_of(step));
-            let is = if *key == Value::Nil { String::new() } else { format!("{key}=") };
+            let is = if *key == Value::Nil {
+                String::new()
+            } else {
+                format!("{key}=")
+            };
             text += &match step {
-                Step::Write(write) if accesses.are_lists() => format!(" appended {} to {key}", transactions.value(write).to_value()),
+                Step::Write(write) if accesses.are_lists() => {
+                    format!(" appended {} to {key}", transactions.value(write).to_value())
+                }
                 Step::Write(write) => format!(" wrote {is}{}", transactions.value(write).to_value()),
-                Step::Read { seen, .. } => format!(" read {is}{}", seen.elements().map_or_else(|| seen.to_value().to_string(), whole)),
+                Step::Read { seen, .. } => format!(
+                    " read {is}{}",
+                    seen.elements().map_or_else(|| seen.to_value().to_string(), whole)
+                ),
             };
             self.named.push(id);
         }

@@ -67,7 +67,9 @@ impl Stage {
             (_, Reason::List(_) | Reason::Demand(_), _)
             | (Stage::Start | Stage::Visible, Reason::Read(_), Visibility::MonotonicWrites)
             | (Stage::Start, Reason::Session(_), Visibility::WritesFollowReads) => None,
-            (Stage::Start, ..) | (Stage::Dependent, Reason::Session(_), _) if !rule.is_atomic() => Some(Stage::Dependent),
+            (Stage::Start, ..) | (Stage::Dependent, Reason::Session(_), _) if !rule.is_atomic() => {
+                Some(Stage::Dependent)
+            }
             _ => Some(Stage::Visible),
         }
     }
@@ -108,7 +110,10 @@ impl<'a> Graph<'a> {
         };
         let mut sessions: FxHashMap<u64, OpId> = FxHashMap::default();
         let (mut keys, mut first_reads) = Default::default();
-        for id in transactions.ids().filter(|&id| transactions.outcome(id) != Outcome::Fail) {
+        for id in transactions
+            .ids()
+            .filter(|&id| transactions.outcome(id) != Outcome::Fail)
+        {
             let (process, before) = (transactions.get(id).process, graph.edge_count);
             for (number, read) in accesses.reads_of(id) {
                 for &source in accesses.sources(read) {
@@ -125,12 +130,19 @@ impl<'a> Graph<'a> {
             if rule.has_sessions() && rule != Visibility::Causal {
                 graph.add_session(id, &mut keys, &mut first_reads);
             }
-            if matches!(rule, Visibility::MonotonicAtomic | Visibility::ReadAtomic | Visibility::SessionReadAtomic) {
+            if matches!(
+                rule,
+                Visibility::MonotonicAtomic | Visibility::ReadAtomic | Visibility::SessionReadAtomic
+            ) {
                 graph.add_atomic(id);
             }
             (budget.goes_on(1 + graph.edge_count - before) && budget.holds(graph.bytes())).then_some(())?;
         }
-        for &(write, read) in accesses.own_misses.iter().filter(|_| rule == Visibility::ReadYourWrites) {
+        for &(write, read) in accesses
+            .own_misses
+            .iter()
+            .filter(|_| rule == Visibility::ReadYourWrites)
+        {
             graph.demand(write, read, Via::Direct);
         }
         graph.add_lists();
@@ -156,7 +168,10 @@ impl<'a> Graph<'a> {
         let (accesses, demand) = (self.accesses, Demand { write, read, via });
         if accesses.lacks(read, write) {
             self.contradictions.push(Contradiction::Missed(demand));
-        } else if let Some(newer) = read.version.filter(|&newer| newer != write && !accesses.are_lists()) {
+        } else if let Some(newer) = read
+            .version
+            .filter(|&newer| newer != write && !accesses.are_lists())
+        {
             let reason = self.reason(demand);
             self.link(accesses.writer(write), reason, accesses.writer(newer));
         }
@@ -173,7 +188,12 @@ impl<'a> Graph<'a> {
         let (mut reads, mut writers) = (Vec::new(), Vec::new());
         for (number, read) in accesses.reads_of(reader) {
             reads.push((read.key, number));
-            writers.extend(accesses.sources(read).iter().map(|&write| (accesses.writer(write).0, number)));
+            writers.extend(
+                accesses
+                    .sources(read)
+                    .iter()
+                    .map(|&write| (accesses.writer(write).0, number)),
+            );
         }
         reads.sort_unstable();
         writers.sort_unstable();
@@ -197,22 +217,41 @@ impl<'a> Graph<'a> {
 
     /// Compares a transaction with its session's latest accesses to its keys. `first_reads` has each session's first
     /// read from each transaction.
-    fn add_session(&mut self, id: OpId, keys: &mut FxHashMap<(u64, u32), Latest>, first_reads: &mut FxHashMap<(u64, OpId), u32>) {
+    fn add_session(
+        &mut self,
+        id: OpId,
+        keys: &mut FxHashMap<(u64, u32), Latest>,
+        first_reads: &mut FxHashMap<(u64, OpId), u32>,
+    ) {
         let (accesses, transaction) = (self.accesses, self.accesses.transactions.get(id));
         for (number, &read) in accesses.reads_of(id) {
             let latest = keys.entry((transaction.process, read.key)).or_default();
             let previous = latest.read.replace(number).and_then(|previous| {
                 let write = accesses.reads[previous as usize].version?;
-                Some(Demand { write, read, via: Via::Read(previous) })
+                Some(Demand {
+                    write,
+                    read,
+                    via: Via::Read(previous),
+                })
             });
             match (self.rule, latest.write, previous) {
-                (Visibility::ReadYourWrites | Visibility::SessionReadAtomic, Some(write), _) => self.demand(write, read, Via::Direct),
-                (Visibility::MonotonicReads, _, Some(Demand { write, via, .. })) => self.demand(write, read, via),
+                (Visibility::ReadYourWrites | Visibility::SessionReadAtomic, Some(write), _) => {
+                    self.demand(write, read, Via::Direct)
+                }
+                (Visibility::MonotonicReads, _, Some(Demand { write, via, .. })) => {
+                    self.demand(write, read, via)
+                }
                 (.., Some(demand)) => self.add_reversal(demand, first_reads),
                 _ => {}
             }
-            for &source in accesses.sources(&read).iter().filter(|_| self.rule == Visibility::WritesFollowReads) {
-                first_reads.entry((transaction.process, accesses.writer(source))).or_insert(number);
+            for &source in accesses
+                .sources(&read)
+                .iter()
+                .filter(|_| self.rule == Visibility::WritesFollowReads)
+            {
+                first_reads
+                    .entry((transaction.process, accesses.writer(source)))
+                    .or_insert(number);
             }
         }
         for step in accesses.transactions.steps(id) {
@@ -230,13 +269,20 @@ impl<'a> Graph<'a> {
     /// Reports two consecutive reads of a key that return a write, and then one that it depends on.
     fn add_reversal(&mut self, demand: Demand, first_reads: &FxHashMap<(u64, OpId), u32>) {
         let (accesses, transactions) = (self.accesses, self.accesses.transactions);
-        let Some(old) = demand.read.version.map(|write| accesses.writer(write)) else { return };
+        let Some(old) = demand.read.version.map(|write| accesses.writer(write)) else {
+            return;
+        };
         let (new, session) = (accesses.writer(demand.write), Reason::Session(NEVER));
         let process = transactions.get(new).process;
-        let is_earlier = old < new && transactions.get(old).process == process && transactions.outcome(old) == Outcome::Ok;
-        let read = first_reads.get(&(process, old)).map(|&number| (number, accesses.reads[number as usize].by));
+        let is_earlier =
+            old < new && transactions.get(old).process == process && transactions.outcome(old) == Outcome::Ok;
+        let read = first_reads
+            .get(&(process, old))
+            .map(|&number| (number, accesses.reads[number as usize].by));
         let mut edges = match read {
-            Some((number, by)) if by <= new && old != new => vec![(old, Reason::Read(number), by), (by, session, new)],
+            Some((number, by)) if by <= new && old != new => {
+                vec![(old, Reason::Read(number), by), (by, session, new)]
+            }
             _ if is_earlier && self.rule == Visibility::MonotonicWrites => vec![(old, session, new)],
             _ => return,
         };
@@ -249,8 +295,13 @@ impl<'a> Graph<'a> {
     fn add_lists(&mut self) {
         let accesses = self.accesses;
         for (id, write) in (0..).map(WriteId).zip(&accesses.transactions.writes) {
-            let ((list, longest), place) = (&accesses.lists[write.key as usize], accesses.places[id.0 as usize]);
-            let Some(&before) = list[..list.len().min(place as usize)].last() else { continue };
+            let ((list, longest), place) = (
+                &accesses.lists[write.key as usize],
+                accesses.places[id.0 as usize],
+            );
+            let Some(&before) = list[..list.len().min(place as usize)].last() else {
+                continue;
+            };
             self.link(accesses.writer(before), Reason::List(*longest), write.by);
             if place == NEVER && accesses.writer(before) == write.by {
                 self.demand(id, accesses.reads[*longest as usize], Via::Direct);

@@ -37,9 +37,19 @@ pub(super) fn commit_order(
         let mut graph = Graph::of(accesses, rule, budget)?;
         let order = sort::sort(&mut graph, budget)?;
         let found = &graph.contradictions;
-        Some(order.ok_or_else(|| (rule, Cases {
-            count: found.len(),
-            examples: found.iter().take(MAX_EXAMPLES).map(|case| describe::finding(&graph, case)).collect(), })))
+        Some(order.ok_or_else(|| {
+            (
+                rule,
+                Cases {
+                    count: found.len(),
+                    examples: found
+                        .iter()
+                        .take(MAX_EXAMPLES)
+                        .map(|case| describe::finding(&graph, case))
+                        .collect(),
+                },
+            )
+        }))
     };
     Some(decide(rule)?.map_err(|found| {
         let simpler = rule.simpler().iter().find_map(|&simpler| decide(simpler)?.err());
@@ -61,7 +71,11 @@ pub fn check_visibility(
     let (steps, _, mut settings) = as_transactions(history, options, model)?;
     settings.consistency_models = rules.iter().map(|rule| rule.base()).collect();
     let (criteria, init) = (Criteria::of(&settings), settings.registers.init_of(history));
-    let form = if model == ModelName::ListAppend { Form::ListAppend } else { Form::RwRegister };
+    let form = if model == ModelName::ListAppend {
+        Form::ListAppend
+    } else {
+        Form::RwRegister
+    };
     let (mut findings, mut budget) = (Findings::default(), settings.budget());
     let (mut decided, mut notes) = (None, Vec::new());
     if let Some(transactions) = Transactions::of(&steps, form, &mut budget)? {
@@ -77,7 +91,9 @@ pub fn check_visibility(
         }
         notes = prefilled.notes();
         if budget.stopped().is_none() && !findings.kinds().into_iter().any(|kind| criteria.forbids(kind)) {
-            let orders = rules.iter().map(|&rule| commit_order(&accesses, rule, &mut budget));
+            let orders = rules
+                .iter()
+                .map(|&rule| commit_order(&accesses, rule, &mut budget));
             decided = orders.collect::<Option<Result<Vec<_>, _>>>();
         }
     }
@@ -97,7 +113,14 @@ pub fn check_visibility(
             *verdict = Verdict::Illegal(Box::new(Counterexample {
                 init,
                 dropped: history.len() - case.transactions.len(),
-                ..reported(history, anomaly, case.sentence, None, &case.transactions, describe)
+                ..reported(
+                    history,
+                    anomaly,
+                    case.sentence,
+                    None,
+                    &case.transactions,
+                    describe,
+                )
             }));
         }
         (Some(Ok(found)), Verdict::Linearizable(Witness { orders })) => {

@@ -31,12 +31,16 @@ pub(super) fn sort(graph: &mut Graph<'_>, budget: &mut WorkBudget) -> Option<Opt
     let mut stack: Vec<(OpId, usize)> = Vec::new();
     // Readers are sorted only when a writer needs it, which keeps stale reads close to their writes.
     let latest_first = || (0..count as u32).rev().map(OpId);
-    let mut roots = latest_first().filter(|&id| !accesses.writes_of(id).is_empty()).chain(latest_first());
+    let mut roots = latest_first()
+        .filter(|&id| !accesses.writes_of(id).is_empty())
+        .chain(latest_first());
     while graph.contradictions.is_empty() {
         budget.goes_on(1).then_some(())?;
         let Some((id, followed)) = stack.last_mut() else {
             let Some(root) = roots.find(|id| !is_entered[id.0 as usize]) else {
-                order.retain(|&id: &OpId| accesses.transactions.outcome(id) == Outcome::Ok || !graph.edges[id.0 as usize].is_empty());
+                order.retain(|&id: &OpId| {
+                    accesses.transactions.outcome(id) == Outcome::Ok || !graph.edges[id.0 as usize].is_empty()
+                });
                 order.reverse();
                 return Some(Some(order));
             };
@@ -50,13 +54,19 @@ pub(super) fn sort(graph: &mut Graph<'_>, budget: &mut WorkBudget) -> Option<Opt
             if !is_entered[to.0 as usize] {
                 stack.push((to, 0));
             } else if graph.ranks[to.0 as usize] == 0 {
-                let cycle = stack.iter().skip_while(|entry| entry.0 != to).map(|&(from, followed)| {
-                    let (reason, to) = graph.edges[from.0 as usize][followed - 1];
-                    (from, reason, to)
-                });
+                let cycle = stack
+                    .iter()
+                    .skip_while(|entry| entry.0 != to)
+                    .map(|&(from, followed)| {
+                        let (reason, to) = graph.edges[from.0 as usize][followed - 1];
+                        (from, reason, to)
+                    });
                 graph.contradictions.push(Contradiction::Cycle(cycle.collect()));
             }
-        } else if paths.as_mut().is_none_or(|paths| paths.admit(graph, *id, order.len() as u32 + 1, budget)) {
+        } else if paths
+            .as_mut()
+            .is_none_or(|paths| paths.admit(graph, *id, order.len() as u32 + 1, budget))
+        {
             order.push(*id);
             graph.ranks[at] = order.len() as u32;
             stack.pop();
@@ -85,23 +95,42 @@ impl Paths {
     fn new(graph: &Graph<'_>, budget: &mut WorkBudget) -> Option<Paths> {
         let transactions = graph.accesses.transactions;
         let mut numbers: FxHashMap<u64, u32> = FxHashMap::default();
-        let sessions: Vec<Option<u32>> = (0..).zip(&transactions.list).map(|(id, transaction)| {
-            let (session, next) = (if graph.rule.has_sessions() { transaction.process } else { id }, numbers.len() as u32);
-            (transaction.outcome == Outcome::Ok).then(|| *numbers.entry(session).or_insert(next))
-        }).collect();
+        let sessions: Vec<Option<u32>> = (0..)
+            .zip(&transactions.list)
+            .map(|(id, transaction)| {
+                let (session, next) = (
+                    if graph.rule.has_sessions() {
+                        transaction.process
+                    } else {
+                        id
+                    },
+                    numbers.len() as u32,
+                );
+                (transaction.outcome == Outcome::Ok).then(|| *numbers.entry(session).or_insert(next))
+            })
+            .collect();
         let count = sessions.len();
-        let free = budget.bounds().memory.map_or(u64::MAX, |limit| limit.saturating_sub(graph.bytes()));
+        let free = budget
+            .bounds()
+            .memory
+            .map_or(u64::MAX, |limit| limit.saturating_sub(graph.bytes()));
         let entries = (free / 4).min(MOST_ENTRIES as u64) as usize;
         let fits = numbers.len() <= MOST_SESSIONS && numbers.len() * count <= entries;
-        let width = if fits { numbers.len() } else { numbers.len().min(SHARED_WIDTH) };
-        budget.holds(graph.bytes() + (4 * width * count) as u64).then(|| Paths {
-            sessions,
-            clocks: vec![0; width * count],
-            width,
-            open: vec![Vec::new(); transactions.keys.len()],
-            targets: vec![None; numbers.len()],
-            visited: vec![[false; 3]; count],
-        })
+        let width = if fits {
+            numbers.len()
+        } else {
+            numbers.len().min(SHARED_WIDTH)
+        };
+        budget
+            .holds(graph.bytes() + (4 * width * count) as u64)
+            .then(|| Paths {
+                sessions,
+                clocks: vec![0; width * count],
+                width,
+                open: vec![Vec::new(); transactions.keys.len()],
+                targets: vec![None; numbers.len()],
+                visited: vec![[false; 3]; count],
+            })
     }
 
     /// The index in `clocks` of the entry that one transaction has for the session of another.
@@ -115,19 +144,31 @@ impl Paths {
         let clock = |id: OpId| id.0 as usize * width..(id.0 as usize + 1) * width;
         for &(reason, to) in &graph.edges[id.0 as usize] {
             if matches!(reason, Reason::Session(_) | Reason::Read(_)) {
-                let [own, other] = self.clocks.get_disjoint_mut([clock(id), clock(to)]).expect("no edge is a loop");
-                own.iter_mut().zip(other).for_each(|(own, other)| *own = (*own).max(*other));
+                let [own, other] = self
+                    .clocks
+                    .get_disjoint_mut([clock(id), clock(to)])
+                    .expect("no edge is a loop");
+                own.iter_mut()
+                    .zip(other)
+                    .for_each(|(own, other)| *own = (*own).max(*other));
             }
         }
         let mut is_free = true;
         for &(key, write) in accesses.writes_of(id) {
-            let writer = |read: u32| accesses.reads[read as usize].version.map(|write| accesses.writer(write));
-            self.open[key as usize].retain(|&read| writer(read).is_none_or(|by| graph.ranks[by.0 as usize] == 0));
+            let writer = |read: u32| {
+                accesses.reads[read as usize]
+                    .version
+                    .map(|write| accesses.writer(write))
+            };
+            self.open[key as usize]
+                .retain(|&read| writer(read).is_none_or(|by| graph.ranks[by.0 as usize] == 0));
             budget.goes_on(self.open[key as usize].len());
             let mut reached = self.open[key as usize].iter().copied().filter(|&read| {
                 let reader = accesses.reads[read as usize].by;
                 writer(read) != Some(id)
-                    && self.entry(id, reader).is_some_and(|entry| self.clocks[entry] >= graph.ranks[reader.0 as usize])
+                    && self
+                        .entry(id, reader)
+                        .is_some_and(|entry| self.clocks[entry] >= graph.ranks[reader.0 as usize])
             });
             let found = if graph.rule.is_atomic() && width == self.targets.len() {
                 reached.next()
@@ -150,10 +191,19 @@ impl Paths {
     }
 
     /// One of `reads` to which `start` is visible. The search ends as soon as it enters the session of one in time.
-    fn search(&mut self, graph: &Graph<'_>, start: OpId, reads: &[u32], budget: &mut WorkBudget) -> Option<u32> {
+    fn search(
+        &mut self,
+        graph: &Graph<'_>,
+        start: OpId,
+        reads: &[u32],
+        budget: &mut WorkBudget,
+    ) -> Option<u32> {
         let reader = |read: u32| graph.accesses.reads[read as usize].by;
         let session = |id: OpId| self.sessions[id.0 as usize].map(|session| session as usize);
-        let lowest = reads.iter().map(|&read| graph.ranks[reader(read).0 as usize]).min()?;
+        let lowest = reads
+            .iter()
+            .map(|&read| graph.ranks[reader(read).0 as usize])
+            .min()?;
         for &read in reads {
             let target = &mut self.targets[session(reader(read))?];
             *target = Some(read).max(*target);
@@ -161,12 +211,20 @@ impl Paths {
         let (mut queue, mut next, mut found) = (vec![(start, Stage::Start)], 0, None);
         while let Some(&(from, stage)) = queue.get(next).filter(|_| found.is_none()) {
             next += 1;
-            for &(reason, to) in graph.edges[from.0 as usize].iter().filter(|edge| graph.ranks[edge.1.0 as usize] >= lowest) {
-                let Some(stage) = stage.after(reason, graph.rule) else { continue };
+            for &(reason, to) in graph.edges[from.0 as usize]
+                .iter()
+                .filter(|edge| graph.ranks[edge.1.0 as usize] >= lowest)
+            {
+                let Some(stage) = stage.after(reason, graph.rule) else {
+                    continue;
+                };
                 let target = session(to).and_then(|session| self.targets[session]);
-                found = found.or(target.filter(|&target| stage == Stage::Visible && match reason {
-                    Reason::Read(seen) if !graph.rule.is_atomic() => seen <= target,
-                    _ => to <= reader(target),
+                found = found.or(target.filter(|&target| {
+                    stage == Stage::Visible
+                        && match reason {
+                            Reason::Read(seen) if !graph.rule.is_atomic() => seen <= target,
+                            _ => to <= reader(target),
+                        }
                 }));
                 if !std::mem::replace(&mut self.visited[to.0 as usize][stage as usize], true) {
                     queue.push((to, stage));

@@ -241,25 +241,35 @@ fn sends_may_go_back_after_their_key_was_unassigned() {
 
 #[test]
 fn torn_transaction_is_found_without_offsets() {
-let (half, rest, end) = (json!(["poll", {"a": [[0, 1]]}]), json!(["poll", {"b": [[1, 3]]}]), json!(["poll", {"b": []}]));
-let whole = json!(["poll", {"b": [[0, 2], [1, 3]]}]);
-for (f, polls, expected) in [
-("txn", json!([[half], [rest], [end]]), "unseen"),
-("txn", json!([[half, rest, end]]), "unseen"),
-// It may have committed after the end of `b` was read.
-("txn", json!([[rest, end, half]]), "unknown"),
-("txn", json!([[rest, end], [half]]), "unknown"),
-("txn", json!([[rest, end]]), "valid"),
-("txn", json!([[half, whole, end]]), "valid"),
-("send", json!([[half, rest, end]]), "valid"),
-] {
-let mut script = Script::new(json!({ "model": "kafka-log" }));
-script.event(0, "invoke", f, json!([["send", "a", 1], ["send", "b", 2]]));
-script.event(1, "invoke", "send", json!([["send", "b", 3]]));
-script.event(1, "ok", "send", json!([["send", "b", [1, 3]]]));
-for steps in polls.as_array().expect("a list") {
-script.event(2, "invoke", "poll", json!(vec![["poll"]; steps.as_array().expect("a list").len()]));
-script.event(2, "ok", "poll", steps.clone())["final?"] = json!(true);
+    let (half, rest, end) = (
+        json!(["poll", {"a": [[0, 1]]}]),
+        json!(["poll", {"b": [[1, 3]]}]),
+        json!(["poll", {"b": []}]),
+    );
+    let whole = json!(["poll", {"b": [[0, 2], [1, 3]]}]);
+    for (f, polls, expected) in [
+        ("txn", json!([[half], [rest], [end]]), "unseen"),
+        ("txn", json!([[half, rest, end]]), "unseen"),
+        // It may have committed after the end of `b` was read.
+        ("txn", json!([[rest, end, half]]), "unknown"),
+        ("txn", json!([[rest, end], [half]]), "unknown"),
+        ("txn", json!([[rest, end]]), "valid"),
+        ("txn", json!([[half, whole, end]]), "valid"),
+        ("send", json!([[half, rest, end]]), "valid"),
+    ] {
+        let mut script = Script::new(json!({ "model": "kafka-log" }));
+        script.event(0, "invoke", f, json!([["send", "a", 1], ["send", "b", 2]]));
+        script.event(1, "invoke", "send", json!([["send", "b", 3]]));
+        script.event(1, "ok", "send", json!([["send", "b", [1, 3]]]));
+        for steps in polls.as_array().expect("a list") {
+            script.event(
+                2,
+                "invoke",
+                "poll",
+                json!(vec![["poll"]; steps.as_array().expect("a list").len()]),
+            );
+            script.event(2, "ok", "poll", steps.clone())["final?"] = json!(true);
+        }
+        assert_eq!(verdict(&script.check()), expected, "{f} {polls}");
+    }
 }
-assert_eq!(verdict(&script.check()), expected, "{f} {polls}");
-}}

@@ -116,19 +116,30 @@ fn read_atomic_registers_match_a_search_of_all_commit_orders() {
 fn a_pass_names_a_partly_checked_model() {
     let notes = |model, transactions| proven(model, transactions).notes.concat();
     let forked = notes("PSI", "w x 1 | w y 1 | r x 1; r y nil | r y 1; r x nil");
-assert!(forked.contains("parallel-snapshot-isolation is only partly checked") && forked.contains("unnoticed"));
-assert!(notes("PSI", "w x 1 | r x 1").contains("proves this history valid"));
-assert_eq!(notes("prefix", "w x 1 | r x 1"), "");
-assert_eq!(notes("serializable", "w x 1 | r x 1"), "");
+    assert!(
+        forked.contains("parallel-snapshot-isolation is only partly checked") && forked.contains("unnoticed")
+    );
+    assert!(notes("PSI", "w x 1 | r x 1").contains("proves this history valid"));
+    assert_eq!(notes("prefix", "w x 1 | r x 1"), "");
+    assert_eq!(notes("serializable", "w x 1 | r x 1"), "");
 }
 
 #[test]
 fn causality_and_long_forks_separate_the_models() {
-let acausal = "append x 1 | r x [1]; append y 1 | r y [1]; r x []";
-let forked = "append x 1 | append y 1 | r x [1]; r y [] | r x []; r y [1]";
-let lost = "r x []; append x 1; r x [1] | r x []; append x 2; r x [2] | r x [1 2]";
-for (model, expected) in [("read-atomic", [true, true, true]), ("causal-cerone", [false, true, true]), ("prefix", [false, false, true]), ("PSI", [false, true, false])] {
-assert_eq!([acausal, forked, lost].map(|it| proven(model, it).valid == Validity::True), expected, "{model}");
-}
-assert!(proven("prefix", acausal).not.contains(&ConsistencyModel::Causal));
+    let acausal = "append x 1 | r x [1]; append y 1 | r y [1]; r x []";
+    let forked = "append x 1 | append y 1 | r x [1]; r y [] | r x []; r y [1]";
+    let lost = "r x []; append x 1; r x [1] | r x []; append x 2; r x [2] | r x [1 2]";
+    for (model, expected) in [
+        ("read-atomic", [true, true, true]),
+        ("causal-cerone", [false, true, true]),
+        ("prefix", [false, false, true]),
+        ("PSI", [false, true, false]),
+    ] {
+        assert_eq!(
+            [acausal, forked, lost].map(|it| proven(model, it).valid == Validity::True),
+            expected,
+            "{model}"
+        );
+    }
+    assert!(proven("prefix", acausal).not.contains(&ConsistencyModel::Causal));
 }

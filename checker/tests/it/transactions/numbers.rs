@@ -148,7 +148,12 @@ fn explains(left: &[&Op], numbers: [i64; KEYS], newest: i64, respects: Evidence)
         })
 }
 
-pub(crate) fn history(seed: u64) -> History { streams::history("monotonic", &(PRELUDE.to_owned() + &String::from_iter(simulate(seed).iter().map(line)))) }
+pub(crate) fn history(seed: u64) -> History {
+    streams::history(
+        "monotonic",
+        &(PRELUDE.to_owned() + &String::from_iter(simulate(seed).iter().map(line))),
+    )
+}
 
 #[test]
 fn numbers_are_illegal_if_no_order_explains_them() {

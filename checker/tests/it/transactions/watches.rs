@@ -197,7 +197,9 @@ fn explains(all: &[Op], left: &[&Op], log: &[Change]) -> bool {
     left.iter().all(|op| op.end.is_none()) || (0..left.len()).any(goes_on)
 }
 
-pub(crate) fn history(seed: u64) -> History { streams::history("watch", &script(&simulate(seed))) }
+pub(crate) fn history(seed: u64) -> History {
+    streams::history("watch", &script(&simulate(seed)))
+}
 
 /// There are no false positives and no false negatives.
 #[test]

@@ -75,7 +75,7 @@ fn coverage_omits_what_cannot_apply_to_the_system() {
         "power-failure (excluded by [scope])",
         "clock (libfaketime is missing)",
     ];
-    run.header["notes"] = json!(notes.map(|note| format!("{}{note}", crate::analysis::SKIPPED)));
+    run.header["notes"] = json!(notes.map(|note| format!("{SKIPPED}{note}")));
     assert_eq!(
         Coverage::of(&run.history()).summary(),
         ["Not reached: overlap (no race on a key was tested). Skipped: clock"]

@@ -162,7 +162,7 @@ mod tests {
     fn interval_holds_the_decisive_instant() {
         assert_eq!(intervals(0.0, Sequel::SameFailure), [2000, 0]);
         assert!(intervals(0.1, Sequel::SameFailure)[0] > 1600);
-        assert!(matches!(intervals(0.4, Sequel::FreshFailure), [1600.., 0]));
+        assert!(matches!(intervals(0.4, Sequel::FreshFailure), [(1600..), 0]));
     }
 
     #[test]

@@ -182,9 +182,13 @@ impl Interceptor {
                     .find(file.strip_prefix(&self.path).ok()?)
                     .ok()?;
                 // A length of 0 means the rest of the file.
-let end = if third == 0 { u64::MAX } else { second.checked_add(third)? };
-let (pages, flags) = (page..end.div_ceil(PAGE as u64), fourth as u32);
-state.perform(disk::Call::WriteRange { inode, pages, flags });
+                let end = if third == 0 {
+                    u64::MAX
+                } else {
+                    second.checked_add(third)?
+                };
+                let (pages, flags) = (page..end.div_ceil(PAGE as u64), fourth as u32);
+                state.perform(disk::Call::WriteRange { inode, pages, flags });
                 None
             }
             _ => self.open_unnamed(listener, request, &process),
