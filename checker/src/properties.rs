@@ -43,6 +43,11 @@ pub(crate) fn cases() -> u64 {
     number_from("CHECKER_CASES").unwrap_or(3000)
 }
 
+/// A size that shrinks in proportion when there are fewer than 1,000 cases, as in the quick suite.
+pub(crate) fn scaled(full: u64) -> u64 {
+    (full * cases().min(1000)).div_ceil(1000)
+}
+
 /// The first seed of a series. It is printed with every failure.
 pub(crate) fn first_seed() -> u64 {
     number_from("CHECKER_SEED").unwrap_or(20_261_121)

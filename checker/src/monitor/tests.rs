@@ -426,7 +426,7 @@ fn accused(header: &Header, events: &[Event], options: &CheckOptions) -> (bool, 
 #[test]
 fn writes_that_fail_change_nothing_for_the_monitor() {
     let (mut legal, mut illegal) = (0, 0);
-    for (at, seed) in seeds(first_seed() ^ 0xfa11, 60).enumerate() {
+    for (at, seed) in seeds(first_seed() ^ 0xfa11, crate::properties::scaled(60)).enumerate() {
         let mut simulation = simulation(at, seed, 500);
         simulation.keys = 1;
         let mut events = Vec::new();
@@ -458,7 +458,7 @@ fn the_order_within_an_instant_outlives_what_is_forgotten() {
     let (mut legal, mut illegal) = (0, 0);
     // Only one history in several hundred hits this case; this seed does.
     let known = std::iter::once(1_807_713_374_999_798_118);
-    for seed in known.chain(seeds(first_seed() ^ 0x71e5, 499)) {
+    for seed in known.chain(seeds(first_seed() ^ 0x71e5, crate::properties::scaled(499))) {
         let simulation = Simulation {
             seed,
             operations: 95,

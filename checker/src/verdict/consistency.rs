@@ -1,13 +1,15 @@
 //! Consistency models, and the anomalies that each forbids.
 
+mod visibility;
+
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Serialize, Serializer};
 
-use super::Visibility;
 use super::anomaly::Evidence::{self, Data, Process, Realtime};
 use super::anomaly::{AnomalyKind as Kind, Shape};
+pub use visibility::Visibility;
 
 /// A consistency model of transactions, by Elle's names.
 ///

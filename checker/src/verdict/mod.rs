@@ -5,7 +5,6 @@ mod broker;
 mod consistency;
 mod options;
 mod transaction_options;
-mod visibility;
 
 use std::fmt;
 use std::time::Duration;
@@ -16,12 +15,11 @@ use crate::history::{History, Nanos, OpId, Operation, Outcome, ProcessId, Value}
 
 pub use anomaly::{AnomalyKind, Evidence, Relation, Shape};
 pub use broker::{BrokerAnomaly, QueuePromise};
-pub use consistency::ConsistencyModel;
+pub use consistency::{ConsistencyModel, Visibility};
 pub(crate) use consistency::{boundary, partial_check};
 pub use options::{CasFail, CheckOptions, Explain, ModelName, Violations};
 pub use transaction_options::{BankOptions, RegisterOptions, TransactionOptions, Unwritten};
 pub(crate) use transaction_options::{Criteria, OwnAppends};
-pub use visibility::Visibility;
 
 /// Whether a history is linearizable.
 ///

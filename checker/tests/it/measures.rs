@@ -265,7 +265,7 @@ fn plain_versions(history: &History, read: OpId) -> u64 {
 #[test]
 fn staleness_is_as_defined_and_none_where_the_store_is_healthy() {
     let mut stale = 0;
-    for seed in seeds(20_261_121, 200) {
+    for seed in seeds(20_261_121, crate::scaled(200)) {
         let mut simulation = Simulation {
             seed,
             operations: 60,

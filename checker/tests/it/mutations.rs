@@ -165,7 +165,7 @@ fn each_model_rejects_exactly_the_mutations_that_it_forbids() {
     };
     for &model in M::ALL.iter().filter(|&&model| model != M::Program) {
         for (header, forbidden) in promises(model) {
-            for seed in seeds(0, 25) {
+            for seed in seeds(0, crate::scaled(25)) {
                 for mutation in [None, Some(Lose), Some(Repeat), Some(Reorder)] {
                     let text = history(model, header.clone(), mutation, seed);
                     let history = History::read(text.as_bytes(), None, &ReadOptions::default()).expect(&text);

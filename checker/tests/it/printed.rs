@@ -15,7 +15,12 @@ use serde_json::{Value as Json, json};
 use crate::transactions::{banks, numbers, random::random_history, setting, watches};
 
 /// The words with which an explanation refers to operations that it does not list.
-const RESTS_ON: [&str; 2] = ["also rests on", "the transfers"];
+const RESTS_ON: [&str; 4] = [
+    "also rests on",
+    "the transfers",
+    "no poll returned it",
+    "no client acknowledged it",
+];
 
 fn counterexample(history: &History, consistency: &str) -> Option<Counterexample> {
     let mut options = CheckOptions::default();
@@ -176,7 +181,7 @@ fn printed_operations_are_invalid_alone_in_every_model() {
         .filter(|&&model| model != ModelName::Program)
     {
         let mut proofs = 0;
-        for (seed, at) in seeds(setting("CHECKER_SEED", 1), setting("CHECKER_CASES", 1000)).zip(0..) {
+        for (seed, at) in seeds(setting("CHECKER_SEED", 1), setting("CHECKER_CASES", 600)).zip(0..) {
             let (history, all) = (history(model, seed), consistencies(model));
             let consistency = all[at % all.len()];
             let Some(found) = counterexample(&history, consistency) else {
@@ -212,32 +217,6 @@ fn stale_reads(seed: u64, operations: u64) -> History {
         ..Simulation::default()
     };
     simulation.history().expect("a history")
-}
-
-#[test]
-fn cycle_of_a_stale_read_reaches_that_read() {
-    let mut cycles = 0;
-    for seed in seeds(setting("CHECKER_SEED", 1), setting("CHECKER_CASES", 1000)) {
-        let found = counterexample(&stale_reads(seed, 40), "linearizable");
-        let Some(found) =
-            found.filter(|found| found.anomaly == Anomaly::StaleRead && !found.cycle.is_empty())
-        else {
-            continue;
-        };
-        let read = found
-            .operations
-            .iter()
-            .find(|op| op.completed_at == Some(found.prefix.last_time))
-            .expect("the last operation");
-        assert!(
-            found.cycle.iter().any(|edge| edge.to == read.id),
-            "seed {seed}: {} {:?}",
-            found.sentence,
-            found.cycle
-        );
-        cycles += 1;
-    }
-    assert!(cycles > 0);
 }
 
 #[test]

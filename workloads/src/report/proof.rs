@@ -236,7 +236,44 @@ fn cycle(found: &Counterexample, operations: &[ProofOperation]) -> String {
 
 #[cfg(test)]
 mod tests {
+    use checker::generate::{Bug, Simulation, Values, seeds};
+
     use super::super::{html, samples};
+
+    #[test]
+    fn every_stale_read_is_reached_by_an_arrow() {
+        let mut outside_cycle = 0;
+        for seed in seeds(1, 100) {
+            let simulation = Simulation {
+                seed,
+                operations: 40,
+                values: Values::Distinct,
+                unknown: 0.1,
+                bug: Bug::StaleReads(0.2),
+                ..Simulation::default()
+            };
+            let analysis = checker::check(&simulation.history().expect("a history"), &Default::default());
+            let found = match analysis.expect("checked").verdict {
+                checker::Verdict::Illegal(found) if found.anomaly == checker::Anomaly::StaleRead => found,
+                _ => continue,
+            };
+            let operations = super::super::counterexample::operations(&found);
+            let read = operations
+                .iter()
+                .find(|it| it.completed == Some(found.prefix.last_time))
+                .expect("the read");
+            if found.cycle.iter().all(|edge| edge.to != read.id) {
+                let arrows = super::arrows_to_reads(&operations, &found.cycle);
+                assert!(
+                    arrows.iter().any(|arrow| arrow.to == read.id),
+                    "seed {seed}: {}",
+                    found.sentence
+                );
+                outside_cycle += 1;
+            }
+        }
+        assert!(outside_cycle > 0);
+    }
 
     #[test]
     fn stale_read_without_a_cycle_gets_an_arrow() {

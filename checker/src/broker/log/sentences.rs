@@ -137,6 +137,21 @@ impl Sentence<'_> {
         }
     }
 
+    /// Names the value after `message` in its log, and the operation that shows it there.
+    fn skipped(&mut self, message: MessageId) -> String {
+        let order = &self.log.keys[self.log.message(message).key as usize].order;
+        let offset = order.iter().find(|it| it.message == message).map(|it| it.offset);
+        let next = order.iter().copied().find(|it| Some(it.offset) > offset);
+        next.map_or_else(String::new, |next| {
+            format!(
+                ": {} has {} at offset {}",
+                self.the(next.op),
+                self.value(next.message),
+                next.offset
+            )
+        })
+    }
+
     fn jump(&mut self, anomaly: BrokerAnomaly, Jump { from, to, delta }: Jump) -> String {
         use BrokerAnomaly::{IntNonmonotonicSend, IntSendSkip, NonmonotonicSend};
         let is_send = matches!(anomaly, IntNonmonotonicSend | IntSendSkip | NonmonotonicSend);
@@ -147,8 +162,12 @@ impl Sentence<'_> {
             format!("{} {verb} ", self.the(to.op))
         };
         let how = match delta {
-            3.. => format!("which skips {} values of the log", delta - 1),
-            2 => "which skips one value of the log".to_owned(),
+            3.. => format!(
+                "which skips {} values of the log{}",
+                delta - 1,
+                self.skipped(from.message)
+            ),
+            2 => format!("which skips one value of the log{}", self.skipped(from.message)),
             0 => "which is at the same place in the log".to_owned(),
             _ => "which is earlier in the log".to_owned(),
         };

@@ -537,7 +537,7 @@ mod tests {
         let mut random = ChaCha8Rng::seed_from_u64(seed);
         let bits: &[u8] = b"\"\\{}[],:0123456789-+.eEntru \t\r\x00\x1f\x7f\xc3\xa4";
         let (mut short, mut tried) = (0, 0);
-        for round in 0..60_000 {
+        for round in 0..crate::properties::scaled(60_000) as usize {
             let mut line = LINES[round % LINES.len()].as_bytes().to_vec();
             for _ in 0..random.random_range(0..4) {
                 let at = random.random_range(0..line.len());

@@ -27,6 +27,10 @@ use crate::transactions::budget::{Bounds, WorkBudget};
 use crate::transactions::finding::{Finding, Findings};
 use crate::verdict::{AnomalyKind, TransactionOptions};
 
+/// Ends an explanation that compares the revisions of different keys.
+const STORE_WIDE: &str =
+    ". This also rests on the other increments, whose revisions are evidently store-wide";
+
 /// Checks a history of counters that only increase.
 ///
 /// # Errors
@@ -462,7 +466,7 @@ impl<'a> Numbers<'a> {
                 findings.add(AnomalyKind::RevisionOrder, || {
                     let sentence = format!(
                         "T{} saw what T{} wrote at revision {newest}, but key {key} at {number}, although \
-                         T{} had set it to {owed} at revision {rev}",
+                         T{} had set it to {owed} at revision {rev}{STORE_WIDE}",
                         read.by.0, newest_by.0, by.0
                     );
                     Finding::new(Some(key.clone()), sentence, vec![newest_by, *by, read.by])

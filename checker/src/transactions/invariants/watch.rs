@@ -570,7 +570,7 @@ impl Case<'_> {
                 };
                 let sentence = format!(
                     "T{} of key {} {what} {}, but T{}, which had completed before it was invoked, shows \
-                     what was written {}",
+                     what was written {}. This also rests on the revisions that writes and watches reported",
                     later.by.0,
                     later.key,
                     position(later.at),

@@ -86,7 +86,7 @@ pub(super) enum Tried {
 /// Step budget of a search: this many per part, plus `LEAST_STEPS`, which take a few seconds.
 const STEPS_PER_PART: usize = 4096;
 const LEAST_STEPS: usize = 1 << 28;
-/// The step budget is divided by this for a search that can only strengthen the witness.
+/// The step budget is divided by this for a search that can only strengthen the witness, and for a first attempt.
 const OPTIONAL_SHARE: usize = 64;
 
 /// Searches for an order of the transactions marked in `among`. The order follows the permitted edges of the graph,
@@ -107,20 +107,26 @@ pub(super) fn arrange(
         let vertices = nodes.into_iter().map(|node| parts.vertex(node as usize));
         vertices.filter(|&vertex| among.get(vertex) == Some(&true))
     };
-    let solve = |footprints, latency| {
+    let solve = |footprints, latency, steps| {
         polygraph(seeker, footprints, &permitted, latency).solve(steps, seeker.deadline)
     };
     let has_timeouts = footprints
         .iter()
         .any(|&(at, _)| seeker.transactions.list[at].completed == NEVER);
+    let latency = has_timeouts.then(|| median_latency(seeker.transactions));
+    // Indeterminate transactions usually take effect promptly. If that leads nowhere soon, start each just before its
+    // first reader instead, from where the search moves it back.
+    let retries = has_timeouts && is_needed;
     let mut solution = solve(
         footprints,
-        has_timeouts.then(|| median_latency(seeker.transactions)),
+        latency,
+        if retries { steps / OPTIONAL_SHARE } else { steps },
     );
-    let has_time = seeker.deadline.is_none_or(|deadline| Instant::now() < deadline);
-    if solution == Solution::Unknown && has_timeouts && is_needed && has_time {
-        // The indeterminate transactions may have taken effect late. Start each just before its first reader instead.
-        solution = solve(Footprint::of_all(seeker, among), None);
+    for latency in [None, latency] {
+        let has_time = seeker.deadline.is_none_or(|deadline| Instant::now() < deadline);
+        if solution == Solution::Unknown && retries && has_time {
+            solution = solve(Footprint::of_all(seeker, among), latency, steps);
+        }
     }
     match solution {
         Solution::Impossible(support) => {

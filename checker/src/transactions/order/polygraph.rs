@@ -306,6 +306,7 @@ impl Search {
                     let slack = if first.is_estimated { staleness } else { 0 };
                     staleness > 0 && second.invoked < first.completed.saturating_add(slack)
                 });
+                // A late writer that has to move back took effect no later than the writer that it now precedes.
                 let time = writer(read).map(|first| first.completed).filter(|_| swaps);
                 if let (Some(time), Some(at)) = (time, versions[found as usize].writer)
                     && nodes[at as usize].is_late

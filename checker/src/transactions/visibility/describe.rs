@@ -132,7 +132,10 @@ impl Text<'_> {
             }
             Reason::Demand(number) => {
                 let demand = self.graph.demands[number as usize];
-                let value = |write| transactions.value(write).to_value();
+                let value = |write| match (transactions.value(write).to_value(), accesses.are_operations) {
+                    (value, true) => value.to_string(),
+                    (value, false) => format!("T{}'s {value}", accesses.writer(write).0),
+                };
                 let (old, new) = (
                     value(demand.write),
                     demand.read.version.map(value).unwrap_or_default(),
@@ -202,14 +205,14 @@ impl Text<'_> {
                 .nth(step)
                 .expect("a step of this transaction");
             let key = transactions.key(transactions.key_of(step));
-            let is = if *key == Value::Nil {
-                String::new()
-            } else {
-                format!("{key}=")
+            let is = match key {
+                Value::Nil => String::new(),
+                Value::Str(_) => format!("{key}="),
+                _ => format!("key {key} = "),
             };
             text += &match step {
                 Step::Write(write) if accesses.are_lists() => {
-                    format!(" appended {} to {key}", transactions.value(write).to_value())
+                    format!(" appended {} to key {key}", transactions.value(write).to_value())
                 }
                 Step::Write(write) => format!(" wrote {is}{}", transactions.value(write).to_value()),
                 Step::Read { seen, .. } => format!(

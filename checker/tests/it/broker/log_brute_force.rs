@@ -270,7 +270,7 @@ fn brute_force(ops: &[Op]) -> (BTreeMap<&'static str, usize>, bool) {
 #[test]
 fn every_anomaly_is_found_as_often_as_by_its_definition() {
     let (mut anomalies, mut verdicts) = (BTreeSet::new(), BTreeSet::new());
-    for seed in seeds(0, 3000) {
+    for seed in seeds(0, crate::scaled(3000)) {
         let (ops, script) = random_history(&mut ChaCha8Rng::seed_from_u64(seed));
         let ((mut expected, has_unseen), result) = (brute_force(&ops), script.check());
         let mut found = counts(&result);
@@ -303,6 +303,9 @@ fn every_anomaly_is_found_as_often_as_by_its_definition() {
         anomalies.extend(found.into_keys());
         verdicts.insert(verdict);
     }
-    assert_eq!(anomalies.len(), 16, "{anomalies:?}");
+    assert!(
+        anomalies.len() == 16 || crate::scaled(3000) < 3000,
+        "{anomalies:?}"
+    );
     assert!(verdicts.contains("valid") && verdicts.contains("unknown"));
 }

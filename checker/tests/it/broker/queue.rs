@@ -226,7 +226,7 @@ fn is_all_consumed(script: &Script) -> bool {
 #[test]
 fn a_simulated_broker_is_invalid_exactly_if_it_drops_a_message() {
     let mut seen = BTreeSet::new();
-    for seed in seeds(0, 400) {
+    for seed in seeds(0, crate::scaled(400)) {
         let (mut script, dropped) = simulate(seed, 0.02);
         let expected = if dropped { "lost" } else { "valid" };
         assert_eq!(verdict(&script.check()), expected, "seed {seed}");

@@ -81,7 +81,7 @@ fn simulations(first: u64, count: u64) -> Vec<Simulation> {
 
 #[test]
 fn every_form_keeps_everything_that_decides() {
-    for simulation in simulations(11, 60) {
+    for simulation in simulations(11, crate::scaled(60)) {
         let history = simulation.history().expect("a history");
         let plain = options(None);
         let verdict = word(&history, &plain);

@@ -94,7 +94,7 @@ fn simulation(at: usize, seed: u64, bug: Bug) -> Simulation {
 
 #[test]
 fn parts_of_legal_histories_are_legal() {
-    for (at, seed) in seeds(21, 120).enumerate() {
+    for (at, seed) in seeds(21, crate::scaled(120)).enumerate() {
         let history = simulation(at, seed, Bug::None).history().expect("a history");
         for cut in cuts(&history) {
             assert_eq!(
@@ -109,7 +109,7 @@ fn parts_of_legal_histories_are_legal() {
 #[test]
 fn violations_of_parts_are_violations_of_the_whole() {
     let mut illegal = 0;
-    for (at, seed) in seeds(22, 120).enumerate() {
+    for (at, seed) in seeds(22, crate::scaled(120)).enumerate() {
         let history = simulation(at, seed, Bug::StaleReads(0.2))
             .history()
             .expect("a history");
@@ -121,14 +121,14 @@ fn violations_of_parts_are_violations_of_the_whole() {
         }
     }
     assert!(
-        illegal > 20,
+        illegal > crate::scaled(20),
         "only {illegal} parts show the bug: this tests little"
     );
 }
 
 #[test]
 fn the_first_part_up_to_a_violation_still_shows_it() {
-    for (at, seed) in seeds(23, 30).enumerate() {
+    for (at, seed) in seeds(23, crate::scaled(30)).enumerate() {
         let history = simulation(at, seed, Bug::StaleReads(0.3))
             .history()
             .expect("a history");

@@ -32,7 +32,7 @@ fn serial(header: &str, operations: &[(&str, &str, &str)]) -> History {
 fn one_register_in_the_terms_of_knossos_has_the_same_verdict() {
     let bugs = [Bug::None, Bug::StaleReads(0.1), Bug::LostUpdates(0.1)];
     let mut compared = [0, 0];
-    for (at, seed) in seeds(21, 240).enumerate() {
+    for (at, seed) in seeds(21, crate::scaled(240)).enumerate() {
         let appends = at % 4 == 0;
         let simulation = Simulation {
             seed,
@@ -83,7 +83,7 @@ fn one_register_in_the_terms_of_knossos_has_the_same_verdict() {
         }
     }
     assert!(
-        compared.iter().all(|&count| count >= 5),
+        compared.iter().all(|&count| count >= crate::scaled(240) / 48),
         "with appends: {compared:?}"
     );
 }

@@ -59,7 +59,7 @@ fn fractured_reads_break_the_models_with_atomic_visibility() {
 fn read_atomic_registers_match_a_search_of_all_commit_orders() {
     const ORDERS: [[usize; 3]; 6] = [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]];
     let mut verdicts = [0; 2];
-    for seed in seeds(0, 400) {
+    for seed in seeds(0, crate::scaled(400)) {
         let mut random = ChaCha8Rng::seed_from_u64(seed);
         let masks = [(); 3].map(|()| random.random_range(1..8_u8));
         let writes = |writer: usize, key: usize| masks[writer] & (1 << key) != 0;

@@ -180,7 +180,7 @@ fn stores_are_known_by_their_anomalies() {
 #[test]
 fn snapshots_are_found_for_long_histories_of_lists() {
     let simulation = TransactionSimulation {
-        transactions: 30_000,
+        transactions: crate::scaled(30_000),
         processes: 30,
         keys: 30,
         writes_per_key: 12,

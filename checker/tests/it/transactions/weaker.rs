@@ -6,6 +6,8 @@ use checker::transactions::{
     AnomalyKind, ConsistencyModel, Evidence, Store, TransactionAnalysis, TransactionOptions,
     TransactionSimulation, Workload, check,
 };
+use rand::rngs::ChaCha8Rng;
+use rand::{RngExt, SeedableRng};
 
 use super::prefilled::{outside, prefilled};
 use super::random::random_history;
@@ -64,13 +66,13 @@ fn long_register_histories() {
     for (store, transactions, strong, weak) in [
         (
             Store::StrictSerializable,
-            25_000,
+            crate::scaled(25_000),
             StrictSerializable,
             Serializable,
         ),
         (
             Store::SnapshotIsolation,
-            15_000,
+            crate::scaled(15_000),
             StrongSnapshotIsolation,
             SnapshotIsolation,
         ),
@@ -130,7 +132,7 @@ fn proven_under(history: &History, model: ConsistencyModel) -> TransactionAnalys
 /// The history satisfies no stronger model than these, and its transactions do not complete in commit order.
 #[test]
 fn long_register_histories_with_stale_reads() {
-    let history = registers(Store::StaleReads(6), 20_000);
+    let history = registers(Store::StaleReads(6), crate::scaled(20_000));
     for model in [
         ConsistencyModel::Serializable,
         ConsistencyModel::SnapshotIsolation,
@@ -141,7 +143,7 @@ fn long_register_histories_with_stale_reads() {
 
 #[test]
 fn a_small_violation_is_found_after_a_long_valid_history() {
-    let history = registers(Store::SnapshotIsolation, 20_000);
+    let history = registers(Store::SnapshotIsolation, crate::scaled(20_000));
     let reads = history
         .operations()
         .flat_map(|op| op.output().as_list().unwrap_or_default().to_vec());
@@ -174,7 +176,7 @@ fn a_small_violation_is_found_after_a_long_valid_history() {
 fn register_histories_with_timeouts_and_many_keys_are_decided() {
     let simulation = TransactionSimulation {
         seed: setting("CHECKER_SEED", 1),
-        transactions: 30_000,
+        transactions: crate::scaled(30_000),
         processes: 20,
         keys: 1000,
         writes_per_key: 1000,
@@ -186,6 +188,63 @@ fn register_histories_with_timeouts_and_many_keys_are_decided() {
     println!("seed {}", simulation.seed);
     assert_eq!(
         proven_under(&simulation.run(), ConsistencyModel::Serializable).valid,
+        Validity::True
+    );
+}
+
+/// A serial store whose read-only transactions lag, and whose timed-out ones commit up to 3,000 transactions later.
+#[test]
+fn late_commits_are_decided() {
+    let (seed, count) = (
+        setting("CHECKER_SEED", 1),
+        50 * setting("CHECKER_CASES", 2000).min(2000) as usize,
+    );
+    let mut random = ChaCha8Rng::seed_from_u64(seed);
+    let (mut versions, mut due) = (vec![Vec::new(); 1000], vec![Vec::new(); count + 3000]);
+    let mut script = String::new();
+    for now in 0..count {
+        let mut keys: Vec<usize> = (0..random.random_range(1..=4))
+            .map(|_| (random.random::<f64>().powi(2) * 1000.0) as usize)
+            .collect();
+        keys.sort_unstable();
+        keys.dedup();
+        let (writes, reads): (Vec<usize>, Vec<usize>) = keys.iter().partition(|_| random.random_bool(0.5));
+        let lag = if writes.is_empty() {
+            random.random_range(0..30)
+        } else {
+            0
+        };
+        let delay = if random.random_bool(0.03) {
+            random.random_range(1..3000)
+        } else {
+            0
+        };
+        let reads = reads.iter().map(|&key| {
+            match versions[key]
+                .iter()
+                .rfind(|version: &&(usize, usize)| version.0 + lag < now)
+            {
+                Some((_, value)) => format!("r {key} {value}"),
+                None => format!("r {key} nil"),
+            }
+        });
+        let steps: Vec<String> = reads
+            .chain(writes.iter().map(|key| format!("w {key} {now}")))
+            .collect();
+        let (end, outcome) = (
+            now + random.random_range(1..20),
+            if delay > 0 { "info" } else { "" },
+        );
+        script += &format!("{now}-{end} {outcome} {}\n", steps.join("; "));
+        due[now + delay].splice(0..0, writes.iter().map(|&key| (key, now)));
+        for &(key, value) in &due[now] {
+            versions[key].push((now, value));
+        }
+    }
+    println!("seed {seed}");
+    let history = super::script::history("rw-register", &script);
+    assert_eq!(
+        proven_under(&history, ConsistencyModel::Serializable).valid,
         Validity::True
     );
 }

@@ -107,8 +107,12 @@ pub(super) fn find(numbers: &Numbers<'_>, promise: Promise) -> Option<(AnomalyKi
             named.push(std::mem::replace(&mut earlier, later));
         }
     }
+    let has_revisions = way
+        .iter()
+        .any(|&node| matches!(graph[node], Some(Scale::Revisions)));
+    let rest = if has_revisions { super::STORE_WIDE } else { "" };
     let sentence = format!(
-        "each of these comes before the next, in a cycle: {}",
+        "each of these comes before the next, in a cycle: {}{rest}",
         steps.join("; ")
     );
     Some(((promise.broken)(evidence), Finding::new(None, sentence, named)))

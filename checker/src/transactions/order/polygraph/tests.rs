@@ -97,7 +97,7 @@ fn assert_explains(nodes: &[Plain], order: &[u32], seed: u64) {
 #[test]
 fn the_search_agrees_with_brute_force_and_its_refutations_hold() {
     let mut counts = [0, 0];
-    for seed in 0..4000 {
+    for seed in 0..crate::properties::scaled(4000) {
         let nodes = random_nodes(seed, 4 + seed as usize % 7, 0.25);
         match solve(&nodes, usize::MAX) {
             Solution::Ordered(order) => {
@@ -118,13 +118,16 @@ fn the_search_agrees_with_brute_force_and_its_refutations_hold() {
             Solution::Unknown => panic!("seed {seed}: nothing limits the search"),
         }
     }
-    assert!(counts.iter().all(|&count| count > 400), "{counts:?}");
+    assert!(
+        counts.iter().all(|&count| count > crate::properties::scaled(400)),
+        "{counts:?}"
+    );
 }
 
 /// These need many learned clauses, and a wrong one would exclude the order that exists.
 #[test]
 fn an_order_is_found_where_times_are_no_help() {
-    for seed in 0..300 {
+    for seed in 0..crate::properties::scaled(300) {
         let nodes = random_nodes(seed, 60, 0.0);
         match solve(&nodes, usize::MAX) {
             Solution::Ordered(order) => assert_explains(&nodes, &order, seed),

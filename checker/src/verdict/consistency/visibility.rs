@@ -2,7 +2,8 @@
 
 use serde::{Serialize, Serializer};
 
-use super::{Anomaly, AnomalyKind, ConsistencyModel, Evidence};
+use super::ConsistencyModel;
+use crate::verdict::{Anomaly, AnomalyKind, Evidence};
 
 /// A rule for the transactions that are *visible* to a read.
 ///
