@@ -33,10 +33,17 @@ pub(super) fn rollback(history: &History, proof: &[Operation<'_>]) -> Option<Str
 }
 
 /// The last restart of each node that served one of `operations`, however long before.
-pub(super) fn restarts(history: &History, timeline: &Timeline<'_>, operations: &[Operation<'_>]) -> Vec<String> {
+pub(super) fn restarts(
+    history: &History,
+    timeline: &Timeline<'_>,
+    operations: &[Operation<'_>],
+) -> Vec<String> {
     let of_node = |node: &String| {
-        let own = operations.iter().filter(|it| it.node() == Some(node.as_str()) && it.outcome() == Outcome::Ok);
-        let (operation, stop) = own.filter_map(|it| Some((*it, timeline.last_stop(node, it.invoked_at())?)))
+        let own = operations
+            .iter()
+            .filter(|it| it.node() == Some(node.as_str()) && it.outcome() == Outcome::Ok);
+        let (operation, stop) = own
+            .filter_map(|it| Some((*it, timeline.last_stop(node, it.invoked_at())?)))
             .min_by_key(|(it, stop)| (std::cmp::Reverse(stop.record.from_ns), it.invoked_at()))?;
         let (name, at) = (stop.record.plain_family(), Nanos(stop.record.from_ns));
         let is_first = !history.operations().any(|it| {
@@ -46,7 +53,10 @@ pub(super) fn restarts(history: &History, timeline: &Timeline<'_>, operations: &
         });
         let kind = if mutates(operation) { "write" } else { "read" };
         Some(match is_first {
-            true => format!("{} was {node}'s first {kind} after its {name} at {at}", describe(operation)),
+            true => format!(
+                "{} was {node}'s first {kind} after its {name} at {at}",
+                describe(operation)
+            ),
             false => format!("{node} last restarted after its {name} at {at}"),
         })
     };

@@ -155,7 +155,12 @@ impl Coverage {
     }
 
     /// The duration of each failover.
-    fn failovers_ms(&self, history: &History, faults: &[Injection], standings: &[(Nanos, Standing)]) -> Vec<u64> {
+    fn failovers_ms(
+        &self,
+        history: &History,
+        faults: &[Injection],
+        standings: &[(Nanos, Standing)],
+    ) -> Vec<u64> {
         let first_fault = Nanos(faults.first().map_or(0, |it| it.record.from_ns));
         let ownership = Ownership::of(history, standings, first_fault);
         let found = faults.iter().enumerate().filter_map(|(place, fault)| {
@@ -260,7 +265,10 @@ impl Coverage {
             let times = count(*times);
             match (situation, self.failover_ms) {
                 (Situation::Result { f, kind }, _) => {
-                    results.entry(f.as_str()).or_default().push(format!("{times} {kind}"));
+                    results
+                        .entry(f.as_str())
+                        .or_default()
+                        .push(format!("{times} {kind}"));
                 }
                 (Situation::Fault(family), _) => reached.push(format!("{family} ({times})")),
                 (Situation::Failover, Some(slowest)) => {
@@ -275,8 +283,12 @@ impl Coverage {
         }
         let skipped = (self.skipped.iter()).filter(|note| !INAPPLICABLE.iter().any(|why| note.contains(why)));
         let skipped = BTreeSet::from_iter(skipped.filter_map(|note| note.split(" (").next()));
-        let results = results.iter().map(|(f, kinds)| format!("{f} ({})", kinds.join(", ")));
-        let listed = |label: &str, list: Vec<String>| (!list.is_empty()).then(|| format!("{label}: {}", list.join(", ")));
+        let results = results
+            .iter()
+            .map(|(f, kinds)| format!("{f} ({})", kinds.join(", ")));
+        let listed = |label: &str, list: Vec<String>| {
+            (!list.is_empty()).then(|| format!("{label}: {}", list.join(", ")))
+        };
         let first = [
             listed("Reached", reached),
             listed("Not reached", missed),
@@ -290,18 +302,31 @@ impl Coverage {
 
     /// Says that there was no failover, and why, if the system is one that could have had one.
     fn missed_failover(&self) -> Option<String> {
-        let can_fail_over = self.has_leader || self.never_failed_over || self.isolations.iter().any(|(_, it)| it.aimed);
+        let can_fail_over =
+            self.has_leader || self.never_failed_over || self.isolations.iter().any(|(_, it)| it.aimed);
         if self.is_single_node || !can_fail_over || self.failovers != Some(0) {
             return None;
         }
-        let gone = if self.has_leader { "the leader" } else { "the isolated node" };
-        Some(match self.isolations.iter().map(|(_, it)| it.lasted_ms).max().map(seconds) {
-            Some(longest) if self.never_failed_over => {
-                format!("failover (the system never failed over, even after {longest})")
-            }
-            Some(longest) => format!("failover ({gone} was never gone for more than {longest})"),
-            None => "failover".to_owned(),
-        })
+        let gone = if self.has_leader {
+            "the leader"
+        } else {
+            "the isolated node"
+        };
+        Some(
+            match self
+                .isolations
+                .iter()
+                .map(|(_, it)| it.lasted_ms)
+                .max()
+                .map(seconds)
+            {
+                Some(longest) if self.never_failed_over => {
+                    format!("failover (the system never failed over, even after {longest})")
+                }
+                Some(longest) => format!("failover ({gone} was never gone for more than {longest})"),
+                None => "failover".to_owned(),
+            },
+        )
     }
 
     /// Adjusts the plan to the measurements: a slow system needs fewer operations, and no takeover is required of

@@ -23,7 +23,10 @@ impl<'a> Ownership<'a> {
         let is_calm = |it: &Operation<'_>| it.invoked_at() < first_fault;
         let writes = || (history.operations()).filter(|it| it.outcome() == Outcome::Ok && mutates(*it));
         let writers = BTreeSet::from_iter(writes().take_while(is_calm).filter_map(Operation::node));
-        let mut errors = history.operations().take_while(is_calm).filter_map(Operation::error);
+        let mut errors = history
+            .operations()
+            .take_while(is_calm)
+            .filter_map(Operation::error);
         let redirects = writers.len() > 1 && errors.any(is_elsewhere);
         let mut owners = HashMap::new();
         let handovers = writes().take_while(|_| redirects).filter_map(|write| {

@@ -80,10 +80,18 @@ pub(super) fn missed_writes<'a>(
 
 /// The writes that only some nodes kept, if the `proof` misses one of them. Where stale reads are allowed, that tells a
 /// replica that breaks the model from one that may lag.
-pub(super) fn proved_divergence<'a>(history: &'a History, timeline: &Timeline<'_>, load_end: Nanos, proof: &[Operation<'_>]) -> Vec<MissedWrite<'a>> {
+pub(super) fn proved_divergence<'a>(
+    history: &'a History,
+    timeline: &Timeline<'_>,
+    load_end: Nanos,
+    proof: &[Operation<'_>],
+) -> Vec<MissedWrite<'a>> {
     let mut all = missed_writes(history, timeline, load_end, true);
     all.retain(|missed| missed.fate == Fate::Diverged);
-    let is_proved = all.iter().flat_map(|missed| &missed.misses).any(|miss| proof.iter().any(|it| it.id() == miss.id()));
+    let is_proved = all
+        .iter()
+        .flat_map(|missed| &missed.misses)
+        .any(|miss| proof.iter().any(|it| it.id() == miss.id()));
     if is_proved { all } else { Vec::new() }
 }
 
@@ -191,7 +199,9 @@ fn trace<'a>(key: &Key<'a>, place: usize, timeline: &Timeline<'_>, load_end: Nan
         misses: all_misses.iter().map(|read| read.operation).collect(),
         first_miss,
         present_at: before_miss.fold(write.invoked_at(), Nanos::max),
-        caught_up: sightings.iter().any(|it| it.operation.node() == first_miss.node() && start(it) > first_miss.invoked_at()),
+        caught_up: sightings
+            .iter()
+            .any(|it| it.operation.node() == first_miss.node() && start(it) > first_miss.invoked_at()),
         left_gap: key.is_collection && gap.is_some(),
         is_suspect: fate == Fate::Undecided
             && (misses.len() > 1 || follows_restart)

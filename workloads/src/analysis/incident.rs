@@ -31,7 +31,7 @@ impl Incident {
             finding: Finding { kind, sentence },
             headline,
             facts,
-stuck: BTreeSet::new(),
+            stuck: BTreeSet::new(),
         }
     }
 

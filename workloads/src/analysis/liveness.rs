@@ -93,7 +93,10 @@ impl Liveness {
         };
         match excuse.is_none().then(incident).flatten() {
             Some(incident) => {
-                let unready = conduct.not_ready.iter().filter_map(|what| what.trim_start_matches("node ").split(' ').next());
+                let unready = conduct
+                    .not_ready
+                    .iter()
+                    .filter_map(|what| what.trim_start_matches("node ").split(' ').next());
                 let nodes = &history.header().nodes;
                 Self::Violated(incident.with_stuck(unready.filter(|name| nodes.iter().any(|it| it == name))))
             }
@@ -122,12 +125,15 @@ fn unresponsive(history: &History) -> Option<Incident> {
             (since, format!("{node} began to fail its liveness probe")),
             (event.time, failure.clone()),
         ];
-        Some(Incident::new(
-            IncidentKind::NoRecovery,
-            format!("{node} runs, but has stopped working"),
-            failure,
-            facts,
-        ).with_stuck([node.as_str()]))
+        Some(
+            Incident::new(
+                IncidentKind::NoRecovery,
+                format!("{node} runs, but has stopped working"),
+                failure,
+                facts,
+            )
+            .with_stuck([node.as_str()]),
+        )
     })
 }
 
@@ -241,7 +247,11 @@ impl<'a> Healed<'a> {
             .filter_map(|(node, operations)| Some((*node, self.stall(operations, progress)?)));
         let (nodes, stalls): (Vec<&str>, Vec<_>) = stalls.filter(|(_, stall)| is_long(stall)).unzip();
         let names = nodes.join(", ");
-        let incident = self.incident(stalls.first()?, Some(&names), &format!("{names} served no request"));
+        let incident = self.incident(
+            stalls.first()?,
+            Some(&names),
+            &format!("{names} served no request"),
+        );
         Some(incident.with_stuck(nodes))
     }
 

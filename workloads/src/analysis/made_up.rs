@@ -165,5 +165,4 @@ impl Run {
         assert_eq!(Conduct::of(&history).unknown_events, 0, "{text}");
         history
     }
-
 }

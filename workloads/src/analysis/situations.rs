@@ -45,7 +45,9 @@ fn recoveries(history: &History, faults: &[Injection]) -> u64 {
     let recovered = faults.iter().filter(|fault| {
         let is_back = |node: &String| {
             let responded = last.get(node.as_str()).or(last.values().max());
-            responded.zip(fault.record.to_ns).is_some_and(|(at, end)| at.0 >= end)
+            responded
+                .zip(fault.record.to_ns)
+                .is_some_and(|(at, end)| at.0 >= end)
         };
         fault.removes_nodes() && fault.nodes.iter().all(is_back)
     });
@@ -98,7 +100,11 @@ fn results(history: &History) -> Situations {
     }
     for ((f, field), counts) in &words {
         for (word, count) in counts {
-            let word = if counts.len() > MOST_WORDS { VALUE } else { word.as_str() };
+            let word = if counts.len() > MOST_WORDS {
+                VALUE
+            } else {
+                word.as_str()
+            };
             add(f, format!("{field}{word}"), *count);
         }
     }
@@ -129,7 +135,9 @@ fn statuses(operation: Operation<'_>) -> Vec<(String, String)> {
     let is_letter = |c: char| c.is_alphabetic() || " -_".contains(c);
     let word = |value: &Value| match value {
         Value::Bool(it) => Some(it.to_string()),
-        Value::Str(it) if (1..=24).contains(&it.len()) && it.chars().all(is_letter) => Some(it.replace(' ', "-")),
+        Value::Str(it) if (1..=24).contains(&it.len()) && it.chars().all(is_letter) => {
+            Some(it.replace(' ', "-"))
+        }
         _ => None,
     };
     match operation.output() {

@@ -11,9 +11,9 @@ use nemesis::{FaultKind, LinkMatrix, NodeId};
 use serde::Serialize;
 
 use super::availability::{Availability, Reach};
-use super::operations::mutates;
 use super::events::{Entry, Note, Role, Standing, Violated};
 use super::faults::{FaultLog, FaultRecord};
+use super::operations::mutates;
 use super::{FINAL, LOAD};
 use crate::cluster::ReplicaState;
 use crate::record::notation::IS_WRITE;
@@ -252,7 +252,8 @@ impl Reader {
             }
             Note::Standing(standing) => self.conduct.standings.push((at.0, standing)),
             Note::Begin {} | Note::Triggered { .. } | Note::Isolation(_) | Note::Measured(_) => {}
-            Note::Assertion(_) | Note::DiskLoss(_) | Note::SnapshotTransfer { .. } | Note::Starved { .. } => {}
+            Note::Assertion(_) | Note::DiskLoss(_) | Note::SnapshotTransfer { .. } | Note::Starved { .. } => {
+            }
             Note::Incomplete { .. } | Note::Delayed { .. } | Note::Unresponsive { .. } => {}
             Note::Ready {} => {
                 self.recovering.clear();

@@ -139,7 +139,8 @@ impl<'a> Timeline<'a> {
 
     /// The last fault that stopped a node before `until`.
     pub(super) fn last_stop(&self, node: &str, until: Nanos) -> Option<&Injection> {
-        (self.faults.iter()).rfind(|it| it.stops_nodes() && it.nodes.contains(node) && it.record.from_ns <= until.0)
+        (self.faults.iter())
+            .rfind(|it| it.stops_nodes() && it.nodes.contains(node) && it.record.from_ns <= until.0)
     }
 
     pub(crate) fn is_majority(&self, nodes: usize) -> bool {
@@ -150,25 +151,25 @@ impl<'a> Timeline<'a> {
 /// The faults of `log` that took effect.
 pub(super) fn injections(history: &History, log: &FaultLog) -> Vec<Injection> {
     let names = &history.header().nodes;
-        let nodes: Vec<NodeId> = names.iter().filter_map(|name| name.parse().ok()).collect();
-        let effective = log.intervals().iter().filter(|fault| fault.record.bit);
-        let faults = effective.map(|fault| {
-            let (harm, mut hit) = harm(&fault.effect, &nodes);
-            hit.extend(fault.action.iter().flat_map(|action| &action.nodes).cloned());
-            Injection {
-                record: fault.record.clone(),
-                harm: match &*fault.record.kind {
-                    _ if fault.deletes_pods() => Harm::Restart,
-                    "wipe" => Harm::Damage,
-                    "clients" => Harm::Slowness,
-                    _ => harm,
-                },
-                nodes: hit,
-deletes_pods: fault.deletes_pods(),
-                steady_from: fault.effect.rhythm.is_none().then_some(fault.confirmed),
-            }
-        });
-faults.collect()
+    let nodes: Vec<NodeId> = names.iter().filter_map(|name| name.parse().ok()).collect();
+    let effective = log.intervals().iter().filter(|fault| fault.record.bit);
+    let faults = effective.map(|fault| {
+        let (harm, mut hit) = harm(&fault.effect, &nodes);
+        hit.extend(fault.action.iter().flat_map(|action| &action.nodes).cloned());
+        Injection {
+            record: fault.record.clone(),
+            harm: match &*fault.record.kind {
+                _ if fault.deletes_pods() => Harm::Restart,
+                "wipe" => Harm::Damage,
+                "clients" => Harm::Slowness,
+                _ => harm,
+            },
+            nodes: hit,
+            deletes_pods: fault.deletes_pods(),
+            steady_from: fault.effect.rhythm.is_none().then_some(fault.confirmed),
+        }
+    });
+    faults.collect()
 }
 
 fn harm(effect: &Effect, nodes: &[NodeId]) -> (Harm, BTreeSet<String>) {

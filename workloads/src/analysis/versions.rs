@@ -72,12 +72,16 @@ impl Key<'_> {
     }
 
     pub(super) fn misses(&self, read: &Read<'_>, place: usize) -> bool {
-        self.writes[place].acknowledged_at().is_some_and(|at| at < read.horizon) && self.lacks(read, place)
+        self.writes[place]
+            .acknowledged_at()
+            .is_some_and(|at| at < read.horizon)
+            && self.lacks(read, place)
     }
 
     /// Whether `read` returns a state from before the write at `place`.
     pub(super) fn lacks(&self, read: &Read<'_>, place: usize) -> bool {
-        !read.sources.contains(&place) && (self.is_collection || read.as_of <= self.writes[place].operation.invoked_at())
+        !read.sources.contains(&place)
+            && (self.is_collection || read.as_of <= self.writes[place].operation.invoked_at())
     }
 
     /// Whether `read` shows the write at `place`. For a register, returning a later write also counts, if that write

@@ -21,7 +21,9 @@ pub(super) fn faults(faults: &[FaultSpan], moments: &[Nanos], diagnosis: Option<
     let Some((&from, &to)) = moments.iter().min().zip(moments.iter().max()) else {
         return Vec::new();
     };
-    let blamed = diagnosis.and_then(|it| it.fault.as_ref()).map(|it| Nanos(it.from_ns));
+    let blamed = diagnosis
+        .and_then(|it| it.fault.as_ref())
+        .map(|it| Nanos(it.from_ns));
     // A refused fault has no length, and had no effect.
     let injected = || faults.iter().filter(|it| it.bit || it.to != Some(it.from));
     let active = Vec::from_iter(injected().filter(|it| it.touches(from, to)));
@@ -30,14 +32,25 @@ pub(super) fn faults(faults: &[FaultSpan], moments: &[Nanos], diagnosis: Option<
         let before = before.map(|it| format!("; the last one was {}", described(it)));
         return vec![format!("none{}", before.unwrap_or_default())];
     }
-    let next = Vec::from_iter(moments.iter().filter_map(|at| active.iter().position(|it| it.touches(*at, to))));
+    let next = Vec::from_iter(
+        moments
+            .iter()
+            .filter_map(|at| active.iter().position(|it| it.touches(*at, to))),
+    );
     let mut places = Vec::from_iter(0..active.len());
     places.sort_by_cached_key(|place| next.iter().filter_map(|first| place.checked_sub(*first)).min());
     places.truncate(MOST_FAULTS);
     places.extend(active.iter().position(|it| Some(it.from) == blamed));
-    let mut lines = Vec::from_iter(BTreeSet::from_iter(places).into_iter().map(|place| described(active[place])));
+    let mut lines = Vec::from_iter(
+        BTreeSet::from_iter(places)
+            .into_iter()
+            .map(|place| described(active[place])),
+    );
     if lines.len() < active.len() {
-        lines.push(format!("{} more, which report.html shows", active.len() - lines.len()));
+        lines.push(format!(
+            "{} more, which report.html shows",
+            active.len() - lines.len()
+        ));
     }
     lines
 }
@@ -70,10 +83,17 @@ pub(super) fn log_lines(
             continue;
         }
         let is_other = is_own == Some(false) && nodes.len() != 1;
-        let mut quotes = details.logs.get(name).map(|log| log.quotes(span)).unwrap_or_default();
+        let mut quotes = details
+            .logs
+            .get(name)
+            .map(|log| log.quotes(span))
+            .unwrap_or_default();
         quotes.retain(|it| (it.is_error || !is_other) && !is_quoted(it.text));
         if let Some(last) = node.log.tail.last().filter(|_| is_stuck && quotes.is_empty()) {
-            lines.push(((false, false, 0, None), format!("{name}, last line: {}", shortened(last, 240))));
+            lines.push((
+                (false, false, 0, None),
+                format!("{name}, last line: {}", shortened(last, 240)),
+            ));
         }
         for (place, quote) in quotes.iter().enumerate() {
             let at = quote.at.map_or_else(String::new, |at| format!(" at {at}"));
@@ -87,8 +107,15 @@ pub(super) fn log_lines(
 
 /// Whether a node runs the user's own code, if the history tells.
 fn is_own(history: &History, node: &str) -> Option<bool> {
-    let has = |nodes: &Value| nodes.as_array().is_some_and(|nodes| nodes.iter().any(|it| it == node));
+    let has = |nodes: &Value| {
+        nodes
+            .as_array()
+            .is_some_and(|nodes| nodes.iter().any(|it| it == node))
+    };
     let header = &history.header().other;
-    let is_dependency = header.get(DEPENDENCIES).and_then(Value::as_object).is_some_and(|all| all.values().any(has));
+    let is_dependency = header
+        .get(DEPENDENCIES)
+        .and_then(Value::as_object)
+        .is_some_and(|all| all.values().any(has));
     header.get(OWN_NODES).map(has).or(is_dependency.then_some(false))
 }

@@ -42,7 +42,11 @@ pub(crate) struct Exception {
 
 impl fmt::Display for Exception {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let what = if self.handling == Handling::Uncaught { "an uncaught exception" } else { "a traceback" };
+        let what = if self.handling == Handling::Uncaught {
+            "an uncaught exception"
+        } else {
+            "a traceback"
+        };
         write!(f, "{what}: {}", shortened(&self.text, 240))
     }
 }
@@ -66,12 +70,24 @@ impl Exceptions {
             return self.is_open || severity(line).is_none();
         }
         let is_marked = |line: &str| UNCAUGHT.iter().any(|mark| line.contains(mark));
-        let new = |handling| Exception { handling, at_ns, text: String::new() };
+        let new = |handling| Exception {
+            handling,
+            at_ns,
+            text: String::new(),
+        };
         let is_part = self.is_open || line.ends_with(TRACEBACK) || is_marked(line);
         if line.ends_with(TRACEBACK) {
             if !is_marked(&self.previous) && !CHAINS.iter().any(|it| self.previous.starts_with(it)) {
-                let is_logged = line != TRACEBACK || severity(&self.previous).is_some() && !self.follows_exception();
-                self.found.push((String::new(), new(if is_logged { Handling::Logged } else { Handling::Unknown })));
+                let is_logged =
+                    line != TRACEBACK || severity(&self.previous).is_some() && !self.follows_exception();
+                self.found.push((
+                    String::new(),
+                    new(if is_logged {
+                        Handling::Logged
+                    } else {
+                        Handling::Unknown
+                    }),
+                ));
             }
             self.is_open = true;
         } else if std::mem::take(&mut self.is_open) {
@@ -83,11 +99,13 @@ impl Exceptions {
             self.is_open = line.ends_with(':');
         }
         line.clone_into(&mut self.previous);
-is_part
+        is_part
     }
 
     fn follows_exception(&self) -> bool {
-        self.found.last().is_some_and(|(_, last)| last.text == self.previous)
+        self.found
+            .last()
+            .is_some_and(|(_, last)| last.text == self.previous)
     }
 
     /// The first occurrence of each, the worst first.
@@ -114,20 +132,41 @@ mod tests {
     #[test]
     fn exception_is_quoted_once_with_its_thread_and_its_last_message() {
         let trace = |message: &str| format!("{TRACEBACK}\n  File \"a.py\", line 1\n    f()\n{message}\n");
-        let chained = trace("OSError: 111") + "\nDuring handling of the above exception:\n\n" + &trace("db.Down: n1");
+        let chained =
+            trace("OSError: 111") + "\nDuring handling of the above exception:\n\n" + &trace("db.Down: n1");
         for (log, expected) in [
-            (format!("Exception in thread Timer:\n{chained}bye"), Some((Uncaught, "Exception in thread Timer: db.Down: n1"))),
-            (trace("KeyError: 1") + &trace("KeyError: 2"), Some((Unknown, "KeyError: 1"))),
-            (format!("ERROR:app:retrying\n{chained}"), Some((Logged, "db.Down: n1"))),
-            ("thread 'gc' panicked at a.rs:1:\nfull\nnote: x".into(), Some((Uncaught, "thread 'gc' panicked at a.rs:1: full"))),
-            ("Exception in thread \"t\" a.B: c\n\tat A\nbye".into(), Some((Uncaught, "Exception in thread \"t\" a.B: c"))),
+            (
+                format!("Exception in thread Timer:\n{chained}bye"),
+                Some((Uncaught, "Exception in thread Timer: db.Down: n1")),
+            ),
+            (
+                trace("KeyError: 1") + &trace("KeyError: 2"),
+                Some((Unknown, "KeyError: 1")),
+            ),
+            (
+                format!("ERROR:app:retrying\n{chained}"),
+                Some((Logged, "db.Down: n1")),
+            ),
+            (
+                "thread 'gc' panicked at a.rs:1:\nfull\nnote: x".into(),
+                Some((Uncaught, "thread 'gc' panicked at a.rs:1: full")),
+            ),
+            (
+                "Exception in thread \"t\" a.B: c\n\tat A\nbye".into(),
+                Some((Uncaught, "Exception in thread \"t\" a.B: c")),
+            ),
             (trace("BrokenPipeError: 32"), None),
             ("ERROR no leader".into(), None),
         ] {
             let mut exceptions = Exceptions::default();
-            for line in log.lines() { exceptions.read(None, line); }
+            for line in log.lines() {
+                exceptions.read(None, line);
+            }
             let found = exceptions.finish();
-            assert_eq!(Vec::from_iter(found.iter().map(|it| (it.handling, &*it.text))), Vec::from_iter(expected));
+            assert_eq!(
+                Vec::from_iter(found.iter().map(|it| (it.handling, &*it.text))),
+                Vec::from_iter(expected)
+            );
         }
     }
 }

@@ -104,12 +104,7 @@ impl Brief {
     }
 
     /// Describes a counterexample.
-    fn violation(
-        &mut self,
-        input: &ReportInput<'_>,
-        details: &Details,
-        found: &Counterexample,
-    ) {
+    fn violation(&mut self, input: &ReportInput<'_>, details: &Details, found: &Counterexample) {
         let diagnosis = details.diagnosis.as_ref();
         let example = diagnosis.and_then(|it| it.example.as_ref());
         let key = example.map_or(found.key.clone(), |it| input.history.operation(it.write).key());
@@ -155,10 +150,19 @@ impl Brief {
     }
 
     /// Adds what the whole run shows, and the faults and log lines at the `moments` of the proof.
-    fn context(&mut self, input: &ReportInput<'_>, details: &Details, moments: &[Nanos], stuck: &BTreeSet<String>) {
+    fn context(
+        &mut self,
+        input: &ReportInput<'_>,
+        details: &Details,
+        moments: &[Nanos],
+        stuck: &BTreeSet<String>,
+    ) {
         let diagnosis = details.diagnosis.as_ref();
         self.add("Whole run", diagnosis.iter().flat_map(|it| it.extent.clone()));
-        self.add("Active faults", context::faults(&input.run.faults, moments, diagnosis));
+        self.add(
+            "Active faults",
+            context::faults(&input.run.faults, moments, diagnosis),
+        );
         let Some(diagnosis) = diagnosis else { return };
         if let Some(headline) = &diagnosis.headline {
             self.headline.clone_from(headline);
@@ -169,19 +173,24 @@ impl Brief {
         if !nodes.is_empty() {
             nodes.extend(shown(input, details).into_iter().filter_map(|it| it.node));
         }
-        let nodes = if stuck.is_empty() { (&nodes, false) } else { (stuck, true) };
+        let nodes = if stuck.is_empty() {
+            (&nodes, false)
+        } else {
+            (stuck, true)
+        };
         let is_quoted = |line: &str| self.facts.iter().any(|it| it.text.contains(line));
-        let lines = context::log_lines(input, details, nodes, span.unwrap_or(diagnosis.failure), is_quoted);
+        let lines = context::log_lines(
+            input,
+            details,
+            nodes,
+            span.unwrap_or(diagnosis.failure),
+            is_quoted,
+        );
         self.add("Logs", lines);
     }
 
     /// Describes a finding that has no counterexample.
-    fn finding(
-        &mut self,
-        input: &ReportInput<'_>,
-        details: &Details,
-        finding: &Finding,
-    ) {
+    fn finding(&mut self, input: &ReportInput<'_>, details: &Details, finding: &Finding) {
         let history = input.history;
         let last_log_line = |name: &str| {
             let node = input.run.nodes.iter().find(|node| node.name == name)?;
@@ -196,7 +205,7 @@ impl Brief {
             self.headline = capital(&shortened(&finding.kind, 40)) + &on_key.unwrap_or_default();
             self.add(EXPLANATION, [finding.sentence.clone()]);
             let moments = Vec::from_iter(conduct.violated.map(|it| it.at()));
- return self.context(input, details, &moments, &BTreeSet::new());
+            return self.context(input, details, &moments, &BTreeSet::new());
         };
         self.headline = incident.headline;
         let mut moments = Vec::from_iter(incident.facts.iter().map(|(at, _)| *at));

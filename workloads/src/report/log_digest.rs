@@ -84,7 +84,11 @@ pub(super) struct Quote<'a> {
 /// When a log first had the size `end`. A later line was logged after the run.
 fn reached(sizes: &[(i64, u64)], end: u64) -> Option<i64> {
     sizes.first()?;
-    Some(sizes.get(sizes.partition_point(|(_, size)| *size < end)).map_or(i64::MAX, |(at, _)| *at))
+    Some(
+        sizes
+            .get(sizes.partition_point(|(_, size)| *size < end))
+            .map_or(i64::MAX, |(at, _)| *at),
+    )
 }
 
 impl LogDigest {
@@ -93,19 +97,32 @@ impl LogDigest {
     pub(super) fn quotes(&self, (from, to): (Nanos, Nanos)) -> Vec<Quote<'_>> {
         let (start, end) = (Some(from.0 as i64), Some(to.0 as i64));
         // An error may be logged, or be noticed, a moment after its effect.
-        let (early, late) = (start.map(|at| at - SLACK_NS), end.map(|at| at.saturating_add(SLACK_NS)));
+        let (early, late) = (
+            start.map(|at| at - SLACK_NS),
+            end.map(|at| at.saturating_add(SLACK_NS)),
+        );
         let exception = self.exceptions.iter().find(|it| it.at_ns <= late);
-        let mut errors = (self.novel.iter()).filter(|(at, severity, _)| *severity >= Some(Severity::Error) && *at <= late);
+        let mut errors =
+            (self.novel.iter()).filter(|(at, severity, _)| *severity >= Some(Severity::Error) && *at <= late);
         let timely = errors.clone().find(|(at, ..)| *at >= early);
         let error = timely.or_else(|| errors.next());
         let mut inside = self.novel.iter().filter(|(at, ..)| (start..=end).contains(at));
-        let other = inside.clone().find(|(_, severity, _)| severity.is_some()).or_else(|| inside.next_back());
+        let other = inside
+            .clone()
+            .find(|(_, severity, _)| severity.is_some())
+            .or_else(|| inside.next_back());
         let quotes = [
             exception.map(|it| (it.at_ns, true, &it.text)),
             error.map(|(at, _, text)| (*at, true, text)),
-            other.filter(|_| timely.is_none() && exception.is_none()).map(|(at, _, text)| (*at, false, text)),
+            other
+                .filter(|_| timely.is_none() && exception.is_none())
+                .map(|(at, _, text)| (*at, false, text)),
         ];
-        let quotes = quotes.into_iter().flatten().map(|(at, is_error, text)| Quote { at: at.map(|at| Nanos(at.max(0) as u64)), is_error, text });
+        let quotes = quotes.into_iter().flatten().map(|(at, is_error, text)| Quote {
+            at: at.map(|at| Nanos(at.max(0) as u64)),
+            is_error,
+            text,
+        });
         quotes.collect()
     }
 
@@ -144,12 +161,19 @@ impl LogDigest {
                 // An earlier timestamp is only a lower bound, which cannot put a line into the calm start.
                 None => reached(&moments.sizes, end).or(at_ns.filter(|_| !is_calm(at_ns))),
             };
-            if !exceptions.read(logged, &line) && !line.contains(RESTART_LINE) && digest.novel.len() < MOST_NOVEL {
+            if !exceptions.read(logged, &line)
+                && !line.contains(RESTART_LINE)
+                && digest.novel.len() < MOST_NOVEL
+            {
                 let template = template(&line);
-                let is_due = |last: &Option<i64>| !is_calm(*last) && logged > last.map(|at| at.saturating_add(REPEAT_NS));
+                let is_due = |last: &Option<i64>| {
+                    !is_calm(*last) && logged > last.map(|at| at.saturating_add(REPEAT_NS))
+                };
                 if kept.get(&template).is_none_or(is_due) {
                     kept.insert(template, logged);
-                    digest.novel.extend((!is_calm(logged)).then(|| (logged, severity(&line), line.clone())));
+                    digest
+                        .novel
+                        .extend((!is_calm(logged)).then(|| (logged, severity(&line), line.clone())));
                 }
             }
             has_rejoined |= rejoined.is_some() && at_ns >= rejoined;
@@ -182,7 +206,9 @@ impl LogDigest {
             }
         }
         digest.exceptions = exceptions.finish();
-        digest.exceptions.retain(|it| it.handling == Handling::Uncaught || !is_calm(it.at_ns));
+        digest
+            .exceptions
+            .retain(|it| it.handling == Handling::Uncaught || !is_calm(it.at_ns));
         let is_recent = |line: &&Notable| !line.is_stamped || line.at_ns >= rejoined.map(|at| at - SLACK_NS);
         let recent: Vec<&Notable> = notable.iter().filter(is_recent).collect();
         digest.fatal = moments.crashed.and_then(|crashed| fatal(&recent, crashed));
@@ -233,7 +259,7 @@ mod tests {
             zero: "2026-11-20T22:40:00Z".parse().ok(),
             rejoined: Some(Nanos(10 * SECOND)),
             crashed: Some(Nanos(12 * SECOND)),
- ..Moments::default()
+            ..Moments::default()
         };
         let stamped = |line: &str| match line.strip_prefix('@') {
             Some(rest) => format!("2026-11-20T22:40:{}Z{}\n", &rest[..2], &rest[2..]),

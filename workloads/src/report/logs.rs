@@ -84,7 +84,9 @@ impl LogExcerpt {
 }
 
 /// The lines of a log as plain text, each with the offset of its end.
-pub(super) fn lines(mut log: impl Read + Seek) -> io::Result<impl Iterator<Item = io::Result<(u64, String)>>> {
+pub(super) fn lines(
+    mut log: impl Read + Seek,
+) -> io::Result<impl Iterator<Item = io::Result<(u64, String)>>> {
     let length = log.seek(SeekFrom::End(0))?;
     let mut end = log.seek(SeekFrom::Start(length.saturating_sub(MOST_BYTES)))?;
     let (mut reader, mut bytes) = (BufReader::new(log), Vec::new());
@@ -92,7 +94,10 @@ pub(super) fn lines(mut log: impl Read + Seek) -> io::Result<impl Iterator<Item 
         bytes.clear();
         match reader.by_ref().take(LONGEST_LINE).read_until(b'\n', &mut bytes) {
             Ok(0) => None,
-            read => Some(read.map(|length| { end += length as u64; (end, plain(&bytes)) })),
+            read => Some(read.map(|length| {
+                end += length as u64;
+                (end, plain(&bytes))
+            })),
         }
     }))
 }

@@ -270,7 +270,10 @@ fn assess(
     details.follow_up = follow_up::of(dir, &findings, known, &doubts);
     details.follow_up.notes.splice(..0, rule_notes);
     if findings.is_empty() {
-        details.follow_up.notes.extend(node_logs::exception_note(dir, history));
+        details
+            .follow_up
+            .notes
+            .extend(node_logs::exception_note(dir, history));
     }
     if let Some(simulation) = simulation {
         details

@@ -61,7 +61,8 @@ pub(crate) use simulated::run_to_stop;
 use crate::analysis::consistency::{self, Consistency};
 use crate::analysis::rule::Settling;
 use crate::analysis::{
-    DEPENDENCIES, FEWEST_OPERATIONS, FINAL, LOAD, Minimum, Note, OPERATORS, OWN_NODES, Plan, Violated, revision_order,
+    DEPENDENCIES, FEWEST_OPERATIONS, FINAL, LOAD, Minimum, Note, OPERATORS, OWN_NODES, Plan, Violated,
+    revision_order,
 };
 use crate::client::Client;
 use crate::cluster::kubernetes::Link;
@@ -452,7 +453,7 @@ impl Run<'_> {
         let nodes = self.cluster.members.iter().map(|member| member.id.to_string());
         let snapshot_log = self.config.system.snapshot_log.clone();
         Ok(Recording {
- logs: node_logs::follow(self.dir.path(), &header.nodes, snapshot_log, &recorder),
+            logs: node_logs::follow(self.dir.path(), &header.nodes, snapshot_log, &recorder),
             assertions: Assertions::follow(self.dir.path(), nodes, recorder.clone(), stop_early.clone()),
             recorder,
             live: live.clone(),

@@ -23,11 +23,21 @@ const SIZES: &str = "log-sizes.txt";
 const INTERVAL: Duration = Duration::from_millis(100);
 
 /// Notes how the logs grow, and records each line with the text `snapshot_log` as a snapshot transfer.
-pub(super) fn follow(dir: &Path, nodes: &[String], snapshot_log: Option<String>, recorder: &Arc<Recorder>) -> JoinHandle<()> {
+pub(super) fn follow(
+    dir: &Path,
+    nodes: &[String],
+    snapshot_log: Option<String>,
+    recorder: &Arc<Recorder>,
+) -> JoinHandle<()> {
     let open = |node: &String| {
         let folder = dir.join(node);
         let tail = LogTail::open(&folder.join(LOG)).ok()?;
-        Some((node.clone(), tail, File::create(folder.join(SIZES)).ok()?, u64::MAX))
+        Some((
+            node.clone(),
+            tail,
+            File::create(folder.join(SIZES)).ok()?,
+            u64::MAX,
+        ))
     };
     let mut logs = Vec::from_iter(nodes.iter().filter_map(open));
     let (recorder, mut at) = (Arc::downgrade(recorder), Some(Nanos(0)));
@@ -35,11 +45,15 @@ pub(super) fn follow(dir: &Path, nodes: &[String], snapshot_log: Option<String>,
         let recorder = recorder.upgrade()?;
         let now = at.take().unwrap_or_else(|| recorder.now());
         for (node, tail, sizes, last) in &mut logs {
-            let Some(size) = tail.size().filter(|size| *size != *last) else { continue };
+            let Some(size) = tail.size().filter(|size| *size != *last) else {
+                continue;
+            };
             *last = size;
             // Without this entry, a report only dates some lines later.
             let _ = sizes.write_all(format!("{} {size}\n", now.0).as_bytes());
-            while let Some(text) = &snapshot_log && let Some(line) = tail.next_line() {
+            while let Some(text) = &snapshot_log
+                && let Some(line) = tail.next_line()
+            {
                 if line.contains(text.as_str()) {
                     Note::SnapshotTransfer { node: node.clone() }.record(&recorder, "snapshot-transfer");
                 }
@@ -68,7 +82,10 @@ fn sizes(folder: &Path) -> Vec<(i64, u64)> {
 pub(super) fn exception_note(dir: &Path, history: &History) -> Option<String> {
     let found = history.header().nodes.iter().filter_map(|node| {
         let folder = dir.join(node);
-        Some((node, LogDigest::unhandled(File::open(folder.join(LOG)).ok()?, &sizes(&folder))?))
+        Some((
+            node,
+            LogDigest::unhandled(File::open(folder.join(LOG)).ok()?, &sizes(&folder))?,
+        ))
     });
     let (node, exception) = found.min_by_key(|(_, it)| it.handling)?;
     Some(format!("{node} logged {exception}. See {node}/{LOG}"))
@@ -99,8 +116,8 @@ pub(super) fn digests(
             zero: header.started.as_ref().and_then(|started| started.parse().ok()),
             rejoined: timeline.last_rejoin(name, crashed.or(failed_at).unwrap_or(Nanos(u64::MAX))),
             crashed,
-calm_until: calm_until.unwrap_or_default(),
-sizes: sizes(&dir.join(name)),
+            calm_until: calm_until.unwrap_or_default(),
+            sizes: sizes(&dir.join(name)),
         };
         let log = File::open(dir.join(name).join(LOG)).ok()?;
         Some((name.clone(), LogDigest::read(log, moments).ok()?))
@@ -124,7 +141,12 @@ mod tests {
         let mut log = File::create(folder.join(LOG)).expect("created");
         log.write_all(b"restored 1\n").expect("written");
         let recorder = Arc::new(Recorder::create(&history, &Header::for_model("kv"), None).expect("created"));
-        let task = follow(dir.path(), &["n1".to_owned()], Some("restored".to_owned()), &recorder);
+        let task = follow(
+            dir.path(),
+            &["n1".to_owned()],
+            Some("restored".to_owned()),
+            &recorder,
+        );
         log.write_all(b"other\nrestored 2\n").expect("written");
         while sizes(&folder).len() < 2 {
             tokio::time::sleep(INTERVAL / 10).await;

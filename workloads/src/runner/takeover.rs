@@ -37,7 +37,7 @@ impl Before {
             at,
             acknowledged,
             leaders: observer.leaders(),
-claims: observer.claims(),
+            claims: observer.claims(),
             writers: observer.writers(at.saturating_sub(gap)),
             gap,
         }

@@ -66,11 +66,16 @@ impl Deployment {
 
     /// The nodes that are likely to run the user's own code: a command from `{here}`, or a worker without a port.
     pub(crate) fn own_nodes(&self, nodes: usize) -> Vec<String> {
-        let is_own = |place: &usize| self.roles_at(*place).any(|role| {
-            let is_worker = role.port.is_none() && !self.serves_clients(*place);
-            role.command.iter().any(|word| is_worker || word.names("here"))
-        });
-        (0..nodes).filter(is_own).map(|place| format!("n{}", place + 1)).collect()
+        let is_own = |place: &usize| {
+            self.roles_at(*place).any(|role| {
+                let is_worker = role.port.is_none() && !self.serves_clients(*place);
+                role.command.iter().any(|word| is_worker || word.names("here"))
+            })
+        };
+        (0..nodes)
+            .filter(is_own)
+            .map(|place| format!("n{}", place + 1))
+            .collect()
     }
 
     /// Whether a role works in the background: it has no port and no clients, and `file` never names its addresses.

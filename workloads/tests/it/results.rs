@@ -283,15 +283,25 @@ fn summary_with_logs(events: &[Value], logs: [(&str, &str); 2]) -> (String, Opti
     (fs::read_to_string(run.join("summary.md")).expect("read"), exit)
 }
 
-const DEAD_THREAD: &str = "Exception in thread Timer:\nTraceback (most recent call last):\n  File x\nOSError: down\n";
+const DEAD_THREAD: &str =
+    "Exception in thread Timer:\nTraceback (most recent call last):\n  File x\nOSError: down\n";
 
 #[test]
 fn verdict_quotes_new_errors_and_own_roles_first() {
-    let wrong_read = [client("invoke", "get", Value::Null), client("ok", "get", Value::Null)];
-    let database = ("ERROR 1 overcommit\n", "ERROR 2 overcommit\nERROR disk\nERROR again\n");
+    let wrong_read = [
+        client("invoke", "get", Value::Null),
+        client("ok", "get", Value::Null),
+    ];
+    let database = (
+        "ERROR 1 overcommit\n",
+        "ERROR 2 overcommit\nERROR disk\nERROR again\n",
+    );
     let (text, _) = summary_with_logs(&wrong_read, [database, ("", DEAD_THREAD)]);
     let places = ["thread Timer: OSError: down", "ERROR disk"].map(|part| text.find(part).expect(&text));
-    assert!(places.is_sorted() && !text.contains("overcommit") && !text.contains("ERROR again"), "{text}");
+    assert!(
+        places.is_sorted() && !text.contains("overcommit") && !text.contains("ERROR again"),
+        "{text}"
+    );
 }
 
 #[test]
@@ -306,7 +316,10 @@ fn no_recovery_quotes_the_stuck_node() {
     let stuck = json!({"event": "unresponsive", "node": "n1", "lasted_ms": 1, "why": "exit code 1"});
     let logs = [("waiting for a lock\n", ""), ("", "ERROR peer is slow\n")];
     let (text, _) = summary_with_logs(&[nemesis("probe", stuck)], logs);
-    assert!(text.contains("waiting for a lock") && !text.contains("peer is slow"), "{text}");
+    assert!(
+        text.contains("waiting for a lock") && !text.contains("peer is slow"),
+        "{text}"
+    );
 }
 
 #[test]
@@ -375,7 +388,10 @@ fn every_benchmark_bug_expects_causes_that_a_diagnosis_can_name() {
         .as_array()
         .expect("a list");
     // The words after this one are retired.
-    let words = words.split_inclusive(|word| word == "cannot-tell").next().expect("some words");
+    let words = words
+        .split_inclusive(|word| word == "cannot-tell")
+        .next()
+        .expect("some words");
     let manual = read("docs/reports.md");
     for word in words.iter().filter_map(Value::as_str) {
         assert!(

@@ -45,7 +45,10 @@ fn deleting_the_pod_of_the_leader_is_a_restart_and_a_failover() {
     run.role(1200, "n1", "silent", 1).role(1800, "n2", "leader", 2);
     run.note(9000, json!({"event": "measured", "startup_ms": 1, "recovery_ms": null, "recovery_limit_ms": 1, "planned_rate": 1}));
     let coverage = Coverage::of(&run.history());
-    assert_eq!((coverage.failovers, coverage.failover_ms, coverage.restarts), (Some(1), Some(800), 2));
+    assert_eq!(
+        (coverage.failovers, coverage.failover_ms, coverage.restarts),
+        (Some(1), Some(800), 2)
+    );
 }
 
 #[test]
@@ -81,7 +84,11 @@ fn coverage_omits_what_cannot_apply_to_the_system() {
 
 fn times(run: &mut Run, name: &str) -> u64 {
     let situation: Situation = name.parse().expect(name);
-    Coverage::of(&run.history()).situations.get(&situation).copied().unwrap_or(0)
+    Coverage::of(&run.history())
+        .situations
+        .get(&situation)
+        .copied()
+        .unwrap_or(0)
 }
 
 /// Pauses n1 while n2 writes its own key, with the note of a runner that takes this for a failover.
@@ -89,7 +96,10 @@ fn two_shards() -> Run {
     let mut run = Run::new("kv", 4);
     run.set(10, "n1", "a", 1).set(20, "n2", "b", 1);
     run.stop("pause", &["n1"], (100, 1000)).set(110, "n2", "b", 2);
-    run.note(999, json!({"event": "isolation", "aimed": true, "lasted_ms": 899, "failover_ms": 11, "limit_ms": 9000}));
+    run.note(
+        999,
+        json!({"event": "isolation", "aimed": true, "lasted_ms": 899, "failover_ms": 11, "limit_ms": 9000}),
+    );
     run
 }
 
@@ -97,7 +107,9 @@ fn two_shards() -> Run {
 fn shard_fails_over_only_when_a_new_leader_appears() {
     let mut run = two_shards();
     assert_eq!(times(run.role(0, "n1", "leader", 1), "failover"), 1);
-    run.role(0, "n2", "leader", 1).role(300, "n2", "silent", 1).role(400, "n2", "leader", 1);
+    run.role(0, "n2", "leader", 1)
+        .role(300, "n2", "silent", 1)
+        .role(400, "n2", "leader", 1);
     assert_eq!(times(run.role(2000, "n4", "leader", 2), "failover"), 0);
     assert!(Coverage::of(&run.history()).doubt().is_some());
     let coverage = Coverage::of(&run.role(600, "n3", "leader", 2).history());
@@ -118,12 +130,19 @@ fn overlap_needs_one_key_a_write_and_two_results() {
     let mut run = Run::new("kv", 1);
     run.set(10, "n1", "a", 1).set(10, "n1", "b", 1);
     run.get(20, "n1", "a", 1).get(20, "n1", "a", 1);
-    run.set(30, "n1", "a", 2).operation(30, "n1", ("set", "a"), json!(3), ("info", json!(3)));
+    run.set(30, "n1", "a", 2)
+        .operation(30, "n1", ("set", "a"), json!(3), ("info", json!(3)));
     assert_eq!(times(&mut run, "overlap"), 0);
     assert_eq!(times(run.get(10, "n1", "a", 1), "overlap"), 1);
     let mut run = Run::new("list-append", 1);
     for (element, key, overlaps) in [(1, 1, 0), (2, 2, 0), (3, 1, 1)] {
-        run.write(10, "n1", "txn", "", json!([["append", key, element], ["r", key, null]]));
+        run.write(
+            10,
+            "n1",
+            "txn",
+            "",
+            json!([["append", key, element], ["r", key, null]]),
+        );
         assert_eq!(times(&mut run, "overlap"), overlaps);
     }
 }
@@ -131,11 +150,13 @@ fn overlap_needs_one_key_a_write_and_two_results() {
 #[test]
 fn recovery_needs_a_response_of_the_struck_node() {
     let mut run = Run::new("kv", 2);
-    run.set(10, "n1", "k", 1).stop("power-failure", &["n1"], (100, 200));
+    run.set(10, "n1", "k", 1)
+        .stop("power-failure", &["n1"], (100, 200));
     run.lose(101, "n1", &[]).set(300, "n2", "k", 2);
     let names = ["fault:power-failure", "recovery", "unsynced-data-lost"];
     assert_eq!(names.map(|name| times(&mut run, name)), [1, 0, 0]);
-    run.lose(102, "n1", &[("log", "writes", 10, 10)]).get(400, "n1", "k", 2);
+    run.lose(102, "n1", &[("log", "writes", 10, 10)])
+        .get(400, "n1", "k", 2);
     assert_eq!(names.map(|name| times(&mut run, name)), [1, 1, 1]);
 }
 

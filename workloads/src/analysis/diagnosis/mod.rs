@@ -20,12 +20,12 @@ use self::predicates::{Evidence, PREDICATES, Support};
 use self::symptom::Symptom;
 use super::balances::{Discrepancy, WrongBalance, wrong_balance};
 use super::cause::CauseKind;
-use super::consistency::Consistency;
 use super::clues;
-use super::operations::{describe, mutates};
+use super::consistency::Consistency;
 use super::fates::{Fate, MissedWrite, missed_writes, proved_divergence};
 use super::lost_file::DecisiveFile;
 use super::numbers::count;
+use super::operations::{describe, mutates};
 use super::summary::Conduct;
 use super::timeline::Timeline;
 use crate::finding::{IncidentKind, Signature};
@@ -169,7 +169,7 @@ pub(crate) fn diagnose(
             .cloned()
             .collect(),
         missed: Vec::new(),
- rollback: None,
+        rollback: None,
         balance: wrong_balance(history, &proof),
         proof,
         timeline: &timeline,
@@ -269,7 +269,10 @@ impl<'a> Observations<'a> {
                 .is_some_and(|it| matches!(it.anomaly, Anomaly::LostWrite | Anomaly::ResurrectedValue));
         // Without real-time order, a write and a read that misses it prove nothing.
         let example = self.example(&evidence).filter(|_| real_time);
-        let shown = example.iter().flat_map(|it| &it.proof).map(|id| self.history.operation(*id));
+        let shown = example
+            .iter()
+            .flat_map(|it| &it.proof)
+            .map(|id| self.history.operation(*id));
         let operations = Vec::from_iter(shown.chain(self.proof.iter().copied()));
         let mut diagnosis = Diagnosis {
             signature: Signature::new(if is_unproven { "missing-write" } else { &class }),
@@ -285,8 +288,8 @@ impl<'a> Observations<'a> {
             example,
             failure: (scope.from, scope.to),
             nodes: scope.nodes.clone(),
-clues: self.clues(symptom),
-restarts: clues::restarts(self.history, self.timeline, &operations),
+            clues: self.clues(symptom),
+            restarts: clues::restarts(self.history, self.timeline, &operations),
             fault: None,
             files: evidence.files.clone(),
             acknowledged: writes.count() as u64,
@@ -301,7 +304,10 @@ restarts: clues::restarts(self.history, self.timeline, &operations),
         if let Some(balance) = self.balance.as_ref().filter(|_| symptom != Isolation) {
             diagnosis.describe_balance(balance, self.noun());
         }
-        if self.rollback.is_some() && diagnosis.example.is_none() && matches!(symptom, Stale | Missing | Other) {
+        if self.rollback.is_some()
+            && diagnosis.example.is_none()
+            && matches!(symptom, Stale | Missing | Other)
+        {
             diagnosis.headline = Some("A read saw a write that was rolled back".to_owned());
         }
         diagnosis
@@ -313,7 +319,10 @@ restarts: clues::restarts(self.history, self.timeline, &operations),
             clues.push("check whether a rule of the system file calls an unknown outcome `fail`".to_owned());
         }
         let operator = (self.history.header().other.get(OPERATORS)).and_then(|roles| roles[0].as_str());
-        clues.extend(operator.map(|role| format!("the role `{role}` performs an operator's actions during the whole run")));
+        clues
+            .extend(operator.map(|role| {
+                format!("the role `{role}` performs an operator's actions during the whole run")
+            }));
         clues
     }
 
@@ -424,7 +433,8 @@ impl Diagnosis {
             _ => CauseKind::CannotTell,
         };
         self.summary.sentence = self.cause.sentence().to_owned();
-        let needs_fault = self.symptom.is_node_failure() || self.candidates.iter().any(|it| it.support.is_decisive);
+        let needs_fault =
+            self.symptom.is_node_failure() || self.candidates.iter().any(|it| it.support.is_decisive);
         let mut faults = self.candidates.iter().map(|it| it.support.faults.first());
         let fault = faults
             .next()
@@ -446,7 +456,10 @@ impl Diagnosis {
         let facts = self.candidates.iter().map(|it| it.support.fact.clone());
         let clues = self.clues.iter().filter(|_| !self.has_cause()).cloned();
         let mut seen = BTreeSet::new();
-        clues.chain(facts).filter(|fact| seen.insert(fact.clone())).collect()
+        clues
+            .chain(facts)
+            .filter(|fact| seen.insert(fact.clone()))
+            .collect()
     }
 
     fn describe_writes(&mut self, noun: &str) {
@@ -476,7 +489,9 @@ impl Diagnosis {
             }
             (_, Some(diverged)) if self.symptom == Symptom::Diverged => {
                 if let [node] = Vec::from_iter(&diverged.missed_by)[..] {
-                    self.clues.push(format!("{node} has diverged, unless it was still catching up at the final reads"));
+                    self.clues.push(format!(
+                        "{node} has diverged, unless it was still catching up at the final reads"
+                    ));
                 }
                 Some(format!("Nodes disagree on {} {of_all}", count(diverged.count)))
             }
@@ -561,4 +576,3 @@ fn span(from_ns: u64, to_ns: u64) -> String {
         format!("from {from} to {to} s")
     }
 }
-

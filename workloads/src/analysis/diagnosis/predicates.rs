@@ -5,9 +5,9 @@
 use checker::history::Nanos;
 use serde::Serialize;
 
+use super::Observations;
 use super::scope::{IN_FLIGHT_NS, Scope};
 use super::symptom::Symptom::{self, *};
-use super::Observations;
 use crate::analysis::cause::CauseKind;
 use crate::analysis::disk_loss::LossKind;
 use crate::analysis::fates::{Fate, MissedWrite};

@@ -46,8 +46,8 @@ pub(super) enum Symptom {
 
 impl Symptom {
     pub(super) fn is_node_failure(self) -> bool {
- matches!(self, Self::FailedStart | Self::Crash | Self::Outage)
-}
+        matches!(self, Self::FailedStart | Self::Crash | Self::Outage)
+    }
 }
 
 impl<'a> Observations<'a> {

@@ -285,10 +285,7 @@ fn a_write_that_is_overwritten_before_its_fate_shows_gets_no_guess() {
     run.set(40, "n1", "k", 3).get(50, "n2", "k", 3);
     let diagnosis = run.expect(CauseKind::CannotTell);
     assert_eq!(fates(&diagnosis), [0, 0, 0, 1]);
-    assert_eq!(
-        candidates(&diagnosis),
-        [CauseKind::StaleRead]
-    );
+    assert_eq!(candidates(&diagnosis), [CauseKind::StaleRead]);
     let mut alone = Run::new("kv", 1);
     alone
         .set(10, "n1", "k", 1)
@@ -363,7 +360,6 @@ fn a_revision_that_is_returned_twice_across_a_failover_shows_a_loss() {
             .has_cause()
     );
 }
-
 
 #[test]
 fn a_single_node_has_no_replica_that_diverges() {
@@ -446,7 +442,6 @@ fn a_queue_counts_the_elements_that_no_dequeue_can_have_taken() {
     let late = [took(1), took(2), took(3), ("ok", Value::Null), took(4), took(5)];
     assert_eq!(fates(&queue(&late).expect(CauseKind::StaleRead)), [0, 0, 2, 0]);
 }
-
 
 #[test]
 fn a_crash_or_an_outage_after_a_power_failure_names_the_file() {
@@ -545,18 +540,20 @@ fn a_restarted_node_that_runs_but_never_serves_may_have_been_left_behind() {
     run.crash(2100, "n1").expect(CauseKind::BadRecovery);
 }
 
-
-
 #[test]
 fn rolled_back_write_is_no_stale_read() {
     let read_at = |node| {
         let mut run = Run::new("kv", 3);
-        run.set(10, "n1", "k", 1).operation(20, "n1", ("set", "k"), json!(2), ("info", json!(2)));
+        run.set(10, "n1", "k", 1)
+            .operation(20, "n1", ("set", "k"), json!(2), ("info", json!(2)));
         run.get(30, "n1", "k", 2).get(40, node, "k", 1);
         run
     };
     let diagnosis = read_at("n1").expect_open(&[]);
-    assert_eq!(diagnosis.headline.as_deref(), Some("A read saw a write that was rolled back"));
+    assert_eq!(
+        diagnosis.headline.as_deref(),
+        Some("A read saw a write that was rolled back")
+    );
     // Another node may lag, and a write that returns was not rolled back.
     for run in [&mut read_at("n2"), read_at("n1").get(50, "n1", "k", 2)] {
         assert_eq!(run.expect(CauseKind::CannotTell).headline, None);
@@ -566,10 +563,14 @@ fn rolled_back_write_is_no_stale_read() {
 #[test]
 fn replica_that_never_catches_up_has_neither_lost_writes_nor_stale_reads() {
     let mut run = Run::new("kv", 3);
-    run.set(10, "n1", "k", 1).get(20, "n3", "k", Value::Null).get(30, "n1", "k", 1);
+    run.set(10, "n1", "k", 1)
+        .get(20, "n3", "k", Value::Null)
+        .get(30, "n1", "k", 1);
     run.clone().expect(CauseKind::CannotTell);
     run.set(40, "n1", "k", 2).load_over(100);
-    run.get(110, "n1", "k", 2).get(120, "n2", "k", 2).get(130, "n3", "k", Value::Null);
+    run.get(110, "n1", "k", 2)
+        .get(120, "n2", "k", 2)
+        .get(130, "n3", "k", Value::Null);
     for consistency in ["linearizable", "sequential"] {
         run.header["consistency"] = consistency.into();
         let diagnosis = run.expect_open(&[]);

@@ -277,7 +277,7 @@ impl From<RawSystem> for SystemSpec {
             workloads: raw.workload,
             revisions: raw.revisions,
             retention: raw.retention,
-snapshot_log: raw.snapshot_log,
+            snapshot_log: raw.snapshot_log,
             is_piped: false,
             base: System {
                 name: raw.name,

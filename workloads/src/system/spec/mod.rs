@@ -161,7 +161,11 @@ impl SystemSpec {
         self.tls.check(system.driver, is_program)?;
         self.scope.check(&self.deployment)?;
         self.defaults.load.check()?;
-        if self.snapshot_log.as_ref().is_some_and(|text| text.trim().is_empty()) {
+        if self
+            .snapshot_log
+            .as_ref()
+            .is_some_and(|text| text.trim().is_empty())
+        {
             let message = "`snapshot_log` is empty: give a part of the line that a node logs when it receives a snapshot";
             return Err(Problem::new("", "snapshot_log", message));
         }
@@ -227,7 +231,7 @@ impl SystemSpec {
             workloads: BTreeMap::new(),
             revisions: Revisions::default(),
             retention: false,
-snapshot_log: None,
+            snapshot_log: None,
             is_piped: false,
             variant_settings: BTreeMap::new(),
         }

@@ -136,7 +136,9 @@ fn irrelevant_fault_never_changes_a_cause() {
 #[test]
 fn skewed_clock_may_explain_a_racing_cas() {
     let mut run = Run::led("kv");
-    run.set(T, "n1", "k", 1).write(T + 10, "n1", "cas", "k", json!([1, 2])).write(T + 10, "n2", "cas", "k", json!([1, 3]));
+    run.set(T, "n1", "k", 1)
+        .write(T + 10, "n1", "cas", "k", json!([1, 2]))
+        .write(T + 10, "n2", "cas", "k", json!([1, 3]));
     let open = (run.inject("clock", "n1", (T - 500, T + 500))).expect_open(&[ClockDependence]);
     assert_eq!(narrowed(&open, &[]), CannotTell);
     assert_eq!(narrowed(&open, &["partition"]), CannotTell);
@@ -151,8 +153,6 @@ fn membership_change_may_explain_a_stale_read() {
     assert_eq!(narrowed(&open, &["partition"]), StaleRead);
     assert_eq!(narrowed(&open, &["membership"]), CannotTell);
 }
-
-
 
 #[test]
 fn loss_during_a_fault_is_not_blamed_on_it_without_evidence() {
@@ -207,7 +207,12 @@ fn node_that_has_later_revisions_skipped_the_write_that_it_lacks() {
     let class = |run: &mut Run| run.expect(CannotTell).summary.class;
     assert_eq!(class(&mut run("n2", 40, 3)), "divergence");
     // Another node's read, a concurrent read, a repeated revision and a restart each leave lag possible.
-    for run in [&mut run("n3", 40, 3), &mut run("n2", 50, 3), &mut run("n2", 40, 2), run("n2", 40, 3).stop("kill", &["n2"], (43, 47))] {
+    for run in [
+        &mut run("n3", 40, 3),
+        &mut run("n2", 50, 3),
+        &mut run("n2", 40, 2),
+        run("n2", 40, 3).stop("kill", &["n2"], (43, 47)),
+    ] {
         assert_eq!(class(run), "stale-read");
     }
 }
