@@ -1,19 +1,16 @@
 //! Groups the findings of many runs into bugs.
 
+use std::collections::BTreeSet;
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use super::experiment::findings_of;
 use crate::config::command_on;
-use crate::crash::RESULTS;
+use crate::crash::findings as crash_findings;
 use crate::finding::{Finding, KnownBug, Signature, principal, unseen};
 use crate::report::markdown;
-
-/// The limit of what `crash` shows about the fault that a finding needs.
-const ONE_LOAD: &str =
-    "In the recorded load, a kill at the same call does no harm. With other timing, a kill may be enough.";
 
 /// The findings that have one cause, as far as is known.
 #[derive(Debug, Serialize)]
@@ -23,6 +20,8 @@ pub(super) struct Bug {
     #[serde(skip)]
     symptoms: Vec<Signature>,
     pub(super) known: Option<String>,
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    not_checked: BTreeSet<String>,
     /// The folders of its findings. The first is the one to replay.
     pub(super) folders: Vec<PathBuf>,
     pub(super) replay: String,
@@ -33,37 +32,6 @@ pub(super) struct Bug {
 pub(super) struct Bugs {
     pub(super) bugs: Vec<Bug>,
     pub(super) known_bugs_not_seen: Vec<String>,
-}
-
-/// The findings in a folder of `crash`, in order. An older folder has none.
-pub(super) fn crash_findings(folder: &Path) -> Vec<Finding> {
-    #[derive(Deserialize)]
-    struct CrashFile {
-        findings: Vec<CrashFinding>,
-    }
-    #[derive(Deserialize)]
-    struct CrashFinding {
-        #[serde(flatten)]
-        finding: Finding,
-        kill_is_enough: bool,
-    }
-    let explained = |CrashFinding {
-                         mut finding,
-                         kill_is_enough,
-                     }| {
-        let evidence = if kill_is_enough {
-            "A kill is enough."
-        } else {
-            ONE_LOAD
-        };
-        finding.evidence.push(evidence.to_owned());
-        finding
-    };
-    let bytes = std::fs::read(folder.join(RESULTS)).unwrap_or_default();
-    serde_json::from_slice(&bytes).map_or_else(
-        |_| Vec::new(),
-        |file: CrashFile| file.findings.into_iter().map(explained).collect(),
-    )
 }
 
 impl Bugs {
@@ -99,12 +67,16 @@ impl Bugs {
         for (finding, folder) in listed {
             match bugs.iter_mut().find(|bug| bug.includes(finding)) {
                 Some(bug) if bug.folders.contains(folder) => {}
-                Some(bug) => bug.folders.push(folder.clone()),
+                Some(bug) => {
+                    bug.folders.push(folder.clone());
+                    bug.not_checked.extend(finding.not_checked.clone());
+                }
                 None => bugs.push(Bug {
                     signature: finding.signature.clone(),
                     evidence: finding.evidence.clone(),
                     symptoms: finding.all_symptoms(),
                     known: finding.known.clone(),
+                    not_checked: finding.not_checked.iter().cloned().collect(),
                     folders: vec![folder.clone()],
                     replay: command_on("replay", folder),
                 }),
@@ -119,7 +91,7 @@ impl Bugs {
 
     pub(super) fn markdown(&self) -> String {
         let bugs = self.bugs.iter().map(|bug| {
-            let (title, evidence) = (markdown(&bug.title()), markdown(&bug.evidence.join(" ")));
+            let (title, evidence) = (markdown(&bug.title()), markdown(&bug.remarks().join(" ")));
             format!("**{title}** {evidence}\n\n```sh\n{}\n```\n\n", bug.replay)
         });
         bugs.chain(
@@ -151,6 +123,12 @@ impl Bug {
         format!("{count} finding{}, {known}", if count == 1 { "" } else { "s" })
     }
 
+    /// Its evidence, and what it may hide.
+    pub(super) fn remarks(&self) -> Vec<String> {
+        let blind_spots = self.not_checked.iter().map(|it| format!("Not checked: {it}."));
+        self.evidence.iter().cloned().chain(blind_spots).collect()
+    }
+
     fn title(&self) -> String {
         nemesis::out::one_line(&format!("{} ({})", self.signature, self.status()))
     }
@@ -160,7 +138,9 @@ impl fmt::Display for Bugs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (number, bug) in (1..).zip(&self.bugs) {
             writeln!(f, "Bug {number}: {}", bug.title())?;
-            bug.evidence.iter().try_for_each(|line| writeln!(f, "  {line}"))?;
+            bug.remarks()
+                .iter()
+                .try_for_each(|line| writeln!(f, "  {line}"))?;
             writeln!(f, "  reproduce with: {}", bug.replay)?;
         }
         self.known_bugs_not_seen

@@ -213,6 +213,7 @@ fn check_from(
         format!("{key} is {} instead of {}", show(found), show(expected))
     });
     Some(Violation {
+        check: None,
         is_delayed: false,
         symptom,
         text: format!("{summary}: {}", Vec::from_iter(differing.take(3)).join(", ")),

@@ -55,6 +55,7 @@ impl Recovery {
         promise: Durability,
     ) -> Result<Option<Violation>> {
         let unusable = |what: &str, unusable: &Unusable| Violation {
+            check: None,
             symptom: Symptom::DoesNotOpen,
             is_delayed: self.first.is_ok(),
             text: format!("the store {what}: {}", unusable.why),

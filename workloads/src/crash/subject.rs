@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use nemesis::lab::LabHandle;
 use parking_lot::Mutex;
 
 use super::recording::{CrashState, Recording};
+use super::stacks::Tracer;
 use super::timeline::Timeline;
 use super::workload::Violation;
 use crate::finding::KnownBug;
@@ -31,7 +32,20 @@ pub(super) struct Profile {
     pub(super) except: Vec<String>,
     pub(super) no_recovery: Vec<String>,
     pub(super) known_bugs: Vec<KnownBug>,
+    /// The system's own faults, which a known bug may name.
+    pub(super) actions: Vec<String>,
     pub(super) is_server: bool,
+}
+
+/// Where a subject runs.
+pub(super) type Place<'a> = (&'a RunDir, &'a LabHandle);
+
+/// The settings of a second recording. It may end early, since the start of the load is useful too.
+pub(super) struct Rerun {
+    pub(super) tracer: Option<Arc<Tracer>>,
+    pub(super) limit: Duration,
+    /// How many of a store's writes are needed.
+    pub(super) writes: usize,
 }
 
 pub(super) trait Subject: Sync {
@@ -47,13 +61,17 @@ pub(super) trait Subject: Sync {
         Vec::new()
     }
 
+    /// The programs and other files that determine its behaviour, as far as they are known.
+    fn files(&self) -> Result<Vec<PathBuf>>;
+
     /// A copy that has not been started. It rewrites files that all copies share, so none of them may be running.
     fn tester<'a>(&'a self, dir: &RunDir, handle: &'a LabHandle) -> Result<Box<dyn Tester + 'a>>;
 
-    /// Why its checks may be unable to fail. It is known after the calibration.
-    fn doubt(&self) -> Option<String> {
-        None
-    }
+    /// Why its checks may be unable to fail. Called after the exploration, on a thread of its own.
+    fn doubt(&self, place: Place<'_>, timeline: &Timeline<'_>, has_failed: bool) -> Result<Option<String>>;
+
+    /// Discards the results of all tests.
+    fn forget(&self);
 
     /// The number of distinct states that have been tested.
     fn distinct_states(&self) -> usize;
@@ -71,6 +89,8 @@ pub(super) enum Attempt {
 pub(super) trait Tester: Send {
     /// Runs the load once, on disks that record every call.
     fn record(&mut self, budget: Duration) -> Result<Recording>;
+
+    fn record_again(&mut self, rerun: &Rerun) -> Result<Recording>;
 
     /// Fails if a copy of the disks misbehaves without any crash, since every finding would then be false.
     /// `worker` spreads the work over the threads.
@@ -125,6 +145,10 @@ impl<T: Clone> Cache<T> {
         drop(entries);
         let result = entry.get_or_init(|| test().map_err(|error| format!("{error:#}")));
         result.clone().map_err(|error| anyhow!(error))
+    }
+
+    pub(super) fn clear(&self) {
+        self.0.lock().clear();
     }
 
     pub(super) fn count(&self) -> usize {

@@ -12,6 +12,7 @@ mod attempts;
 mod backoff;
 pub mod bench;
 mod checks;
+pub(crate) mod control;
 mod driver;
 mod events;
 pub(crate) mod exit_log;
@@ -56,7 +57,7 @@ use tokio::sync::watch;
 pub(crate) use analyze::analyze_with;
 pub(crate) use analyze::closing_line;
 pub use analyze::{analyze, last_line};
-pub(crate) use simulated::run_to_stop;
+pub(crate) use simulated::{guest_inputs, run_to_stop};
 
 use crate::analysis::consistency::{self, Consistency};
 use crate::analysis::rule::Settling;
@@ -373,7 +374,8 @@ impl Run<'_> {
         self.end_load(&*load, &mut driver, &recording, signals);
 
         let violated = recording.violation.borrow().is_some();
-        let decided = violated || recording.node_failure().is_some();
+        // The violation may be a known bug, and then the rest of the run still counts.
+        let decided = violated && self.config.known_bugs().is_empty() || recording.node_failure().is_some();
         let awaits_recovery = !decided && !self.config.families.is_empty() && driver.is_recovery_promised();
         let recovery = awaits_recovery.then_some(&driver.pacing);
         // The final reads go to every node.
@@ -462,6 +464,19 @@ impl Run<'_> {
             faults,
             observer: Arc::new(Observer::new(stop_early)),
         })
+    }
+
+    /// How long the cluster may take to be ready after a fault. An experiment waits no longer than its recovery limit.
+    fn ready_again_within(&self) -> Duration {
+        let limit = self
+            .config
+            .recovery
+            .and_then(|range| range.max)
+            .filter(|_| control::is_experiment());
+        self.config
+            .system
+            .ready_within()
+            .min(limit.unwrap_or(Duration::MAX))
     }
 
     /// The nodes that clients use.
@@ -566,7 +581,7 @@ impl Run<'_> {
         let (client, signals, stop) = (workers.client.clone(), workers.signals.clone(), &recording.stop);
         let ready = || async {
             self.cluster
-                .wait_ready(&self.config.system, &client)
+                .wait_ready_within(&self.config.system, &client, self.ready_again_within())
                 .await
                 .is_ok()
         };
@@ -628,7 +643,7 @@ impl Run<'_> {
         decided: bool,
     ) -> Result<Note> {
         let (recorder, node_count) = (&workers.recorder.clone(), workers.nodes.len());
-        let mut patience = self.config.system.ready_within();
+        let mut patience = self.ready_again_within();
         if decided {
             patience = patience.min(READY_AGAIN);
         }
@@ -641,7 +656,8 @@ impl Run<'_> {
         let load_lasted = Duration::from_nanos(recorder.now().0).min(self.config.longest_load());
         // The final reads have their own deadline, and need no stop signal.
         let (_running, never) = watch::channel(false);
-        let settling = (self.config.own.as_ref()).and_then(|own| Settling::of(own, &last(0)));
+        let settling =
+            (self.config.own.as_ref()).and_then(|own| Settling::of(own, &last(0), self.config.short_wait));
         if settling.is_none() {
             recorder.start_final_phase();
         }

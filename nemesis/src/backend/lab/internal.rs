@@ -3,10 +3,12 @@
 use std::io;
 use std::process::{Command, Output};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 pub use super::disk::CallKind;
 use super::disk::Disk;
+pub use super::disk::caller::calling_thread;
 pub use super::replies::Replies;
 use super::{Lab, Launch, Network, NodeExtras};
 use crate::disk::internal::AtomicWrite;
@@ -34,6 +36,13 @@ pub fn replies(lab: &Lab) -> Option<Arc<Replies>> {
     match &lab.inner.network {
         Network::Switch { switch, .. } => Some(Arc::clone(&switch.replies)),
         Network::Bridge(_) => None,
+    }
+}
+
+/// Delays TCP packets between nodes by about this many microseconds, unless a fault delays them. Requires the switch.
+pub fn set_link_latency(lab: &Lab, micros: u64) {
+    if let Network::Switch { switch, .. } = &lab.inner.network {
+        switch.board().latency_us.store(micros, Ordering::Relaxed);
     }
 }
 
