@@ -1,5 +1,7 @@
 //! Facts about the operations of a proof that help to find its cause, and claim none.
 
+use std::collections::BTreeSet;
+
 use checker::history::{History, Nanos, Operation, Outcome};
 
 use super::operations::{describe, mutates};
@@ -10,13 +12,11 @@ use super::versions::keys;
 /// from that node for good. The read must miss no acknowledged write, or else it may simply be stale.
 pub(super) fn rollback(history: &History, proof: &[Operation<'_>]) -> Option<String> {
     keys(history).iter().find_map(|key| {
-        let mut reads = (key.reads.iter()).filter(|read| proof.iter().any(|it| it.id() == read.operation.id()));
-        reads.find_map(|later| {
-            let mut places = 0..key.writes.len();
-            if places.clone().any(|place| key.misses(later, place)) {
-                return None;
-            }
-            places.find_map(|place| {
+        let reads = (key.reads.iter()).filter(|read| proof.iter().any(|it| it.id() == read.operation.id()));
+        let returned = BTreeSet::from_iter(reads.clone().flat_map(|read| &read.sources).copied());
+        let mut current = reads.filter(|read| !(0..key.writes.len()).any(|place| key.misses(read, place)));
+        current.find_map(|later| {
+            returned.iter().find_map(|&place| {
                 let write = key.writes[place].operation;
                 if write.outcome() != Outcome::Info || !key.lacks(later, place) {
                     return None;

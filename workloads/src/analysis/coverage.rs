@@ -32,6 +32,8 @@ const INAPPLICABLE: [&str; 5] = [
 pub(crate) const DEPENDENCIES: &str = "dependencies";
 /// The fewest operations of a kind that a run needs, however slow the system is.
 pub(crate) const FEWEST_OPERATIONS: u64 = 5;
+/// How long an election may outlast the fault that started it, in nanoseconds.
+const ELECTION_NS: u64 = 3_000_000_000;
 /// The seconds that a run needs besides one fault of the maximum length. Used to suggest a longer time limit.
 const AROUND_A_FAULT_S: u64 = 10;
 
@@ -164,12 +166,16 @@ impl Coverage {
         let first_fault = Nanos(faults.first().map_or(0, |it| it.record.from_ns));
         let ownership = Ownership::of(history, standings, first_fault);
         let found = faults.iter().enumerate().filter_map(|(place, fault)| {
+            let next = faults.get(place + 1).map_or(u64::MAX, |next| next.record.from_ns);
+            let end = fault.record.to_ns.unwrap_or(u64::MAX);
             let until = match fault.deletes_pods {
-                true => faults.get(place + 1).map(|next| next.record.from_ns),
-                false if ownership.is_sharded && fault.removes_nodes() => fault.record.to_ns,
+                true => next,
+                false if ownership.is_sharded && fault.removes_nodes() => {
+                    next.clamp(end, end.saturating_add(ELECTION_NS))
+                }
                 false => return None,
             };
-            ownership.failover_ms(fault, until.unwrap_or(u64::MAX))
+            ownership.failover_ms(fault, until)
         });
         let measured = self.isolations.iter().filter_map(|(_, it)| it.failover_ms);
         found.chain(measured.filter(|_| !ownership.is_sharded)).collect()

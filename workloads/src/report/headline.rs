@@ -125,7 +125,8 @@ impl Brief {
             .analysis
             .and_then(|it| violated_model(it, input.history.header()));
         let operations = shown(input, details);
-        let are_transactions = matches!(found.anomaly, Anomaly::Isolation(_));
+        let are_transactions = matches!(found.anomaly, Anomaly::Isolation(_))
+            || matches!(model, Some("list-append" | "rw-register"));
         self.facts = facts(&operations, are_transactions);
         if let Some(example) = example {
             let number = 1 + operations.iter().take_while(|it| it.id != example.write).count();
@@ -146,7 +147,8 @@ impl Brief {
         }
         // The user's words and the marks in the proof say the same as the checker's sentence.
         if rule.is_none() && example.is_none() {
-            self.add(EXPLANATION, [found.sentence.clone()]);
+            let better = diagnosis.and_then(|it| it.explanation.as_ref());
+            self.add(EXPLANATION, [better.unwrap_or(&found.sentence).clone()]);
         }
         self.context(input, details, &moments(&operations), &BTreeSet::new());
     }
@@ -394,8 +396,8 @@ fn transaction_title(kind: AnomalyKind) -> String {
 
 /// The model that a violation rules out. A broken invariant, such as the bank's, is named by the headline alone.
 fn violated_model(analysis: &Analysis, header: &checker::history::Header) -> Option<String> {
-    let named =
-        analysis.question != Asked::Transactions || matches!(&*analysis.model, "list-append" | "rw-register");
+    let named = analysis.question != Asked::Transactions
+        || matches!(&*analysis.model, "list-append" | "rw-register" | "kv");
     (named && analysis.model != "program").then(|| format!("not {}", promise(analysis, header)))
 }
 

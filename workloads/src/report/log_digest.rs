@@ -93,7 +93,7 @@ fn reached(sizes: &[(i64, u64)], end: u64) -> Option<i64> {
 
 impl LogDigest {
     /// What to quote for a failure between two moments: the worst exception until then, and the first error of that
-    /// time or else of the time before. Without an error of that time, also its first warning or its last line.
+    /// time or else of the time before. Without an error of that time, also its first warning or new line.
     pub(super) fn quotes(&self, (from, to): (Nanos, Nanos)) -> Vec<Quote<'_>> {
         let (start, end) = (Some(from.0 as i64), Some(to.0 as i64));
         // An error may be logged, or be noticed, a moment after its effect.
@@ -110,7 +110,7 @@ impl LogDigest {
         let other = inside
             .clone()
             .find(|(_, severity, _)| severity.is_some())
-            .or_else(|| inside.next_back());
+            .or_else(|| inside.next());
         let quotes = [
             exception.map(|it| (it.at_ns, true, &it.text)),
             error.map(|(at, _, text)| (*at, true, text)),

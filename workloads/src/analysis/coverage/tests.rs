@@ -110,8 +110,9 @@ fn shard_fails_over_only_when_a_new_leader_appears() {
     run.role(0, "n2", "leader", 1)
         .role(300, "n2", "silent", 1)
         .role(400, "n2", "leader", 1);
-    assert_eq!(times(run.role(2000, "n4", "leader", 2), "failover"), 0);
+    assert_eq!(times(run.role(9000, "n4", "leader", 2), "failover"), 0);
     assert!(Coverage::of(&run.history()).doubt().is_some());
+    assert_eq!(times(run.clone().role(1500, "n3", "leader", 2), "failover"), 1);
     let coverage = Coverage::of(&run.role(600, "n3", "leader", 2).history());
     assert_eq!((coverage.failover_ms, coverage.doubt()), (Some(500), None));
 }

@@ -53,6 +53,9 @@ pub(crate) struct Diagnosis {
     /// A headline from the whole run, if that is more informative than the counterexample.
     #[serde(skip)]
     pub(crate) headline: Option<String>,
+    /// What to say instead of the checker's explanation.
+    #[serde(skip)]
+    pub(crate) explanation: Option<String>,
     /// What happened to the missed writes, one sentence per fate.
     #[serde(skip)]
     pub(crate) extent: Vec<String>,
@@ -184,7 +187,10 @@ pub(crate) fn diagnose(
         if !real_time && run.missed.is_empty() {
             run.missed = proved_divergence(history, &timeline, load_end, &run.proof);
         }
-        run.rollback = clues::rollback(history, &run.proof).filter(|_| real_time);
+        // A system that hides writes may also have hidden this one.
+        if real_time && run.with_fate(Fate::Hidden).next().is_none() {
+            run.rollback = clues::rollback(history, &run.proof);
+        }
     }
     Some(run.diagnosis(real_time))
 }
@@ -284,6 +290,7 @@ impl<'a> Observations<'a> {
             candidates: fitting.collect(),
             symptom,
             headline: None,
+            explanation: None,
             extent: Vec::new(),
             example,
             failure: (scope.from, scope.to),
@@ -309,12 +316,13 @@ impl<'a> Observations<'a> {
             && matches!(symptom, Stale | Missing | Other)
         {
             diagnosis.headline = Some("A read saw a write that was rolled back".to_owned());
+            diagnosis.explanation.clone_from(&self.rollback);
         }
         diagnosis
     }
 
     fn clues(&self, symptom: Symptom) -> Vec<String> {
-        let mut clues = Vec::from_iter(self.rollback.clone());
+        let mut clues = Vec::new();
         if symptom == Symptom::FailedButApplied {
             clues.push("check whether a rule of the system file calls an unknown outcome `fail`".to_owned());
         }

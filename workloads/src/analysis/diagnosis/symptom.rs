@@ -14,7 +14,7 @@ use crate::analysis::FINAL;
 use crate::analysis::balances::Discrepancy;
 use crate::analysis::events::{Entry, Note};
 use crate::analysis::fates::{Fate, MissedWrite};
-use crate::analysis::revision_order::given_twice;
+use crate::analysis::revision_order::{self, given_twice};
 use crate::analysis::timeline::{Harm, Injection};
 use crate::analysis::versions::keys;
 use crate::finding::IncidentKind;
@@ -276,6 +276,12 @@ impl<'a> Observations<'a> {
                     },
                 ),
             };
+        }
+        if let Some(incident) = revision_order::incident(self.history)
+            && self.findings[0].kind == incident.finding.kind
+            && let [(from, _), .., (to, _)] = incident.facts[..]
+        {
+            return (Symptom::Other, scope(None, from.min(to), from.max(to)));
         }
         let has_final_reads = self.conduct.done.contains_key(FINAL);
         let silent = last_served.into_iter().min_by_key(|(_, since)| *since);

@@ -589,3 +589,24 @@ fn last_restart_is_shown_however_slow_it_was() {
     assert!(restarts(&mut run).contains("was n1's first write after its kill at 1.0"));
     assert!(restarts(run.set(50_000, "n1", "j", 1)).starts_with("n1 last restarted"));
 }
+
+#[test]
+fn reused_revision_has_the_interval_of_its_two_writes() {
+    let mut run = Run::new("kv", 3);
+    run.header["revisions"] = "global".into();
+    for (at, key, revision) in [
+        (10, "a", 1),
+        (20, "a", 2),
+        (12_000, "b", 3),
+        (12_010, "c", 3),
+        (19_000, "d", 4),
+    ] {
+        run.set(at, "n1", key, revision);
+        run.events.last_mut().expect("a completion").1["rev"] = revision.into();
+    }
+    let (from, to) = run
+        .stop("kill", &["n2"], (17_000, 18_000))
+        .expect_open(&[])
+        .failure;
+    assert_eq!([from, to].map(|at| at.0 / MS as u64), [12_001, 12_011]);
+}
