@@ -119,7 +119,13 @@ Examples:
 Examples:
   workloads reduce store/latest
   workloads reduce store/latest --tries 5 --reduce-budget 30m")]
-    Reduce(ReduceArgs),
+    Reduce {
+        #[command(flatten)]
+        args: ReduceArgs,
+        /// Run the programs of a bundle. Use this only for bundles that you trust
+        #[arg(long)]
+        run_program: bool,
+    },
     /// Repeat a finding until it comes back, or until enough runs have passed to show a fix
     ///
     /// Runs the programs that the folder names, and asks first on a terminal if it came from elsewhere.

@@ -101,7 +101,7 @@ fn execute(command: Command) -> Result<u8, Failure> {
             matrix.run(&args).map_err(Failure::of_run)
         }
         Command::Crash(args) => Crash::new(args).map_err(Input)?.run().map_err(Harness),
-        Command::Reduce(args) => Failing::open(&args)
+        Command::Reduce { args, run_program } => Failing::open_trusting(&args, run_program)
             .map_err(Input)?
             .reduce(&args)
             .map_err(Harness),

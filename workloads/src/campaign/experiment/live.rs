@@ -34,6 +34,8 @@ pub(crate) struct LiveRunner<'a> {
     symptoms: Vec<Signature>,
     /// Replaces the time that the system gets to recover.
     pub(crate) recovery_limit: Option<Duration>,
+    /// Whether a user's rule gets only the short wait for missing work.
+    pub(crate) short_wait: bool,
     pressure: Pressure,
     /// What each run with a verdict took in addition to its load.
     overtimes: Vec<Duration>,
@@ -46,6 +48,7 @@ impl<'a> LiveRunner<'a> {
             config,
             symptoms,
             recovery_limit: None,
+short_wait: false,
             pressure: Pressure::default(),
             overtimes: Vec::new(),
         }
@@ -107,6 +110,7 @@ impl<'a> LiveRunner<'a> {
             return Ok(None);
         }
         let mut config = self.configure(&longer, &self.executor.store.join("candidate.json"))?;
+        config.short_wait = self.short_wait;
         if let Some(limit) = self.recovery_limit {
             let min = config.recovery.map_or(Duration::from_millis(1), |it| it.min);
             let max = Some(limit.max(min));
@@ -155,7 +159,7 @@ impl<'a> LiveRunner<'a> {
 
     /// How long a run may outlast its load, unless it must be waited for.
     fn overtime_limit(&self) -> Option<Duration> {
-        let must_wait = self.config.simulation.is_some() || self.symptoms.iter().any(Signature::is_stall);
+        let must_wait = self.config.simulation.is_some() || self.symptoms.iter().any(Signature::is_stall) || self.config.own.is_some() && !self.short_wait;
         (may_kill(self.config) && !must_wait).then_some(OVERTIME.max(*self.overtimes.iter().max()? * 3))
     }
 }

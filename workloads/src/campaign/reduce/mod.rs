@@ -274,7 +274,7 @@ fn experiment(
         .recovery
         .and_then(|it| it.max)
         .unwrap_or(LONGEST_RECOVERY);
-    let is_stall = subject.finding.all_symptoms()[0].is_stall() && live.config.simulation.is_none();
+    let is_stall = subject.finding.all_symptoms()[0].is_stall();
     let short_limit = (is_stall.then(|| subject.slowest_recovery()).flatten())
         .map(|slowest| (slowest * RECOVERY_FACTOR).max(SHORTEST_RECOVERY))
         .filter(|limit| *limit < given);
@@ -289,23 +289,26 @@ fn experiment(
         if trials.is_only_slow() && !was_slow {
             return Ok(None);
         }
-        live.recovery_limit = short_limit.filter(|_| !trials.needs_full_limit(recipe, tries));
+        let may_shorten = live.config.simulation.is_none() && !trials.needs_full_limit(recipe, tries);
+        live.recovery_limit = short_limit.filter(|_| may_shorten);
+        live.short_wait = may_shorten && live.config.own.is_some();
         let note = live
             .recovery_limit
             .map(|it| format!(", {it:.0?} to recover"))
             .unwrap_or_default();
-        let required = trials.required_of(recipe);
+        let (required, started) = (trials.required_of(recipe), Instant::now());
         let Some((run, folder)) = live.run(&format!("{recipe}{note}"), recipe, &required)? else {
             return Ok(None);
         };
         let outcome = required.judge(&run);
+let failed_at_once = outcome.is_failure() && started.elapsed() < recipe.length() + SHORTEST_RECOVERY;
         folder.iter().for_each(|run| super::keep::drop_data(run));
         journal.keep(Tried {
             recipe: recipe.clone(),
             outcome: outcome.clone(),
             folder,
             reached: run.reached,
-            has_short_limit: live.recovery_limit.is_some(),
+            has_short_limit: live.recovery_limit.is_some() || live.short_wait && !failed_at_once,
         })?;
         Ok(Some(outcome))
     };
