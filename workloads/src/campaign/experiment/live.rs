@@ -48,7 +48,7 @@ impl<'a> LiveRunner<'a> {
             config,
             symptoms,
             recovery_limit: None,
-short_wait: false,
+            short_wait: false,
             pressure: Pressure::default(),
             overtimes: Vec::new(),
         }
@@ -159,7 +159,9 @@ short_wait: false,
 
     /// How long a run may outlast its load, unless it must be waited for.
     fn overtime_limit(&self) -> Option<Duration> {
-        let must_wait = self.config.simulation.is_some() || self.symptoms.iter().any(Signature::is_stall) || self.config.own.is_some() && !self.short_wait;
+        let must_wait = self.config.simulation.is_some()
+            || self.symptoms.iter().any(Signature::is_stall)
+            || self.config.own.is_some() && !self.short_wait;
         (may_kill(self.config) && !must_wait).then_some(OVERTIME.max(*self.overtimes.iter().max()? * 3))
     }
 }

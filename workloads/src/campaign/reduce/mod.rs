@@ -301,7 +301,7 @@ fn experiment(
             return Ok(None);
         };
         let outcome = required.judge(&run);
-let failed_at_once = outcome.is_failure() && started.elapsed() < recipe.length() + SHORTEST_RECOVERY;
+        let failed_at_once = outcome.is_failure() && started.elapsed() < recipe.length() + SHORTEST_RECOVERY;
         folder.iter().for_each(|run| super::keep::drop_data(run));
         journal.keep(Tried {
             recipe: recipe.clone(),
