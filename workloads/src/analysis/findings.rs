@@ -161,6 +161,14 @@ impl Search<'_> {
                 .iter()
                 .map(|name| self.placed(Signature::new(name).into(), &group.between));
             let finding = self.add(each.min_by_key(|it| it.known.is_none())?);
+            // The report's proof is of the first finding only.
+            if let (None, [], [read, ..]) = (&finding.known, &finding.messages[..], &group.reads[..]) {
+                let (key, line) = (read.key().unwrap_or_default(), read.line());
+                finding.messages.push(format!(
+                    "see the {} of {key} in line {line} of history.jsonl",
+                    read.f()
+                ));
+            }
             if group.wrong == Wrong::StaleOrLost && finding.known.is_some() && finding.hides.is_empty() {
                 finding.hides.extend(names.iter().map(|it| (*it).to_owned()));
                 finding.not_checked.push(OVERWRITTEN.to_owned());

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::stdin;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use nemesis::FaultPlan;
@@ -17,11 +18,14 @@ use crate::absence::{Observation, Outcome, Required};
 use crate::config::schedule::Schedule;
 use crate::config::{Settings, is_in_scope};
 use crate::finding::{Control, Trigger, fault_kind, includes, principal};
+use crate::record::results::Validity;
 use crate::record::situation::Situation;
 use crate::runner::control::{Request, save};
 
 /// A result or an overlap that a run had less often than this may be missing from its control by chance.
 const FREQUENT: u64 = 20;
+/// What an inconclusive control gets in its second and last attempt.
+const MORE_LOAD: Duration = Duration::from_secs(10);
 
 /// The helper process of the run with these arguments; see [`crate::runner::control`].
 pub(crate) fn serve(arguments: &[String]) -> Result<()> {
@@ -89,17 +93,28 @@ fn run_controls(arguments: &[String], request: &Request, attempts: &Attempts) ->
         );
         let (change, blind_spot) = difference(&original, &recipe, &request.trigger);
         nemesis::say!("  a known bug may hide another, so the run is repeated {change}");
-        let mut settings = runner.configure(&recipe, &store.join(format!("plan-{number}.json")))?;
-        // The user has confirmed the original's faults.
-        settings.placement.pods.yes |= settings.placement.pods.selector.is_some();
-        let ran = attempts.run(&settings.arguments(), store, timeout_of(&settings), |_| ())?;
+        let run = |recipe: &Recipe| {
+            let mut settings = runner.configure(recipe, &store.join(format!("plan-{number}.json")))?;
+            // The user has confirmed the original's faults.
+            settings.placement.pods.yes |= settings.placement.pods.selector.is_some();
+            attempts.run(&settings.arguments(), store, timeout_of(&settings), |_| ())
+        };
+        let mut ran = run(&recipe)?;
+        // A pass takes more operations after the last fault than a failure does.
+        let is_unknown = ran
+            .results
+            .as_ref()
+            .is_some_and(|it| it.valid == Validity::Unknown);
+        if is_unknown && !attempts.interrupted() {
+            ran = run(&recipe.lasting(recipe.length() + MORE_LOAD))?;
+        }
         let verdict = ran.verdict();
         let failure = || format!("the control run {change} is {}", verdict.describe(None));
         let (results, folder) = ran.results.zip(ran.folder).with_context(failure)?;
         if let Some(new) = principal(&results.findings).filter(|it| it.known.is_none()) {
             let mut finding = Box::new(new.clone());
             finding.evidence.push(format!(
-                "A control run {change} still fails, so the known bug is not the only one."
+                "A control run {change} still fails, so the known signature does not explain this."
             ));
             let folder = folder.strip_prefix(&request.folder)?.to_owned();
             return Ok(Control::Failed { finding, folder });

@@ -154,7 +154,13 @@ impl Finding {
             .circumstances
             .between_s
             .map(|(from, to)| format!(", from {from:.3} to {to:.3} s"));
-        format!("{}{}", self.signature, between.unwrap_or_default())
+        let message = self.messages.first().map(|message| format!(": {message}"));
+        format!(
+            "{}{}{}",
+            self.signature,
+            between.unwrap_or_default(),
+            message.unwrap_or_default()
+        )
     }
 
     /// Marks the finding as known if it fits one of these bugs.

@@ -28,8 +28,10 @@ const METRICS: Bug = ("nil-metrics", "crash needs kill at main.metrics", &[]);
 const RAFT: Bug = ("nil-raft", "crash needs kill at main.raft", &["need kill"]);
 const WEDGED: Bug = ("wedged", "no-recovery needs kill", &["need kill"]);
 
+/// The pause waits until the store is back, so that a slow restart leaves the run conclusive.
 const PLAN: &str = r#"{"seed":1,"length":"4s","steps":[
-    {"at":"2s","lasting":"100ms","recovery":"0s","fault":{"fault":"power-failure","target":"all"}}]}"#;
+    {"at":"2s","lasting":"100ms","recovery":"0s","fault":{"fault":"power-failure","target":"all"}},
+    {"at":"3s","lasting":"100ms","recovery":"0s","fault":{"fault":"pause","target":"all"}}]}"#;
 
 /// The exit code and the output of `run` with `accepted` known, on a store that also has `other`.
 fn run(dir: &Path, accepted: Bug, other: Bug) -> (i32, String) {
@@ -38,7 +40,7 @@ fn run(dir: &Path, accepted: Bug, other: Bug) -> (i32, String) {
         accepted.0, other.0
     );
     let flags = format!(
-        "run {}:both --keys 6 --rate 60 --seed 1 --recovery 1s..8s --plan",
+        "run {}:both --keys 6 --rate 60 --seed 1 --recovery 500ms..20s --plan",
         fragile_with(dir, &variant)
     );
     fs::write(dir.join("plan.json"), PLAN).expect("written");
