@@ -53,7 +53,7 @@ use explore::{Explored, Explorer, Plan};
 use findings::FailureGroup;
 pub(crate) use findings::is_same_bug;
 use points::Points;
-pub(crate) use results::{FindingResult, RESULTS, Summary, findings};
+pub(crate) use results::{FindingResult, RESULTS, Summary, Verdict, findings};
 use saved::{Saved, Source};
 use second::SecondFailures;
 use stacks::Tracer;

@@ -1,57 +1,11 @@
 //! The results of `crash`, in the forms that CI systems show.
 
-use std::collections::BTreeMap;
-use std::fs;
-use std::path::Path;
-
-use anyhow::{Context, Result};
-use serde::Deserialize;
-
 use super::indented;
+use crate::crash::{Summary, Verdict};
 use crate::report::{Escaped, markdown};
 use crate::system::quoted;
 
-/// A part of `crash.json`.
-#[derive(Debug, Deserialize)]
-pub(super) struct Exploration {
-    pub(super) verdict: Verdict,
-    #[serde(default)]
-    pub(super) arguments: Vec<String>,
-    pub(super) headline: String,
-    pub(super) system: String,
-    pub(super) findings: Vec<CrashFinding>,
-    pub(super) notes: Vec<String>,
-    #[serde(default)]
-    pub(super) versions: BTreeMap<String, String>,
-}
-
-#[derive(Debug, Clone, Copy, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(super) enum Verdict {
-    Valid,
-    Invalid,
-    Unknown,
-}
-
-#[derive(Debug, Deserialize)]
-pub(super) struct CrashFinding {
-    pub(super) cause: String,
-    pub(super) effect: String,
-    pub(super) signature: Option<String>,
-    #[serde(default)]
-    pub(super) code: Vec<String>,
-    /// Why the bug is accepted, if it is a known one.
-    pub(super) known: Option<String>,
-}
-
-impl Exploration {
-    /// `None` if the folder has no such results.
-    pub(super) fn read(folder: &Path) -> Result<Option<Self>> {
-        let path = folder.join(crate::crash::RESULTS);
-        let read = || anyhow::Ok(serde_json::from_slice::<Self>(&fs::read(&path)?)?);
-        (path.is_file().then(read).transpose()).with_context(|| format!("cannot read {}", path.display()))
-    }
-
+impl Summary {
     pub(super) fn has_only_known_bugs(&self) -> bool {
         !self.findings.is_empty() && self.findings.iter().all(|finding| finding.known.is_some())
     }
@@ -62,7 +16,7 @@ impl Exploration {
         (!words.is_empty()).then(|| format!("command: workloads {}", words.join(" ")))
     }
 
-    pub(super) fn summary(&self) -> String {
+    pub(super) fn markdown(&self) -> String {
         let mark = match self.verdict {
             Verdict::Valid => "✅",
             Verdict::Invalid => "❌",

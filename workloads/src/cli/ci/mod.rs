@@ -13,10 +13,10 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, bail};
 use serde::Deserialize;
 
+use crate::crash::{Summary, Verdict};
 use crate::record::folder::results_below;
 use crate::record::results::{Results, Validity};
 use crate::record::{origin, results};
-use exploration::{Exploration, Verdict};
 
 pub use annotate::{AnnotateArgs, Form, annotate};
 pub use bundle::{BundleArgs, bundle};
@@ -27,7 +27,7 @@ struct Found {
     path: PathBuf,
     /// The contents of `results.json`; `None` if the run reached no verdict.
     results: Option<Results>,
-    crash: Option<Exploration>,
+    crash: Option<Summary>,
     /// The path of the system file, unless the system is built in.
     file: Option<String>,
     /// `:VARIANT`, or nothing.
@@ -62,7 +62,7 @@ impl Found {
         Ok(Self {
             variant: system.split_off(colon.unwrap_or(system.len())),
             file: system.contains(['/', '.']).then_some(system),
-            crash: Exploration::read(&path)?,
+            crash: Summary::read(&path)?,
             path,
             results,
         })
@@ -77,7 +77,7 @@ impl Found {
             )
         };
         match &self.crash {
-            Some(crash) => crash.summary(),
+            Some(crash) => crash.markdown(),
             None => fs::read_to_string(self.path.join("summary.md")).unwrap_or_else(none),
         }
     }
@@ -92,7 +92,7 @@ impl Found {
 
     fn has_only_known_bugs(&self) -> bool {
         self.results.as_ref().is_some_and(Results::has_only_known_bugs)
-            || self.crash.as_ref().is_some_and(Exploration::has_only_known_bugs)
+            || self.crash.as_ref().is_some_and(Summary::has_only_known_bugs)
     }
 
     fn severity(&self) -> Severity {

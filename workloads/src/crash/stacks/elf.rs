@@ -1,4 +1,4 @@
-//! The segments of a little-endian 64-bit ELF file. Even a fully stripped program has them.
+//! The segments and sections of a little-endian 64-bit ELF file.
 
 /// The little-endian number of `size` bytes at `at`.
 pub(super) fn number(bytes: &[u8], at: u64, size: usize) -> Option<u64> {
@@ -18,6 +18,7 @@ pub(super) struct Segment<'a> {
 }
 
 pub(super) struct Elf<'a> {
+    file: &'a [u8],
     /// Those that are loaded.
     pub(super) segments: Vec<Segment<'a>>,
 }
@@ -39,7 +40,26 @@ impl<'a> Elf<'a> {
             })
         });
         Some(Self {
+            file,
             segments: segments.collect::<Option<_>>()?,
+        })
+    }
+
+    /// The address of a section.
+    pub(super) fn section(&self, name: &str) -> Option<u64> {
+        let file = self.file;
+        let mut headers = tail(file, number(file, 40, 8)?)?
+            .chunks(64)
+            .take(number(file, 60, 2)? as usize);
+        let names = tail(
+            file,
+            number(headers.clone().nth(number(file, 62, 2)? as usize)?, 24, 8)?,
+        )?;
+        headers.find_map(|header| {
+            tail(names, number(header, 0, 4)?)?
+                .strip_prefix(name.as_bytes())?
+                .strip_prefix(b"\0")?;
+            number(header, 16, 8)
         })
     }
 

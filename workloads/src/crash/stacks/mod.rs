@@ -11,6 +11,7 @@ mod symbols;
 #[cfg(test)]
 mod tests;
 mod tracer;
+mod unwind;
 
 use nemesis::disk::{Trace, TracedCall};
 

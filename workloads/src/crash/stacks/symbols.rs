@@ -8,48 +8,30 @@ use super::elf::Elf;
 use super::go::LineTable;
 use super::stack::Frame;
 
-/// The library that strace was built with, which decides what the numbers in its stacks mean.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum Unwinder {
-    /// The offset in the file of the instruction after a call.
-    Libunwind,
-    /// An address within the call.
-    Libdw,
-}
-
-/// The frames at each of strace's `numbers` in `module`. One number has several if calls were inlined.
-pub(super) fn resolve(
-    module: &str,
-    numbers: &BTreeSet<u64>,
-    unwinder: Unwinder,
-) -> BTreeMap<u64, Vec<Frame>> {
+/// The frames at each of the `addresses` in `module`. One address has several if calls were inlined.
+pub(super) fn resolve(module: &str, addresses: &BTreeSet<u64>) -> BTreeMap<u64, Vec<Frame>> {
     let file = std::fs::read(module).unwrap_or_default();
     let Some(elf) = Elf::parse(&file) else {
         return BTreeMap::new();
     };
     let go = LineTable::find(&elf);
-    let (mut resolved, mut others) = (BTreeMap::new(), BTreeMap::new());
-    for &number in numbers {
-        let address = match unwinder {
-            Unwinder::Libunwind => elf.address_of(number.saturating_sub(1)),
-            Unwinder::Libdw => Some(number),
-        };
-        match go.as_ref().and_then(|table| table.frames(address?)) {
-            Some(frames) => drop(resolved.insert(number, frames)),
-            None => others.extend(address.map(|address| (address, number))),
-        }
-    }
+    let mut resolved = BTreeMap::from_iter(
+        addresses
+            .iter()
+            .filter_map(|it| Some((*it, go.as_ref()?.frames(*it)?))),
+    );
+    let others = Vec::from_iter(addresses.iter().copied().filter(|it| !resolved.contains_key(it)));
     if others.is_empty() {
         return resolved;
     }
     let mut command = Command::new("addr2line");
     command
         .args(["-aCfi", "-e", module])
-        .args(others.keys().map(|it| format!("{it:#x}")));
+        .args(others.iter().map(|it| format!("{it:#x}")));
     let (mut lines, mut symbols) = (source_lines(&output(&mut command)), None);
-    for (address, number) in others {
+    for address in others {
         let frames = lines.remove(&address).unwrap_or_else(|| {
-            // addr2line and strace give the nearest symbol, which in stripped code is another function.
+            // addr2line gives the nearest symbol, which in stripped code is another function.
             let symbols = symbols.get_or_insert_with(|| functions(module));
             let symbol = symbols.iter().find(|(code, _)| code.contains(&address));
             vec![Frame {
@@ -59,7 +41,7 @@ pub(super) fn resolve(
                 ..Frame::default()
             }]
         });
-        resolved.insert(number, frames);
+        resolved.insert(address, frames);
     }
     resolved
 }

@@ -77,7 +77,7 @@ fn stack_of(file: &str, source: &str, build: &str, run: &str) -> String {
         log: dir.into(),
         forward: Vec::new(),
     };
-    let tracer = Tracer::new().expect("strace");
+    let tracer = Tracer::new().expect("a tracer");
     tracer.wrap(&mut node);
     let mut command = Command::new(node.program);
     command.args(node.args).envs(node.env).current_dir(dir);
@@ -106,31 +106,28 @@ fn stack_of(file: &str, source: &str, build: &str, run: &str) -> String {
 }
 
 const C: &str = r#"#include <stdio.h>
-#include <signal.h>
 #include <unistd.h>
 void exported(void) {}
 static void save(void) { getchar();
 }
-int main(int count, char **words) {
-    sigset_t all, old; sigfillset(&all); sigprocmask(SIG_BLOCK, count > 1 ? &all : 0, &old);
+int main(void) {
     dprintf(1, "%d\n", getpid());
     save();
-    sigprocmask(SIG_SETMASK, &old, 0);
 }"#;
 
 #[test]
-#[ignore = "needs strace"]
+#[ignore = "needs binutils"]
 fn c_frames_have_the_line_of_the_call() {
     for build in ["cc -g a.c", "cc -g -no-pie a.c"] {
         assert_eq!(
             stack_of("a.c", C, build, "./a.out"),
-            "written in save (a.c:5), by a.out\n  called from main (a.c:10)"
+            "written in save (a.c:4), by a.out\n  called from main (a.c:8)"
         );
     }
 }
 
 #[test]
-#[ignore = "needs strace"]
+#[ignore = "needs binutils"]
 fn stripped_function_gets_its_offset_and_not_the_nearest_symbol() {
     let stack = stack_of("a.c", C, "cc -s -rdynamic a.c", "./a.out");
     assert!(
@@ -140,19 +137,13 @@ fn stripped_function_gets_its_offset_and_not_the_nearest_symbol() {
 }
 
 #[test]
-#[ignore = "needs strace"]
-fn thread_that_blocks_signals_has_no_stack() {
-    assert_eq!(stack_of("a.c", C, "cc -g a.c", "./a.out block"), "");
-}
-
-#[test]
-#[ignore = "needs strace"]
+#[ignore = "needs binutils"]
 fn shell_has_no_frames() {
     assert_eq!(stack_of("a", "", "", "echo $$; read line"), "written by sh");
 }
 
 #[test]
-#[ignore = "needs strace"]
+#[ignore = "needs binutils"]
 fn rust_frames_omit_the_standard_library() {
     let source = "fn main() {\nprintln!(\"{}\", std::process::id());\nstd::io::stdin().lines().next();\n}";
     let stack = stack_of("a.rs", source, "rustc -g a.rs", "./a");
@@ -160,7 +151,7 @@ fn rust_frames_omit_the_standard_library() {
 }
 
 #[test]
-#[ignore = "needs strace and go"]
+#[ignore = "needs binutils and go"]
 fn stripped_go_program_has_lines_and_inlined_calls() {
     let source = r#"package main
 import ("os"; "runtime"; "syscall")
@@ -177,7 +168,7 @@ func main() {
 }
 
 #[test]
-#[ignore = "needs strace"]
+#[ignore = "needs binutils"]
 fn python_frames_are_those_of_the_calling_thread_after_a_fork() {
     let source = "import os, threading
 def save():

@@ -120,7 +120,7 @@ impl Contents {
             ("issue.md", contents.issue(run)),
         ];
         if let Some(crash) = &run.crash {
-            written.extend([("summary.md", crash.summary()), ("junit.xml", crash.junit())]);
+            written.extend([("summary.md", crash.markdown()), ("junit.xml", crash.junit())]);
         }
         for (name, text) in written {
             let text = contents.credentials.scrub_output(&text);
