@@ -75,10 +75,10 @@ pub(crate) struct CrashArgs {
     #[arg(long, requires = "replay")]
     pub(super) run_program: bool,
     /// For `hunt`: a limit that also covers the recording, the reductions and the stacks
-    #[arg(long, hide = true, value_parser = duration)]
+    #[arg(long, hide = true, value_parser = duration, value_name = "TIME")]
     pub(super) within: Option<Duration>,
     /// For `replay`: stop after the required states and this many in all. Record no stacks
-    #[arg(long, hide = true)]
+    #[arg(long, hide = true, value_name = "N")]
     pub(super) enough: Option<u64>,
     /// Results directory
     #[arg(long, default_value = "store", env = "ORDEAL_STORE", value_name = "DIR")]

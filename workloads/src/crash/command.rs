@@ -135,25 +135,13 @@ impl Subject for CommandSubject {
                 shell.quote(how)
             );
         }
-        let changed = |least_bytes| {
-            let calls = timeline
-                .calls
-                .iter()
-                .filter(|(_, call)| !call.is_sync && call.bytes >= least_bytes);
-            Vec::from_iter(BTreeSet::from_iter(calls.filter_map(|(_, call)| call.inode)))
-        };
-        let (inodes, damages, what) = match spoiled(after, &changed(1), Spoil::Empty) {
-            Some(_) => (
-                changed(1),
-                [(after, Spoil::Empty), (after, Spoil::Garble)],
-                "wrote are emptied or damaged",
-            ),
-            None => (
-                changed(0),
-                [(after, Spoil::Remove), (before, Spoil::Remove)],
-                "changed are removed",
-            ),
-        };
+        let changes = timeline.calls.iter().filter(|(_, call)| !call.is_sync);
+        let inodes = Vec::from_iter(BTreeSet::from_iter(changes.filter_map(|(_, call)| call.inode)));
+        let mut damages = vec![(after, Spoil::Empty), (after, Spoil::Garble)];
+        // A check of names alone is enough only if no crash can leave a file incomplete under its final name.
+        if spoiled(after, &exposed_files(timeline), Spoil::Empty).is_none() {
+            damages.extend([(after, Spoil::Remove), (before, Spoil::Remove)]);
+        }
         let mut damaged = damages
             .into_iter()
             .flat_map(|(image, how)| {
@@ -173,10 +161,9 @@ impl Subject for CommandSubject {
                 return Ok(None);
             }
         }
-        Ok(Some(format!(
-            "the check cannot fail: it passes even if the files that --run {what}. Make --check read them, and keep the \
-             data in the working directory"
-        )))
+        let doubt = "the check cannot fail: it passes even if the files that --run changed are emptied or damaged. Make \
+                     --check read them, and keep the data in the working directory";
+        Ok(Some(doubt.to_owned()))
     }
 
     fn forget(&self) {
@@ -348,6 +335,24 @@ impl Shell<'_> {
         self.checker = Some(lab.clone());
         self.wait(&lab, limit, || Ok(()))
     }
+}
+
+/// The written files, sorted, except those that were then synced and renamed.
+fn exposed_files(timeline: &Timeline<'_>) -> Vec<u64> {
+    let (mut exposed, mut unsynced) = (BTreeSet::new(), BTreeSet::new());
+    for (_, call) in &timeline.calls {
+        match (call.verb, call.inode) {
+            ("write", Some(inode)) => {
+                exposed.insert(inode);
+                unsynced.insert(inode);
+            }
+            ("fsync" | "fdatasync", Some(inode)) => _ = unsynced.remove(&inode),
+            ("syncfs", _) => unsynced.clear(),
+            ("rename" | "link", Some(inode)) if !unsynced.contains(&inode) => _ = exposed.remove(&inode),
+            _ => {}
+        }
+    }
+    Vec::from_iter(exposed)
 }
 
 fn words(text: &str) -> impl Iterator<Item = &str> {

@@ -284,12 +284,14 @@ impl Crash {
         };
         std::fs::create_dir_all(&folder)?;
         let tester = self.subject.tester(&RunDir::existing(&folder), handle);
+        let began = Instant::now();
         let recording = on_thread(move || tester?.record_again(rerun));
+        let was_cut_short = began.elapsed() > rerun.limit;
         // What cannot be removed does no harm.
         let _ = std::fs::remove_dir_all(&folder);
         let recording = recording?;
         let stacks = tracer.map(|tracer| tracer.finish(&plan.timeline.calls, &recording.traces));
-        let notes = stacks.as_ref().map_or_else(
+        let mut notes = stacks.as_ref().map_or_else(
             |error| vec![format!("{error:#}")],
             |stacks| stacks.notes().to_vec(),
         );
@@ -299,6 +301,12 @@ impl Crash {
             &Timeline::new(&recording),
             &stacks.unwrap_or_default(),
         );
+        if was_cut_short {
+            notes.push(
+                "stacks may be missing, because their recording ran out of time; increase --budget"
+                    .to_owned(),
+            );
+        }
         Ok(notes)
     }
 

@@ -92,7 +92,7 @@ pub(crate) struct FindingResult {
     /// Whether a second recording had the same calls before the crash.
     pub(crate) recurred: bool,
     /// The call of an earlier power failure. If there is one, the other numbers count the calls of the recovery from it.
-    first_failure: Option<usize>,
+    pub(crate) first_failure: Option<usize>,
     pub(super) files: Vec<LostFile>,
     /// The power fails after this call.
     pub(super) call: usize,

@@ -351,7 +351,8 @@ fn pass_requires_a_check_that_notices_damage() {
     for (run, check, code) in [
         ("echo saving >log", "grep -q old f", 2),
         ("mv f g", "true", 2),
-        ("mv f g", "test -e f -o -e g", 0),
+        (REPLACE, "test -e f", 0),
+        ("echo new >t; mv t f", "test -e f", 2),
         (
             "echo a >data; sync; echo b >mark",
             "! grep -q b mark || grep -q a data",
@@ -424,7 +425,7 @@ fn required_state_is_checked_again_with_the_known_file_spared() {
 }
 
 #[test]
-#[ignore = "needs FUSE and strace"]
+#[ignore = "needs FUSE"]
 fn one_missing_sync_is_one_finding_with_its_line() {
     let dir = folder();
     let script = dir.path().join("save.py");

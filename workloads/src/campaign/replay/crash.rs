@@ -135,6 +135,8 @@ impl CrashReplay {
         // The exploration after the first pass is complete, since a partial fix may fail in later states.
         let enough = match self.passes.get() {
             1 => u64::MAX,
+            // Recoveries are explored by time, so no number of states is sure to reach one.
+            _ if finding.first_failure.is_some() => summary.states_checked,
             _ => (MARGIN * summary.states_checked as f64 * finding.seconds / summary.seconds) as u64,
         };
         let job = Job {
