@@ -87,9 +87,6 @@ impl<'a> LiveRunner<'a> {
         {
             config.reserve.clear();
         }
-        if self.pressure.needs_bursts() && !matches!(config.arrivals, Arrivals::Burst(_)) {
-            config.arrivals = Arrivals::Burst(recipe.clients.max(2) as u32);
-        }
         Ok(config)
     }
 
@@ -110,6 +107,9 @@ impl<'a> LiveRunner<'a> {
             return Ok(None);
         }
         let mut config = self.configure(&longer, &self.executor.store.join("candidate.json"))?;
+        if self.pressure.needs_bursts(recipe) && !matches!(config.arrivals, Arrivals::Burst(_)) {
+            config.arrivals = Arrivals::Burst(recipe.clients.max(2) as u32);
+        }
         config.short_wait = self.short_wait;
         if let Some(limit) = self.recovery_limit {
             let min = config.recovery.map_or(Duration::from_millis(1), |it| it.min);

@@ -50,11 +50,11 @@ impl Pressure {
         held.lasting(held.length() + MORE_LOAD * self.retries(recipe).max(is_slow.into()))
     }
 
-    /// Whether operations must start together in order to overlap.
-    pub(super) fn needs_bursts(&self) -> bool {
-        self.0
-            .iter()
-            .any(|(_, it)| misses(it).contains(&Situation::Overlap))
+    /// Whether operations must start together in order to overlap. Bursts change the load, so a recipe that has passed
+    /// without them gets none.
+    pub(super) fn needs_bursts(&self, recipe: &Recipe) -> bool {
+        let mut first = self.outcomes(recipe).take_while(|it| !it.is_pass());
+        first.any(|it| misses(it).contains(&Situation::Overlap))
     }
 
     /// Whether another symptom may end the run. What shows without faults can show in every run.

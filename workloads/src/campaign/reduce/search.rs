@@ -89,7 +89,8 @@ impl Search<'_> {
         };
         let mut spent = Duration::ZERO;
         for (place, candidate) in self.simpler(1).into_iter().enumerate() {
-            spent += candidate.length();
+            // The first, without faults, is needed in any case.
+            spent += candidate.length() * u32::from(place > 0);
             if place > 1 && spent > original.length() {
                 break;
             } else if self.adopt_any(vec![candidate], 1)? {
@@ -210,7 +211,7 @@ impl Search<'_> {
             // Only a much shorter recipe can repay the run that tries it.
             candidates.retain(|it| match self.ledger.rate(it) {
                 Rate { runs: 0, .. } => it.kinds() != kinds || it.length() * 3 <= best.length() * 2,
-                rate => rate.failed > 0,
+                rate => rate.failed > 0 || self.is_flaky() && it.length() * 2 <= best.length(),
             });
         }
         candidates
