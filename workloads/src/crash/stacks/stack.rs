@@ -111,7 +111,9 @@ pub(in crate::crash) struct Stack {
 impl Stack {
     /// `native` are the frames that `python`, which may be empty, has called.
     pub(super) fn new(process: &str, mut native: Vec<Frame>, python: &[Frame]) -> Self {
-        let is_stripped = native.first().is_some_and(|frame| frame.function.is_none());
+        let is_stripped = native
+            .first()
+            .is_some_and(|frame| frame.function.is_none() && frame.line.is_none());
         let site = native
             .iter()
             .chain(python)

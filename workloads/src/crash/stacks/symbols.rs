@@ -57,7 +57,7 @@ pub(super) fn hex(text: &str) -> Option<u64> {
 }
 
 /// Reads addr2line's output: an address, then a function and a `FILE:LINE` for each frame. Keeps what has lines.
-fn source_lines(text: &str) -> BTreeMap<u64, Vec<Frame>> {
+pub(super) fn source_lines(text: &str) -> BTreeMap<u64, Vec<Frame>> {
     let frame = |pair: &[&str]| {
         let (file, line) = pair.get(1)?.split(" (discriminator").next()?.rsplit_once(':')?;
         let function = Some(without_parameters(pair[0])).filter(|name| *name != "??");
@@ -70,7 +70,15 @@ fn source_lines(text: &str) -> BTreeMap<u64, Vec<Frame>> {
     let entries = text.split("\n0x").filter_map(|entry| {
         let lines = Vec::from_iter(entry.lines());
         let (address, pairs) = lines.split_first()?;
-        Some((hex(address)?, pairs.chunks(2).map(frame).collect::<Option<_>>()?))
+        let mut frames: Vec<Frame> = pairs.chunks(2).map(frame).collect::<Option<_>>()?;
+        // Except in C, addr2line gives an inlined static function the name of the symbol that contains it.
+        if let [inner, .., outer] = &mut frames[..]
+            && inner.function == outer.function
+            && inner.file.as_ref().is_some_and(|file| !file.ends_with(".c"))
+        {
+            inner.function = None;
+        }
+        Some((hex(address)?, frames))
     });
     entries.collect()
 }

@@ -54,6 +54,16 @@ fn ambiguous_call_keeps_shared_frames_and_has_no_site() {
     assert_eq!(shared.site(), None);
 }
 
+#[test]
+fn inlined_function_does_not_get_its_callers_name() {
+    let lines =
+        symbols::source_lines("0x10\ndb::commit(int)\n/q.cc:2\ndb::commit(int)\n/q.cc:4 (discriminator 1)\n");
+    assert_eq!(
+        Vec::from_iter(lines[&16].iter().map(Frame::to_string)),
+        ["q.cc:2", "db::commit (q.cc:4)"]
+    );
+}
+
 /// The stack of a program that prints its thread's id and then reads its input, which stands in for a disk.
 fn stack_of(file: &str, source: &str, build: &str, run: &str) -> String {
     let folder = tempfile::tempdir().expect("a folder");

@@ -191,7 +191,11 @@ impl Tracer {
                 .get(start..end)?
                 .iter()
                 .find(|it| it.network.as_os_str() == network.trim())?;
-            let all = sample.addresses();
+            let all = match sample.addresses() {
+                // The last frame is the program's entry point, which has called the C library.
+                [inner @ .., (library, _), _] if inner.len() > 1 && library.contains("/libc.so") => inner,
+                all => all,
+            };
             let interpreter = all
                 .iter()
                 .position(|(module, _)| pythons.contains(module.as_str()));
