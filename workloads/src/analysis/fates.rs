@@ -105,29 +105,20 @@ fn trace<'a>(key: &Key<'a>, place: usize, timeline: &Timeline<'_>, load_end: Nan
     let shows = |read: &&Read<'_>| key.shows(read, place, first_miss.invoked_at());
     let sightings: Vec<&Read<'a>> = key.reads.iter().filter(shows).filter(is_connected).collect();
 
-    // Whether each node's last final read shows the write.
-    let mut finals: Vec<(&Read<'_>, bool)> = misses.iter().map(|read| (*read, false)).collect();
-    finals.extend(sightings.iter().map(|read| (*read, true)));
-    finals.retain(|(read, _)| start(read) >= load_end);
-    // A node that returns a newer value afterwards may only have been catching up.
-    let has_moved_on = |miss: &Read<'_>| {
-        let mut later = key
-            .reads
-            .iter()
-            .filter(|read| Some(start(read)) > miss.operation.completed_at());
-        later.any(|read| read.operation.node() == miss.operation.node() && !key.misses(read, place))
-    };
-    finals.retain(|(read, has)| *has || !has_moved_on(read));
-    finals.sort_by_key(|(read, _)| start(read));
-    let finals: BTreeMap<_, bool> = finals
-        .iter()
-        .map(|(read, has)| (read.operation.node(), *has))
-        .collect();
+    let finals = final_states(key, place, &misses, &sightings, load_end);
     let ends_with = |has: bool| finals.values().any(|found| *found == has);
-    // An overwritten write is not lost just because a few nodes end with an even older value.
+    // A node that stays the only writer, and never misses the write, has not been replaced: the others may only lag.
+    let successors = key.writes[place + 1..]
+        .iter()
+        .filter(|it| it.acknowledged_at().is_some());
+    let is_sole_writer = BTreeSet::from_iter(successors.map(|it| it.operation.node()))
+        == BTreeSet::from([write.node()])
+        && all_misses.iter().all(|it| it.operation.node() != write.node());
+    // An overwritten write is not lost just because some nodes end with an even older value.
     let final_reads = key.reads.iter().filter(|read| start(read) >= load_end);
     let final_nodes = BTreeSet::from_iter(final_reads.map(|read| read.operation.node()));
-    let is_minority = finals.len() * 2 <= final_nodes.len();
+    let is_kept =
+        finals.len() * 2 <= final_nodes.len() || is_sole_writer && final_nodes.contains(&write.node());
 
     let seen_after = |miss: &Read<'_>| {
         let later = |sighting: &&&Read<'_>| sighting.operation.completed_at() > Some(start(miss));
@@ -159,9 +150,13 @@ fn trace<'a>(key: &Key<'a>, place: usize, timeline: &Timeline<'_>, load_end: Nan
     let fate = match misses.last() {
         _ if ends_with(true) && ends_with(false) || gap_at_one_node => Fate::Diverged,
         Some(last) if seen_after(last).is_some() => Fate::Hidden,
-        Some(_) if ends_with(false) && is_minority && gap.is_none() => Fate::Diverged,
+        Some(_) if ends_with(false) && is_kept && gap.is_none() => Fate::Diverged,
         Some(_) if ends_with(false) || gap.is_some() => Fate::Lost,
-        Some(_) if sightings.is_empty() && timeline.is_cut_off(write) && !kept_successor() => Fate::Lost,
+        Some(_)
+            if sightings.is_empty() && timeline.is_cut_off(write) && !is_sole_writer && !kept_successor() =>
+        {
+            Fate::Lost
+        }
         // The write was seen after its first miss, so it survived. The later misses are put down to a lagging node.
         Some(_) if seen_after(misses[0]).is_some() => Fate::Hidden,
         None if !timeline.is_isolated(write) || !sightings.is_empty() => Fate::Hidden,
@@ -205,6 +200,34 @@ fn trace<'a>(key: &Key<'a>, place: usize, timeline: &Timeline<'_>, load_end: Nan
         left_gap: key.is_collection && gap.is_some(),
         is_suspect: fate == Fate::Undecided
             && (misses.len() > 1 || follows_restart)
-            && (timeline.is_majority(nodes.len()) || misses.iter().any(must_have_it)),
+            && (timeline.is_majority(nodes.len()) && !is_sole_writer || misses.iter().any(must_have_it)),
     }
+}
+
+/// Whether each node's last final read shows the write at `place`.
+fn final_states<'a>(
+    key: &Key<'a>,
+    place: usize,
+    misses: &[&Read<'a>],
+    sightings: &[&Read<'a>],
+    load_end: Nanos,
+) -> BTreeMap<Option<&'a str>, bool> {
+    let start = |read: &Read<'_>| read.operation.invoked_at();
+    let mut finals: Vec<(&Read<'a>, bool)> = misses.iter().map(|read| (*read, false)).collect();
+    finals.extend(sightings.iter().map(|read| (*read, true)));
+    finals.retain(|(read, _)| start(read) >= load_end);
+    // A node that returns a newer value afterwards may only have been catching up.
+    let has_moved_on = |miss: &Read<'_>| {
+        let mut later = key
+            .reads
+            .iter()
+            .filter(|read| Some(start(read)) > miss.operation.completed_at());
+        later.any(|read| read.operation.node() == miss.operation.node() && !key.misses(read, place))
+    };
+    finals.retain(|(read, has)| *has || !has_moved_on(read));
+    finals.sort_by_key(|(read, _)| start(read));
+    finals
+        .iter()
+        .map(|(read, has)| (read.operation.node(), *has))
+        .collect()
 }

@@ -14,6 +14,8 @@ use crate::analysis::Isolation;
 const SHORTEST_GAP: Duration = Duration::from_secs(1);
 /// A gap must also span this many average intervals between writes.
 const GAP_INTERVALS: f64 = 10.0;
+/// Fewer writes may all have gone to one node by chance.
+const FEWEST_WRITES: u64 = 10;
 
 /// What was known of the cluster just before a fault.
 #[derive(Debug)]
@@ -101,7 +103,9 @@ impl Takeover {
 
     /// Whether the nodes that acknowledged writes are all isolated.
     fn isolates_writers(&self) -> bool {
-        !self.before.writers.is_empty() && self.before.writers.is_disjoint(&self.others)
+        self.before.acknowledged >= FEWEST_WRITES
+            && !self.before.writers.is_empty()
+            && self.before.writers.is_disjoint(&self.others)
     }
 
     /// Whether a takeover would be observable.

@@ -610,3 +610,22 @@ fn reused_revision_has_the_interval_of_its_two_writes() {
         .failure;
     assert_eq!([from, to].map(|at| at.0 / MS as u64), [12_001, 12_011]);
 }
+
+#[test]
+fn primary_that_nobody_replaced_has_lost_nothing() {
+    let mut run = Run::new("kv", 3);
+    run.set(10, "n1", "k", 1)
+        .stop("pause", &["n1"], (100, 5000))
+        .set(200, "n1", "k", 2);
+    run.get(300, "n2", "k", 1)
+        .get(310, "n3", "k", 1)
+        .set(6000, "n1", "k", 3)
+        .load_over(7000);
+    for replicas_end_with in [1, 3] {
+        let mut run = run.clone();
+        run.get(7010, "n1", "k", 3)
+            .get(7020, "n2", "k", replicas_end_with)
+            .get(7030, "n3", "k", replicas_end_with);
+        assert_eq!(fates(&run.expect(CauseKind::CannotTell))[0], 0);
+    }
+}

@@ -156,6 +156,23 @@ fn leader_of_a_shard_stays_isolated_while_only_another_shard_writes() {
 }
 
 #[test]
+fn another_writer_is_a_failover_only_after_enough_writes_to_one_node() {
+    let config = settings("--nemesis kill-one");
+    for (writes, is_failover) in [(1, false), (20, true)] {
+        let mut run = Simulation::new(&config);
+        run.pacing.observer.role(0, None);
+        (0..writes).for_each(|_| run.write(0));
+        let mut turn = run.pacing.take_turn(run.now).expect("a turn");
+        let target = Target::Named(vec![NodeId::numbered(1)]);
+        turn.fault = FaultKind::Kill { target }.into();
+        run.inject(turn);
+        run.write(1);
+        run.after(ms(10));
+        assert_eq!(run.pacing.end(0, run.now).isolation.is_some(), is_failover);
+    }
+}
+
+#[test]
 fn a_fault_that_caused_no_failover_is_held_only_once() {
     let config = settings("--nemesis kill-leader");
     let mut run = Simulation::new(&config);
