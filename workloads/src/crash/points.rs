@@ -85,10 +85,13 @@ impl Points {
                 !situation.can_tear,
             )
         });
-        let order = Vec::from_iter(points.into_iter().map(|(point, _)| point));
-        let (mut representatives, mut kinds) = (order.clone(), BTreeSet::new());
-        let exposures = exposures(timeline);
-        representatives.retain(|point| kinds.insert((kind(timeline, *point), exposures.get(point))));
+        let order = Vec::from_iter(points.iter().map(|(point, _)| *point));
+        let (exposures, mut kinds) = (exposures(timeline), BTreeSet::new());
+        // A store that reorganises its files by itself may run other code than it does on request.
+        points.retain(|(point, situation)| {
+            kinds.insert((kind(timeline, *point), exposures.get(point), situation.has_grown))
+        });
+        let mut representatives = Vec::from_iter(points.into_iter().map(|(point, _)| point));
         representatives
             .sort_by_key(|point| (!timeline.is_acknowledged(*point), !exposures.contains_key(point)));
         Self {
