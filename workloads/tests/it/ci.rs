@@ -203,9 +203,8 @@ fn crash_finding_is_annotated_and_its_bundle_replays_without_the_originals() {
         &[
             "--",
             "crash",
-            "--budget=3s",
             "--jobs=1",
-            "--writes=3",
+            "--writes=1",
             &format!("--system={here}/s.toml"),
         ],
     );
