@@ -892,3 +892,13 @@ fn a_workload_of_the_system_file_is_hunted_in() {
         }
     }
 }
+
+#[test]
+fn known_bug_without_a_trigger_neither_ends_the_search_nor_prevents_a_pass() {
+    let past = simulate(&hunt("--workload register").expect("valid"), 3, |it| {
+        it.trial.anomaly = Some("known stale-read".to_owned());
+        it.executed.as_mut().expect("it ran").passed_despite_bugs = true;
+    });
+    assert_eq!(past.len(), 3);
+    assert_eq!(verdict(&past, false, End::Finished).0, Outcome::Valid);
+}
