@@ -57,7 +57,8 @@ impl CheckedRun<'_> {
         };
         let mut is_complete = !matches!(self.analysis.verdict, Verdict::Unknown(_));
         if let Verdict::Illegal(first) = &self.analysis.verdict {
-            is_complete = search.add_violation(first, self.diagnosis) && search.add_hidden(first).is_some();
+            is_complete =
+                search.add_violation(first, self.diagnosis, &[]) && search.add_hidden(first).is_some();
         }
         let (incidents, _) = incidents(self.history, self.conduct, self.coverage, |_| None);
         for (place, anomaly) in self.anomalies.iter().enumerate() {
@@ -105,8 +106,8 @@ impl Search<'_> {
         &mut self.found[place]
     }
 
-    /// Returns whether the violation is known.
-    fn add_violation(&mut self, found: &Counterexample, diagnosis: &Diagnosis) -> bool {
+    /// Returns whether the violation is known. The anomalies in `alike` cannot be told apart.
+    fn add_violation(&mut self, found: &Counterexample, diagnosis: &Diagnosis, alike: &[&str]) -> bool {
         let mut finding = Finding::from(diagnosis.signature.clone());
         if found.anomaly == Anomaly::Invariant {
             finding = with_message(finding.signature, &rule(found));
@@ -114,7 +115,14 @@ impl Search<'_> {
         let mut times = times(&found.operations);
         // A lost write can break the history at once, although only a read after a later fault shows that.
         times.extend([found.prefix.last_time, diagnosis.failure.1]);
-        self.add(self.placed(finding, &times)).known.is_some()
+        let is_ambiguous = alike.contains(&&*finding.signature.what);
+        let mut others = alike
+            .iter()
+            .map(|name| self.placed(Signature::new(name).into(), &times));
+        let known = others.find(|it| is_ambiguous && it.known.is_some());
+        self.add(known.unwrap_or_else(|| self.placed(finding, &times)))
+            .known
+            .is_some()
     }
 
     /// Adds the violations that the checker did not report because it had found `first`. Returns `None` if the rest of
@@ -186,6 +194,12 @@ impl Search<'_> {
         let is_split = is_linearizable && run.analysis.subhistories > 1;
         let rest = (run.history.operations())
             .filter(|it| !explained.contains(&it.id()) && !damaged.contains(&it.key()));
+        // A read that is left can only have missed one of two concurrent writes, which does not show that write's fate.
+        let alike = if explained.is_empty() {
+            &[][..]
+        } else {
+            Wrong::StaleOrLost.names()
+        };
         let mut unfinished = damaged.len();
         for part in parts(run.history, rest, is_split) {
             let options = CheckOptions {
@@ -197,7 +211,7 @@ impl Search<'_> {
             match &analysis.verdict {
                 Verdict::Illegal(found) => {
                     let is_known =
-                        self.add_violation(found, &diagnose(&part, &analysis, run.conduct, &[], &[])?);
+                        self.add_violation(found, &diagnose(&part, &analysis, run.conduct, &[], &[])?, alike);
                     unfinished += (is_known && (is_split || !explained.is_empty())).then_some(1)?;
                 }
                 Verdict::Linearizable(_) | Verdict::Unknown(checker::Limit::NoEvidence { .. }) => {}

@@ -42,11 +42,16 @@ impl Trial {
         let known = results
             .filter(|it| it.has_only_known_bugs())
             .and_then(|it| it.findings.first());
+        // The run's own name for its violation is that of its first finding, even if that is known.
+        let behind_known = (results.map(|it| &it.findings))
+            .filter(|all| all.first().is_some_and(|it| it.known.is_some()))
+            .and_then(|all| all.iter().find(|it| it.known.is_none()));
         Self {
             arguments: config.arguments(),
             seed: config.seed,
-            anomaly: ran
-                .anomaly()
+            anomaly: behind_known
+                .map(|it| it.signature.what.clone())
+                .or(ran.anomaly())
                 .or(known.map(|finding| format!("known {}", finding.signature.what))),
             verdict: ran.verdict(),
             sentence: results.map_or(ran.last_words, |results| results.sentence.clone()),
