@@ -309,7 +309,7 @@ fn staleness_is_as_defined_and_none_where_the_store_is_healthy() {
         let found = measure(&simulation.history().expect("valid"));
         assert_eq!((found.stale, found.valid), (0, Validity::True), "seed {seed}");
     }
-    assert!(stale > 500, "{stale} stale reads of 200 broken stores");
+    assert!(stale as u64 > crate::scaled(500), "only {stale} stale reads");
 }
 
 fn command(arguments: &[&str]) -> Output {

@@ -109,15 +109,24 @@ impl<'a> Accesses<'a> {
         if self.are_lists() {
             let (list, longest) = &mut self.lists[read.key as usize];
             let known = list.len();
-            let more = elements.split_at(known.min(elements.len())).1;
-            list.extend(
-                more.iter()
-                    .map_while(|element| transactions.writer(read.key, element)),
-            );
-            let mut shown = list.iter().take(elements.len());
-            let last = shown.rposition(|&write| transactions.write(write).by != read.by);
-            (read.version, read.len) = last.map_or((None, 0), |at| (Some(list[at]), at as u32 + 1));
-            list.truncate(known.max(read.len as usize));
+            let write = |element| transactions.writer(read.key, element);
+            // The reader's own appends get their places only at its commit.
+            let is_foreign =
+                |element| write(element).is_none_or(|write| transactions.write(write).by != read.by);
+            let len = match own {
+                Some(_) => elements
+                    .iter()
+                    .zip(1..)
+                    .filter(|&(element, _)| is_foreign(element))
+                    .last()
+                    .map_or(0, |(_, len)| len),
+                None => elements.len(),
+            };
+            if len > known {
+                list.extend(elements.iter().take(len).skip(known).map_while(write));
+            }
+            let shown = &list[..len.min(list.len())];
+            (read.version, read.len) = (shown.last().copied(), shown.len() as u32);
             for (place, write) in list.iter().enumerate().skip(known) {
                 (self.places[write.0 as usize], *longest) = (place as u32, self.reads.len() as u32);
             }

@@ -83,7 +83,9 @@ fn one_register_in_the_terms_of_knossos_has_the_same_verdict() {
         }
     }
     assert!(
-        compared.iter().all(|&count| count >= crate::scaled(240) as usize / 48),
+        compared
+            .iter()
+            .all(|&count| count >= crate::scaled(240) as usize / 48),
         "with appends: {compared:?}"
     );
 }

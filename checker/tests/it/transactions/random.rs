@@ -285,7 +285,7 @@ fn unread_appends_are_illegal_exactly_if_they_must_have_overlapped() {
 #[test]
 fn appends_that_wait_for_their_commit_are_read_committed() {
     let mut moved = 0;
-    for seed in 0..200 {
+    for seed in 0..crate::scaled(200) {
         let simulation = TransactionSimulation {
             seed,
             transactions: 30,
@@ -311,10 +311,10 @@ fn appends_that_wait_for_their_commit_are_read_committed() {
             Workload::ListAppend,
             ConsistencyModel::SnapshotIsolation,
         );
-        moved += u32::from(strict.anomaly(AnomalyKind::IncompatibleOrder).is_some());
+        moved += u64::from(strict.anomaly(AnomalyKind::IncompatibleOrder).is_some());
     }
     assert!(
-        moved > 100,
+        moved > crate::scaled(100),
         "appends ended up elsewhere than they were seen in only {moved} histories"
     );
 }

@@ -168,7 +168,7 @@ fn run(known: &Known, workload: Workload, seed: u64) {
 #[test]
 fn stores_are_known_by_their_anomalies() {
     let first = setting("CHECKER_SEED", 1);
-    for seed in first..first + setting("CHECKER_RUNS", 10) {
+    for seed in first..first + setting("CHECKER_RUNS", crate::scaled(10)) {
         for known in KNOWN {
             run(known, Workload::ListAppend, seed);
             run(known, Workload::RwRegister, seed);

@@ -63,7 +63,7 @@ fn random_script(seed: u64, lists: bool) -> String {
     }
     let (mut versions, mut script): ([Vec<String>; 2], String) = Default::default();
     for (at, time) in times.into_iter().enumerate() {
-        let (mut steps, first) = (Vec::new(), random.random_range(0..2));
+        let (mut steps, first) = (Vec::<String>::new(), random.random_range(0..2));
         for key in [first, 1 - first].into_iter().take(if at < 2 {
             random.random_range(1..=4) / 4 + 1
         } else {
@@ -81,7 +81,12 @@ fn random_script(seed: u64, lists: bool) -> String {
             }
             if writes {
                 versions[key].push(at.to_string());
+                let read = steps
+                    .last()
+                    .filter(|step| step.starts_with(&format!("r {key} [")));
+                let again = read.map(|read| read.replace(']', &format!(" {at}]")));
                 steps.push(format!("{} {key} {at}", if lists { "append" } else { "w" }));
+                steps.extend(again);
             }
         }
         let outcome = if at != 3 && random.random_bool(0.1) {
@@ -100,7 +105,7 @@ fn random_script(seed: u64, lists: bool) -> String {
     script
 }
 
-/// The definitions, for transactions that read a key at most once, and before they write it.
+/// The definitions, for transactions whose first read of a key precedes their write, and agrees with later ones.
 struct Oracle<'a> {
     all: &'a [Txn],
     model: &'a str,
