@@ -115,6 +115,20 @@ impl Search<'_> {
         let mut times = times(&found.operations);
         // A lost write can break the history at once, although only a read after a later fault shows that.
         times.extend([found.prefix.last_time, diagnosis.failure.1]);
+        let stale = self.placed(Signature::new("stale-read").into(), &times);
+        if finding.signature.what == anomaly_name(Anomaly::NonAtomicCas)
+            && last_read(found).is_some()
+            && stale.known.is_some()
+            && self.placed(finding.clone(), &times).known.is_none()
+        {
+            let stale = self.add(stale);
+            if stale.hides.insert(anomaly_name(found.anomaly)) {
+                stale.not_checked.push(
+                    "a `non-atomic-cas` that only a read shows, since that read may be stale".to_owned(),
+                );
+            }
+            return true;
+        }
         let is_ambiguous = alike.contains(&&*finding.signature.what);
         let mut others = alike
             .iter()
@@ -177,7 +191,10 @@ impl Search<'_> {
                     read.f()
                 ));
             }
-            if group.wrong == Wrong::StaleOrLost && finding.known.is_some() && finding.hides.is_empty() {
+            if group.wrong == Wrong::StaleOrLost
+                && finding.known.is_some()
+                && !finding.hides.contains(names[0])
+            {
                 finding.hides.extend(names.iter().map(|it| (*it).to_owned()));
                 finding.not_checked.push(OVERWRITTEN.to_owned());
             }
@@ -201,17 +218,28 @@ impl Search<'_> {
             Wrong::StaleOrLost.names()
         };
         let mut unfinished = damaged.len();
-        for part in parts(run.history, rest, is_split) {
+        let (mut parts, mut again) = (parts(run.history, rest, is_split), None::<Vec<Event>>);
+        while let Some(mut events) = again.take().or_else(|| parts.next()) {
             let options = CheckOptions {
                 time_limit: Some(run.options.time_limit?.checked_sub(started.elapsed())?),
                 ..run.options.clone()
             };
-            let part = History::from_events(run.history.header().clone(), part).ok()?;
+            let part = History::from_events(run.history.header().clone(), events.clone()).ok()?;
             let analysis = consistency::check(&part, &options, None).ok()?;
             match &analysis.verdict {
                 Verdict::Illegal(found) => {
                     let is_known =
                         self.add_violation(found, &diagnose(&part, &analysis, run.conduct, &[], &[])?, alike);
+                    // Without a stale read, the rest of its key can be checked.
+                    let is_all_stale = self.found.iter().all(|it| it.signature.what == "stale-read");
+                    if let Some(read) =
+                        last_read(found).filter(|_| is_known && is_linearizable && is_all_stale)
+                    {
+                        let indexes = [Some(read.index), part.operation(read.id).completed_index()];
+                        events.retain(|event| !indexes.contains(&Some(event.index)));
+                        again = Some(events);
+                        continue;
+                    }
                     unfinished += (is_known && (is_split || !explained.is_empty())).then_some(1)?;
                 }
                 Verdict::Linearizable(_) | Verdict::Unknown(checker::Limit::NoEvidence { .. }) => {}
@@ -275,6 +303,11 @@ fn parts<'a>(
         part.sort_by_key(|event| event.index);
         part
     })
+}
+
+/// The last read of a register that a counterexample needs.
+fn last_read(found: &Counterexample) -> Option<&CoreOperation> {
+    found.operations.iter().rfind(|it| !it.weakened && it.f == "get")
 }
 
 fn times(proof: &[CoreOperation]) -> Vec<Nanos> {

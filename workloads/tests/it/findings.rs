@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::pacing::{FRAGILE, fragile_with, run};
 use crate::program::{folder, said, workloads};
@@ -87,11 +87,6 @@ fn analyze(
     known: &[&str],
     cut_short: Option<&str>,
 ) -> (Option<i32>, String) {
-    let known = Vec::from_iter(
-        known
-            .iter()
-            .map(|it| json!({"signature": it, "reason": "reported"})),
-    );
     let mut events = Vec::new();
     for (f, key, value) in operations {
         for (kind, value) in [
@@ -102,6 +97,20 @@ fn analyze(
                 .push(json!({"process": 0, "type": kind, "f": f, "key": format!("k{key}"), "value": value}));
         }
     }
+    analyze_events(model, events, known, cut_short)
+}
+
+fn analyze_events(
+    model: &str,
+    mut events: Vec<Value>,
+    known: &[&str],
+    cut_short: Option<&str>,
+) -> (Option<i32>, String) {
+    let known = Vec::from_iter(
+        known
+            .iter()
+            .map(|it| json!({"signature": it, "reason": "reported"})),
+    );
     for note in [
         json!({"event": "load-over", "cut_short": cut_short}),
         json!({"event": "over", "unread": 0, "replicas": []}),
@@ -210,4 +219,37 @@ fn known_violation_hides_no_later_one_on_its_key() {
         exit == Some(2) && out.contains("the check ended at a known bug"),
         "{exit:?} {out}"
     );
+}
+
+#[test]
+fn known_stale_read_explains_a_race_that_only_a_read_shows() {
+    let overlapping = |f: &'static str, first: Value, second: Value| {
+        vec![
+            (0, "invoke", "cas", first.clone()),
+            (1, "invoke", f, second.clone()),
+            (0, "ok", "cas", first),
+            (1, "ok", f, second),
+        ]
+    };
+    let alone = |f: &'static str, input: Value, output: u8| {
+        vec![(0, "invoke", f, input), (0, "ok", f, json!(output))]
+    };
+    let stale = [
+        overlapping("set", json!([null, 1]), json!(3)),
+        alone("get", json!(null), 1),
+    ]
+    .concat();
+    let race = [
+        alone("set", json!(4), 4),
+        overlapping("cas", json!([4, 5]), json!([4, 6])),
+    ]
+    .concat();
+    for (events, code, text) in [
+        (stale.clone(), 0, "Not checked: a `non-atomic-cas`"),
+        ([stale, race].concat(), 1, "new finding is non-atomic-cas"),
+    ] {
+        let events = events.iter().map(|(process, kind, f, value)| json!({"process": process, "type": kind, "f": f, "key": "k", "value": value}));
+        let (exit, out) = analyze_events("kv", events.collect(), &["stale-read"], None);
+        assert!(exit == Some(code) && out.contains(text), "{exit:?} {out}");
+    }
 }
