@@ -246,7 +246,7 @@ fn known_stale_read_explains_a_race_that_only_a_read_shows() {
     .concat();
     for (events, code, text) in [
         (stale.clone(), 0, "Not checked: a `non-atomic-cas`"),
-        ([stale, race].concat(), 1, "new finding is non-atomic-cas"),
+        ([stale, race].concat(), 1, "Signature: non-atomic-cas"),
     ] {
         let events = events.iter().map(|(process, kind, f, value)| json!({"process": process, "type": kind, "f": f, "key": "k", "value": value}));
         let (exit, out) = analyze_events("kv", events.collect(), &["stale-read"], None);
