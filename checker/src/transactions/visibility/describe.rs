@@ -39,6 +39,7 @@ fn shortened(graph: &Graph<'_>, cycle: &[Edge]) -> Vec<Edge> {
         Reason::Session(_) => 2,
     };
     let mut edges = cycle.to_vec();
+    edges.retain(|edge| !matches!(edge.1, Reason::Session(_)));
     edges.cold_sort_by_key(rank);
     let cycles = edges.into_iter().take(SHORTCUTS).map(|edge| {
         let is_unsorted = |_, (.., to): Edge| (graph.ranks[to.0 as usize] == 0).then_some(Stage::Visible);
