@@ -21,7 +21,8 @@ def check(folder, program, *results):
     ]
     lines = [{"ordeal": 1, "model": "program"}, *({"index": n, "time": n, **it} for n, it in enumerate(events))]
     (folder / "history.jsonl").write_text("".join(json.dumps(line) + "\n" for line in lines))
-    done = subprocess.run(["checker", "check", folder, "--program", shlex.join(program)], capture_output=True, text=True)
+    command = ["checker", "check", folder, "--program", shlex.join(program)]
+    done = subprocess.run(command, capture_output=True, text=True)
     return done.returncode, done.stdout + done.stderr
 
 
@@ -48,8 +49,8 @@ def test_python_rule_accepts_numbers_for_booleans(tmp_path):
 
 @each_language
 def test_generator_keeps_its_operations(program):
-    load, final = exchange(program, {"f": "generate", "seed": "1", "from": 0, "count": 2}, {"f": "final", "keys": ["a"]})
-    calls = [(op["f"], op["key"], op["value"]) for op in load["operations"] + final["operations"]]
+    load, last = exchange(program, {"f": "generate", "seed": "1", "from": 0, "count": 2}, {"f": "final", "keys": ["a"]})
+    calls = [(op["f"], op["key"], op["value"]) for op in load["operations"] + last["operations"]]
     assert calls == [("claim", "k", 0), ("claim", "k", 1), ("get", "a", None)]
 
 
