@@ -13,7 +13,7 @@ fn exits<'a>(dir: &Path, arguments: impl IntoIterator<Item = &'a str>, code: i32
 
 #[test]
 fn planted_bug_is_invalid() {
-    let line = "run --bug follower-read --workload register --nodes 3 --keys 2 --nemesis partition --seed 3";
+    let line = "run --bug cas-not-atomic --workload cas-register --nodes 3 --keys 1 --nemesis none --seed 3";
     let out = exits(folder().path(), line.split(' '), 1);
     assert!(out.contains("not linearizable"), "{out}");
     assert_eq!(out.contains("use --release"), cfg!(debug_assertions), "{out}");
