@@ -87,7 +87,7 @@ impl MutationTest<'_> {
         }
         if progress.objected.is_none() && !self.only_final {
             let ops = if sample.is_empty() { &all } else { &sample };
-            if progress.depends_on_errors(ops)? {
+            if progress.depends_on_errors(ops, history)? {
                 progress.objected = Some(Instant::now());
             }
             is_complete &= !progress.is_over(ops);
@@ -153,9 +153,14 @@ impl Progress<'_> {
     }
 
     /// Whether the rule objects to some errors, and accepts the same outcomes with another error or none.
-    fn depends_on_errors(&mut self, ops: &[Op]) -> Result<bool> {
+    fn depends_on_errors(&mut self, ops: &[Op], history: &History) -> Result<bool> {
         let texts = errors::texts(self.test.command);
-        let texts = Vec::from_iter(texts.iter().map(|text| Some(text.as_str())));
+        let recorded = BTreeSet::from_iter(history.operations().filter_map(|op| op.error()));
+        // A text that the system has returned is tried as it was recorded, which the rule may be unable to match.
+        let texts = Vec::from_iter(texts.iter().map(String::as_str).map(|text| {
+            let real = recorded.iter().copied().find(|error| error.contains(text));
+            real.or(Some(text))
+        }));
         for f in BTreeSet::from_iter(ops.iter().map(Op::f)) {
             let targets = Targets::of(f, ops);
             for kind in [EventKind::Fail, EventKind::Info] {

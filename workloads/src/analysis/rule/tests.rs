@@ -173,6 +173,15 @@ fn rule_about_errors_is_not_doubted() {
 }
 
 #[test]
+fn rule_that_misses_a_recorded_error_is_doubted() {
+    let mut ops = ops_of(&history(&five_writes(&json!(1), &json!(1))));
+    ops[0].complete(EventKind::Fail, 0_i64.into(), Some("500 deadlock"));
+    let command = rule("def invariants(self, h): return [('x', [op]) for op in h if op.error == 'deadlock']");
+    let review = review_pass(&command, &history_of(&ops).expect("a history"), LIMIT, &|| false);
+    assert!(review.expect("a review").doubt.is_some());
+}
+
+#[test]
 fn rule_about_successes_is_doubted_if_it_ignores_results() {
     assert!(is_doubted("any(op.ok for op in h[:-1])", &json!(true)));
     assert!(is_doubted("all(op.ok for op in h)", &json!(true)));
