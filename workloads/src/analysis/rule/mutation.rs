@@ -90,8 +90,8 @@ impl Mutation {
         changes.extend([Change::Fail, Change::Hurry]);
         let mutation = |change: &Change, scope| {
             let scope = match (change, scope) {
-                (Change::Result(_, Edit::Extend(_)), Scope::All) => Scope::Last,
-                (Change::Result(_, Edit::Extend(_)), _) | (Change::Fail, Scope::All) => return None,
+                (Change::Result(_, Edit::Extend(_)) | Change::Fail, Scope::All) => Scope::Last,
+                (Change::Result(_, Edit::Extend(_)), _) => return None,
                 _ => scope,
             };
             let (f, change) = (f.to_owned(), change.clone());
@@ -115,8 +115,11 @@ impl Mutation {
         matches!(self.change, Change::Result(..))
     }
 
-    pub(super) fn is_failure(&self) -> bool {
-        matches!(self.change, Change::Fail)
+    /// Whether a rule that only requires successes may object. One that has accepted failures of the function in
+    /// `ops`, and objects to a single further one, checks when they occur.
+    pub(super) fn tests_availability(&self, ops: &[Op]) -> bool {
+        let has_failed = |op: &Op| op.f() == self.f && op.kind() == EventKind::Fail;
+        matches!(self.change, Change::Fail) && !(self.scope == Scope::Last && ops.iter().any(has_failed))
     }
 
     /// The changed operations, or `None` if nothing changes.

@@ -125,7 +125,7 @@ impl Progress<'_> {
         let mut mutations = Vec::from_iter(functions.flat_map(|f| (0..).zip(Mutation::all(f, ops))));
         // A rule that ignores every result, and only requires successes, has not checked what the system did.
         if ops.iter().filter_map(Op::result).any(|result| !result.is_nil()) {
-            mutations.retain(|(_, mutation)| !mutation.is_failure());
+            mutations.retain(|(_, mutation)| !mutation.tests_availability(ops));
         }
         mutations.sort_by_key(|(turn, _): &(usize, _)| *turn);
         for (_, mutation) in mutations {

@@ -104,6 +104,7 @@ fn correct_invariants_notice_a_change() {
         ("sum(ws) <= 3", &json!([true, true, true, false, false]), &null),
         ("ws.count('yes') <= 3", &seats, &null),
         ("len(ws) <= 3", &json!([null, null, null, "fail", "fail"]), &null),
+        ("len(ws) >= 3", &json!([null, null, null, "fail", "fail"]), &all),
         ("len(set(ws)) == len(ws)", &all, &null),
         (
             "all(a['lease']['token'] <= b['lease']['token'] for a, b in zip(ws, ws[1:]))",
