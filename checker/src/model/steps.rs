@@ -45,7 +45,7 @@ pub(crate) fn as_transactions<'h>(
         match call.map(|call| call.result) {
             Some(Observed::Mismatch(_)) => record.outcome = Outcome::Ok,
             None if Function::named(operation.f()) == Some(Function::Set) => {
-                effect.made = Some(operation.input())
+                effect.made = Some(operation.input());
             }
             _ => {}
         }

@@ -333,7 +333,7 @@ impl Model {
             .filter(|(_, status)| !status.dirty.is_empty() || status.sync_failed)
         {
             image.change_file(*inode, |file| {
-                *file = self.file(*inode, &journal, files.get(inode).copied())
+                *file = self.file(*inode, &journal, files.get(inode).copied());
             });
         }
         image

@@ -236,10 +236,10 @@ impl<'a> Graph<'a> {
             });
             match (self.rule, latest.write, previous) {
                 (Visibility::ReadYourWrites | Visibility::SessionReadAtomic, Some(write), _) => {
-                    self.demand(write, read, Via::Direct)
+                    self.demand(write, read, Via::Direct);
                 }
                 (Visibility::MonotonicReads, _, Some(Demand { write, via, .. })) => {
-                    self.demand(write, read, via)
+                    self.demand(write, read, via);
                 }
                 (.., Some(demand)) => self.add_reversal(demand, first_reads),
                 _ => {}

@@ -82,7 +82,7 @@ pub(crate) struct ReplayArgs {
 /// A finding that is ready to be replayed.
 pub(crate) enum Replay {
     Run(Box<RunReplay>),
-    Crash(CrashReplay),
+    Crash(Box<CrashReplay>),
 }
 
 impl Replay {
@@ -93,7 +93,7 @@ impl Replay {
                 !args.simulate && args.at.is_none(),
                 "a finding of `crash` is a saved disk, not a run: remove --simulate and --at"
             );
-            return Ok(Self::Crash(crash));
+            return Ok(Self::Crash(Box::new(crash)));
         }
         let mut subject = Subject::open(&folder)?;
         origin::confirm_programs(&folder, &subject.args.system, Consent::Flag(args.run_program))?;

@@ -113,9 +113,9 @@ impl<'a> LineTable<'a> {
         while high - low > 1 {
             let middle = low.midpoint(high);
             if cell(2 * middle)? <= address {
-                low = middle
+                low = middle;
             } else {
-                high = middle
+                high = middle;
             }
         }
         let offset = address.checked_sub(cell(2 * low)?)?;
