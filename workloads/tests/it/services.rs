@@ -246,8 +246,9 @@ fn members_change_through_the_driver_and_the_shell() {
 #[test]
 fn crash_checks_each_state_with_a_workload_of_the_users_own() {
     let (dir, seats) = (folder(), SERVICES.replace("system.toml", "seats.toml"));
-    let crash =
-        |variant: &str| format!("crash --system {seats}{variant} --skip-creation --writes 4 --budget 15s");
+    let crash = |variant: &str| {
+        format!("crash --system {seats}{variant} --skip-creation --writes 4 --budget 10m --enough 60")
+    };
     expect(dir.path(), &crash(""), 0);
     let out = expect(dir.path(), &crash(":normal"), 1);
     assert!(

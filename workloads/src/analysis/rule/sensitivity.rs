@@ -155,7 +155,11 @@ impl Progress<'_> {
     /// Whether the rule objects to some errors, and accepts the same outcomes with another error or none.
     fn depends_on_errors(&mut self, ops: &[Op], history: &History) -> Result<bool> {
         let texts = errors::texts(self.test.command);
-        let recorded = BTreeSet::from_iter(history.operations().filter_map(|op| op.error()));
+        let recorded = BTreeSet::from_iter(
+            history
+                .operations()
+                .filter_map(checker::history::Operation::error),
+        );
         // A text that the system has returned is tried as it was recorded, which the rule may be unable to match.
         let texts = Vec::from_iter(texts.iter().map(String::as_str).map(|text| {
             let real = recorded.iter().copied().find(|error| error.contains(text));
