@@ -4,5 +4,7 @@
 mod at_5551782;
 #[path = "846802c/checker.rs"]
 mod at_846802c;
+#[path = "96365427/checker.rs"]
+mod at_96365427;
 #[path = "bccdf68d/checker.rs"]
 mod at_bccdf68d;

@@ -4,5 +4,7 @@
 mod at_5551782;
 #[path = "846802c/nemesis.rs"]
 mod at_846802c;
+#[path = "96365427/nemesis.rs"]
+mod at_96365427;
 #[path = "bccdf68d/nemesis.rs"]
 mod at_bccdf68d;
