@@ -536,7 +536,7 @@ fn engines_agree_with_each_other_on_longer_histories() {
 #[test]
 fn the_order_of_a_history_says_what_its_times_say() {
     let (mut in_order, mut tied) = (0u64, 0u64);
-    for seed in crate::generate::seeds(first_seed() ^ 0x1771, cases()) {
+    for seed in crate::generate::seeds(first_seed() ^ 0x1771, cases().max(3000)) {
         let history = arbitrary(seed);
         for one in history.operations() {
             let Some(completed_at) = one.completed_at().filter(|_| one.record().completed != NEVER) else {
