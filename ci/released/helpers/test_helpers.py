@@ -49,7 +49,8 @@ def test_python_rule_accepts_numbers_for_booleans(tmp_path):
 
 @each_language
 def test_generator_keeps_its_operations(program):
-    load, last = exchange(program, {"f": "generate", "seed": "1", "from": 0, "count": 2}, {"f": "final", "keys": ["a"]})
+    requests = {"f": "generate", "seed": "1", "from": 0, "count": 2}, {"f": "final", "keys": ["a"]}
+    _greeting, load, last = exchange(program, *requests)
     calls = [(op["f"], op["key"], op["value"]) for op in load["operations"] + last["operations"]]
     assert calls == [("claim", "k", 0), ("claim", "k", 1), ("get", "a", None)]
 
