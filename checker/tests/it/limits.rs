@@ -193,7 +193,9 @@ fn the_command_says_unknown_and_exits_2() {
             String::from_utf8_lossy(&output.stderr),
         );
         assert!(stdout.starts_with("unknown\t"), "{stdout}");
-        assert_eq!(stderr.lines().count(), 1, "{stderr}");
+        // A slow build or machine also prints progress.
+        let messages = stderr.lines().filter(|line| !line.contains("still searching"));
+        assert_eq!(messages.count(), 1, "{stderr}");
         assert!(stderr.contains(&format!("increase {}", limit[0])), "{stderr}");
     }
 }
