@@ -24,7 +24,7 @@ const SLACK_S: f64 = 0.5;
 pub(crate) enum Sequel {
     Passes,
     SameFailure,
-    /// The bug occurred anew, at another time. That says nothing about the original failure.
+    /// The bug occurred again, at another time. That says nothing about the original failure.
     FreshFailure,
 }
 
