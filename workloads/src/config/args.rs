@@ -102,7 +102,8 @@ pub struct RunArgs {
     /// How keys are chosen: uniform, zipf, or zipf with an exponent, such as zipf:1.1
     #[arg(long, default_value_t = KeyChoice::Uniform, value_name = "HOW", help_heading = LOAD)]
     pub key_distribution: KeyChoice,
-    /// Operations on a key before a new key replaces it
+    /// Operations on a key before a new key replaces it; half as many if its value grows. With the default, some
+    /// workloads use fewer, and a few keys are never replaced
     #[arg(long, default_value_t = 400, value_parser = clap::value_parser!(u32).range(1..), value_name = "N", help_heading = LOAD)]
     pub ops_per_key: u32,
     /// Request timeout. A write that times out is recorded as indeterminate

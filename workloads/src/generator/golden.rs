@@ -185,7 +185,11 @@ fn workloads_do_what_their_golden_files_say() {
             seed: 1,
             keys: 3,
             choice: KeyChoice::Uniform,
-            operations_per_key: 20,
+            operations_per_key: match workload.name {
+                // The default, which stands for their own number.
+                "counter" | "lock" | "list-append" | "rw-register" => 400,
+                _ => 20,
+            },
             appends: true,
             deletes: true,
             repeats: true,

@@ -55,7 +55,7 @@ fn load(options: &LoadOptions) -> Box<dyn Load> {
         drawn: ("read", 0.4),
         largest: Some(3),
         // Short-lived keys have few indeterminate additions, which limits the sums that a read may return.
-        operations_per_key: 60,
+        operations_per_key: options.chosen_life().unwrap_or(60),
         final_reads: 1,
     };
     counter.load(options)

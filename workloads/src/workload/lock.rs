@@ -75,13 +75,16 @@ struct Hold {
     /// The locks that each worker holds, with their owner names. A worker that only acquires can hold several.
     held: BTreeMap<usize, Vec<(String, Value)>>,
     turns: u64,
+    life: u32,
 }
 
 impl Hold {
     fn new(options: &LoadOptions) -> Self {
+        let life = options.chosen_life().unwrap_or(OPERATIONS_PER_LOCK);
         Self {
+            life,
             rng: ChaCha12Rng::seed_from_u64(options.seed),
-            window: Window::new(options.keys, options.choice, || ((), OPERATIONS_PER_LOCK)),
+            window: Window::new(options.keys, options.choice, || ((), life)),
             held: BTreeMap::new(),
             turns: 0,
         }
@@ -103,7 +106,7 @@ impl Hold {
             None if wanted == Some("release") => return soon(context),
             None => {
                 let place = self.window.draw(&mut self.rng);
-                let (name, ()) = self.window.take(place, || ((), OPERATIONS_PER_LOCK));
+                let (name, ()) = self.window.take(place, || ((), self.life));
                 self.turns += 1;
                 let owner = Value::from(format!("w{}.{}", context.worker, self.turns));
                 Invocation::new("acquire", name, owner)

@@ -13,6 +13,7 @@ mod collection;
 mod counter;
 mod create;
 mod interactive;
+mod key_life;
 mod lease;
 mod list_append;
 mod lock;

@@ -60,7 +60,7 @@ fn load(options: &LoadOptions) -> Box<dyn Load> {
         read: ("dequeue", 0.6 / 5.0),
         drawn: ("enqueue", 0.4),
         largest: None,
-        operations_per_key: 20,
+        operations_per_key: options.chosen_life().unwrap_or(20),
         // Two are enough: dequeues outnumber enqueues, so few elements are left at the end.
         final_reads: 2,
     };

@@ -86,13 +86,13 @@ enum Keys {
 
 impl Keys {
     /// The state of a new key: its last written value, which is 0, and how often it will be used.
-    fn fresh(self, rng: &mut ChaCha12Rng) -> (i64, u32) {
+    fn fresh(self, life: Option<u32>, rng: &mut ChaCha12Rng) -> (i64, u32) {
         match self {
-            Self::ShortLived => (
+            Self::ShortLived if life.is_none() => (
                 0,
                 STEPS_PER_SHORT_LIVED_KEY[rng.random_range(0..STEPS_PER_SHORT_LIVED_KEY.len())],
             ),
-            Self::Independent | Self::Grouped => (0, STEPS_PER_KEY),
+            _ => (0, life.unwrap_or(STEPS_PER_KEY)),
         }
     }
 }
@@ -102,6 +102,7 @@ pub(super) struct Transactions {
     window: Window<i64>,
     /// The number of keys in the window.
     width: usize,
+    life: Option<u32>,
     keys: Keys,
     write: Write,
 }
@@ -122,11 +123,14 @@ impl Transactions {
 
     fn with_keys(options: &LoadOptions, write: Write, keys: Keys) -> Self {
         let mut rng = ChaCha12Rng::seed_from_u64(options.seed);
-        let window = Window::new(options.keys, options.choice, || keys.fresh(&mut rng));
+        let window = Window::new(options.keys, options.choice, || {
+            keys.fresh(options.chosen_life(), &mut rng)
+        });
         Self {
             rng,
             window,
             width: options.keys,
+            life: options.chosen_life(),
             keys,
             write,
         }
@@ -174,20 +178,27 @@ impl Generator for Transactions {
         let mut steps = Vec::with_capacity(count);
         if keys == Keys::Grouped {
             let place = self.window.draw(rng);
-            let (name, last) = self.window.take(place, || keys.fresh(rng));
+            let (name, last) = self.window.take(place, || keys.fresh(self.life, rng));
             for _ in 0..count {
                 let key = member(name, rng.random_range(0..GROUP));
                 self.write.draw(rng, key, last, &mut steps);
             }
         } else if keys == Keys::ShortLived && rng.random_bool(SKEWED) {
             let place = self.window.draw(rng);
-            steps.push(read(self.window.take(place, || keys.fresh(rng)).0.to_owned()));
-            let (name, last) = self.window.take((place ^ 1) % self.width, || keys.fresh(rng));
+            steps.push(read(
+                self.window
+                    .take(place, || keys.fresh(self.life, rng))
+                    .0
+                    .to_owned(),
+            ));
+            let (name, last) = self
+                .window
+                .take((place ^ 1) % self.width, || keys.fresh(self.life, rng));
             self.write.add(rng, name.to_owned(), last, &mut steps);
         } else {
             for _ in 0..count {
                 let place = self.window.draw(rng);
-                let (name, last) = self.window.take(place, || keys.fresh(rng));
+                let (name, last) = self.window.take(place, || keys.fresh(self.life, rng));
                 self.write.draw(rng, name.to_owned(), last, &mut steps);
             }
         }
