@@ -210,6 +210,13 @@ impl Settings {
             )?,
         };
         left_out.extend(leaderless);
+        left_out.extend(workload.ignored_key_life(args.ops_per_key).map(LeftOut::Note));
+        left_out.extend(
+            (system.scope.failover == Some(false) && !families.is_empty()).then(|| LeftOut::Fault {
+                name: "failover".to_owned(),
+                why: "excluded by [scope]".to_owned(),
+            }),
+        );
         left_out.extend((picks_nodes && is_alone).then_some(LeftOut::OtherNodes));
         if let (None, Some(names)) = (&plan, spec.nodes()) {
             placement::rename_targets(&mut families, &names);
@@ -415,6 +422,9 @@ impl Settings {
         };
         let flawed = |flag: &'static str, typed: String| move |why: String| format!("{flag} {typed}: {why}");
         let load = match (self.workload, &self.own) {
+            (AnyWorkload::BuiltIn(workload), _) if !self.families.is_empty() => {
+                workload.with_lasting_keys(&self.system, &options)
+            }
             (AnyWorkload::BuiltIn(workload), _) => workload.load_for(&self.system, &options),
             (AnyWorkload::Own(_), Some(own)) => own.load(self.seed),
             (AnyWorkload::Own(name), None) => {
@@ -441,6 +451,23 @@ impl Settings {
     /// Whether the system file has a way to find the leader.
     pub(crate) fn knows_leader(&self) -> bool {
         faults::can_find_leader(&self.system)
+    }
+
+    /// Whether one node may hold a copy of another's data. The workers around a single server do not.
+    pub(crate) fn has_replicas(&self) -> bool {
+        let deployment = &self.system.deployment;
+        let has_port = |place: usize| {
+            deployment
+                .roles_at(place)
+                .any(|role| role.port.is_some() || role.command.is_empty())
+        };
+        let servers = (0..self.nodes).filter(|place| deployment.serves_clients(*place) || has_port(*place));
+        self.knows_leader() || deployment.roles.is_empty() || servers.count() > 1
+    }
+
+    /// Whether a fault should wait for other nodes to take over.
+    pub(crate) fn may_fail_over(&self) -> bool {
+        self.system.scope.failover.unwrap_or_else(|| self.has_replicas())
     }
 
     /// The schedule of the operations.

@@ -21,6 +21,8 @@ pub(crate) const FAULT_LIMIT: Duration = Duration::from_secs(30);
 const FEWEST: usize = 6;
 /// How many extra rounds through all families are planned: enough for every fault of the largest family to occur twice.
 const ROUNDS: u32 = 16;
+/// The families of which one fault outlasts the system's timeouts.
+const OUTLASTING: [&str; 4] = ["pause-client", "pause", "kill", "partition"];
 
 /// One fault of a schedule.
 #[derive(Debug, Clone, PartialEq)]
@@ -93,7 +95,31 @@ impl Schedule {
         {
             turn.owed = true;
         }
+        schedule.outlast_timeouts(config, if extends { config.longest_load() } else { load });
         Ok(schedule)
+    }
+
+    /// Makes the last required turn of each kind of pause and outage outlast `longest_timeout`, as far as the `load` and
+    /// `--fault-duration` allow.
+    fn outlast_timeouts(&mut self, config: &Settings, load: Duration) {
+        let is_allowed = |long: &Duration| config.fault_duration.is_none() || *long <= self.limit;
+        let Some(long) = config.system.defaults.beyond_timeouts().filter(is_allowed) else {
+            return;
+        };
+        let needed: Duration = self
+            .turns
+            .iter()
+            .filter(|turn| turn.owed)
+            .map(|turn| turn.period)
+            .sum();
+        let mut spare = load.saturating_sub(self.first + needed * 3 / 2 + self.calm);
+        for family in OUTLASTING {
+            let turn = (self.turns.iter_mut()).rfind(|turn| turn.owed && turn.fault.label() == family);
+            if let Some(turn) = turn.filter(|turn| turn.lasting < long && long <= spare) {
+                (turn.lasting, turn.period) = (long, turn.period + long - turn.lasting);
+                spare -= long;
+            }
+        }
     }
 
     fn replaying(plan: &FaultPlan, limit: Duration) -> Self {
@@ -211,7 +237,17 @@ impl Schedule {
                 why: "the load is too short for all faults: increase --time-limit".to_owned(),
             }
         };
-        missed.map(note).collect()
+        let turns = self
+            .turns
+            .iter()
+            .filter(|turn| turn.owed && OUTLASTING.contains(&turn.fault.label().as_str()));
+        let longest = turns.map(|turn| turn.lasting).max();
+        let is_short = longest.is_some() && longest < config.system.defaults.beyond_timeouts();
+        let timeouts = is_short.then(|| LeftOut::Fault {
+            name: "faults beyond `longest_timeout`".to_owned(),
+            why: "increase --time-limit or --fault-duration".to_owned(),
+        });
+        missed.map(note).chain(timeouts).collect()
     }
 }
 
@@ -359,6 +395,25 @@ mod tests {
         assert!(schedule("--nemesis kill --time-limit 0.5s", 1).is_err());
         assert!(schedule("--nemesis none --time-limit 0.5s", 1).is_ok());
         assert!(schedule("--nemesis kill --time-limit 30s --fault-duration 40s", 1).is_err());
+    }
+
+    #[test]
+    fn one_fault_of_each_family_outlasts_the_timeout_or_is_reported() {
+        for (flags, long) in [
+            ("--rate 9", 2),
+            ("--time-limit 8s", 0),
+            ("--fault-duration 1s", 0),
+        ] {
+            let (mut config, _) = schedule(&format!("--nemesis kill,pause {flags}"), 1).expect(flags);
+            config.system.defaults.longest_timeout = Some(Span::from_secs(10));
+            let schedule = Schedule::of(&config).expect(flags);
+            let outlasting = schedule
+                .turns
+                .iter()
+                .filter(|turn| turn.owed && turn.lasting.as_secs() > 10);
+            assert_eq!(outlasting.count(), long, "{flags}");
+            assert_eq!(schedule.skipped(&config).is_empty(), long > 0, "{flags}");
+        }
     }
 
     #[test]

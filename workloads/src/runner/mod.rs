@@ -658,6 +658,7 @@ impl Run<'_> {
         let (_running, never) = watch::channel(false);
         let settling =
             (self.config.own.as_ref()).and_then(|own| Settling::of(own, &last(0), self.config.short_wait));
+        let settling = settling.map(|it| it.outlasting(self.config.system.defaults.beyond_timeouts()));
         if settling.is_none() {
             recorder.start_final_phase();
         }
@@ -879,7 +880,9 @@ impl Run<'_> {
             everywhere: config.system.clients == Clients::All
                 && !config.system.sends_on()
                 && self.cluster.serving().len() == self.cluster.members.len(),
-            takes_over: config.system.clients == Clients::All && config.system.sends_on(),
+            takes_over: config.system.clients == Clients::All
+                && config.system.sends_on()
+                && config.may_fail_over(),
             churn: config.workload.is_about_members(),
             replicas: self.cluster.compared_replicas(&config.system),
         }

@@ -19,6 +19,8 @@ pub(crate) struct Scope {
     pub(crate) except: Vec<String>,
     /// The faults after which it promises to keep its data, but not to serve again by itself.
     pub(crate) no_recovery: Vec<String>,
+    /// False if no node ever takes over from another.
+    pub(crate) failover: Option<bool>,
 }
 
 impl Scope {

@@ -36,6 +36,8 @@ pub(crate) struct Settling {
     program: Option<Program>,
     began: Instant,
     wait: Wait,
+    /// The time before which work does not count as lost, because a timeout may still release it.
+    least: Duration,
 }
 
 /// The stage of the wait for invariants that do not hold, without `settle`.
@@ -73,8 +75,16 @@ impl Settling {
             command: workload.command.clone(),
             program: None,
             began: Instant::now(),
+            least: Duration::ZERO,
             wait: if is_short { Wait::Short } else { Wait::First },
         })
+    }
+
+    pub(crate) fn outlasting(self, timeouts: Option<Duration>) -> Self {
+        Self {
+            least: timeouts.unwrap_or_default(),
+            ..self
+        }
     }
 
     /// After a round, which is in the file `history`: the pause before the next, or `None` if the wait is over. An
@@ -84,7 +94,9 @@ impl Settling {
         let longest = self
             .command
             .settle
-            .map_or(LONG_LIMIT + LONG_QUIET, |limit| limit.0);
+            .map_or(self.least + LONG_LIMIT + LONG_QUIET, |limit| {
+                limit.0.max(self.least)
+            });
         let left = longest.checked_sub(self.began.elapsed())?;
         let history = History::open(history, &Default::default()).ok()?;
         let program = match &mut self.program {
@@ -96,8 +108,10 @@ impl Settling {
         match rounds.standing(program, &history)? {
             Standing::Holds => return None,
             Standing::BrokenByLoad if may_give_up => return None,
-            Standing::Broken if may_give_up => {
-                let next = self.wait.after(self.began.elapsed(), rounds.quiet())?;
+            Standing::Broken if may_give_up && self.began.elapsed() >= self.least => {
+                let next = self
+                    .wait
+                    .after(self.began.elapsed() - self.least, rounds.quiet())?;
                 if std::mem::replace(&mut self.wait, next) != next {
                     nemesis::say!(
                         "  the rule does not hold, and nothing has changed for {QUIET:?}. Waiting another {:?} for late \

@@ -23,7 +23,7 @@ use super::sides::quorum_side;
 use super::takeover::{Before, Takeover};
 use crate::analysis::Isolation;
 use crate::config::Settings;
-use crate::config::schedule::{Schedule, Turn, removes_leader};
+use crate::config::schedule::{Schedule, Turn, aimed_at, removes_leader};
 use crate::config::triggers::holds_fsyncs;
 use leader_search::LeaderSearch;
 
@@ -391,10 +391,18 @@ impl<'a> Pacing<'a> {
                     .irreplaceable
                     .iter()
                     .filter(|node| cluster.nodes.contains(node));
-                fault.kind.isolates() && needed.all(is_left)
+                self.config.may_fail_over() && fault.kind.isolates() && needed.all(is_left)
             });
-        let futile =
-            |earlier: &FaultSpec| earlier == fault || !aimed && earlier.kind.name() == fault.kind.name();
+        // To its peers, a paused node is as silent as one that is cut off.
+        let is_silence =
+            |it: &FaultSpec| it.kind.name() != "kill" && aimed_at(it, &cluster.nodes[0]).is_some();
+        let is_alike = |earlier: &FaultSpec| {
+            earlier.kind.name() == fault.kind.name()
+                || self.recovery.slowest_failover.is_none()
+                    && is_silence(earlier)
+                    && fault.kind.name() == "pause"
+        };
+        let futile = |earlier: &FaultSpec| earlier == fault || !aimed && is_alike(earlier);
         let holds = turn.may_hold
             && takeover.as_ref().is_some_and(Takeover::is_visible)
             && !self.futile.iter().any(futile);
@@ -492,7 +500,9 @@ impl<'a> Pacing<'a> {
         self.delayed_until = now;
         let mut ended = self.measure(&active, now);
         if let Some(takeover) = active.takeover.as_ref().filter(|_| self.is_paced()) {
-            if ended.lasted >= self.schedule.limit {
+            if ended.lasted >= self.schedule.limit
+                && (active.turn.lasting < self.schedule.limit || takeover.failover().is_none())
+            {
                 self.futile.push(active.turn.fault.clone());
             }
             ended.slow_failover = takeover.failover().filter(|took| *took > self.schedule.short);

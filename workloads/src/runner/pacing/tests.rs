@@ -186,6 +186,41 @@ fn a_fault_that_caused_no_failover_is_held_only_once() {
 }
 
 #[test]
+fn no_fault_is_held_in_a_system_without_failover() {
+    let mut config = settings("--nemesis kill-leader");
+    config.system.scope.failover = Some(false);
+    let mut run = Simulation::new(&config);
+    let turn = run.start();
+    assert_eq!(run.after(turn.lasting), Action::End(0));
+    assert!(run.pacing.end(0, run.now).isolation.is_none());
+}
+
+#[test]
+fn pause_is_not_held_after_a_futile_partition_but_a_kill_is() {
+    let config = settings("--nemesis partition-one");
+    let target = Target::One;
+    for (kind, expected) in [
+        (
+            FaultKind::Pause {
+                target: target.clone(),
+            },
+            Action::End(0),
+        ),
+        (FaultKind::Kill { target }, Action::Wait),
+    ] {
+        let mut run = Simulation::new(&config);
+        let turn = run.start();
+        run.after(config.fault_limit());
+        run.pacing.end(0, run.now);
+        run.inject(Turn {
+            fault: kind.into(),
+            ..turn.clone()
+        });
+        assert_eq!(run.after(turn.lasting), expected);
+    }
+}
+
+#[test]
 fn a_slow_recovery_delays_the_next_fault_and_raises_the_limit() {
     let config = settings("--nemesis kill-all");
     let mut run = Simulation::new(&config);

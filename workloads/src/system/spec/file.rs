@@ -1,7 +1,9 @@
 //! Deserialization of a system file: everything in it becomes one [`SystemSpec`].
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use nemesis::Span;
 use nemesis::disk::Rules;
 use nemesis::disk::internal::AtomicWrite;
 use serde::{Deserialize, Serialize};
@@ -35,6 +37,8 @@ pub(crate) struct RunDefaults {
     pub(crate) consistency: Option<String>,
     pub(crate) fault_duration: Option<DurationRange>,
     pub(crate) recovery: Option<DurationRange>,
+    /// The longest lease or timeout of the system.
+    pub(crate) longest_timeout: Option<Span>,
     pub(crate) durability: Durability,
     /// The rules of the simulated disk.
     pub(crate) disk: Rules,
@@ -43,6 +47,15 @@ pub(crate) struct RunDefaults {
     pub(crate) spare: Option<nemesis::fault::FilePattern>,
     /// Whether the nodes run in a guest, which has the devices that this machine may lack. Only `--simulate` sets it.
     pub(crate) is_simulated: bool,
+}
+
+impl RunDefaults {
+    /// A time in which every timeout expires, and the system acts on that.
+    pub(crate) fn beyond_timeouts(&self) -> Option<Duration> {
+        // No run lasts a year, and the limit keeps sums of times from overflowing.
+        let timeout = self.longest_timeout?.0.min(Duration::from_secs(365 * 86_400));
+        Some(timeout + timeout / 4 + Duration::from_secs(2))
+    }
 }
 
 /// The `[load]` table: defaults for the flags of the same names.
@@ -144,6 +157,7 @@ pub(in crate::system) struct RawSystem {
     consistency: Option<String>,
     fault_duration: Option<DurationRange>,
     recovery: Option<DurationRange>,
+    longest_timeout: Option<Span>,
     #[serde(default)]
     durability: Durability,
     #[serde(default)]
@@ -202,6 +216,7 @@ pub(in crate::system) struct RawVariant {
     consistency: Option<String>,
     fault_duration: Option<DurationRange>,
     recovery: Option<DurationRange>,
+    longest_timeout: Option<Span>,
     durability: Option<Durability>,
     disk: Option<Rules>,
     atomic_write: Option<AtomicWrite>,
@@ -233,6 +248,7 @@ impl From<RawSystem> for SystemSpec {
                 consistency: variant.consistency.clone().or_else(|| raw.consistency.clone()),
                 fault_duration: variant.fault_duration.or(raw.fault_duration),
                 recovery: variant.recovery.or(raw.recovery),
+                longest_timeout: variant.longest_timeout.or(raw.longest_timeout),
                 durability: variant.durability.unwrap_or(raw.durability),
                 disk: variant.disk.unwrap_or(raw.disk),
                 atomic_write: variant.atomic_write.unwrap_or(raw.atomic_write),
@@ -251,6 +267,7 @@ impl From<RawSystem> for SystemSpec {
                 consistency: raw.consistency,
                 fault_duration: raw.fault_duration,
                 recovery: raw.recovery,
+                longest_timeout: raw.longest_timeout,
                 durability: raw.durability,
                 disk: raw.disk,
                 atomic_write: raw.atomic_write,
