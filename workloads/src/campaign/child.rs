@@ -24,6 +24,8 @@ use super::results::{Results, Verdict};
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time allowed in addition to the load and the check, for cluster startup, healing and final reads.
 const OVERHEAD: Duration = Duration::from_secs(240);
+/// The time between two lines about a run that is still in progress.
+const HEARTBEAT: Duration = Duration::from_secs(15);
 
 /// Starts runs as child processes, one at a time. Creating it installs the handler for Ctrl-C.
 ///
@@ -38,6 +40,7 @@ pub struct Attempts {
     /// The number of termination signals received.
     signals: watch::Receiver<u32>,
     stop_at: watch::Sender<Option<Instant>>,
+    has_heartbeat: bool,
 }
 
 /// A finished run.
@@ -117,12 +120,22 @@ impl Attempts {
             runtime,
             signals,
             stop_at: watch::Sender::new(None),
+            has_heartbeat: false,
         })
     }
 
     /// Later runs get one SIGINT at this instant, which does not count as [an interruption](Self::interrupted).
     pub(crate) fn interrupt_at(&self, deadline: Option<Instant>) {
         self.stop_at.send_replace(deadline);
+    }
+
+    /// Prints the last line of a long run now and then, unless a terminal shows it beside a spinner.
+    pub(super) fn with_heartbeat(self) -> Self {
+        let has_heartbeat = !super::execute::is_terminal();
+        Self {
+            has_heartbeat,
+            ..self
+        }
     }
 
     pub(super) fn with_env(self, env: BTreeMap<String, String>) -> Self {
@@ -251,6 +264,7 @@ impl Attempts {
         let (mut last, mut last_error) = (String::new(), String::new());
         let deadline = tokio::time::sleep(start.unwrap_or(bound));
         tokio::pin!(deadline);
+        let (begun, mut beat) = (tokio::time::Instant::now(), HEARTBEAT);
         let status = loop {
             let (count, late) = tokio::select! {
                 line = out.next(), if out.open() => {
@@ -262,6 +276,11 @@ impl Attempts {
                 }
                 line = errors.next(), if errors.open() => {
                     line.inspect(|line| add_error(&mut last_error, line));
+                    continue;
+                }
+                () = tokio::time::sleep_until(begun + beat), if self.has_heartbeat => {
+                    nemesis::say!("{:12}running for {beat:?}: {:.110}", "", nemesis::out::one_line(last.trim()));
+                    beat += HEARTBEAT;
                     continue;
                 }
                 status = child.wait() => break status?,

@@ -139,9 +139,13 @@ pub(crate) fn timeout_of(config: &Settings) -> Duration {
     bound(config.longest_real_load(), config.check_limit) * runs
 }
 
+pub(super) fn is_terminal() -> bool {
+    stdout().is_terminal() && stderr().is_terminal()
+}
+
 /// Hidden unless the output is a terminal.
 pub(super) fn spinner(label: &str) -> ProgressBar {
-    if !(stdout().is_terminal() && stderr().is_terminal()) {
+    if !is_terminal() {
         return ProgressBar::hidden();
     }
     let style = ProgressStyle::with_template("{prefix}  {spinner} {elapsed} {wide_msg:.dim}");

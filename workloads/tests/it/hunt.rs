@@ -61,7 +61,7 @@ fn a_bug_that_needs_a_fault_is_found_reduced_and_reproduced() {
         "{text}"
     );
     assert_eq!(finding["scenario"], "default", "{text}");
-    assert!(text.contains("Not tested: scenarios "), "{text}");
+    assert!(text.contains("more: use --keep-going"), "{text}");
     let reduced = &finding["reduced"];
     assert!(
         reduced["to"]["faults"].as_u64() < reduced["from"]["faults"].as_u64() || reduced["to"]["faults"] == 1,
@@ -80,9 +80,9 @@ fn a_bug_that_needs_a_fault_is_found_reduced_and_reproduced() {
     exits(dir.path(), &format!("{fixed} --budget 1s --bisect"), 125);
     let page = fs::read_to_string(out.join("hunt.html")).expect("a report");
     assert_eq!(page.matches("<tr><td><b>data-lost").count(), 1);
-    assert_eq!(
-        Some(page.matches("<circle").count() as u64),
-        result["runs"].as_u64()
+    assert!(
+        page.contains("<td>timeout</td><td>0</td><td>use --keep-going"),
+        "{page}"
     );
     assert!(Path::new(finding["report"].as_str().expect("a path")).is_file());
     // Repeating the command only repeats the result.

@@ -67,7 +67,11 @@ impl CrashStage {
     /// Runs the stage. If it reaches no verdict, the hunt's runs will show why.
     pub(super) fn run(arguments: &[String], attempts: &Attempts, out: &Path, budget: Duration) -> Result<()> {
         let limit = budget.saturating_add(GRACE).min(bound(LIMITS.1, LIMITS.1));
-        let ran = attempts.run(arguments, &out.join(FOLDER), limit, |_| ())?;
+        let spinner = crate::campaign::execute::spinner("  crash states");
+        let ran = attempts.run(arguments, &out.join(FOLDER), limit, |line| {
+            spinner.set_message(line.to_owned())
+        })?;
+        spinner.finish_and_clear();
         let outcome = Self::read(out).map_or(ran.last_words, |stage| stage.line());
         nemesis::say!("  a power failure at each call: {outcome}");
         Ok(())

@@ -36,7 +36,7 @@ pub(super) enum Scenario {
     Tears,
     /// Some nodes crash, briefly and often: recovery code.
     Crashes,
-    /// Nodes stall or are cut off too briefly for a failover: messages that are late or lost under a stable leader.
+    /// Only in released journals; it is now a part of [`Self::Network`].
     Jitter,
     /// A node falls behind and returns: catching up, and snapshots.
     Lagging,
@@ -54,7 +54,7 @@ pub(super) enum Scenario {
     Damage,
     /// Clocks are wrong while leaders change.
     Clocks,
-    /// Partitions of every shape, and bad links.
+    /// Partitions of every shape, bad links, and stalls that are too brief for a failover.
     Network,
     /// Slow, full and failing disks.
     Disks,
@@ -68,6 +68,8 @@ pub(super) enum Scenario {
     Clients,
     /// A rolling upgrade, and perhaps a downgrade, among other faults.
     Upgrade,
+    /// Pauses and outages that outlast every lease and timeout: holders that act on an expired lease.
+    Timeouts,
     /// Any faults, overlapping.
     Mixed,
 }
@@ -80,7 +82,7 @@ impl Scenario {
     /// Whether it has a run to itself, with the load of `workloads run`. A role may never recover from the restart of
     /// another, and any later fault that restarts it would hide that.
     pub(super) fn is_alone(self) -> bool {
-        matches!(self, Self::Default | Self::Role)
+        matches!(self, Self::Default | Self::Role | Self::Timeouts)
     }
 }
 
@@ -109,6 +111,9 @@ pub(super) struct Experiment {
     pub(super) scenario: Scenario,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) later: Vec<Stage>,
+    /// Above zero if earlier runs missed the goal of its scenario, so that this one tries harder.
+    #[serde(default)]
+    pub(super) effort: u32,
     pub(super) workload: String,
     pub(super) nodes: u8,
     pub(super) seed: u64,
@@ -205,6 +210,10 @@ impl Entry {
             }
             verdict => *verdict == Verdict::Valid,
         }
+    }
+
+    pub(super) fn is_conclusive(&self) -> bool {
+        self.is_finding() || self.has_passed()
     }
 
     /// How long its load lasted.

@@ -53,7 +53,7 @@ pub(super) fn styles(scenario: Scenario) -> &'static [Style] {
     use Style::{Contended, Flood, Plain, Readers, Sparse, Writes, WritesOnly};
     match scenario {
         Scenario::Quiet => &[Contended, Contended, Plain, Readers],
-        Scenario::Survey | Scenario::Jitter => &[Contended, Plain, Writes, Readers],
+        Scenario::Survey => &[Contended, Plain, Writes, Readers],
         Scenario::Failover | Scenario::Elections => &[Readers, Readers, Plain, Writes],
         Scenario::Outage | Scenario::Tears | Scenario::Damage | Scenario::Disks => {
             &[Writes, Writes, WritesOnly, Plain]
@@ -142,7 +142,10 @@ pub(super) fn draw(
             rate
         };
         let within_life = (reached * KEY_LIFE_S / f64::from(keys)) as u32;
-        load.set("ops-per-key", &[operations.min(within_life.max(10))]);
+        // A counter's own keys are short-lived already.
+        if workload.workload.name() != "counter" {
+            load.set("ops-per-key", &[operations.min(within_life.max(10))]);
+        }
         load.mix(style, &workload.operations, usize::from(nodes), clients);
     }
     if style == Style::Readers {

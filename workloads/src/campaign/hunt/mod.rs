@@ -2,7 +2,8 @@
 //!
 //! `space.rs` determines what the system supports and guarantees. `search.rs` chooses each run from that and from the
 //! journal, `scenarios.rs` draws the faults of each scenario, `chain.rs` joins them and `load.rs` draws the load.
-//! `observe.rs` and `executed.rs` read a finished run, and `summary.rs` reports. Every run is an ordinary `workloads run`, so a finding reproduces without the hunt.
+//! `observe.rs` and `executed.rs` read a finished run, `goal.rs` counts what it reached, and `summary.rs` reports. Every
+//! run is an ordinary `workloads run`, so a finding reproduces without the hunt.
 
 mod args;
 mod avoid;
@@ -11,11 +12,13 @@ mod crash;
 mod executed;
 mod experiment;
 mod faults;
+mod goal;
 mod load;
 mod observe;
 mod pace;
 mod page;
 mod pods;
+mod reach;
 mod scenarios;
 mod search;
 mod space;
@@ -24,6 +27,7 @@ mod summary;
 #[cfg(test)]
 mod tests;
 mod timeline;
+mod timeouts;
 mod triggered;
 
 use std::collections::BTreeSet;
@@ -104,7 +108,7 @@ impl Hunt {
             return pods.run(self);
         }
         let (out, journal) = self.open()?;
-        let (attempts, store) = (Attempts::new()?, out.join("runs"));
+        let (attempts, store) = (Attempts::new()?.with_heartbeat(), out.join("runs"));
         let mut session = Session::new(self, &out, journal);
         session.announce();
         if let Some(arguments) = self

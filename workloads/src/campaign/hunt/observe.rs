@@ -1,8 +1,7 @@
 //! Observations from a finished run: the system's pace, and the behaviours that count as coverage.
 //!
 //! A behaviour is the template of a log line or of an error, a change of role, a reached assertion, or one of these
-//! directly after another, as in Mallory (Meng et al., CCS 2023). Their number shows whether a hunt still reaches
-//! anything new.
+//! directly after another, as in Mallory (Meng et al., CCS 2023). Only `hunt.json` reports them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -17,6 +16,7 @@ use sha2::{Digest, Sha256};
 
 use super::faults::killed;
 use crate::analysis::{Conduct, Coverage, Entry, FaultRecord, Liveness, Note, Plan, Role, doubts};
+use crate::record::situation::Situations;
 
 /// A run that ends with this many failed operations had stalled.
 const STALLED: usize = 5;
@@ -51,10 +51,6 @@ impl Behaviours {
         for (kind, texts) in &other.0 {
             self.0.entry(*kind).or_default().extend(texts.iter().cloned());
         }
-    }
-
-    pub(super) fn of_kind(&self, kind: Kind) -> impl Iterator<Item = &String> {
-        self.0.get(&kind).into_iter().flatten()
     }
 
     pub(super) fn counts(&self) -> BTreeMap<Kind, usize> {
@@ -98,6 +94,8 @@ pub(super) struct Observation {
     pub(super) new: Behaviours,
     /// How many faults of each family took effect.
     pub(super) faults: BTreeMap<String, usize>,
+    /// Empty in the journal of a release that did not record them.
+    pub(super) situations: Situations,
     /// How many operations succeeded during the load.
     pub(super) succeeded: u64,
     pub(super) startup_ms: Option<u64>,
@@ -128,7 +126,9 @@ impl Observation {
             return observation;
         };
         let conduct = Conduct::of(&history);
-        let liveness = Liveness::of(&history, &conduct, &Coverage::of(&history));
+        let coverage = Coverage::of(&history);
+        let liveness = Liveness::of(&history, &conduct, &coverage);
+        observation.situations = coverage.situations;
         let plan = (history.header().other.get("plan")).and_then(|plan| Plan::deserialize(plan).ok());
         let had_effect = conduct.faults.iter().any(|fault| fault.bit);
         // The budget may end before the recovery limit does.

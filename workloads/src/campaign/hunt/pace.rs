@@ -14,7 +14,7 @@ pub(super) enum Failover {
     /// None was seen yet, though the leader was isolated for this long.
     Unseen(Duration),
     After(Duration),
-    /// No node took over within the limit.
+    /// No node took over within the limit, or none can.
     Never,
 }
 
@@ -67,7 +67,7 @@ impl Pace {
                 .unwrap_or(startup),
             failover: match typical(&|it| it.observation.failover_ms) {
                 Some(took) => Failover::After(took),
-                None if stalled >= limit => Failover::Never,
+                None if stalled >= limit || !config.may_fail_over() => Failover::Never,
                 None => Failover::Unseen(stalled),
             },
             throughput: past.iter().map(rate).fold(0.0, f64::max),

@@ -1,4 +1,4 @@
-//! Writes the result of a hunt: `hunt.json`, `hunt.md`, and `hunt.html` with a plot of coverage over time.
+//! Writes the result of a hunt: `hunt.json`, `hunt.md` and `hunt.html`.
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
@@ -6,18 +6,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 use super::experiment::Scenario;
-use super::observe::Kind;
 use super::summary::{Outcome, Summary, result};
-use crate::campaign::Verdict;
 use crate::record::folder::write_whole;
 use crate::report::{Escaped, STYLE, document, markdown};
 
 /// The file of the HTML report.
 pub(super) const PAGE: &str = "hunt.html";
-/// The size of the plot, and the margin for its labels, in pixels.
-const WIDTH: f64 = 900.0;
-const HEIGHT: f64 = 240.0;
-const MARGIN: f64 = 48.0;
 
 /// Writes all three files into `out`.
 pub(super) fn write(summary: &Summary<'_>, out: &Path) -> Result<()> {
@@ -37,7 +31,15 @@ fn text(summary: &Summary<'_>) -> String {
     for (topic, fact) in summary.facts() {
         let _ = writeln!(text, "- {topic}: {}", markdown(&fact));
     }
-    text
+    for (place, cells) in summary.table().enumerate() {
+        let row = cells.map(|cell| markdown(&cell)).join(" | ");
+        let _ = write!(
+            text,
+            "\n| {row} |{}",
+            if place == 0 { "\n|---|---|---|" } else { "" }
+        );
+    }
+    text + "\n"
 }
 
 fn html(summary: &Summary<'_>, out: &Path) -> String {
@@ -54,10 +56,15 @@ fn html(summary: &Summary<'_>, out: &Path) -> String {
     );
     page.push_str(&bugs(summary, out));
     page.push_str("</section>\n<h2>Coverage</h2>\n");
-    page.push_str(&plot(summary));
     page.push_str("<table>\n");
     for (topic, fact) in summary.facts() {
         let _ = writeln!(page, "<tr><th>{topic}</th><td>{}</td></tr>", Escaped(fact));
+    }
+    page.push_str("</table>\n<table>\n");
+    for (place, cells) in summary.table().enumerate() {
+        let tag = if place == 0 { "th" } else { "td" };
+        let cells = cells.map(|cell| format!("<{tag}>{}</{tag}>", Escaped(cell)));
+        let _ = writeln!(page, "<tr>{}</tr>", cells.concat());
     }
     page.push_str("</table>\n");
     page.push_str(&runs(summary, out));
@@ -137,21 +144,13 @@ fn runs(summary: &Summary<'_>, out: &Path) -> String {
         "workload",
         "nodes",
         "faults",
-        "new behaviours",
         "result",
     ];
     let head = columns.map(|column| format!("<th>{column}</th>")).concat();
     let mut table = format!("<h2>Runs</h2>\n<table>\n<tr>{head}</tr>\n");
     for (number, entry) in (1..).zip(summary.past) {
-        let (experiment, new) = (&entry.experiment, &entry.observation.new);
+        let experiment = &entry.experiment;
         let faults: Vec<&str> = entry.observation.faults.keys().map(String::as_str).collect();
-        let readable = [Kind::Assertion, Kind::Log, Kind::Error]
-            .into_iter()
-            .flat_map(|kind| new.of_kind(kind));
-        let examples: String = readable
-            .take(20)
-            .map(|it| format!("{}<br>", Escaped(it)))
-            .collect();
         let cells = [
             link(
                 number,
@@ -167,10 +166,6 @@ fn runs(summary: &Summary<'_>, out: &Path) -> String {
             Escaped(&experiment.workload).to_string(),
             experiment.nodes.to_string(),
             Escaped(faults.join(", ")).to_string(),
-            match examples.is_empty() {
-                true => new.count().to_string(),
-                false => format!("<details><summary>{}</summary>{examples}</details>", new.count()),
-            },
             Escaped(result(entry)).to_string(),
         ];
         let _ = writeln!(
@@ -180,42 +175,4 @@ fn runs(summary: &Summary<'_>, out: &Path) -> String {
         );
     }
     table + "</table>\n"
-}
-
-/// The number of behaviours over time, with a dot for each run.
-fn plot(summary: &Summary<'_>) -> String {
-    let (seconds, most) = summary.coverage.last().copied().unwrap_or_default();
-    let (left, right, top, bottom) = (MARGIN, WIDTH - MARGIN, 24.0, HEIGHT - 24.0);
-    let x = |at: f64| left + (right - left) * at / seconds.max(1.0);
-    let y = |count: usize| bottom - (bottom - top) * count as f64 / most.max(1) as f64;
-    let (mut line, mut dots) = (format!("M{left} {bottom}"), String::new());
-    for (number, ((at, count), entry)) in (1..).zip(summary.coverage.iter().zip(summary.past)) {
-        let colour = match entry.trial.verdict {
-            Verdict::Valid => "valid",
-            Verdict::Illegal => "invalid",
-            _ => "doubt",
-        };
-        let (x, y) = (x(*at), y(*count));
-        let _ = write!(line, "H{x:.1}V{y:.1}");
-        let _ = writeln!(
-            dots,
-            "<circle cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"4\" fill=\"var(--{colour})\"><title>run {number}, {}: {count} \
-             behaviours</title></circle>",
-            entry.experiment.scenario.name()
-        );
-    }
-    format!(
-        "<svg viewBox=\"0 0 {WIDTH} {HEIGHT}\" role=\"img\" aria-label=\"Distinct behaviours over time\" \
-         font-size=\"13\" fill=\"var(--muted)\">\n\
-         <path d=\"M{left} {top}V{bottom}H{right}\" fill=\"none\" stroke=\"var(--line)\"/>\n\
-         <text x=\"{left}\" y=\"14\">distinct behaviours (log lines, errors, role changes, assertions, and their order)</text>\n\
-         <text x=\"{label}\" y=\"{}\" text-anchor=\"end\">{most}</text>\
-         <text x=\"{label}\" y=\"{bottom}\" text-anchor=\"end\">0</text>\
-         <text x=\"{right}\" y=\"{}\" text-anchor=\"end\">{:.0} s</text>\n\
-         <path d=\"{line}\" fill=\"none\" stroke=\"var(--ok)\" stroke-width=\"2\"/>\n{dots}</svg>\n",
-        top + 8.0,
-        HEIGHT - 6.0,
-        summary.seconds,
-        label = left - 6.0,
-    )
 }

@@ -12,7 +12,7 @@ use super::experiment::{Faults, Random, Scenario};
 use super::faults::{FaultSet, aimed, at_node, is_damage, killed, named};
 use super::pace::{Failover, Pace};
 use super::timeline::{Timeline, log_uniform, whole_millis};
-use super::{storm, triggered};
+use super::{storm, timeouts, triggered};
 use crate::config::schedule::changes_version;
 use crate::config::triggers::holds_fsyncs;
 
@@ -35,18 +35,9 @@ const ELECTIONS: Duration = Duration::from_secs(9);
 /// The time that a run needs in addition to one fault of the maximum duration.
 const AROUND_A_FAULT: Duration = Duration::from_secs(5);
 
-/// Faults for a load of about `length`, and the exact length. `round` counts the earlier runs of this scenario, and
-/// `stretch` scales its times.
-pub(super) fn draw(
-    scenario: Scenario,
-    faults: &FaultSet,
-    pace: &Pace,
-    (length, stretch): (Duration, f64),
-    round: usize,
-    random: &mut Random,
-) -> Option<(Faults, Duration)> {
-    let mut timeline = Timeline::new(faults, pace, length, random);
-    timeline.stretch = stretch;
+/// The faults of a scenario, and the exact length of its load.
+pub(super) fn draw(scenario: Scenario, mut timeline: Timeline<'_>) -> Option<(Faults, Duration)> {
+    let (faults, pace, length, round) = (timeline.faults, timeline.pace, timeline.until, timeline.round);
     let plan = &mut timeline;
     match scenario {
         Scenario::Default if !faults.standard.is_empty() => {
@@ -66,7 +57,7 @@ pub(super) fn draw(
         Scenario::Outage => outage(plan),
         Scenario::Tears => tears(plan),
         Scenario::Crashes => storm::crashes(plan),
-        Scenario::Jitter => storm::jitter(plan),
+        Scenario::Timeouts => timeouts::scenario(plan),
         Scenario::Lagging => lagging(plan),
         Scenario::Relay => relay(plan),
         Scenario::Elections => elections(plan),
@@ -74,7 +65,10 @@ pub(super) fn draw(
         Scenario::Actions => actions(plan, round),
         Scenario::Damage => damage(plan),
         Scenario::Clocks => clocks(plan),
-        Scenario::Network => network(plan),
+        Scenario::Network | Scenario::Jitter if round % 2 == 1 => {
+            storm::jitter(plan).or_else(|| network(plan))
+        }
+        Scenario::Network | Scenario::Jitter => network(plan).or_else(|| storm::jitter(plan)),
         Scenario::Disks => disks(plan),
         Scenario::Absence => absence(plan, round),
         Scenario::Triggered => triggered::scenario(plan),
@@ -129,9 +123,20 @@ fn upgrade(faults: &FaultSet, pace: &Pace, length: Duration) -> Option<(Faults, 
 }
 
 fn survey(plan: &mut Timeline<'_>) -> Option<()> {
-    let of_family = |family| plan.matching(|fault| fault.label() == family && !fault.needs_leader());
+    let mut families = Vec::from(BASIC.map(str::to_owned));
+    // A later survey also makes up for the other scenarios.
+    for fault in plan
+        .faults
+        .all()
+        .iter()
+        .filter(|it| plan.round > 0 && !is_delicate(it) && !changes_version(it))
+    {
+        families.extend(Some(fault.label()).filter(|label| !families.contains(label)));
+    }
+    let of_family =
+        |family: &String| plan.matching(|fault| fault.label() == *family && !fault.needs_leader());
     let stops = plan.usable(plan.faults.stops.clone());
-    for faults in Vec::from_iter(BASIC.into_iter().filter_map(of_family).chain(stops)) {
+    for faults in Vec::from_iter(families.iter().filter_map(of_family).chain(stops)) {
         let fault = plan.pick(&faults);
         plan.inject(fault);
     }
@@ -587,13 +592,14 @@ fn absence(plan: &mut Timeline<'_>, round: usize) -> Option<()> {
         .pace
         .time_for(ABSENT_OPERATIONS, ABSENCE.end)
         .max(ABSENCE.start);
+    let lasting = lasting * if round > 0 { plan.misses.clamp(1, 3) } else { 1 };
     let lasting = plan.start(at_node(&fault, &node), lasting.max(plan.pace.takeover()));
     let end = plan.now + lasting;
     // Restart the other nodes meanwhile. They then keep no log from before their last snapshot, so the absent node
     // needs a snapshot even at a low write rate.
     let kill = plan
         .named(&["kill-all"])
-        .filter(|_| round == 0 || plan.chance(0.6));
+        .filter(|_| round == 0 || plan.misses > 0 || plan.chance(0.6));
     if let Some(kill) = kill {
         let others = plan.faults.names.iter().filter(|other| **other != node);
         plan.now += lasting * 2 / 3;
@@ -605,18 +611,19 @@ fn absence(plan: &mut Timeline<'_>, round: usize) -> Option<()> {
     Some(())
 }
 
+/// Whether a fault is unsuitable for random overlaps.
+fn is_delicate(fault: &FaultSpec) -> bool {
+    is_damage(fault)
+        || matches!(
+            fault.kind,
+            FaultKind::Membership { .. }
+                | FaultKind::Disk { .. }
+                | FaultKind::HoldFsync { .. }
+                | FaultKind::Clients { .. }
+        )
+}
+
 fn mixed(plan: &mut Timeline<'_>) -> Option<()> {
-    // These faults are unsuitable for random overlaps, so they are used only if there are no others.
-    let is_delicate = |fault: &FaultSpec| {
-        is_damage(fault)
-            || matches!(
-                fault.kind,
-                FaultKind::Membership { .. }
-                    | FaultKind::Disk { .. }
-                    | FaultKind::HoldFsync { .. }
-                    | FaultKind::Clients { .. }
-            )
-    };
     let faults = plan
         .matching(|fault| !is_delicate(fault) && !changes_version(fault))
         .or_else(|| plan.matching(|fault| !changes_version(fault)))?;

@@ -1,13 +1,14 @@
 //! Chooses the next run: a pure function of the search space, the seed, the time left and the runs so far.
 //!
 //! The first run is a default run. A sweep then tries each scenario and each distinct workload once, those that find most
-//! bugs first. After that the scenarios share the time by weight, and all else is drawn at random. A run is built around
-//! one scenario, and takes further ones that suit its load until its cluster was worth starting.
+//! bugs first, and tries harder for each goal that it misses. After that the scenarios share the time by weight, and all
+//! else is drawn at random. A run is built around one scenario, and takes further ones that suit its load until its
+//! cluster was worth starting.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use nemesis::{FaultSpec, Span};
+use nemesis::{Ability, FaultSpec, Span};
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
@@ -16,16 +17,17 @@ use super::chain::{Chain, Link};
 use super::executed::Executed;
 use super::experiment::{Entry, Experiment, Faults, Random, Scenario};
 use super::faults::{FaultSet, plain};
+use super::goal::Goal;
 use super::load::{Style, styles};
 use super::observe::Observation;
 use super::pace::{Failover, Pace};
 use super::space::{LONG_WATCH, Space, Supported};
-use super::timeline::{log_uniform, whole_millis};
-use super::{avoid, load, scenarios};
+use super::timeline::{Timeline, log_uniform, whole_millis};
+use super::{avoid, load, scenarios, timeouts};
 use crate::campaign::Verdict;
 
 /// The scenarios in the order of the sweep, each with its share of the time after it.
-const SCENARIOS: [(Scenario, f64); 24] = [
+const SCENARIOS: &[(Scenario, f64)] = &[
     (Scenario::Role, 2.0),
     (Scenario::Quiet, 2.0),
     (Scenario::Survey, 0.5),
@@ -45,16 +47,20 @@ const SCENARIOS: [(Scenario, f64); 24] = [
     (Scenario::Interruptions, 1.0),
     (Scenario::Upgrade, 1.0),
     (Scenario::Clients, 1.0),
-    (Scenario::Jitter, 1.0),
-    (Scenario::Network, 1.0),
+    (Scenario::Network, 2.0),
     (Scenario::Mixed, 1.0),
     (Scenario::Absence, 1.0),
     (Scenario::Disks, 1.0),
+    (Scenario::Timeouts, 1.0),
 ];
 /// The sweep starts with this many scenarios, and then alternates the others with the distinct workloads.
 const OPENING: usize = 5;
 /// The share of quiet runs is this much larger for transactions, whose anomalies need many interleavings and no fault.
 const TRANSACTIONS: f64 = 4.0;
+/// The share of long pauses is this much larger if leases are likely, since a pause may miss their holder.
+const LEASES: f64 = 10.0;
+/// The sweep spends at most this many further runs on a goal that it has missed.
+const PURSUITS: u32 = 2;
 /// With `--keep-going`, a scenario is dropped after this many findings.
 const FINDINGS: usize = 3;
 /// The length of a default run's load, and the number of its nodes unless the system file lists sizes.
@@ -187,21 +193,94 @@ impl<'a> Search<'a> {
         self.space.workloads.iter().filter(is_open).collect()
     }
 
-    /// Whether a scenario is still worth running. It is dropped if its runs never reach a verdict, or after
-    /// [`FINDINGS`] findings.
+    /// Whether a scenario is still worth running. It is dropped if its goal cannot exist, if its runs never reach a
+    /// verdict, or after [`FINDINGS`] findings.
     fn is_open(&self, scenario: Scenario) -> bool {
         let is_own = |entry: &&Entry| {
             entry.is_finding() && entry.failed_in() == scenario && !avoid::is_inherent(entry)
         };
+        let is_possible = match Goal::of(scenario) {
+            // The default run has tried each node. In a system with roles, a stall is no sign of a leader.
+            _ if scenario == Scenario::Failover && !self.space.config.knows_leader() => {
+                let set = &self.space.sizes[0];
+                !matches!(self.pace(set.nodes).failover, Failover::Unseen(stalled) if stalled.is_zero() || !set.roles.is_empty())
+            }
+            Goal::Failover | Goal::SnapshotTransfer => self.space.config.has_replicas(),
+            _ => true,
+        };
         scenario == Scenario::Quiet
-            || !self.never_works(2, |it| it.includes(scenario))
+            || is_possible
+                && !self.never_works(2, |it| it.includes(scenario))
                 && self.past.iter().filter(is_own).count() < FINDINGS
+    }
+
+    /// Whether the system and the faults that the hunt may use allow for a goal.
+    pub(super) fn can_exist(&self, goal: Goal) -> bool {
+        let (config, set) = (&self.space.config, &self.space.sizes[0]);
+        let has = |wanted: fn(&FaultSpec) -> bool| set.all().iter().any(wanted);
+        let removes_nodes = has(|fault| fault.kind.isolates());
+        match goal {
+            Goal::Overlap | Goal::Faults => true,
+            Goal::Recovery => removes_nodes,
+            Goal::Timeout => has(|fault| matches!(fault.kind.name(), "pause" | "kill")),
+            Goal::Failover => removes_nodes && set.nodes > 1 && config.may_fail_over(),
+            Goal::SnapshotTransfer => removes_nodes && set.nodes > 1 && config.has_replicas(),
+            Goal::UnsyncedDataLost => has(|fault| fault.kind.needs() == Ability::PowerFailure),
+        }
+    }
+
+    /// How many runs have missed a goal. A snapshot that cannot be seen is not missed.
+    fn misses(&self, goal: Goal) -> u32 {
+        let is_hidden = goal == Goal::SnapshotTransfer && self.space.config.system.snapshot_log.is_none();
+        if is_hidden || !self.can_exist(goal) {
+            0
+        } else {
+            goal.misses(self.past)
+        }
+    }
+
+    /// The number of runs with long faults that come early in the sweep, because the system is likely to have leases.
+    fn lease_runs(&self) -> usize {
+        let config = &self.space.config;
+        let holders = timeouts::holders(&self.space.sizes[0]).len();
+        match (config.system.defaults.longest_timeout, &config.own) {
+            (Some(_), _) => holders + 2,
+            (None, Some(_)) => holders.max(1),
+            (None, None) => 0,
+        }
     }
 
     /// Candidates for the next run of the sweep.
     fn sweep_runs(&self) -> impl Iterator<Item = Experiment> {
-        let mut random = self.random(0);
-        (self.sweep().into_iter()).filter_map(move |choice| self.run(choice, false, &mut random))
+        let (mut random, sweep) = (self.random(0), self.sweep());
+        let (last, first): (Vec<_>, Vec<_>) = (Goal::ALL.into_iter())
+            .filter_map(|goal| self.pursuit(goal, &sweep))
+            .partition(|((scenario, ..), effort)| {
+                *effort > 1 || matches!(scenario, Scenario::Survey | Scenario::Timeouts)
+            });
+        let all = first
+            .into_iter()
+            .chain(sweep.into_iter().map(|choice| (choice, 0)))
+            .chain(last);
+        all.filter_map(move |(choice, effort)| self.run(choice, effort, false, &mut random))
+    }
+
+    /// A further attempt at a goal that was missed, and its effort.
+    fn pursuit(&self, goal: Goal, sweep: &[Choice<'a>]) -> Option<(Choice<'a>, u32)> {
+        let (scenario, main) = (goal.pursuer(), *self.workloads().first()?);
+        let is_missed = match goal {
+            // Its survey has only the families that are left.
+            Goal::Faults => goal.attempts(self.past) > 0,
+            // The sweep itself persists, since it needs the failover time.
+            Goal::Failover => false,
+            _ => self.misses(goal) > 0,
+        };
+        let is_planned = sweep
+            .iter()
+            .any(|(it, with, _)| *it == scenario && with.workload != main.workload);
+        let effort = 1 + self.runs(|it| it.effort > 0 && it.scenario == scenario).count() as u32;
+        (is_missed && !is_planned && effort <= PURSUITS && self.is_open(scenario))
+            .then(|| ((scenario, main, self.sizes()[0]), effort))
     }
 
     /// What remains of the sweep, in order.
@@ -234,7 +313,7 @@ impl<'a> Search<'a> {
         let distinct = workloads.iter().filter(|it| it.is_distinct && !is_covered(it));
         let mut distinct = distinct.map(|workload| (scenario_for(workload), *workload, usual));
         let mut sweep: Vec<Choice<'a>> = Vec::new();
-        for (place, (scenario, _)) in SCENARIOS.into_iter().enumerate() {
+        for (place, (scenario, _)) in SCENARIOS.iter().copied().enumerate() {
             if place >= OPENING {
                 sweep.extend(distinct.next());
             }
@@ -246,8 +325,11 @@ impl<'a> Search<'a> {
                 }
                 // An absence is the longest scenario. Skip it here if the sweep runs it with the `long-watch` workload.
                 Scenario::Absence if has(LONG_WATCH).is_some() => {}
-                // It finds the least, and would delay the others.
-                Scenario::Jitter => {}
+                Scenario::Survey if self.lease_runs() > 0 => {
+                    sweep.extend([scenario, Scenario::Timeouts].map(|it| (it, main, usual)));
+                }
+                // It takes long, so it waits for the distinct workloads.
+                Scenario::Timeouts => {}
                 _ => sweep.push((scenario, main, usual)),
             }
             // Also run an outage on a single node, where no replica hides a write that was acknowledged before it was
@@ -257,15 +339,18 @@ impl<'a> Search<'a> {
             }
         }
         sweep.extend(distinct);
+        sweep.push((Scenario::Timeouts, main, usual));
         let is_due = |(scenario, workload, set): &Choice<'a>| {
             let same = |it: &Experiment| {
                 it.includes(*scenario) && it.workload == workload.workload.name() && it.nodes == set.nodes
             };
-            if *scenario == Scenario::Role {
-                return self.runs(|it| it.includes(Scenario::Role)).count() < set.roles.len();
+            let turns = self.runs(|it| it.includes(*scenario)).count();
+            match scenario {
+                Scenario::Role => turns < set.roles.len(),
+                Scenario::Timeouts => turns < self.lease_runs().max(1),
+                // A scenario that its run did not reach gets one more chance.
+                _ => self.runs(same).count() < 2 && !self.runs(same).any(|entry| entry.reached(*scenario)),
             }
-            // A scenario that its run did not reach gets one more chance.
-            self.runs(same).count() < 2 && !self.runs(same).any(|entry| entry.reached(*scenario))
         };
         sweep.retain(is_due);
         // The other scenarios need the failover time, so keep trying to measure it with longer faults.
@@ -292,9 +377,11 @@ impl<'a> Search<'a> {
     /// The scenarios, starting with the one that is furthest behind its share of the time.
     fn scenarios_by_need(&self, random: &mut Random) -> Vec<Scenario> {
         let mut needs: Vec<(f64, Scenario)> = Vec::new();
-        for (scenario, mut share) in SCENARIOS.into_iter().filter(|(it, _)| self.is_open(*it)) {
+        for (scenario, mut share) in SCENARIOS.iter().copied().filter(|(it, _)| self.is_open(*it)) {
             if scenario == Scenario::Quiet && self.space.workloads[0].is_transactional() {
                 share *= TRANSACTIONS;
+            } else if scenario == Scenario::Timeouts && self.lease_runs() > 0 {
+                share *= LEASES;
             }
             let part = |entry: &Entry| entry.trial.wall_s / (1 + entry.experiment.later.len()) as f64;
             let spent: f64 = self.runs(|it| it.includes(scenario)).map(part).sum();
@@ -324,7 +411,7 @@ impl<'a> Search<'a> {
             breadth / (1 + runs.count()) as f64
         };
         let workload = workloads.choose_weighted(random, weight).ok()?;
-        self.run((scenario, workload, set), true, random)
+        self.run((scenario, workload, set), 0, true, random)
     }
 
     /// The faults and events for one run. As in swarm testing (Groce et al., ISSTA 2012), most varied runs lack a random
@@ -345,6 +432,7 @@ impl<'a> Search<'a> {
         &self,
         scenario: Scenario,
         (faults, pace): (&FaultSet, &Pace),
+        effort: u32,
         varied: bool,
         random: &mut Random,
     ) -> Option<(Faults, Duration)> {
@@ -360,31 +448,35 @@ impl<'a> Search<'a> {
             ),
             // An action is over in an instant, so the scenario needs time for many before one races with an operation.
             Scenario::Actions => (short.max(LONG * 2 / 3), 1.0),
-            _ => (short, 1.0),
+            _ => (short * (1 + effort), 1.0),
         };
         let length = self.space.length().unwrap_or(whole_millis(length));
         let round = match scenario {
             // The sweep runs the actions with several workloads. Each needs them without other faults first.
             Scenario::Actions if !varied => 0,
+            Scenario::Survey => effort as usize,
             _ => self.past.iter().filter(|entry| entry.reached(scenario)).count(),
         };
         let is_tried = |fault: &FaultSpec| {
             let label = fault.label();
             scenario == Scenario::Survey
                 && !varied
-                && self
-                    .past
-                    .iter()
-                    .any(|it| it.observation.faults.contains_key(&label))
+                && self.past.iter().any(|it| {
+                    (effort == 0 || it.is_conclusive()) && it.observation.faults.contains_key(&label)
+                })
         };
         let faults = faults.without(is_tried, |_| false);
-        scenarios::draw(scenario, &faults, pace, (length, stretch), round, random)
+        let mut plan = Timeline::new(&faults, pace, &self.space.config, length, random);
+        (plan.past, plan.round, plan.stretch) = (self.past, round, stretch);
+        plan.misses = self.misses(Goal::of(scenario));
+        scenarios::draw(scenario, plan)
     }
 
-    /// A run around the chosen scenario.
-    fn run(&self, choice: Choice<'a>, varied: bool, random: &mut Random) -> Option<Experiment> {
+    /// A run around the chosen scenario. With an `effort`, it has only that scenario, for longer and under more load.
+    fn run(&self, choice: Choice<'a>, effort: u32, varied: bool, random: &mut Random) -> Option<Experiment> {
         let (scenario, workload, set) = choice;
         let (style, mut rate) = load::choose(workload, scenario, varied, random);
+        rate *= f64::from(1 + effort);
         let (faults, mut pace) = (self.faults_for(choice, varied, random), self.pace(set.nodes));
         if self.space.pins.contains_key("rate") {
             rate = self.space.config.rate;
@@ -397,10 +489,11 @@ impl<'a> Search<'a> {
         pace.least_rest = pace.least_rest.max(whole_millis(Duration::from_secs_f64(
             BETWEEN_FAULTS / rate.max(1.0),
         )));
-        let (first, length) = self.draw(scenario, (&faults, &pace), varied, random)?;
+        let (first, length) = self.draw(scenario, (&faults, &pace), effort, varied, random)?;
         let mut experiment = Experiment {
             scenario,
             later: Vec::new(),
+            effort,
             workload: workload.workload.name().to_owned(),
             nodes: set.nodes,
             seed: random.random_range(0..1_000_000),
@@ -409,8 +502,9 @@ impl<'a> Search<'a> {
             faults: first,
         };
         match (self.space.length(), &mut experiment.faults) {
+            (Some(limit), _) if scenario == Scenario::Timeouts && limit < length => return None,
             (Some(length), _) => experiment.end_at(length),
-            (None, Faults::Planned(steps)) if !scenario.is_alone() => {
+            (None, Faults::Planned(steps)) if !scenario.is_alone() && effort == 0 => {
                 let first = Link {
                     scenario,
                     steps: std::mem::take(steps),
@@ -459,7 +553,7 @@ impl<'a> Search<'a> {
         let due: Vec<Scenario> = due.filter(|scenario| *scenario != lead).collect();
         let mut others = self.scenarios_by_need(random);
         others.retain(|scenario| styles(*scenario).contains(&style) && !due.contains(scenario));
-        others.retain(|scenario| varied || ![Scenario::Survey, Scenario::Jitter].contains(scenario));
+        others.retain(|scenario| varied || *scenario != Scenario::Survey);
         let due = due.into_iter().filter(|scenario| styles(*scenario)[0] == style);
         let offers = (due.map(|scenario| (scenario, true)))
             .chain(others.repeat(4).into_iter().map(|scenario| (scenario, false)));
@@ -471,7 +565,7 @@ impl<'a> Search<'a> {
                 chain.count() == 1 && matches!(lead, Scenario::Triggered | Scenario::Interruptions);
             if (chain.length() < wanted.min(LONGEST) || is_gamble)
                 && let Some((Faults::Planned(steps), length)) =
-                    self.draw(scenario, (faults, pace), varied, random)
+                    self.draw(scenario, (faults, pace), 0, varied, random)
                 && !steps.is_empty()
             {
                 let link = Link {

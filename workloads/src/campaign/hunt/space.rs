@@ -59,7 +59,7 @@ pub(super) struct Space {
     /// Whether each client is a process.
     pub(super) has_client_program: bool,
     /// What is not tested, and why.
-    pub(super) skipped: Vec<String>,
+    pub(super) skipped: Vec<(String, String)>,
 }
 
 impl Space {
@@ -119,16 +119,23 @@ impl Space {
             |name: &str| specs_named(name).is_some_and(|faults| faults.iter().all(needs_peers));
         let notes = (config.left_out.iter())
             .filter(|left| config.nodes > 1 || !left.fault().is_some_and(is_pointless))
-            .map(LeftOut::reason);
+            .filter_map(|left| match left {
+                LeftOut::Fault { name, why } => Some((name.clone(), why.clone())),
+                LeftOut::Everything => Some(("faults".to_owned(), left.reason())),
+                _ => None,
+            });
         let is_alone = !typed.contains_key("nodes") && config.nodes == 1 && system.scope.nodes.is_empty();
-        let alone = "several nodes (the system file does not tell them of each other; use --nodes)";
-        let notes = is_alone.then(|| alone.to_owned()).into_iter().chain(notes);
+        let alone = "the system file does not tell them of each other; use --nodes";
+        let notes = is_alone
+            .then(|| ("several nodes".to_owned(), alone.to_owned()))
+            .into_iter()
+            .chain(notes);
         let mut pins = typed.clone();
         pins.remove("nemesis");
         Ok(Self {
             workloads: workloads(&probe, &config, &except),
             skipped: notes
-                .chain(except.iter().map(|name| format!("{name} (excluded)")))
+                .chain(except.iter().map(|name| (name.clone(), "excluded".to_owned())))
                 .collect(),
             has_client_program: system.client.is_some(),
             pins,

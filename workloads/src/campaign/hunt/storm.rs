@@ -65,7 +65,7 @@ fn burst(plan: &mut Timeline<'_>, crashes: &[FaultSpec]) {
     plan.now = end;
 }
 
-/// The plan of `Scenario::Jitter`.
+/// Stalls and cuts that are too brief for a failover: messages that are late or lost under a stable leader.
 pub(super) fn jitter(plan: &mut Timeline<'_>) -> Option<()> {
     let faults = plan.named(&["pause-one", "partition-one"]);
     let mut deck = plan.deck(faults.filter(|_| plan.faults.nodes > 1)?);

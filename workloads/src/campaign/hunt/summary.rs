@@ -4,14 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use nemesis::FaultSpec;
 use serde::Serialize;
 
 use super::args::HuntArgs;
-use super::avoid;
 use super::crash::CrashStage;
 use super::experiment::{Entry, Experiment, Scenario};
 use super::observe::{Behaviours, Kind};
+use super::reach::{self, Row};
 use super::search::Search;
 use super::space::Space;
 use crate::analysis::count;
@@ -97,7 +96,7 @@ pub(super) struct Summary<'a> {
     pub(super) sentence: String,
     finished: bool,
     runs: usize,
-    pub(super) seconds: f64,
+    seconds: f64,
     budget_s: f64,
     needed_s: Option<f64>,
     finding: Option<Finding>,
@@ -114,10 +113,11 @@ pub(super) struct Summary<'a> {
     nodes: BTreeMap<String, usize>,
     faults: BTreeMap<String, usize>,
     failover_ms: Option<u64>,
-    skipped: Vec<String>,
+    reach: Vec<Row>,
+    pub(super) skipped: Vec<String>,
     behaviours: BTreeMap<Kind, usize>,
     /// After each run: the seconds searched, and the behaviours seen.
-    pub(super) coverage: Vec<(f64, usize)>,
+    coverage: Vec<(f64, usize)>,
     #[serde(skip)]
     pub(super) past: &'a [Entry],
 }
@@ -150,7 +150,8 @@ impl<'a> Summary<'a> {
             *scenarios.entry(scenario.name()).or_default() += 1;
         }
         let seconds = past.last().map_or(0.0, |entry| entry.elapsed_s);
-        let (rest, time) = Search::new(space, args, past, Duration::MAX).forecast();
+        let search = Search::new(space, args, past, Duration::MAX);
+        let (rest, time) = search.forecast();
         let is_known = judged().next().is_some() && !rest.is_empty();
         let invalid = (1..).zip(past).filter(|(_, entry)| entry.is_new_finding());
         let findings: Vec<Finding> = invalid.map(|(run, entry)| Finding::of(run, entry, out)).collect();
@@ -165,6 +166,17 @@ impl<'a> Summary<'a> {
             .filter(|entry| entry.trial.has_finding())
             .filter_map(|entry| entry.folder(out));
         let folders = crash.iter().filter_map(CrashStage::folder).chain(found);
+        let needed_s = is_known.then(|| (seconds + time.as_secs_f64()).round());
+        let more = match needed_s.filter(|needed| *needed > args.budget.as_secs_f64()) {
+            _ if verdict == Outcome::Invalid && !args.keep_going => "use --keep-going".to_owned(),
+            _ if verdict == Outcome::Error => "run `workloads doctor`".to_owned(),
+            _ if end != End::Finished => "let the hunt finish".to_owned(),
+            _ if args.runs.is_some_and(|runs| past.len() >= runs as usize) => "increase --runs".to_owned(),
+            Some(needed) => format!("use --budget {}m", (needed / 60.0).ceil()),
+            None => "increase --budget".to_owned(),
+        };
+        let mut reach = reach::goals(&search, space, past, &more);
+        reach.extend(reach::lists(space, past, &rest, &more));
         Self {
             bugs: Bugs::read(folders, &space.config.known_bugs()),
             crash,
@@ -175,7 +187,7 @@ impl<'a> Summary<'a> {
             finished: matches!(end, End::Finished | End::Broken),
             runs: past.len(),
             seconds,
-            needed_s: is_known.then(|| (seconds + time.as_secs_f64()).round()),
+            needed_s,
             budget_s: args.budget.as_secs_f64(),
             finding: findings.first().cloned(),
             findings,
@@ -189,7 +201,8 @@ impl<'a> Summary<'a> {
                 .iter()
                 .filter_map(|entry| entry.observation.failover_ms)
                 .max(),
-            skipped: skipped(space, past, &rest),
+            skipped: reach.iter().filter_map(Row::skipped).collect(),
+            reach,
             faults,
             behaviours: behaviours.counts(),
             coverage,
@@ -215,14 +228,8 @@ impl<'a> Summary<'a> {
         ))
     }
 
-    /// What the hunt covered, by topic.
+    /// The totals, by topic.
     pub(super) fn facts(&self) -> Vec<(&'static str, String)> {
-        let list = |counts: &BTreeMap<String, usize>| {
-            let each = counts.iter().map(|(name, count)| format!("{name} ({count})"));
-            each.collect::<Vec<_>>().join(", ")
-        };
-        let behaviours = self.behaviours.iter();
-        let behaviours = behaviours.map(|(kind, count)| (format!("{kind:?}").to_lowercase(), *count));
         let failover = self
             .failover_ms
             .map(|millis| format!("{:.1} s", millis as f64 / 1e3));
@@ -233,17 +240,16 @@ impl<'a> Summary<'a> {
                 self.crash.as_ref().map(CrashStage::line).unwrap_or_default(),
             ),
             ("Operations", count(self.operations)),
-            ("Workloads", list(&self.workloads)),
-            ("Scenarios", list(&self.scenarios)),
-            ("Nodes", list(&self.nodes)),
-            ("Faults", list(&self.faults)),
             ("Slowest failover", failover.unwrap_or_default()),
-            ("Behaviours", list(&behaviours.collect())),
-            ("Budget", self.shortfall().unwrap_or_default()),
-            ("Not tested", self.skipped.join("; ")),
         ];
         facts.retain(|(_, text)| !text.is_empty());
         facts
+    }
+
+    /// The cells of the closing table, its heading first.
+    pub(super) fn table(&self) -> impl Iterator<Item = [String; 3]> {
+        let heading = ["goal", "reached", "missed, and the remedy"].map(str::to_owned);
+        std::iter::once(heading).chain(self.reach.iter().map(Row::cells))
     }
 
     /// The closing lines for the terminal.
@@ -251,6 +257,10 @@ impl<'a> Summary<'a> {
         let mut lines: Vec<String> = (self.facts().iter())
             .map(|(topic, text)| format!("{topic}: {text}"))
             .collect();
+        lines.push(String::new());
+        for [name, reached, missed] in self.table() {
+            lines.push(format!("{name:18} {reached:>9}  {missed}").trim_end().to_owned());
+        }
         lines.push(format!("\n{}", self.sentence));
         for finding in &self.findings {
             lines.push(format!(
@@ -371,63 +381,6 @@ fn families<'a>(runs: impl Iterator<Item = &'a Entry>) -> BTreeSet<&'a str> {
     faults.map(String::as_str).collect()
 }
 
-/// What the hunt skipped, or did not cover in any conclusive run. `rest` is what remains of the sweep.
-fn skipped(space: &Space, past: &[Entry], rest: &[Experiment]) -> Vec<String> {
-    let conclusive = || (past.iter()).filter(|it| it.is_finding() || it.has_passed());
-    let planned = past.iter().map(|entry| &entry.experiment).chain(rest);
-    let mut scenarios: BTreeSet<Scenario> =
-        planned.flat_map(|run| run.scenarios_within(usize::MAX)).collect();
-    // It comes only after the sweep.
-    let has_jitter = space
-        .sizes
-        .iter()
-        .any(|set| !set.named(&["pause-one", "partition-one"]).is_empty());
-    scenarios.extend(has_jitter.then_some(Scenario::Jitter));
-    scenarios.retain(|scenario| !conclusive().any(|entry| entry.reached(*scenario)));
-    let has_fired =
-        |event: &str| (conclusive().flat_map(|entry| &entry.executed)).any(|run| run.fired.contains(event));
-    let events = space.sizes[0].events().iter().filter(|event| !has_fired(event));
-    let suspects = avoid::suspects(past, &[space.workloads[0].workload.name()]);
-    let has_run = |wanted: &dyn Fn(&Experiment) -> bool| conclusive().any(|it| wanted(&it.experiment));
-    let workloads = space.workloads.iter().map(|it| it.workload.name());
-    let workloads = workloads
-        .filter(|name| !has_run(&|it| it.workload == *name))
-        .map(str::to_owned);
-    let sizes = space
-        .sizes
-        .iter()
-        .filter(|set| !has_run(&|it| it.nodes == set.nodes));
-    let faults = space.sizes[0].all().iter().chain(&space.sizes[0].stops);
-    let faults: BTreeSet<String> = faults.map(FaultSpec::label).collect();
-    let tested = families(conclusive());
-    let missed: [(&str, Vec<String>); 6] = [
-        ("scenarios", scenarios.into_iter().map(Scenario::name).collect()),
-        ("workloads", workloads.collect()),
-        ("nodes", sizes.map(|set| set.nodes.to_string()).collect()),
-        (
-            "faults",
-            faults
-                .into_iter()
-                .filter(|label| !tested.contains(label.as_str()))
-                .collect(),
-        ),
-        ("triggers on", events.map(|event| (*event).to_owned()).collect()),
-        (
-            "what a finding may hide about",
-            suspects.into_iter().map(str::to_owned).collect(),
-        ),
-    ];
-    let missed = missed.into_iter().filter(|(_, names)| !names.is_empty());
-    let missed = missed.map(|(what, names)| format!("{what} {}", names.join(", ")));
-    let is_clustered = space.sizes.iter().any(|set| set.nodes > 1);
-    let unfailed = is_clustered && past.iter().all(|entry| entry.observation.failover_ms.is_none());
-    let failovers = unfailed.then(|| "failovers (none was seen)".to_owned());
-    missed
-        .chain(failovers)
-        .chain(space.skipped.iter().cloned())
-        .collect()
-}
-
 /// The name of a run in the progress display.
 pub(super) fn label(number: usize, experiment: &Experiment) -> String {
     let nodes = format!(
@@ -446,12 +399,11 @@ pub(super) fn label(number: usize, experiment: &Experiment) -> String {
 pub(super) fn line(number: usize, entry: &Entry) -> String {
     let (seconds, observation) = (entry.elapsed_s as u64, &entry.observation);
     format!(
-        "{:>3}:{:02} {} {:>3} faults {:>4} new  {}",
+        "{:>3}:{:02} {} {:>3} faults  {}",
         seconds / 60,
         seconds % 60,
         label(number, &entry.experiment),
         observation.faults.values().sum::<usize>(),
-        observation.new.count(),
         result(entry)
     )
 }

@@ -113,9 +113,7 @@ fn summary<'a>(hunt: &Hunt, past: &'a [Entry]) -> Summary<'a> {
 }
 
 fn untested(hunt: &Hunt, past: &[Entry]) -> String {
-    let (topic, text) = summary(hunt, past).facts().pop().expect("a last topic");
-    assert_eq!(topic, "Not tested");
-    text
+    summary(hunt, past).skipped.join("; ")
 }
 
 /// The names of the events that the triggers of these runs wait for.
@@ -627,20 +625,15 @@ fn sizes_rates_and_kinds_of_fault_vary() {
 }
 
 #[test]
-fn jitter_has_many_brief_faults_and_comes_only_after_the_sweep() {
+fn jitter_has_many_brief_faults_in_the_second_round_of_network() {
     let hunt = hunt("--system zookeeper --budget 1h").expect("valid");
     let past = spend(&hunt, 10);
-    let has_jitter = |entry: &Entry| entry.experiment.includes(Scenario::Jitter);
-    let first = past.iter().position(has_jitter).expect("it is tried");
-    let (rest, _) = Search::new(&hunt.space, &hunt.args, &past[..first], Duration::MAX).forecast();
-    assert_eq!(rest, []);
-    assert!(untested(&hunt, &past[..first]).starts_with("scenarios jitter"));
     let pace = Search::new(&hunt.space, &hunt.args, &past, Duration::MAX).pace(3);
-    let (set, length) = (&hunt.space.sizes[0], (Duration::from_secs(20), 1.0));
+    let (set, length) = (&hunt.space.sizes[0], Duration::from_secs(20));
     let mut random = rand::SeedableRng::seed_from_u64(1);
-    let Some((Faults::Planned(steps), _)) =
-        scenarios::draw(Scenario::Jitter, set, &pace, length, 0, &mut random)
-    else {
+    let mut plan = timeline::Timeline::new(set, &pace, &hunt.space.config, length, &mut random);
+    plan.round = 1;
+    let Some((Faults::Planned(steps), _)) = scenarios::draw(Scenario::Network, plan) else {
         panic!("no plan");
     };
     let (delays, brief): (Vec<_>, Vec<_>) = steps.iter().partition(|step| step.fault.label() == "delay");
@@ -856,7 +849,7 @@ fn keep_going_works_around_the_fault_of_a_finding() {
     let findings = past.iter().filter(|entry| entry.is_finding());
     assert_eq!(findings.count(), 2);
     assert!(!turns(&past[20..], Scenario::Outage).is_empty());
-    assert!(untested(&hunt, &past).contains("what a finding may hide about power-failure"));
+    assert!(untested(&hunt, &past).contains("other bugs under power-failure"));
 }
 
 #[test]
@@ -901,4 +894,62 @@ fn known_bug_without_a_trigger_neither_ends_the_search_nor_prevents_a_pass() {
     });
     assert_eq!(past.len(), 3);
     assert_eq!(verdict(&past, false, End::Finished).0, Outcome::Valid);
+}
+
+/// Records that a run reached the situation of every goal but `missed`.
+fn reach_all_but(missed: Option<goal::Goal>, entry: &mut Entry) {
+    let goals = goal::Goal::ALL.into_iter().filter(|goal| Some(*goal) != missed);
+    entry.observation.situations = goals.filter_map(|goal| Some((goal.situation()?, 1))).collect();
+}
+
+#[test]
+fn missed_goal_is_pursued_twice_with_more_effort_and_then_has_a_remedy() {
+    let hunt = hunt("--workload mix").expect("valid");
+    let pursuits = |past: &[Entry]| {
+        let runs = past.iter().map(|entry| entry.experiment.clone());
+        Vec::from_iter(runs.filter(|run| run.effort > 0 && run.scenario != Scenario::Survey))
+    };
+    let past = simulate(&hunt, 30, |entry| reach_all_but(None, entry));
+    assert_eq!(pursuits(&past), []);
+    assert!(!untested(&hunt, &past).contains("snapshot-transfer"));
+
+    let past = simulate(&hunt, 30, |entry| {
+        reach_all_but(Some(goal::Goal::SnapshotTransfer), entry)
+    });
+    let [first, second] = &pursuits(&past)[..] else {
+        panic!("{:?}", pursuits(&past));
+    };
+    assert_eq!([first.scenario, second.scenario], [Scenario::Absence; 2]);
+    assert!(second.length.0 > first.length.0 + Duration::from_secs(5));
+    assert!(
+        summary(&hunt, &past)
+            .text()
+            .contains("0  configure the system to keep a shorter log")
+    );
+}
+
+#[test]
+fn service_gets_early_long_pauses_and_no_scenario_that_needs_replicas() {
+    let mut hunt = hunt("--system tests/mocks/background/system.toml --workload increments").expect("valid");
+    for (timeout, lasting) in [(None, 30), (Some(nemesis::Span::from_secs(40)), 52)] {
+        hunt.space.config.system.defaults.longest_timeout = timeout;
+        let past = simulate(&hunt, 30, |entry| {
+            reach_all_but(Some(goal::Goal::Failover), entry);
+            (entry.observation.failover_ms, entry.observation.stalled_ms) = (None, Some(2000));
+        });
+        let step = &turns(&past[..7], Scenario::Timeouts)[0][0];
+        assert_eq!(
+            (step.fault.label().as_str(), step.lasting.0.as_secs()),
+            ("pause-client", lasting)
+        );
+        for scenario in [
+            Scenario::Failover,
+            Scenario::Elections,
+            Scenario::Lagging,
+            Scenario::Absence,
+        ] {
+            assert!(turns(&past, scenario).is_empty(), "{scenario:?}");
+        }
+        assert!(!untested(&hunt, &past).contains("failover"));
+    }
 }

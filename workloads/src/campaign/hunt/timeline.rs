@@ -8,9 +8,10 @@ use nemesis::{FaultKind, FaultSpec, NodeId, Target};
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 
-use super::experiment::Random;
+use super::experiment::{Entry, Random};
 use super::faults::{FaultSet, is_damage, killed};
 use super::pace::{Failover, Pace};
+use crate::config::Settings;
 use crate::config::schedule::removes_leader;
 use crate::config::triggers::holds_fsyncs;
 
@@ -26,21 +27,37 @@ pub(super) struct Timeline<'a> {
     pub(super) faults: &'a FaultSet,
     pub(super) pace: &'a Pace,
     pub(super) random: &'a mut Random,
+    pub(super) config: &'a Settings,
+    pub(super) past: &'a [Entry],
+    /// The number of earlier turns of this scenario.
+    pub(super) round: usize,
+    /// The number of runs that have missed its goal, as long as none has reached it.
+    pub(super) misses: u32,
     /// When the next step starts.
     pub(super) now: Duration,
     /// Stretches or shortens every time that is drawn.
     pub(super) stretch: f64,
     /// No episode starts after this time.
-    until: Duration,
+    pub(super) until: Duration,
     steps: Vec<FaultStep>,
 }
 
 impl<'a> Timeline<'a> {
-    pub(super) fn new(faults: &'a FaultSet, pace: &'a Pace, until: Duration, random: &'a mut Random) -> Self {
+    pub(super) fn new(
+        faults: &'a FaultSet,
+        pace: &'a Pace,
+        config: &'a Settings,
+        until: Duration,
+        random: &'a mut Random,
+    ) -> Self {
         Self {
             faults,
             pace,
             random,
+            config,
+            past: &[],
+            round: 0,
+            misses: 0,
             now: WARM_UP,
             stretch: 1.0,
             until,

@@ -1,0 +1,57 @@
+//! Pauses and outages that outlast the system's leases and timeouts.
+
+use std::time::Duration;
+
+use nemesis::{FaultKind, FaultSpec, Target};
+
+use super::faults::{FaultSet, killed};
+use super::timeline::Timeline;
+
+/// The length of such a fault, if the system file has no `longest_timeout`.
+const ASSUMED: Duration = Duration::from_secs(30);
+/// The load before and after each fault, in which leases are taken and their old holders act.
+const AROUND: Duration = Duration::from_secs(3);
+
+/// The plan of `Scenario::Timeouts`. Each round takes other targets: the holders, then one node, then all nodes.
+pub(super) fn scenario(plan: &mut Timeline<'_>) -> Option<()> {
+    let lasting = plan.config.system.defaults.beyond_timeouts().unwrap_or(ASSUMED);
+    let pause = (plan.named(&["pause-leader"])).or_else(|| plan.matching(is_pause));
+    let outage =
+        plan.matching(|it| matches!(it.kind, FaultKind::Kill { .. }) && killed(it) == Some(Target::All));
+    let mut rounds = holders(plan.faults);
+    rounds.extend(
+        pause
+            .into_iter()
+            .chain(outage)
+            .map(|faults| vec![vec![faults[0].clone()]]),
+    );
+    for together in &rounds[plan.round.checked_rem(rounds.len())?] {
+        plan.now += AROUND;
+        let (last, others) = together.split_last()?;
+        for fault in others {
+            plan.start(fault.clone(), lasting);
+        }
+        plan.inject_for(last.clone(), lasting);
+    }
+    plan.now += AROUND.max(lasting / 6);
+    Some(())
+}
+
+/// For each group of processes that may share a lock, two turns of simultaneous pauses. The holder is unknown, and
+/// another process must be running to take the lock from it. So a turn pauses half of a role, or all clients but one.
+pub(super) fn holders(set: &FaultSet) -> Vec<Vec<Vec<FaultSpec>>> {
+    let clients = set
+        .named(&["pause-client"])
+        .into_iter()
+        .map(|fault| vec![vec![fault]; 2]);
+    let roles = set.roles.iter().filter_map(|faults| {
+        let mut first = Vec::from_iter(faults.iter().filter(|fault| is_pause(fault)).cloned());
+        let second = first.split_off(first.len() / 2);
+        (!first.is_empty()).then(|| vec![first, second])
+    });
+    clients.chain(roles).collect()
+}
+
+fn is_pause(fault: &FaultSpec) -> bool {
+    matches!(fault.kind, FaultKind::Pause { .. }) && fault.trigger.is_none()
+}
