@@ -1,21 +1,32 @@
-"""A small replicated store to put to the test: notes by name, kept in memory.
+"""A small replicated store to put to the test: notes by name, kept in SQLite.
 
 The first node has the truth. The others pass writes on to it and answer reads from copies that it
 sends them a moment later, which is where they go wrong. `?fresh=1` passes a read on as well.
 
-    notes.py NAME ADDRESS NAME=ADDRESS,...
+    notes.py NAME ADDRESS NAME=ADDRESS,... [FOLDER]
+
+Without FOLDER, the notes are kept in memory.
 """
 
 import http.client
 import http.server
 import json
 import queue
+import sqlite3
 import sys
 import threading
+import time
 import urllib.parse
 
 PORT = 8000
-notes, lock = {}, threading.Lock()
+lock = threading.Lock()
+SETUP = """
+    PRAGMA locking_mode = exclusive;
+    PRAGMA journal_mode = wal;
+    PRAGMA synchronous = full;
+    CREATE TABLE IF NOT EXISTS notes (key PRIMARY KEY, value) WITHOUT ROWID;
+    PRAGMA wal_checkpoint; -- A kill can leave a commit unsynced. Sync it before a client reads it.
+"""
 
 
 def ask(node, method, path, body=b""):
@@ -37,12 +48,12 @@ def copy(other):
             try:
                 ask(other, "PUT", f"/copy/{key}", value.encode())
                 break
-            except OSError:
-                pass
+            except (OSError, http.client.HTTPException):
+                time.sleep(0.05)
 
 
 def write(key, value):
-    notes[key] = value
+    notes.execute("REPLACE INTO notes VALUES (?, ?)", (key, value))
     for waiting in queues.values():
         waiting.put((key, value))
 
@@ -65,10 +76,13 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def handle_any(self):
         url = urllib.parse.urlsplit(self.path)
         _, what, *rest = url.path.split("/")
-        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        length = int(self.headers.get("Content-Length", 0))
+        body = self.rfile.read(length)
+        if len(body) < length:
+            return self.answer(400, error="the request was cut short")
         if what == "copy":
             with lock:
-                notes[rest[0]] = body.decode()
+                write(rest[0], body.decode())
             return self.answer(200)
         if what == "ready":
             return self.answer(200)
@@ -76,11 +90,11 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if name != first and not local:
             try:
                 return self.send(*ask(first, self.command, self.path, body))
-            except OSError as error:
+            except (OSError, http.client.HTTPException) as error:
                 return self.answer(503, error=f"{first}: {error}")
         key = rest[0]
         with lock:
-            now = notes.get(key)
+            (now,) = notes.execute("SELECT value FROM notes WHERE key = ?", (key,)).fetchone() or (None,)
             if self.command == "GET" and now is None:
                 return self.answer(404, error="no such note")
             if self.command == "GET":
@@ -101,9 +115,11 @@ if __name__ == "__main__":
     name, address = sys.argv[1], sys.argv[2]
     members = dict(member.split("=") for member in sys.argv[3].split(","))
     first = next(iter(members))
-    queues = {other: queue.Queue() for other in members if other != name}
-    if name == first:
-        for other in queues:
-            threading.Thread(target=copy, args=(other,), daemon=True).start()
+    file = f"{sys.argv[4]}/notes.db" if len(sys.argv) > 4 else ":memory:"
+    notes = sqlite3.connect(file, isolation_level=None, check_same_thread=False)
+    notes.executescript(SETUP)
+    queues = {other: queue.Queue() for other in members if name == first != other}
+    for other in queues:
+        threading.Thread(target=copy, args=(other,), daemon=True).start()
     http.server.ThreadingHTTPServer.request_queue_size = 128
     http.server.ThreadingHTTPServer((address, PORT), Handler).serve_forever()
