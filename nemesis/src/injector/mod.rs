@@ -371,9 +371,15 @@ impl Nemesis {
             .collect::<Result<Vec<_>, NemesisError>>()?;
         let links = self.desired_links();
         let reach = self.backend.probe_links(&links, &all_pairs(&links))?;
+        // Followers keep reporting a dead leader until they have elected another.
+        let is_alive = |leader: &NodeId| {
+            states
+                .iter()
+                .any(|(node, state)| node == leader && state.is_alive())
+        };
         Ok(Status {
             backend: self.backend.name().to_owned(),
-            leader: self.leader(),
+            leader: self.leader().filter(is_alive),
             nodes: states,
             links,
             reach,

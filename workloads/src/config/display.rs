@@ -129,6 +129,8 @@ impl Settings {
             let how = "emulated with cas on a single key, because the system file has no [operation.txn]";
             settings.push(("transactions", how.to_owned()));
         }
+        let roles = self.system.deployment.describe_roles(self.nodes);
+        settings.extend(roles.map(|roles| (crate::report::ROLES, roles)));
         if let Some(bug) = &self.bug {
             settings.push(("planted bug", bug.clone()));
         }

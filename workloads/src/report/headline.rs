@@ -79,6 +79,8 @@ impl Brief {
         } else {
             brief.nothing_found(input);
         }
+        let roles = run.settings.iter().filter(|(name, _)| name == super::ROLES);
+        brief.add("Roles", roles.map(|(_, roles)| roles.clone()));
         brief.add("Cause", run.cause.iter().map(|cause| cause.sentence.clone()));
         if let Some(diagnosis) = &details.diagnosis {
             let label = if diagnosis.has_cause() { "Because" } else { "Clues" };

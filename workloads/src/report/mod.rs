@@ -67,6 +67,9 @@ pub(crate) use shell::{STYLE, document, hash_source};
 pub use summary::summary;
 pub(crate) use summary::summary_with;
 
+/// The setting that says which nodes have which role of the system file.
+pub(crate) const ROLES: &str = "roles";
+
 /// The input of every report.
 #[derive(Debug, Clone, Copy)]
 pub struct ReportInput<'a> {

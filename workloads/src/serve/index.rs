@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::fs;
+use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -15,6 +16,8 @@ use crate::report::Figures;
 
 /// A run without results whose files have not changed for this long is no longer running.
 const QUIET: Duration = Duration::from_secs(120);
+/// How much of a history is read for its header, in bytes.
+const LONGEST_HEADER: u64 = 1 << 20;
 
 /// The state of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -71,6 +74,30 @@ pub(super) struct Settings {
     pub(super) all: toml::Table,
 }
 
+impl Settings {
+    /// `test.toml` has only the paths of a system file and a plan. The history's header has the names in them.
+    fn read(folder: &Path) -> Self {
+        let text = fs::read_to_string(folder.join("test.toml")).unwrap_or_default();
+        let mut settings: Self = toml::from_str(&text).unwrap_or_default();
+        settings.all = toml::from_str(&text).unwrap_or_default();
+        let header = header(folder).unwrap_or_default();
+        let stem = Path::new(&settings.system)
+            .file_stem()
+            .and_then(|stem| stem.to_str());
+        settings.system = header["system"].as_str().or(stem).unwrap_or_default().to_owned();
+        if settings.all.contains_key("plan") {
+            settings.nemesis = Vec::deserialize(&header["plan"]["faults"]).unwrap_or_default();
+        }
+        settings
+    }
+}
+
+/// The first line of a run's history.
+fn header(folder: &Path) -> Option<serde_json::Value> {
+    let file = fs::File::open(folder.join("history.jsonl")).ok()?;
+    serde_json::from_str(&BufReader::new(file.take(LONGEST_HEADER)).lines().next()?.ok()?).ok()
+}
+
 /// A results directory, with a cache of its finished runs.
 #[derive(Debug)]
 pub(super) struct RunIndex {
@@ -116,15 +143,6 @@ impl RunIndex {
             return Some(run.clone());
         }
         let path = folder.strip_prefix(&self.root).ok()?.to_str()?.to_owned();
-        let text = fs::read_to_string(folder.join("test.toml")).unwrap_or_default();
-        let mut settings: Settings = toml::from_str(&text).unwrap_or_default();
-        settings.all = toml::from_str(&text).unwrap_or_default();
-        if let Some(stem) = Path::new(&settings.system)
-            .file_stem()
-            .and_then(|stem| stem.to_str())
-        {
-            settings.system = stem.to_owned();
-        }
         let results = Results::read(folder).ok();
         let state = match results.as_ref().map(|results| results.valid) {
             Some(Validity::Valid) => State::Valid,
@@ -137,7 +155,7 @@ impl RunIndex {
             started: started(folder.file_name()?.to_str()?),
             path,
             state,
-            settings,
+            settings: Settings::read(folder),
             results: results.unwrap_or_default(),
         };
         if let Some(written) = written {
@@ -176,6 +194,23 @@ fn started(name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn settings_name_the_system_and_the_planned_faults() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let write = |name: &str, text: &str| fs::write(folder.path().join(name), text).expect("written");
+        write(
+            "test.toml",
+            "system = 'a/system.toml'\nnemesis = []\nplan = 'p.json'",
+        );
+        write(
+            "history.jsonl",
+            r#"{"system":"mine","plan":{"faults":["kill","pause"]}}"#,
+        );
+        let settings = Settings::read(folder.path());
+        assert_eq!(settings.system, "mine");
+        assert_eq!(settings.nemesis, ["kill", "pause"]);
+    }
 
     #[test]
     fn runs_are_found_where_soak_and_matrix_leave_them_and_nowhere_outside() {

@@ -52,6 +52,15 @@ impl Deployment {
         Some(places.map(|place| NodeId::numbered(place + 1)).collect())
     }
 
+    /// Each role with its nodes, as in `redis on n1; worker on n2, n3`. `None` without roles.
+    pub(crate) fn describe_roles(&self, nodes: usize) -> Option<String> {
+        let roles = Vec::from_iter(self.roles.iter().filter_map(|(name, role)| {
+            let members = Vec::from_iter(role.nodes.places(nodes).map(|place| format!("n{}", place + 1)));
+            (!members.is_empty()).then(|| format!("{name} on {}", members.join(", ")))
+        }));
+        (!roles.is_empty()).then(|| roles.join("; "))
+    }
+
     /// The roles whose nodes all have no clients, in a cluster of `nodes` nodes.
     pub(crate) fn dependencies(&self, nodes: usize) -> Vec<Dependency> {
         let is_internal = |role: &Role| role.nodes.places(nodes).all(|place| !self.serves_clients(place));
