@@ -23,6 +23,7 @@ pub(crate) mod matrix;
 pub(crate) mod reduce;
 pub(crate) mod replay;
 mod results;
+mod score;
 pub(crate) mod scorecard;
 mod series;
 pub(crate) mod soak;

@@ -96,157 +96,54 @@ const DUPLICATE: &[&str] = &["duplicate"];
 /// The anomalies caused by diverging replicas. A write that one skipped is lost when it becomes the leader.
 const APART: &[&str] = &["divergence", "lost-write"];
 
+/// Each row is `name: workload, faults => anomalies`. Other fields of the preset may follow the faults.
+macro_rules! bugs {
+    ($($name:literal: $workload:literal, $faults:expr $(, $field:ident: $value:expr)* => $causes:expr;)*) => {
+        &[$(Bug {
+            name: $name,
+            preset: Preset { $($field: $value,)* ..preset($workload, $faults) },
+            causes: $causes,
+        }),*]
+    };
+}
+
 /// Every bug, in the order of their names.
-pub const BUGS: &[Bug] = &[
-    Bug {
-        name: "ack-before-commit",
-        preset: preset("register", "partition-leader,kill-leader"),
-        // A write that is acknowledged before it commits is invisible for a while, which is a stale read.
-        causes: &[
-            "lost-write",
-            "lost-after-power-failure",
-            "stale-read",
-            "reads-go-backwards",
-        ],
-    },
-    Bug {
-        name: "append-entries-ignores-prev",
-        // A node must fall behind during leader changes, and then wrongly count toward a quorum. With three
-        // nodes, it and the leader form a majority.
-        preset: Preset {
-            workload: "append",
-            nemesis: "partition-one,kill-leader",
-            at_once: 2,
-            nodes: Some(3),
-        },
-        causes: LOST_OR_STOPPED,
-    },
-    Bug {
-        name: "apply-skips-one",
-        preset: preset("kv", "none"),
-        causes: APART,
-    },
-    Bug {
-        name: "cas-not-atomic",
-        preset: preset("cas-register", "none"),
-        causes: &["non-atomic-cas", "wrong-cas"],
-    },
-    Bug {
-        name: "clock-ordered-writes",
-        preset: preset("register", "clock-leader,kill-leader"),
-        causes: LOST,
-    },
-    Bug {
-        name: "delete-ignored-on-replica",
-        preset: preset("kv", "none"),
-        causes: APART,
-    },
-    Bug {
-        name: "dup-apply",
-        preset: preset("retries", "none"),
-        causes: DUPLICATE,
-    },
-    Bug {
-        name: "follower-read",
-        preset: preset("register", "none"),
-        causes: STALE,
-    },
-    Bug {
-        name: "leader-local-read",
-        preset: preset("register", "partition-leader,pause-leader"),
-        causes: STALE,
-    },
-    Bug {
-        name: "lease-too-long",
-        preset: preset("register", "partition-leader,pause-leader"),
-        causes: STALE,
-    },
-    Bug {
-        name: "log-truncated-on-restart",
-        // Without `kill-one` in between, the nodes are down most of the time and there are no writes to lose.
-        preset: preset("append", "kill-all,kill-one"),
-        causes: LOST_OR_STOPPED,
-    },
-    Bug {
-        name: "member-removed-still-votes",
-        preset: preset("churn", "membership"),
-        causes: LOST_OR_STOPPED,
-    },
-    Bug {
-        name: "move-without-sessions",
-        preset: preset("retries", MOVE_SLOTS),
-        causes: DUPLICATE,
-    },
-    Bug {
-        name: "no-fsync",
-        preset: preset("append", "power-failure"),
-        causes: LOST_OR_STOPPED,
-    },
-    Bug {
-        name: "readindex-before-first-commit",
-        // Slow links lengthen the time before a new leader's first commit, and a restarted node is furthest behind. The
-        // workload appends, so later reads show that a missed write was only stale, and not lost.
-        preset: Preset {
-            workload: "append",
-            nemesis: "restart,delay",
-            at_once: 2,
-            nodes: None,
-        },
-        causes: STALE,
-    },
-    Bug {
-        name: "session-seq-greater",
-        preset: preset("retries", "none"),
-        causes: &["lost-write"],
-    },
-    Bug {
-        name: "snapshot-off-by-one",
-        preset: preset("append", "kill-one,partition-one"),
-        causes: APART,
-    },
-    Bug {
-        name: "snapshot-stale-membership",
-        // The preset has no membership faults: their log entries would correct the snapshot's stale membership.
-        preset: preset("append", "kill-one"),
-        causes: LOST_OR_STOPPED,
-    },
-    Bug {
-        name: "snapshot-without-sessions",
-        preset: preset("retries", "kill-one,partition-one"),
-        causes: &["duplicate", "divergence"],
-    },
-    Bug {
-        name: "stale-snapshot-install",
-        preset: preset("append", "partition-one,kill-one"),
-        causes: APART,
-    },
-    Bug {
-        name: "timeout-as-fail",
-        preset: preset("register", "partition-leader,partition-majority"),
-        causes: &["failed-write-visible"],
-    },
-    Bug {
-        name: "torn-tail-accepted",
-        preset: preset("append", "torn-write"),
-        causes: &[
-            "crash",
-            "divergence",
-            "phantom-value",
-            "lost-write",
-            "lost-after-power-failure",
-        ],
-    },
-    Bug {
-        name: "vote-not-persisted",
-        preset: preset("append", "kill-all,crash-loop"),
-        causes: LOST_OR_STOPPED,
-    },
-    Bug {
-        name: "write-after-handover",
-        preset: preset("append", MOVE_SLOTS),
-        causes: &["lost-write"],
-    },
-];
+pub const BUGS: &[Bug] = bugs! {
+    // A write that is acknowledged before it commits is invisible for a while, which is a stale read.
+    "ack-before-commit": "register", "partition-leader,kill-leader"
+        => &["lost-write", "lost-after-power-failure", "stale-read", "reads-go-backwards"];
+    // A node must fall behind during leader changes, and then wrongly count toward a quorum. With three
+    // nodes, it and the leader form a majority.
+    "append-entries-ignores-prev": "append", "partition-one,kill-leader", at_once: 2, nodes: Some(3)
+        => LOST_OR_STOPPED;
+    "apply-skips-one": "kv", "none" => APART;
+    "cas-not-atomic": "cas-register", "none" => &["non-atomic-cas", "wrong-cas"];
+    "clock-ordered-writes": "register", "clock-leader,kill-leader" => LOST;
+    "delete-ignored-on-replica": "kv", "none" => APART;
+    "dup-apply": "retries", "none" => DUPLICATE;
+    "follower-read": "register", "none" => STALE;
+    "leader-local-read": "register", "partition-leader,pause-leader" => STALE;
+    "lease-too-long": "register", "partition-leader,pause-leader" => STALE;
+    // Without `kill-one` in between, the nodes are down most of the time and there are no writes to lose.
+    "log-truncated-on-restart": "append", "kill-all,kill-one" => LOST_OR_STOPPED;
+    "member-removed-still-votes": "churn", "membership" => LOST_OR_STOPPED;
+    "move-without-sessions": "retries", MOVE_SLOTS => DUPLICATE;
+    "no-fsync": "append", "power-failure" => LOST_OR_STOPPED;
+    // Slow links lengthen the time before a new leader's first commit, and a restarted node is furthest behind. The
+    // workload appends, so later reads show that a missed write was only stale, and not lost.
+    "readindex-before-first-commit": "append", "restart,delay", at_once: 2 => STALE;
+    "session-seq-greater": "retries", "none" => &["lost-write"];
+    "snapshot-off-by-one": "append", "kill-one,partition-one" => APART;
+    // The preset has no membership faults: their log entries would correct the snapshot's stale membership.
+    "snapshot-stale-membership": "append", "kill-one" => LOST_OR_STOPPED;
+    "snapshot-without-sessions": "retries", "kill-one,partition-one" => &["duplicate", "divergence"];
+    "stale-snapshot-install": "append", "partition-one,kill-one" => APART;
+    "timeout-as-fail": "register", "partition-leader,partition-majority" => &["failed-write-visible"];
+    "torn-tail-accepted": "append", "torn-write"
+        => &["crash", "divergence", "phantom-value", "lost-write", "lost-after-power-failure"];
+    "vote-not-persisted": "append", "kill-all,crash-loop" => LOST_OR_STOPPED;
+    "write-after-handover": "append", MOVE_SLOTS => &["lost-write"];
+};
 
 /// The five bugs that are caught fastest, which the CI gate checks.
 pub const QUICK: &[&str] = &[

@@ -17,9 +17,9 @@ use serde::{Deserialize, Serialize};
 
 pub use table::{ROWS, Row, Verdict};
 
-use super::{Attempts, Executor, Job, Ran, Results, STOPPED, Strategy, bound};
+use super::{Attempts, Executor, Job, Ran, Results, STOPPED, bound, score};
 use crate::campaign;
-use crate::cluster::binary::{Binary, installed_package, sha256};
+use crate::cluster::binary::{Binary, installed_package};
 use crate::record::folder::write_whole;
 use crate::system::{SystemSpec, nearest};
 use known_bugs::{Expected, counts_as_invalid, version_of};
@@ -111,10 +111,31 @@ impl Record {
     fn is_as_expected(&self, row: &Row) -> bool {
         Expected::of(row, &self.found.version).accepts(&self.found.verdict, self.anomaly.as_deref())
     }
+
+    /// Its cells under [`COLUMNS`].
+    fn cells(&self, row: &Row) -> [String; 7] {
+        let found = &self.found;
+        let mark = if self.is_as_expected(row) { "" } else { " **(!)**" };
+        let violation = match (found.violation_s, &found.fault, found.since_fault_s) {
+            (Some(at), Some(fault), Some(since)) => format!("{at:.2} s; {since:.2} s after {fault}"),
+            (Some(at), ..) => format!("{at:.2} s"),
+            (None, ..) => "none".to_owned(),
+        };
+        [
+            row.name.to_owned(),
+            row.nemesis.to_owned(),
+            Expected::of(row, &found.version).to_string(),
+            found.verdict.word() + mark,
+            violation,
+            format!("{:.0} s", found.took_s),
+            found.version.clone(),
+        ]
+    }
 }
 
 /// The name of the results file.
 const FILE: &str = "controls.json";
+const COLUMNS: &str = "control | faults | expected | result | first violation | duration | version";
 
 /// Runs the rows. Returns 0 if all results are as expected, 1 if one is not, and 2 if one has no verdict or the command
 /// was interrupted.
@@ -123,15 +144,8 @@ const FILE: &str = "controls.json";
 /// When a requested row does not exist, or the results directory cannot be written.
 pub fn run(args: &ControlsArgs) -> Result<u8> {
     let rows = chosen(&args.only)?;
-    let folder = args.store.join("controls");
-    std::fs::create_dir_all(&folder).with_context(|| {
-        format!(
-            "cannot create {} (choose another directory with --store)",
-            folder.display()
-        )
-    })?;
-    let file = folder.join(FILE);
-    let runner = sha256(&std::env::current_exe().context("cannot find the path of this program")?)?;
+    let folder = score::directory(&args.store.join("controls"), "--store")?;
+    let (file, runner) = (folder.join(FILE), score::runner()?);
     let mut found = if args.fresh { Vec::new() } else { earlier(&file)? };
     // Results from another build of this program are discarded.
     found.retain(|old| old.found.runner == runner);
@@ -152,30 +166,27 @@ pub fn run(args: &ControlsArgs) -> Result<u8> {
         store: &folder,
         deadline: None,
     };
-    let mut remaining = Remaining {
-        queue: queue.into_iter(),
-        folder: &folder,
-        runner: &runner,
-        records: &mut found,
-    };
-    if executor.execute(&mut remaining)?.interrupted {
-        nemesis::say!("{STOPPED}");
-        return Ok(2);
+    for (row, round) in queue {
+        let Some(record) = run_row(executor, row, round, &runner)? else {
+            nemesis::say!("{STOPPED}");
+            return Ok(2);
+        };
+        let [_, _, expected, result, violation, took, _] = record.cells(row);
+        nemesis::say!(
+            "{:34} {result} in {took}; expected: {expected}; violation: {violation}",
+            ""
+        );
+        found.push(record);
+        write_whole(&file, &serde_json::to_vec_pretty(&found)?)?;
     }
     let text = as_table(&rows, &found);
     nemesis::say!("\n{text}");
     write_whole(&folder.join("controls.md"), text.as_bytes())?;
-    let is_unexpected = |record: &&Record| {
-        let row = rows.iter().find(|row| row.name == record.found.row);
-        row.is_some_and(|row| !record.is_as_expected(row))
-    };
-    let codes = found
-        .iter()
-        .filter(is_unexpected)
-        .map(|record| match record.found.verdict {
-            Outcome::Legal | Outcome::Illegal => 1,
-            _ => 2,
-        });
+    let codes = by_row(&rows, &found).filter_map(|(row, record)| match record.found.verdict {
+        _ if record.is_as_expected(row) => None,
+        Outcome::Legal | Outcome::Illegal => Some(1),
+        _ => Some(2),
+    });
     Ok(codes.min().unwrap_or(0))
 }
 
@@ -227,167 +238,86 @@ fn earlier(file: &Path) -> Result<Vec<Record>> {
     }
 }
 
-/// The rows and rounds that have no result yet, in order.
-struct Remaining<'a> {
-    queue: std::vec::IntoIter<(&'static Row, u32)>,
-    folder: &'a Path,
-    runner: &'a str,
-    records: &'a mut Vec<Record>,
-}
-
-impl Remaining<'_> {
-    fn log(&self, found: &Found) -> PathBuf {
-        let name = found.row.replace([' ', ',', '='], "-");
-        self.folder.join(format!("{name}.{}.log", found.round))
-    }
-
-    /// Prints a result and saves it.
-    fn keep(&mut self, row: &Row, record: Record) -> Result<()> {
-        let found = &record.found;
-        let expected = Expected::of(row, &found.version);
-        let judgement = match (record.is_as_expected(row), expected, &found.verdict) {
-            (true, Expected::LegalOr(_), Outcome::Illegal) => "matches a published bug of this version",
-            (true, ..) => "as expected",
-            (false, ..) => "NOT as expected",
-        };
-        nemesis::say!(
-            "{:34} {judgement}: {} in {:.0} s{}",
-            "",
-            found.verdict.word(),
-            found.took_s,
-            when(found)
-        );
-        self.records.push(record);
-        write_whole(
-            &self.folder.join(FILE),
-            &serde_json::to_vec_pretty(self.records).context(FILE)?,
-        )
-    }
-}
-
-impl Strategy for Remaining<'_> {
-    type Pending = (&'static Row, Found);
-
-    fn next(&mut self) -> Result<Option<(Job, Self::Pending)>> {
-        while let Some((row, round)) = self.queue.next() {
-            let mut arguments = row.arguments();
-            nemesis::say!(
-                "{:<34} round {round}: workloads {}",
-                row.name,
-                arguments.join(" ")
-            );
-            let system = SystemSpec::find(row.system)?;
-            let mut found = Found {
-                row: row.name.to_owned(),
-                round,
-                seed: row.seed,
-                verdict: Outcome::Broken("not started".to_owned()),
-                took_s: 0.0,
-                violation_s: None,
-                since_fault_s: None,
-                fault: None,
-                version: String::new(),
-                folder: self.folder.to_owned(),
-                runner: self.runner.to_owned(),
-            };
-            match Binary::of(&system, None) {
-                Ok(binary) => found.version = version_of(row, installed_package(&system), binary.version),
-                Err(error) => {
-                    found.verdict = Outcome::Missing(format!("{error}"));
-                    self.keep(row, Record { found, anomaly: None })?;
-                    continue;
-                }
-            }
-            arguments.extend(Expected::of(row, &found.version).flag());
-            let job = Job {
-                label: row.name.to_owned(),
-                arguments,
-                estimate: row.time_limit,
-                timeout: bound(row.time_limit * 4, Duration::ZERO),
-                log: Some(self.log(&found)),
-            };
-            return Ok(Some((job, (row, found))));
-        }
-        Ok(None)
-    }
-
-    fn record(&mut self, (row, mut found): Self::Pending, ran: Ran) -> Result<()> {
-        found.took_s = ran.took.as_secs_f64();
-        let findings = ran.results.as_ref().map(Results::findings).unwrap_or_default();
-        found.verdict = match ran.verdict() {
-            campaign::Verdict::Valid if !findings.is_empty() => Outcome::Illegal,
-            campaign::Verdict::Valid => Outcome::Legal,
-            campaign::Verdict::Illegal => Outcome::Illegal,
-            campaign::Verdict::Unknown(why) => Outcome::Unknown(why.into_iter().next().unwrap_or_default()),
-            campaign::Verdict::Broken(why) => {
-                Outcome::Broken(format!("{why}; see {}", self.log(&found).display()))
-            }
-        };
-        found.folder = ran.folder.unwrap_or(found.folder);
-        let mut anomaly = None;
-        if found.verdict == Outcome::Illegal {
-            let results = Results::read(&found.folder)?;
-            anomaly = (results.analysis.anomaly().map(str::to_owned)).or_else(|| results.anomaly());
-            // The counterexample may be of the published bug although the run also found another.
-            if let Expected::LegalOr(_) = Expected::of(row, &found.version) {
-                anomaly = crate::finding::principal(&findings).map(|it| it.signature.what.clone());
-            }
-            match results.violation {
-                Some(violation) => {
-                    found.violation_s = Some(violation.at_s);
-                    found.since_fault_s = violation.since_fault_s;
-                    found.fault = violation.fault;
-                }
-                None if counts_as_invalid(row, anomaly.as_deref()) => {}
-                None => found.verdict = Outcome::Broken(results.sentence),
-            }
-        }
-        self.keep(row, Record { found, anomaly })
-    }
-}
-
-fn when(found: &Found) -> String {
-    let Some(at) = found.violation_s else {
-        return String::new();
+/// Runs one round of a row. Returns `None` if interrupted.
+fn run_row(executor: Executor<'_>, row: &Row, round: u32, runner: &str) -> Result<Option<Record>> {
+    let (name, mut arguments) = (row.name, row.arguments());
+    nemesis::say!("{name:<34} round {round}: workloads {}", arguments.join(" "));
+    let system = SystemSpec::find(row.system)?;
+    let mut found = Found {
+        row: row.name.to_owned(),
+        round,
+        seed: row.seed,
+        verdict: Outcome::Broken("not started".to_owned()),
+        took_s: 0.0,
+        violation_s: None,
+        since_fault_s: None,
+        fault: None,
+        version: String::new(),
+        folder: executor.store.to_owned(),
+        runner: runner.to_owned(),
     };
-    match (&found.fault, found.since_fault_s) {
-        (Some(fault), Some(since)) => format!(", violation at {at:.2} s, {since:.2} s after {fault}"),
-        _ => format!(", violation at {at:.2} s"),
-    }
-}
-
-/// The results as a Markdown table, which is also printed to the terminal.
-fn as_table(rows: &[&Row], records: &[Record]) -> String {
-    let mut text = String::from(
-        "| control | faults | expected | result | first violation | duration | version |\n|---|---|---|---|---|---|---|\n",
-    );
-    for row in rows {
-        for record in records.iter().filter(|record| record.found.row == row.name) {
-            let one = &record.found;
-            let mark = if record.is_as_expected(row) {
-                ""
-            } else {
-                " **(!)**"
-            };
-            let seen = match (one.violation_s, &one.fault, one.since_fault_s) {
-                (Some(at), Some(fault), Some(since)) => {
-                    format!("{at:.2} s; {since:.2} s after {}", fault.replace('|', "\\|"))
-                }
-                (Some(at), ..) => format!("{at:.2} s"),
-                (None, ..) => "none".to_owned(),
-            };
-            text.push_str(&format!(
-                "| {} | {} | {} | {}{mark} | {seen} | {:.0} s | {} |\n",
-                row.name,
-                row.nemesis,
-                Expected::of(row, &one.version),
-                one.verdict.word(),
-                one.took_s,
-                one.version
-            ));
+    match Binary::of(&system, None) {
+        Ok(binary) => found.version = version_of(row, installed_package(&system), binary.version),
+        Err(error) => {
+            found.verdict = Outcome::Missing(error.to_string());
+            return Ok(Some(Record { found, anomaly: None }));
         }
     }
-    text
+    arguments.extend(Expected::of(row, &found.version).flag());
+    let stem = name.replace([' ', ',', '='], "-");
+    let log = executor.store.join(format!("{stem}.{round}.log"));
+    let ran = executor.run(&Job {
+        label: name.to_owned(),
+        arguments,
+        estimate: row.time_limit,
+        timeout: bound(row.time_limit * 4, Duration::ZERO),
+        log: Some(log.clone()),
+    })?;
+    ran.map(|ran| record_of(row, found, ran, &log)).transpose()
+}
+
+/// Completes `found` with the result of its run.
+fn record_of(row: &Row, mut found: Found, ran: Ran, log: &Path) -> Result<Record> {
+    found.took_s = ran.took.as_secs_f64();
+    let findings = ran.results.as_ref().map(Results::findings).unwrap_or_default();
+    found.verdict = match ran.verdict() {
+        campaign::Verdict::Valid if !findings.is_empty() => Outcome::Illegal,
+        campaign::Verdict::Valid => Outcome::Legal,
+        campaign::Verdict::Illegal => Outcome::Illegal,
+        campaign::Verdict::Unknown(why) => Outcome::Unknown(why.into_iter().next().unwrap_or_default()),
+        campaign::Verdict::Broken(why) => Outcome::Broken(format!("{why}; see {}", log.display())),
+    };
+    found.folder = ran.folder.unwrap_or(found.folder);
+    let mut anomaly = None;
+    if found.verdict == Outcome::Illegal {
+        let results = Results::read(&found.folder)?;
+        anomaly = (results.analysis.anomaly().map(str::to_owned)).or_else(|| results.anomaly());
+        // The counterexample may be of the published bug although the run also found another.
+        if let Expected::LegalOr(_) = Expected::of(row, &found.version) {
+            anomaly = crate::finding::principal(&findings).map(|it| it.signature.what.clone());
+        }
+        match results.violation {
+            Some(violation) => {
+                found.violation_s = Some(violation.at_s);
+                found.since_fault_s = violation.since_fault_s;
+                found.fault = violation.fault;
+            }
+            None if counts_as_invalid(row, anomaly.as_deref()) => {}
+            None => found.verdict = Outcome::Broken(results.sentence),
+        }
+    }
+    Ok(Record { found, anomaly })
+}
+
+/// The records of these rows, in the order of the rows.
+fn by_row<'a>(rows: &'a [&'a Row], records: &'a [Record]) -> impl Iterator<Item = (&'a Row, &'a Record)> {
+    rows.iter()
+        .flat_map(move |row| records.iter().map(move |record| (*row, record)))
+        .filter(|(row, record)| record.found.row == row.name)
+}
+
+fn as_table(rows: &[&Row], records: &[Record]) -> String {
+    score::markdown(COLUMNS, by_row(rows, records).map(|(row, it)| it.cells(row)))
 }
 
 #[cfg(test)]

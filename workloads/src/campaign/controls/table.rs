@@ -53,29 +53,17 @@ impl Row {
     /// The arguments of `workloads` that run this row, without `--store`.
     #[must_use]
     pub fn arguments(&self) -> Vec<String> {
-        let Self {
-            system,
-            workload,
-            nodes,
-            nemesis,
-            time_limit,
-            rate,
-            keys,
-            timeout,
-            seed,
-            ..
-        } = self;
         let mut words = vec!["run".to_owned()];
         let flags = [
-            ("--system", (*system).to_owned()),
-            ("--workload", (*workload).to_owned()),
-            ("--nodes", nodes.to_string()),
-            ("--nemesis", (*nemesis).to_owned()),
-            ("--time-limit", format!("{}s", time_limit.as_secs())),
-            ("--rate", rate.to_string()),
-            ("--keys", keys.to_string()),
-            ("--timeout", format!("{}s", timeout.as_secs())),
-            ("--seed", seed.to_string()),
+            ("--system", self.system.to_owned()),
+            ("--workload", self.workload.to_owned()),
+            ("--nodes", self.nodes.to_string()),
+            ("--nemesis", self.nemesis.to_owned()),
+            ("--time-limit", format!("{}s", self.time_limit.as_secs())),
+            ("--rate", self.rate.to_string()),
+            ("--keys", self.keys.to_string()),
+            ("--timeout", format!("{}s", self.timeout.as_secs())),
+            ("--seed", self.seed.to_string()),
         ];
         for (flag, value) in flags {
             words.extend([flag.to_owned(), value]);
@@ -120,257 +108,68 @@ const BROKER: Row = Row {
     ..LEGAL
 };
 
+const fn secs(seconds: u64) -> Duration {
+    Duration::from_secs(seconds)
+}
+
+/// Each row is `name => base row, system, faults`, and the other fields that differ from the base row.
+macro_rules! rows {
+    ($($name:literal => $base:ident, $system:literal, $faults:literal $(, $field:ident: $value:expr)*;)*) => {
+        &[$(Row { name: $name, system: $system, nemesis: $faults, $($field: $value,)* ..$base }),*]
+    };
+}
+
 /// All controls, in the order in which they are run.
-pub const ROWS: &[Row] = &[
-    Row {
-        name: "etcd, linearizable reads",
-        system: "etcd",
-        nemesis: "partition,pause,kill-one,kill-all",
-        ..LEGAL
-    },
-    Row {
-        name: "etcd, cas in two requests",
-        system: "etcd:two-step-cas",
-        nemesis: "partition-one,partition-halves,pause-one",
-        ..LEGAL
-    },
-    Row {
-        name: "etcd, serializable reads",
-        system: "etcd:serializable",
-        nemesis: "partition",
-        ..ILLEGAL
-    },
-    Row {
-        name: "etcd, over gRPC",
-        system: "etcd:grpc",
-        nemesis: "partition,kill-one",
-        ..LEGAL
-    },
-    Row {
-        name: "zookeeper, get",
-        system: "zookeeper",
-        nemesis: "partition,pause",
-        ..ILLEGAL
-    },
-    Row {
-        name: "zookeeper, sync then get",
-        system: "zookeeper:sync",
-        nemesis: "partition-n1",
-        ..LEGAL
-    },
-    Row {
-        name: "zookeeper, sync at a paused leader",
-        system: "zookeeper:sync",
-        nemesis: "pause-leader",
-        time_limit: Duration::from_secs(60),
-        // A request sent before the pause gets its response after it, if the client is still waiting.
-        timeout: Duration::from_secs(10),
-        ..ILLEGAL
-    },
-    Row {
-        name: "redis, read at a replica",
-        system: "redis-sentinel",
-        nemesis: "partition",
-        ..ILLEGAL
-    },
-    Row {
-        name: "redis sentinel, partition",
-        system: "redis-sentinel:master-reads",
-        nemesis: "partition-leader",
-        ..ILLEGAL
-    },
-    Row {
-        name: "redis sentinel, pause",
-        system: "redis-sentinel:master-reads",
-        nemesis: "pause-leader",
-        ..ILLEGAL
-    },
-    Row {
-        name: "redis sentinel, kill",
-        system: "redis-sentinel:master-reads",
-        nemesis: "kill-leader",
-        time_limit: Duration::from_secs(60),
-        ..ILLEGAL
-    },
-    Row {
-        name: "redis, master only",
-        system: "redis-sentinel:master-only",
-        nemesis: "partition-n2",
-        ..LEGAL
-    },
-    Row {
-        name: "postgres, async replica read",
-        system: "postgres",
-        ..ILLEGAL
-    },
-    Row {
-        name: "postgres, synchronous_commit=off",
-        system: "postgres:async-commit",
-        nodes: 1,
-        nemesis: "kill-one",
-        time_limit: Duration::from_secs(60),
-        ..ILLEGAL
-    },
-    Row {
-        name: "postgres, one node",
-        system: "postgres",
-        nodes: 1,
-        nemesis: "kill-one",
-        time_limit: Duration::from_secs(60),
-        ..LEGAL
-    },
-    Row {
-        name: "postgres, serializable transactions",
-        system: "postgres:sessions:no-probes",
-        ..SQL
-    },
-    Row {
-        name: "postgres, repeatable read",
-        system: "postgres:sessions:repeatable-read",
-        expected: Verdict::Illegal,
-        ..SQL
-    },
-    Row {
-        name: "mariadb, serializable",
-        system: "mariadb",
-        ..SQL
-    },
-    Row {
-        name: "mariadb, repeatable read",
-        system: "mariadb:repeatable-read",
-        expected: Verdict::Illegal,
-        ..SQL
-    },
-    Row {
-        name: "mariadb, innodb_snapshot_isolation",
-        system: "mariadb:snapshot-isolation",
-        ..SQL
-    },
-    Row {
-        name: "dqlite-demo",
-        system: "dqlite-demo",
-        workload: "register",
-        nemesis: "partition-one,partition-halves,partition-majority,pause-one,kill-one",
-        rate: 200,
-        ..LEGAL
-    },
+pub const ROWS: &[Row] = rows! {
+    "etcd, linearizable reads" => LEGAL, "etcd", "partition,pause,kill-one,kill-all";
+    "etcd, cas in two requests" => LEGAL, "etcd:two-step-cas", "partition-one,partition-halves,pause-one";
+    "etcd, serializable reads" => ILLEGAL, "etcd:serializable", "partition";
+    "etcd, over gRPC" => LEGAL, "etcd:grpc", "partition,kill-one";
+    "zookeeper, get" => ILLEGAL, "zookeeper", "partition,pause";
+    "zookeeper, sync then get" => LEGAL, "zookeeper:sync", "partition-n1";
+    // A request sent before the pause gets its response after it, if the client is still waiting.
+    "zookeeper, sync at a paused leader" => ILLEGAL, "zookeeper:sync", "pause-leader",
+        time_limit: secs(60), timeout: secs(10);
+    "redis, read at a replica" => ILLEGAL, "redis-sentinel", "partition";
+    "redis sentinel, partition" => ILLEGAL, "redis-sentinel:master-reads", "partition-leader";
+    "redis sentinel, pause" => ILLEGAL, "redis-sentinel:master-reads", "pause-leader";
+    "redis sentinel, kill" => ILLEGAL, "redis-sentinel:master-reads", "kill-leader", time_limit: secs(60);
+    "redis, master only" => LEGAL, "redis-sentinel:master-only", "partition-n2";
+    "postgres, async replica read" => ILLEGAL, "postgres", "none";
+    "postgres, synchronous_commit=off" => ILLEGAL, "postgres:async-commit", "kill-one",
+        nodes: 1, time_limit: secs(60);
+    "postgres, one node" => LEGAL, "postgres", "kill-one", nodes: 1, time_limit: secs(60);
+    "postgres, serializable transactions" => SQL, "postgres:sessions:no-probes", "none";
+    "postgres, repeatable read" => SQL, "postgres:sessions:repeatable-read", "none",
+        expected: Verdict::Illegal;
+    "mariadb, serializable" => SQL, "mariadb", "none";
+    "mariadb, repeatable read" => SQL, "mariadb:repeatable-read", "none", expected: Verdict::Illegal;
+    "mariadb, innodb_snapshot_isolation" => SQL, "mariadb:snapshot-isolation", "none";
+    "dqlite-demo" => LEGAL, "dqlite-demo", "partition-one,partition-halves,partition-majority,pause-one,kill-one",
+        workload: "register", rate: 200;
     // Valid from 2.9.21 on: see `known_bugs`.
-    Row {
-        name: "nats, conditional writes",
-        system: "nats",
-        ..ILLEGAL
-    },
-    Row {
-        name: "nats, plain writes",
-        system: "nats",
-        workload: "register",
-        ..LEGAL
-    },
-    Row {
-        name: "mongodb, majority writes",
-        system: "mongodb",
-        nemesis: "partition-leader",
-        time_limit: Duration::from_secs(60),
-        rate: 100,
-        ..LEGAL
-    },
-    Row {
-        name: "mongodb, w:1",
-        system: "mongodb:w1",
-        nemesis: "partition-leader",
-        time_limit: Duration::from_secs(120),
-        rate: 100,
-        // A lost write shows only if its key is read before it is written again.
-        keys: 10,
-        ..ILLEGAL
-    },
-    Row {
-        name: "valkey, appendfsync always",
-        system: "valkey",
-        nodes: 1,
-        nemesis: "kill-one,power-failure",
-        ..LEGAL
-    },
-    Row {
-        name: "valkey, appendfsync everysec",
-        system: "valkey:everysec",
-        nodes: 1,
-        nemesis: "power-failure",
-        ..ILLEGAL
-    },
-    Row {
-        name: "valkey, read at a replica",
-        system: "valkey:replica-reads",
-        nemesis: "partition",
-        ..ILLEGAL
-    },
+    "nats, conditional writes" => ILLEGAL, "nats", "none";
+    "nats, plain writes" => LEGAL, "nats", "none", workload: "register";
+    "mongodb, majority writes" => LEGAL, "mongodb", "partition-leader", time_limit: secs(60), rate: 100;
+    // A lost write shows only if its key is read before it is written again.
+    "mongodb, w:1" => ILLEGAL, "mongodb:w1", "partition-leader", time_limit: secs(120), rate: 100, keys: 10;
+    "valkey, appendfsync always" => LEGAL, "valkey", "kill-one,power-failure", nodes: 1;
+    "valkey, appendfsync everysec" => ILLEGAL, "valkey:everysec", "power-failure", nodes: 1;
+    "valkey, read at a replica" => ILLEGAL, "valkey:replica-reads", "partition";
     // These two are valid in later versions: see `known_bugs`.
-    Row {
-        name: "etcd, locks with leases",
-        system: "etcd",
-        workload: "lease",
-        nemesis: "partition-one,pause-one",
-        ..ILLEGAL
-    },
-    Row {
-        name: "etcd, watches and compaction",
-        system: "etcd",
-        workload: "watch-delete",
-        nemesis: "compact",
-        time_limit: Duration::from_secs(60),
-        rate: 200,
-        ..ILLEGAL
-    },
+    "etcd, locks with leases" => ILLEGAL, "etcd", "partition-one,pause-one", workload: "lease";
+    "etcd, watches and compaction" => ILLEGAL, "etcd", "compact",
+        workload: "watch-delete", time_limit: secs(60), rate: 200;
     // Invalid in 4.09: <https://github.com/seaweedfs/seaweedfs/issues/8800>.
-    Row {
-        name: "seaweedfs, racing creates",
-        system: "seaweedfs",
-        workload: "create",
-        rate: 100,
-        ..LEGAL
-    },
-    Row {
-        name: "rabbitmq, quorum queues",
-        system: "rabbitmq",
-        nemesis: "partition-one,kill-one",
-        time_limit: Duration::from_secs(90),
-        ..BROKER
-    },
-    Row {
-        name: "rabbitmq, transient messages",
-        system: "rabbitmq:transient",
-        nemesis: "kill-all",
-        time_limit: Duration::from_secs(60),
-        expected: Verdict::Illegal,
-        ..BROKER
-    },
+    "seaweedfs, racing creates" => LEGAL, "seaweedfs", "none", workload: "create", rate: 100;
+    "rabbitmq, quorum queues" => BROKER, "rabbitmq", "partition-one,kill-one", time_limit: secs(90);
+    "rabbitmq, transient messages" => BROKER, "rabbitmq:transient", "kill-all",
+        time_limit: secs(60), expected: Verdict::Illegal;
     // Without faults, because the replicas of Debian 12's NATS 2.9.10 diverge under partitions.
-    Row {
-        name: "nats streams, pull consumers",
-        system: "nats-streams",
-        ..BROKER
-    },
-    Row {
-        name: "nats streams, lazy sync",
-        system: "nats-streams:lazy-sync",
-        workload: "log",
-        nemesis: "power-failure",
-        expected: Verdict::Illegal,
-        ..BROKER
-    },
-    Row {
-        name: "redis streams, appendfsync always",
-        system: "redis-streams",
-        nodes: 1,
-        nemesis: "kill-one,power-failure",
-        ..BROKER
-    },
-    Row {
-        name: "redis streams, appendfsync everysec",
-        system: "redis-streams:everysec",
-        nodes: 1,
-        nemesis: "power-failure",
-        expected: Verdict::Illegal,
-        ..BROKER
-    },
-];
+    "nats streams, pull consumers" => BROKER, "nats-streams", "none";
+    "nats streams, lazy sync" => BROKER, "nats-streams:lazy-sync", "power-failure",
+        workload: "log", expected: Verdict::Illegal;
+    "redis streams, appendfsync always" => BROKER, "redis-streams", "kill-one,power-failure", nodes: 1;
+    "redis streams, appendfsync everysec" => BROKER, "redis-streams:everysec", "power-failure",
+        nodes: 1, expected: Verdict::Illegal;
+};

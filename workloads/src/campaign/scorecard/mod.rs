@@ -14,11 +14,10 @@ mod table;
 mod tally;
 mod trial;
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use clap::Args;
 use serde::{Deserialize, Serialize};
 
@@ -28,8 +27,8 @@ pub use trial::{Against, Plan, Trial};
 
 pub use super::Verdict;
 
-use super::{Attempts, Executor, Job, Journal, Ran, STOPPED, Strategy, forget};
-use crate::cluster::binary::{Binary, sha256};
+use super::{Attempts, Journal, STOPPED, fits, forget, score};
+use crate::cluster::binary::Binary;
 use crate::config::duration;
 use crate::record::folder::write_whole;
 use crate::system::SystemSpec;
@@ -99,64 +98,60 @@ pub fn run(args: &ScorecardArgs) -> Result<u8> {
         None => plans(args)?,
     };
     let clean = Binary::of(&system, None)?.sha256;
-    let runner = sha256(&std::env::current_exe().context("cannot find the path of this program")?)?;
-    let out = fs::create_dir_all(&args.out)
-        .and_then(|()| args.out.canonicalize())
-        .with_context(|| {
-            format!(
-                "cannot create {} (choose another directory with --out)",
-                args.out.display()
-            )
-        })?;
-    let mut remaining = Remaining {
-        plans: &plans,
-        position: 0,
-        out: &out,
-        tally: Tally::open(&out, &clean, &runner)?,
-        journal: None,
-        unexpected: false,
-    };
+    let (runner, out) = (score::runner()?, score::directory(&args.out, "--out")?);
+    let mut tally = Tally::open(&out, &clean, &runner)?;
+    // `--clean-runs` has no journal: it only adds to the tally.
+    let mut journal: Option<Journal<Trial>> = None;
     if args.clean_runs.is_none() {
         let planted = Binary::of(&system, Some(BUGS[0].name))?.sha256;
         let path = args.out.join("trials.jsonl");
         if args.fresh {
             Journal::<Trial>::begin_anew(&path)?;
         }
-        remaining.journal = Some(Journal::open(
-            &path,
-            &Edition {
-                planted,
-                clean,
-                runner,
-            },
-        )?);
+        let edition = Edition {
+            planted,
+            clean,
+            runner,
+        };
+        journal = Some(Journal::open(&path, &edition)?);
     }
-    let executor = Executor {
-        attempts: &Attempts::new()?,
-        store: &out.join("runs"),
-        deadline,
-    };
-    let ending = executor.execute(&mut remaining)?;
-    if ending.interrupted {
-        nemesis::say!("{STOPPED}");
-        return Ok(2);
+    let (attempts, store) = (Attempts::new()?, out.join("runs"));
+    let (mut left_out, mut unexpected) = (0, false);
+    for (plan, number) in plans.iter().zip(1..) {
+        let is_done = match &journal {
+            Some(journal) => journal.entries().iter().any(|trial| trial.plan == *plan),
+            None => tally.has(plan),
+        };
+        if is_done || !fits(plan.at_most(), deadline) {
+            left_out += usize::from(!is_done);
+            continue;
+        }
+        let Some(trial) = plan.run(&attempts, &store)? else {
+            nemesis::say!("{STOPPED}");
+            return Ok(2);
+        };
+        nemesis::say!("{number:>4}/{}  {trial}", plans.len());
+        unexpected |= !trial.as_wanted();
+        // Delete the runs whose verdict is as expected, since hundreds of runs would fill a disk.
+        if let (true, Ok(folder)) = (trial.as_wanted(), store.join("latest").canonicalize()) {
+            forget(&store, &folder);
+        }
+        tally.add(&trial)?;
+        if let Some(journal) = &mut journal {
+            journal.keep(trial)?;
+            write(&out, &Table::of(journal.entries()))?;
+        }
     }
-    let (runs, failed) = match &remaining.journal {
-        Some(journal) => (
-            journal.entries().len(),
-            report(args, &Table::of(journal.entries()))?,
-        ),
+    let (runs, failed) = match journal.as_ref().map(Journal::entries) {
+        Some(trials) => (trials.len(), report(args, &Table::of(trials))?),
         None => {
-            nemesis::say!("\n{}", remaining.tally.markdown());
-            let (runs, false_positives, _) = remaining.tally.counts();
-            (runs, false_positives > 0 || remaining.unexpected)
+            nemesis::say!("\n{}", tally.markdown());
+            let (runs, false_positives, _) = tally.counts();
+            (runs, false_positives > 0 || unexpected)
         }
     };
-    if ending.left_out > 0 {
-        nemesis::say!(
-            "runs that did not fit --budget: {}; repeat the command to resume",
-            ending.left_out
-        );
+    if left_out > 0 {
+        nemesis::say!("runs that did not fit --budget: {left_out}; repeat the command to resume");
     }
     Ok(if runs == 0 { 2 } else { u8::from(failed) })
 }
@@ -174,54 +169,6 @@ fn report(args: &ScorecardArgs, table: &Table) -> Result<bool> {
     Ok(!missed.is_empty())
 }
 
-/// The plans that have not run yet, in order.
-struct Remaining<'a> {
-    plans: &'a [Plan],
-    position: usize,
-    out: &'a Path,
-    tally: Tally,
-    /// `None` with `--clean-runs`, which only adds to the tally.
-    journal: Option<Journal<Trial>>,
-    /// Whether a run of this invocation had an unexpected verdict.
-    unexpected: bool,
-}
-
-impl<'a> Strategy for Remaining<'a> {
-    /// The plan, and the load average when its run started.
-    type Pending = (&'a Plan, f64);
-
-    fn next(&mut self) -> Result<Option<(Job, Self::Pending)>> {
-        while let Some(plan) = self.plans.get(self.position) {
-            self.position += 1;
-            let done = match &self.journal {
-                Some(journal) => journal.entries().iter().any(|trial| trial.plan == *plan),
-                None => self.tally.has(plan),
-            };
-            if !done {
-                let label = format!("{:>4}/{}", self.position, self.plans.len());
-                return Ok(Some((plan.job(label), (plan, trial::busy()))));
-            }
-        }
-        Ok(None)
-    }
-
-    fn record(&mut self, (plan, busy): Self::Pending, ran: Ran) -> Result<()> {
-        let trial = plan.trial(&ran, busy)?;
-        nemesis::say!("{:>4}/{}  {trial}", self.position, self.plans.len());
-        self.unexpected |= !trial.as_wanted();
-        // Delete the runs whose verdict is as expected, since hundreds of runs would fill a disk.
-        if let Some(folder) = ran.folder.filter(|_| trial.as_wanted()) {
-            forget(&self.out.join("runs"), &folder);
-        }
-        self.tally.add(&trial)?;
-        if let Some(journal) = &mut self.journal {
-            journal.keep(trial)?;
-            write(self.out, &Table::of(journal.entries()))?;
-        }
-        Ok(())
-    }
-}
-
 /// All planned runs. Every configuration runs with one seed before any runs with the next, so partial results are
 /// useful.
 fn plans(args: &ScorecardArgs) -> Result<Vec<Plan>> {
@@ -236,29 +183,15 @@ fn plans(args: &ScorecardArgs) -> Result<Vec<Plan>> {
         ([], false) => vec![Against::Preset, Against::Default, Against::Clean],
         (some, _) => some.to_vec(),
     };
-    let mut presets: Vec<Preset> = bugs.iter().map(|bug| bug.preset).collect();
-    presets.sort_by_key(|preset| (preset.workload, preset.nemesis));
-    presets.dedup();
     let mut plans = Vec::new();
     for seed in (0..u64::from(seeds)).map(|more| args.first_seed.wrapping_add(more)) {
-        for against in &against {
-            let plan = |bug, preset, seconds| Plan::new(*against, bug, preset, seed, seconds);
-            match against {
-                Against::Preset => {
-                    let seconds = if args.quick { QUICK_S } else { PRESET_S };
-                    plans.extend(
-                        bugs.iter()
-                            .map(|bug| plan(Some(bug.name), Some(bug.preset), seconds)),
-                    );
-                }
-                Against::Default => {
-                    plans.extend(bugs.iter().map(|bug| plan(Some(bug.name), None, DEFAULT_S)));
-                }
-                Against::Clean => {
-                    plans.push(plan(None, None, DEFAULT_S));
-                    plans.extend(presets.iter().map(|preset| plan(None, Some(*preset), DEFAULT_S)));
-                }
-            }
+        for &against in &against {
+            let seconds = match against {
+                Against::Preset if args.quick => QUICK_S,
+                Against::Preset => PRESET_S,
+                Against::Default | Against::Clean => DEFAULT_S,
+            };
+            plans.extend(Plan::all(against, &bugs, seed, seconds));
         }
     }
     if plans.is_empty() {

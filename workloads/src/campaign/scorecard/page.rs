@@ -44,15 +44,11 @@ pub(super) fn html(table: &Table) -> String {
     document("Scorecard", STYLE, "", &page)
 }
 
-fn section<const N: usize>(
-    title: &str,
-    columns: [&str; N],
-    rows: impl Iterator<Item = [String; N]>,
-) -> String {
-    let head = columns.map(|column| format!("<th>{column}</th>")).concat();
+fn section<const N: usize>(title: &str, heading: &str, rows: impl Iterator<Item = [String; N]>) -> String {
+    let head = heading.replace(" | ", "</th><th>");
     let row = |cells: [String; N]| cells.map(|cell| format!("<td>{}</td>", Escaped(cell))).concat();
     let rows: String = rows.map(|cells| format!("<tr>{}</tr>\n", row(cells))).collect();
-    format!("<h2>{title}</h2>\n<table>\n<tr>{head}</tr>\n{rows}</table>\n")
+    format!("<h2>{title}</h2>\n<table>\n<tr><th>{head}</th></tr>\n{rows}</table>\n")
 }
 
 #[cfg(test)]

@@ -6,7 +6,8 @@ use std::fmt;
 use serde::Serialize;
 
 use super::Verdict;
-use super::trial::{Against, Plan, Trial};
+use super::trial::{Against, Trial};
+use crate::campaign::score::markdown;
 use crate::system::planted_bugs::{BUGS, Bug};
 
 /// The fraction of runs with its preset that must catch each bug.
@@ -18,23 +19,9 @@ const DEFAULT_BUGS: f64 = 0.7;
 /// The fraction of caught violations that must be named correctly.
 const NAMED_SHARE: f64 = 0.8;
 
-pub(super) const BUG_COLUMNS: [&str; 9] = [
-    "bug",
-    "preset",
-    "caught",
-    "median time",
-    "median operations",
-    "anomalies",
-    "caught by default run",
-    "median time",
-    "named correctly",
-];
-pub(super) const CLEAN_COLUMNS: [&str; 4] = [
-    "clean build: workload, faults",
-    "runs",
-    "false positives",
-    "unknown",
-];
+pub(super) const BUG_COLUMNS: &str = "bug | preset | caught | median time | median operations | anomalies | \
+                                      caught by default run | median time | named correctly";
+pub(super) const CLEAN_COLUMNS: &str = "clean build: workload, faults | runs | false positives | unknown";
 
 /// The runs of one bug in one configuration.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -141,21 +128,16 @@ impl Table {
             .collect();
         let mut clean: BTreeMap<(bool, String), CleanRow> = BTreeMap::new();
         for trial in trials.iter().filter(|trial| trial.plan.against == Against::Clean) {
-            let Plan {
-                workload, nemesis, ..
-            } = trial.plan.clone();
-            let in_words = trial.plan.against_what();
             // The default run first.
-            let row = clean
-                .entry((workload.is_some(), in_words.clone()))
-                .or_insert(CleanRow {
-                    workload,
-                    nemesis,
-                    in_words,
-                    runs: 0,
-                    false_alarms: Vec::new(),
-                    unknown: Vec::new(),
-                });
+            let key = (trial.plan.workload.is_some(), trial.plan.against_what());
+            let row = clean.entry(key).or_insert_with(|| CleanRow {
+                workload: trial.plan.workload.clone(),
+                nemesis: trial.plan.nemesis.clone(),
+                in_words: trial.plan.against_what(),
+                runs: 0,
+                false_alarms: Vec::new(),
+                unknown: Vec::new(),
+            });
             row.runs += 1;
             match &trial.verdict {
                 Verdict::Valid => {}
@@ -213,11 +195,6 @@ impl Table {
     pub(super) fn clean_markdown(&self) -> String {
         markdown(CLEAN_COLUMNS, self.clean.iter().map(CleanRow::cells))
     }
-}
-
-fn markdown<const N: usize>(columns: [&str; N], rows: impl Iterator<Item = [String; N]>) -> String {
-    let rows: String = rows.map(|cells| format!("| {} |\n", cells.join(" | "))).collect();
-    format!("| {} |\n|{}\n{rows}", columns.join(" | "), "---|".repeat(N))
 }
 
 impl BugRow {
@@ -335,41 +312,22 @@ impl Figures {
     /// The missed targets, one line each.
     #[must_use]
     pub fn complaints(&self) -> Vec<String> {
-        let mut complaints = Vec::new();
-        if !self.missed.is_empty() {
-            complaints.push(format!(
-                "caught in under {:.0}% of the runs with their preset: {}",
-                PRESET_SHARE * 100.0,
-                self.missed.join(", ")
-            ));
-        }
-        let (caught, of) = self.default_bugs;
-        if (caught as f64) < DEFAULT_BUGS * of as f64 {
-            complaints.push(format!(
-                "the default run catches {caught} of {of} bugs; the target is {:.0}%",
-                DEFAULT_BUGS * 100.0
-            ));
-        }
-        let (right, of) = self.named_right;
-        if (right as f64) < NAMED_SHARE * of as f64 {
-            complaints.push(format!(
-                "{right} of {of} violations were named correctly; the target is {:.0}%",
-                NAMED_SHARE * 100.0
-            ));
-        }
-        if self.false_alarms.0 > 0 {
-            let (alarms, runs) = self.false_alarms;
-            complaints.push(format!(
-                "the clean build had a false positive in {alarms} of {runs} runs"
-            ));
-        }
-        if self.unknown > 0 {
-            complaints.push(format!(
-                "the clean build was unknown in {} of {} runs",
-                self.unknown, self.false_alarms.1
-            ));
-        }
-        complaints
+        let [preset, default, named] = [PRESET_SHARE, DEFAULT_BUGS, NAMED_SHARE].map(|share| share * 100.0);
+        let ((caught, bugs), (right, violations)) = (self.default_bugs, self.named_right);
+        let ((alarms, runs), unknown, missed) = (self.false_alarms, self.unknown, self.missed.join(", "));
+        let complaints = [
+            (!missed.is_empty())
+                .then(|| format!("caught in under {preset:.0}% of the runs with their preset: {missed}")),
+            ((caught as f64) < DEFAULT_BUGS * bugs as f64).then(|| {
+                format!("the default run catches {caught} of {bugs} bugs; the target is {default:.0}%")
+            }),
+            ((right as f64) < NAMED_SHARE * violations as f64).then(|| {
+                format!("{right} of {violations} violations were named correctly; the target is {named:.0}%")
+            }),
+            (alarms > 0).then(|| format!("the clean build had a false positive in {alarms} of {runs} runs")),
+            (unknown > 0).then(|| format!("the clean build was unknown in {unknown} of {runs} runs")),
+        ];
+        complaints.into_iter().flatten().collect()
     }
 }
 
@@ -417,6 +375,7 @@ fn both(one: &BTreeMap<String, usize>, two: &BTreeMap<String, usize>) -> String 
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
+    use crate::campaign::scorecard::Plan;
 
     pub(crate) fn trial(
         against: Against,
@@ -426,16 +385,7 @@ pub(super) mod tests {
         anomaly: &str,
     ) -> Trial {
         Trial {
-            plan: Plan {
-                against,
-                bug: bug.map(str::to_owned),
-                workload: None,
-                nemesis: None,
-                at_once: None,
-                nodes: None,
-                seed,
-                seconds: 60,
-            },
+            plan: Plan::new(against, bug, None, seed, 60),
             anomaly: (verdict == Verdict::Illegal).then(|| anomaly.to_owned()),
             verdict,
             sentence: "a sentence".into(),

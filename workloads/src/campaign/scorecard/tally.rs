@@ -118,15 +118,9 @@ impl Tally {
 
 /// The next `count` runs of the clean build: the default run and every preset in turn, then the next seed.
 pub(super) fn plans(count: u32, first_seed: u64, seconds: u64) -> Vec<Plan> {
-    let mut presets: Vec<_> = BUGS.iter().map(|bug| Some(bug.preset)).collect();
-    presets.sort_by_key(|preset| preset.map(|preset| (preset.workload, preset.nemesis)));
-    presets.dedup();
-    presets.insert(0, None);
-    let seeds = (0..).map(|more| first_seed.wrapping_add(more));
-    let all = seeds.flat_map(|seed| presets.iter().map(move |preset| (seed, *preset)));
-    all.take(count as usize)
-        .map(|(seed, preset)| Plan::new(Against::Clean, None, preset, seed, seconds))
-        .collect()
+    let bugs = Vec::from_iter(BUGS);
+    let all = (0..).flat_map(|more| Plan::all(Against::Clean, &bugs, first_seed.wrapping_add(more), seconds));
+    all.take(count as usize).collect()
 }
 
 #[cfg(test)]

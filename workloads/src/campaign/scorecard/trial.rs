@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use serde::{Deserialize, Serialize};
 
-use crate::campaign::{Attempts, Executor, Job, Ran, Results, Verdict};
+use crate::campaign::{Attempts, Executor, Job, Results, Verdict};
 use crate::system::planted_bugs::{Bug, MOVE_SLOTS, Preset, SHARDED, in_words};
 
 /// A run that exceeds its expected duration by this much counts as hung.
@@ -73,6 +73,22 @@ pub struct Trial {
 }
 
 impl Plan {
+    /// The runs of one seed: one for each bug or, for the clean build, the default run and each preset of `bugs`.
+    pub(super) fn all(against: Against, bugs: &[&Bug], seed: u64, seconds: u64) -> Vec<Self> {
+        let plan = |bug, preset| Self::new(against, bug, preset, seed, seconds);
+        let mut plans = Vec::from_iter(bugs.iter().map(|bug| match against {
+            Against::Preset => plan(Some(bug.name), Some(bug.preset)),
+            Against::Default => plan(Some(bug.name), None),
+            Against::Clean => plan(None, Some(bug.preset)),
+        }));
+        if against == Against::Clean {
+            plans.push(plan(None, None));
+            plans.sort();
+            plans.dedup();
+        }
+        plans
+    }
+
     /// `bug` is `None` for the clean build. `preset` is `None` for the default run.
     pub(super) fn new(
         against: Against,
@@ -133,36 +149,25 @@ impl Plan {
     /// When the run cannot be started, or its results cannot be read.
     pub fn run(&self, attempts: &Attempts, store: &Path) -> Result<Option<Trial>> {
         let (busy, deadline) = (busy(), None);
-        let ran = Executor {
+        let executor = Executor {
             attempts,
             store,
             deadline,
-        }
-        .run(&self.job(self.against_what()))?;
-        ran.map(|ran| self.trial(&ran, busy)).transpose()
-    }
-
-    pub(super) fn job(&self, label: String) -> Job {
-        Job {
-            label,
+        };
+        let ran = executor.run(&Job {
+            label: self.against_what(),
             arguments: self.arguments(),
             estimate: self.at_most(),
             timeout: self.at_most() + HUNG,
             log: None,
-        }
-    }
-
-    /// The record of a finished run; an error if its arguments were rejected.
-    pub(super) fn trial(&self, ran: &Ran, busy: f64) -> Result<Trial> {
+        })?;
+        let Some(ran) = ran else { return Ok(None) };
         if ran.code == Some(254) {
-            bail!(
-                "cannot start `workloads {}`: {}",
-                self.arguments().join(" "),
-                ran.last_words
-            );
+            let command = self.arguments().join(" ");
+            bail!("cannot start `workloads {command}`: {}", ran.last_words);
         }
         let found = ran.results.as_ref();
-        Ok(Trial {
+        Ok(Some(Trial {
             plan: self.clone(),
             anomaly: ran.anomaly(),
             verdict: ran.verdict(),
@@ -171,7 +176,7 @@ impl Plan {
             sentence: found.map_or_else(String::new, |found| found.sentence.clone()),
             wall_s: ran.took.as_secs_f64(),
             busy,
-        })
+        }))
     }
 
     /// An estimate of the maximum duration: the load, plus startup and shutdown.
@@ -182,7 +187,7 @@ impl Plan {
 }
 
 /// The load average over the last minute, or 0 if it is unavailable.
-pub(super) fn busy() -> f64 {
+fn busy() -> f64 {
     let text = fs::read_to_string("/proc/loadavg").unwrap_or_default();
     text.split(' ')
         .next()
