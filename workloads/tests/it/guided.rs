@@ -63,7 +63,8 @@ fn the_templates_for_the_lab_lead_through_the_doctor_to_a_valid_run() {
         assert_eq!(code, Some(0), "{out}");
         let (code, out) = typed(dir.path(), next_step(&out));
         assert_eq!(code, Some(0), "{out}");
-        let (run, _) = next_step(&out).split_once(" --nemesis").expect("faults");
+        let run = next_step(&out);
+        assert!(!run.contains("--nemesis"), "the sample must suit all faults");
         let short = "--nemesis none --time-limit 2s --rate 100 --concurrency 3 --seed 1";
         let (code, out) = typed(dir.path(), &format!("{run} {short}"));
         assert_eq!(code, Some(0), "{out}");

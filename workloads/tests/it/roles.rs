@@ -45,6 +45,7 @@ fn jobs_template_loses_jobs_only_in_its_lossy_variant() {
         1,
     );
     assert!(out.contains("of the accepted jobs never ran"), "{out}");
+    assert!(out.contains("Roles: redis on n1; worker on n2, n3"), "{out}");
 }
 
 #[test]
