@@ -1,137 +1,90 @@
-"""The benchmark's table, rows.toml."""
+"""The table of expected findings, rows.toml, and the suites that are drawn from it."""
 
-import re
 import tomllib
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
-from .causes import Cause
-from .histories import all_cases, loses_commit_in_crash
+from .findings import Json, Signature
 from .install import Build
 
 ROOT = Path(__file__).resolve().parents[2]
+TABLE = tomllib.loads(Path(__file__).with_name("rows.toml").read_text())
 
 
 @dataclass(frozen=True)
 class Subject:
-    """All that a hunt is told: a version of a store, its system file and the number of nodes."""
+    """All that a search is told. Without a build it uses the machine's store, and without a system, kvnode."""
 
-    build: Build
+    build: Build | None
     system: str
-    nodes: int
+    nodes: str
+    bug: str
     # The Java archives to use. Each must precede those that refer to it, since they name the machine's copy.
     jars: tuple[str, ...]
     # The values of `--known-bug`, for a control that has another bug than its row.
-    known_bugs: tuple[str, ...] = ()
+    known_bugs: tuple[str, ...]
 
     @staticmethod
-    def parse(fields: dict[str, Any]) -> "Subject":
-        jars, known_bugs = (tuple(fields.get(key, ())) for key in ("jars", "known_bugs"))
-        return Subject(Build.parse(fields["install"]), fields["system"], fields["nodes"], jars, known_bugs)
+    def parse(fields: Json) -> "Subject":
+        build = Build.parse(fields["install"]) if "install" in fields else None
+        system, nodes, bug = (str(fields.get(key, "")) for key in ("system", "nodes", "bug"))
+        return Subject(build, system, nodes, bug, tuple(fields.get("jars", ())), tuple(fields.get("known_bugs", ())))
 
     def flags(self) -> list[str]:
-        return ["--system", self.system, "--nodes", str(self.nodes)]
+        values = {"--system": self.system, "--nodes": self.nodes, "--bug": self.bug}
+        return [word for pair in values.items() if pair[1] for word in pair]
 
     @property
     def name(self) -> str:
         system = Path(self.system).name.replace(".toml", "").replace(":", "-")
-        return f"{self.build.name}_{system}_{self.nodes}"
+        return "_".join(filter(None, [self.build.name if self.build else self.bug, system, self.nodes])) or "default"
 
 
-@dataclass(frozen=True)
-class Finding:
-    """A violation that a hunt found."""
-
-    seconds: float
-    workload: str
-    anomaly: str
-    faults: str
-    folder: Path
-    checker: Path
-    # Set for a finding of the `crash` stage, which has no run.
-    crash_cause: Cause | None = None
-
-    @staticmethod
-    def of_crash(finding: dict[str, Any], seconds: float, checker: Path) -> "Finding":
-        """Gives a finding of `crash.json` the words of a run's, so that one signature serves both."""
-        symptom, _, fault, *_ = finding["signature"].split()
-        lost = "lost-write" if fault == "kill" else "lost-after-power-failure"
-        anomaly = {"lost-write": lost, "does-not-open": "no-recovery"}.get(symptom, symptom)
-        return Finding(seconds, "crash", anomaly, fault, Path(finding["folder"]), checker, Cause.of_crash(finding))
-
-    @property
-    def cause(self) -> Cause:
-        return self.crash_cause or Cause.of_run(self.folder)
-
-    @property
-    def history(self) -> Path:
-        return self.folder / "history.jsonl"
-
-    def contains(self, files: str, pattern: str) -> bool:
-        texts = (file.read_text(errors="replace") for file in self.folder.glob(files))
-        return not pattern or any(re.search(pattern, text) for text in texts)
-
-
-@dataclass(frozen=True)
-class Signature:
-    """What tells a finding of one bug from other findings; strings are regular expressions. A hunt never sees it."""
-
-    workload: str = ""
-    anomaly: str = ""
-    faults: str = ""
-    # For the run's results.json, and for the log of any of its nodes.
-    results: str = ""
-    log: str = ""
-    # For the violations that the checker lists in the run's history.
-    cases: str = ""
-    loses_commit_in_crash: bool = False
-
-    def matches(self, finding: Finding) -> bool:
-        return (
-            all(re.search(getattr(self, it), getattr(finding, it)) for it in ("workload", "anomaly", "faults"))
-            and finding.contains("results.json", self.results)
-            and finding.contains("store.log" if finding.crash_cause else "*/node.log", self.log)
-            and (not self.cases or bool(re.search(self.cases, all_cases(finding.checker, finding.history))))
-            and (not self.loses_commit_in_crash or loses_commit_in_crash(finding.history))
-        )
-
-
-@dataclass(frozen=True)
 class Row:
-    name: str
-    report: str
-    causes: tuple[str, ...]
-    affected: Subject
-    control: Subject | None
-    signature: Signature
-    # A miss of such a row does not fail the command.
-    is_known_miss: bool
-    # Nor does its control, if that has other bugs which a hunt finds.
-    has_faulty_control: bool
-    # The search must not be tuned on such a row.
-    is_held_out: bool
+    """A bug that searches must find in `affected`, and not in `control`. A row without `affected` must be valid."""
+
+    def __init__(self, name: str, fields: Json, has_bug: bool) -> None:
+        self.name = name
+        self.title = f"[{name}]({fields['report']})" if "report" in fields else name
+        self.affected = Subject.parse(fields) if has_bug else None
+        self.control = Subject.parse(fields | fields.get("control", {})) if "control" in fields or not has_bug else None
+        # Without a bug, that of a true finding which is tolerated.
+        self.signature = Signature(**fields.get("signature", {})) if has_bug or "signature" in fields else None
+        self.causes: list[str] | None = fields.get("causes")
+        self.is_known_miss: bool = fields.get("known_miss", False)
+        self.has_faulty_control: bool = fields.get("faulty_control", False)
+        self.is_held_out = name in TABLE["held_out"]
 
 
-def read_file() -> dict[str, Any]:
-    return tomllib.loads((Path(__file__).parent / "rows.toml").read_text())
+@dataclass(frozen=True)
+class Suite:
+    """A method of search, with its default seeds and budget, on rows that have a bug and rows that must be valid."""
+
+    method: str
+    seeds: int
+    budget_s: int
+    bugs: Json
+    valid: Json
+
+    def rows(self) -> dict[str, Row]:
+        return {name: Row(name, fields, name in self.bugs) for name, fields in (self.bugs | self.valid).items()}
 
 
-def read_table() -> tuple[dict[str, Row], dict[str, Subject]]:
-    """The rows and the newest stores, by name."""
-    table = read_file()
-    rows = {
-        name: Row(
-            name,
-            row["report"],
-            tuple(row["causes"]),
-            Subject.parse(row),
-            Subject.parse(row | row["control"]) if "control" in row else None,
-            Signature(**row["signature"]),
-            row.get("known_miss", False),
-            row.get("faulty_control", False),
-            name in table["held_out"],
-        )
-        for name, row in table["row"].items()
-    }
-    return rows, {name: Subject.parse(store) for name, store in table["newest"].items()}
+PLANTED = {name: fields | {"bug": name} for name, fields in TABLE["planted"].items()}
+NEWEST_CRASH = {
+    name: fields | {"nodes": ""} | fields.get("crash", {})
+    for name, fields in TABLE["newest"].items()
+    if fields.get("crash") is not False
+}
+SUITES = {
+    "published": Suite("hunt", 3, 300, TABLE["row"], {}),
+    "planted": Suite("hunt", 3, 300, PLANTED, {}),
+    "clean": Suite("hunt", 1, 1800, {}, {"kvnode": {}}),
+    "speed": Suite("soak", 3, 300, {name: fields | {"causes": None} for name, fields in PLANTED.items()}, {}),
+    "crash": Suite("crash", 1, 60, TABLE["crash"], TABLE["crash_valid"]),
+    "newest": Suite("hunt", 1, 1200, {}, TABLE["newest"]),
+    "newest-crash": Suite("crash", 1, 60, {}, NEWEST_CRASH),
+    "guest-planted": Suite("guest", 1, 3600, {name: {"bug": name, "known_miss": True} for name in PLANTED}, {}),
+    "guest-clean": Suite("guest", 10, 3600, {}, {"system": {}}),
+    "guest-repeat": Suite("repeat", 1, 3600, {}, {"system": {}}),
+}

@@ -1,178 +1,163 @@
-"""Turns the results of hunts into Markdown tables and an exit code."""
+"""Compares the results of searches with their rows, and prints Markdown tables."""
 
 from collections import Counter
-from dataclasses import dataclass, replace
-from pathlib import Path
+from math import inf
 from statistics import median
 
-from .causes import CauseScore
-from .detection import Detection, summary
-from .hunts import Hunt, Result, Settings
-from .rows import Finding, Row, Subject, read_file, read_table
+from .findings import CANNOT_TELL
+from .rows import TABLE, Row
+from .searches import Search
 
-# `publish` replaces what lies between these lines.
-BEGIN = "<!-- `ci/real-bugs --publish` writes the following. -->"
-END = "<!-- End of the written part. -->"
 # The families of the faults that stop a node's process.
 CRASHES = ("kill", "restart", "crash-loop", "power-failure", "torn-write")
+# How many planted bugs simulated runs may miss.
+GUEST_MISSES = 6
 
 
-@dataclass(frozen=True)
-class Score:
-    text: str
-    exit_code: int
-    # The part of the text that names no local files.
-    public: str = ""
-
-    def publish(self, page: Path) -> None:
-        before, has_begin, rest = page.read_text().partition(BEGIN)
-        _, has_end, after = rest.partition(END)
-        if not (has_begin and has_end):
-            raise ValueError(f"{page} needs the lines {BEGIN} and {END}")
-        page.write_text(f"{before}{BEGIN}\n\n{self.public}\n\n{END}{after}")
+def table(heading: str, lines: list[list[str]]) -> str:
+    rows = [[heading], ["---"] * (heading.count("|") + 1), *lines]
+    return "\n".join(f"| {' | '.join(row)} |" for row in rows) if lines else ""
 
 
-def table(heading: list[str], lines: list[list[str]]) -> str:
-    return "\n".join(f"| {' | '.join(line)} |" for line in [heading, ["---"] * len(heading), *lines])
+def version(searches: list[Search]) -> str:
+    installed = {file.read_text() for it in searches for file in it.folder.glob("version.txt")}
+    builds = installed or {str(it.subject.build) for it in searches if it.subject.build}
+    return ", ".join([*sorted(builds), *{f"`{it.subject.system}`" for it in searches if it.subject.system}]) or "-"
 
 
-def version(subject: Subject, results: list[Result]) -> str:
-    versions = sorted({result.version for result in results} - {""})
-    return f"{', '.join(versions) or subject.build}, `{subject.system}`"
-
-
-def verdicts(results: list[Result]) -> str:
+def verdicts(searches: list[Search]) -> str:
     """As in `2 valid, 1 unfinished`."""
-    words = [it.verdict if it.is_finished or it.findings or not it.runs else "unfinished" for it in results]
+    results = map(Search.result, searches)
+    words = [it.verdict if it.is_finished or it.verdict in ("invalid", "not run") else "unfinished" for it in results]
     return ", ".join(f"{count} {word}" for word, count in Counter(words).items()) or "-"
 
 
-def listed(title: str, findings: list[tuple[Hunt, Finding]]) -> list[str]:
-    lines = [
-        f"- {hunt.subject.name}, seed {hunt.seed}: {it.anomaly} in `{it.workload}` after {it.seconds:.0f} s "
-        f"(faults: {it.faults or 'none'}): {it.folder}"
-        for hunt, it in findings
-    ]
-    return ["", title, *lines] if lines else []
+class Score:
+    """The results of one row."""
+
+    def __init__(self, row: Row, searches: list[Search]) -> None:
+        self.row = row
+        self.affected = [it for it in searches if row in it.rows]
+        self.control = [it for it in searches if (it.side, it.subject) == ("control", row.control)]
+        firsts = [it.first_of(row) for it in self.affected]
+        self.findings = list(filter(None, firsts))
+        # Infinite unless most searches found the bug.
+        self.seconds = median([it.seconds if it else inf for it in firsts] or [inf])
+        self.causes = [] if row.causes is None else self.findings
+        self.wrong = [it for it in self.causes if it.cause not in (CANNOT_TELL, *(row.causes or ()))]
+
+    def accepts(self, control: Search) -> bool:
+        row, result = self.row, control.result()
+        if control.method == "repeat":
+            return result.verdict in ("valid", "invalid")
+        if control.method == "guest" and result.verdict == "unknown":
+            return 2 * sum(it.result().verdict == "valid" for it in self.control) > len(self.control)
+        matching = [control.matches(row, it) for it in result.findings]
+        if not row.affected:
+            return all(matching) if matching else result.verdict == "valid"
+        may_have_others = control.method == "crash" or row.has_faulty_control and result.verdict == "invalid"
+        return not any(matching) and (result.verdict == "valid" or may_have_others)
+
+    def has_failed(self) -> bool:
+        is_missed = self.affected and self.seconds == inf and not self.row.is_known_miss
+        differs = any(it.result().verdict == "not repeated" for it in self.affected)
+        return bool(is_missed or differs or self.wrong or not all(map(self.accepts, self.control)))
+
+    def cells(self) -> list[str]:
+        row, control = self.row, [version(self.control), verdicts(self.control)]
+        if not row.affected:
+            return [row.name, *control, "; ".join(it.result().extent for it in self.control)]
+        incomplete = [it for it in self.affected if not it.is_done() or it.result().verdict == "error"]
+        found = f"{len(self.findings)} of {len(self.affected)}" + (f" ({verdicts(incomplete)})" if incomplete else "")
+        is_clean = row.affected.bug or {it.result().verdict for it in self.control} == {"valid"}
+        return [
+            row.title + ("" if is_clean else " †"),
+            "held out" if row.is_held_out else "tuning",
+            version(self.affected),
+            "not run" if all(it.result().verdict == "not run" for it in self.affected) else found,
+            "-" if self.seconds == inf else f"{self.seconds:.0f} s",
+            *control,
+        ]
 
 
-def exit_code(results: dict[Hunt, Result], settings: Settings, has_failed: bool) -> int:
-    if any(result.verdict == "error" for result in results.values()):
-        return 255
-    if not all(result.is_finished or hunt.has_found_all(settings) for hunt, result in results.items()):
-        return 2
-    return int(has_failed)
+def summary(times: list[float]) -> str:
+    found = [it for it in times if it < inf]
+    return f"found {len(found)} of {len(times)}" + (f", in a median of {median(found):.0f} s" if found else "")
 
 
-def fault_counts(results: list[Result]) -> tuple[float, float]:
-    """The median number of faults that took effect in a hunt, and of the crashes among them."""
-    return (
-        median(sum(result.faults.values()) for result in results),
-        median(sum(result.faults.get(family, 0) for family in CRASHES) for result in results),
-    )
+def bug_table(bugs: list[Score], budget_s: int) -> str:
+    """Names no local files, so it can be published."""
+    unmatched = TABLE["unmatched"] if {it.row.name for it in bugs} == set(TABLE["row"]) else {}
+    text = table("bug | set | affected | found | median time | control | control's verdicts", [*map(Score.cells, bugs)])
+    if "†" in text:
+        text += "\n\n† No clean control: the row has none, or not every search in it was valid."
+    text += f"\n\nWith a budget of {budget_s} s for each search, and with rows that were not run as misses:\n"
+    text += f"\n- All bugs: {summary([it.seconds for it in bugs] + [inf] * len(unmatched))}."
+    if held_out := [it.seconds for it in bugs if it.row.is_held_out]:
+        text += f"\n- Of these, held out: {summary(held_out)}."
+    if links := ", ".join(f"[{name}]({report})" for name, report in unmatched.items()):
+        text += f"\n- Bugs that no signature identifies, and that count as misses: {links}."
+    return text if bugs else ""
 
 
-def control_table(results: dict[Hunt, Result]) -> list[str]:
+def fault_counts(hunts: list[Search]) -> tuple[float, str]:
+    """The median number of faults that took effect in a hunt, also as text with that of the crashes among them."""
+    faults = [Counter(it.result().faults) for it in hunts]
+    total = median(it.total() for it in faults)
+    return total, f"{total:g} ({median(sum(it[family] for family in CRASHES) for it in faults):g})"
+
+
+def control_table(searches: list[Search]) -> str:
     """What the finished hunts in each control tested. A baseline is shown if it has finished the same seeds."""
-    done = {hunt: result for hunt, result in results.items() if result.is_finished and result.verdict != "error"}
-    controls = [hunt for hunt in done if hunt.side == "control"]
-    lines = []
-    overall: Counter[str] = Counter()
-    for subject in dict.fromkeys(hunt.subject for hunt in controls):
-        hunts = [hunt for hunt in controls if hunt.subject == subject]
-        own = [done[hunt] for hunt in hunts]
-        baseline = [result for hunt in hunts if (result := done.get(replace(hunt, side="baseline")))]
-        scenarios = sum((Counter(result.scenarios) for result in own), Counter[str]())
+    done = [it for it in searches if it.method == "hunt" and it.is_done() and it.result().verdict != "error"]
+    lines, overall = [], Counter[str]()
+    for subject in dict.fromkeys(it.subject for it in done if it.side == "control"):
+        own, old = ([it for it in done if (it.side, it.subject) == (side, subject)] for side in ("control", "baseline"))
+        scenarios = sum((Counter(it.result().scenarios) for it in own), Counter[str]())
         overall += scenarios
-        faults, crashes = fault_counts(own)
-        compared = ["-", "-"]
-        if len(baseline) == len(own):
-            old_faults, old_crashes = fault_counts(baseline)
-            compared = [f"{old_faults:g} ({old_crashes:g})", f"{faults / old_faults:.1f}" if old_faults else "-"]
+        faults, cell = fault_counts(own)
+        before, old_cell = fault_counts(old) if [it.seed for it in old] == [it.seed for it in own] else (0, "-")
         counts = map(str, [subject.nodes, scenarios.total(), scenarios["valid_in_part"], scenarios["inconclusive"]])
-        lines.append([version(subject, own), *counts, f"{faults:g} ({crashes:g})", *compared])
-    heading = ["control", "nodes", "scenarios", "valid in part", "inconclusive"]
-    heading += ["faults (crashes)", "baseline", "ratio"]
+        lines.append([version(own), *counts, cell, old_cell, f"{faults / before:.1f}" if before else "-"])
+    heading = "control | nodes | scenarios | valid in part | inconclusive | faults (crashes) | baseline | ratio"
     share = f"Inconclusive scenarios in the controls: {overall['inconclusive']} of {overall.total()}."
-    return ["", table(heading, lines), "", share] if lines else []
+    return f"{table(heading, lines)}\n\n{share}" if lines else ""
 
 
-def score_rows(rows: list[Row], hunts: list[Hunt], settings: Settings) -> Score:
-    """A row is found if most of its hunts have a finding with its signature."""
-    results = {hunt: hunt.result(settings) for hunt in hunts}
-    lines, has_failed = [], False
-    detections: dict[Row, Detection] = {}
-    for row in rows:
-        affected = [result for hunt, result in results.items() if row in hunt.rows]
-        control = [result for hunt, result in results.items() if (hunt.side, hunt.subject) == ("control", row.control)]
-        findings = [result.first_of(row) for result in affected]
-        detection = detections[row] = Detection(tuple(it.seconds if it else None for it in findings))
-        has_failed |= bool(affected) and not detection.is_found and not row.is_known_miss
-        expected = ("valid", "invalid") if row.has_faulty_control else ("valid",)
-        has_failed |= any(result.verdict not in expected for result in control)
-        has_failed |= any(result.first_of(row) for result in control)
-        incomplete = [it for it in affected if not it.first_of(row) and (not it.is_finished or it.verdict == "error")]
-        found = f"{detection.hits} of {len(affected)}" + (f" ({verdicts(incomplete)})" if incomplete else "")
-        is_clean = bool(control) and all(result.verdict == "valid" for result in control)
-        lines.append(
-            [
-                f"[{row.name}]({row.report})" + ("" if is_clean else " †"),
-                "held out" if row.is_held_out else "tuning",
-                version(row.affected, affected),
-                "not run" if all(result.verdict == "not run" for result in affected) else found,
-                "-" if detection.median is None else f"{detection.median:.0f} s",
-                version(row.control, control) if row.control else "none",
-                verdicts(control),
-            ]
-        )
-    causes = CauseScore.of(
-        (row.name, finding.cause, row.causes)
-        for hunt, result in results.items()
-        for row in hunt.rows
-        if (finding := result.first_of(row))
-    )
-    has_failed |= causes.has_failed
-    signatures = [(row.affected, row.signature) for row in read_table()[0].values()]
-    others = [
-        (hunt, finding)
-        for hunt, result in results.items()
-        for finding in result.findings
-        if not any(subject == hunt.subject and signature.matches(finding) for subject, signature in signatures)
-    ]
-    unmatched = read_file()["unmatched"] if len(rows) == len(signatures) else {}
-    public = [
-        table(["bug", "set", "affected", "found", "median time", "control", "control's verdicts"], lines),
-        "",
-        "† No clean control: the row has none, or not every hunt in it was valid.",
-        "",
-        f"With a budget of {settings.budget_s} s for each hunt, and with rows that were not run as misses:",
-        "",
-        f"- All bugs: {summary([*detections.values(), *(Detection(()) for _ in unmatched)])}.",
-        f"- Of these, held out: {summary([it for row, it in detections.items() if row.is_held_out])}.",
-    ]
-    if unmatched:
-        links = ", ".join(f"[{name}]({report})" for name, report in unmatched.items())
-        public.append(f"- Bugs that no signature identifies, and that count as misses: {links}.")
-    text = [
-        *public,
-        *control_table(results),
-        "",
-        str(causes),
-        *listed("Findings in controls:", [it for it in others if it[0].side == "control"]),
-        *listed("Findings that may be other bugs:", [it for it in others if it[0].side == "affected"]),
-    ]
-    return Score("\n".join(text), exit_code(results, settings, has_failed), "\n".join(public))
+def causes(scores: list[Score]) -> str:
+    """`cannot-tell` is neither right nor wrong."""
+    right, wrong, undecided = [], [], []
+    for score in scores:
+        name, expected = score.row.name, score.row.causes or []
+        right += [it.is_reduced for it in score.causes if it.cause in expected]
+        wrong += [f"{name}: {it.cause}, not {' or '.join(expected) or CANNOT_TELL}" for it in score.wrong]
+        undecided += [f"{name}: {CANNOT_TELL}" for it in score.causes if it.cause == CANNOT_TELL]
+    reduced = f" ({sum(right)} only after a reduction)" if any(right) else ""
+    counts = f"{len(right)} right{reduced}, {len(wrong)} wrong, {len(undecided)} cannot tell"
+    total = len(right) + len(wrong) + len(undecided)
+    return "\n- ".join([f"Causes of {total} findings: {counts}.", *wrong, *undecided]) if total else ""
 
 
-def score_newest(stores: dict[str, Subject], hunts: list[Hunt], settings: Settings) -> Score:
-    results = {hunt: hunt.result(settings) for hunt in hunts}
-    lines = []
-    for name, subject in stores.items():
-        own = [result for hunt, result in results.items() if hunt.subject == subject]
-        anomalies = sorted({finding.anomaly for result in own for finding in result.findings})
-        runs = sum(result.runs for result in own)
-        lines.append([name, version(subject, own), str(runs), verdicts(own), ", ".join(anomalies) or "none"])
-    findings = [(hunt, finding) for hunt, result in results.items() for finding in result.findings]
-    text = [table(["store", "version", "runs", "verdicts", "findings"], lines), *listed("Findings:", findings)]
-    has_failed = any(result.verdict != "valid" for result in results.values())
-    return Score("\n".join(text), exit_code(results, settings, has_failed))
+def exit_code(searches: list[Search], has_failed: bool) -> int:
+    if any(it.result().verdict == "error" for it in searches):
+        return 255
+    return int(has_failed) if all(map(Search.is_done, searches)) else 2
+
+
+def report(scores: list[Score], searches: list[Search], all_rows: list[Row], budget_s: int) -> int:
+    """Prints everything, and returns the exit code."""
+    bugs = [it for it in scores if it.row.affected]
+    valid = table("store | version | verdicts | tested", [it.cells() for it in scores if it not in bugs])
+    parts = [bug_table(bugs, budget_s), valid, control_table(searches), causes(scores)]
+    for side, title in [("control", "Findings in controls:"), ("affected", "Findings that may be other bugs:")]:
+        others = [
+            f"{it.subject.name}, seed {it.seed}: {finding}: {finding.folder}"
+            for it in searches
+            for finding in it.result().findings
+            if it.side == side and not any(row.affected == it.subject and it.matches(row, finding) for row in all_rows)
+        ]
+        parts += ["\n- ".join([title, *others])] if others else []
+    missed = [it for it in bugs if it.seconds == inf and searches[0].method == "guest"]
+    failed = ", ".join(it.row.name for it in scores if it.has_failed() or it in missed and len(missed) > GUEST_MISSES)
+    print(*filter(None, [*parts, failed and f"Not as expected: {failed}."]), sep="\n\n")
+    return exit_code(searches, bool(failed))

@@ -399,12 +399,12 @@ fn every_benchmark_bug_expects_causes_that_a_diagnosis_can_name() {
             "docs/reports.md lacks {word}"
         );
     }
-    let (rows, planted) = (table("ci/bugs/rows.toml"), table("ci/bugs/planted.toml"));
-    let rows = rows["row"].as_object().expect("a table").iter();
+    let expected = table("ci/bugs/rows.toml");
+    let rows = expected["row"].as_object().expect("a table").iter();
     let rows = rows.map(|(name, row)| (name.as_str(), &row["causes"]));
     let bugs = workloads::scorecard::BUGS
         .iter()
-        .map(|bug| (bug.name, &planted[bug.name]));
+        .map(|bug| (bug.name, &expected["planted"][bug.name]["causes"]));
     for (name, causes) in rows.chain(bugs) {
         let causes = causes
             .as_array()

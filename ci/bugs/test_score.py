@@ -1,4 +1,4 @@
-"""Tests of ci/real-bugs, with a stand-in for `workloads`. Run with `python3 ci/bugs/test_real_bugs.py`."""
+"""Tests of ci/score and its presets, with a stand-in for `workloads`. Run with `python3 ci/bugs/test_score.py`."""
 
 import json
 import subprocess
@@ -10,14 +10,13 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 
-from causes import Cause, CauseScore  # noqa: E402
-from histories import loses_commit_in_crash  # noqa: E402
+from findings import Finding, loses_commit_in_crash  # noqa: E402
 
 SCRIPT = Path(__file__).resolve().parents[1] / "real-bugs"
 # Logs its flags, and reports the anomalies that script.json has for its system and seed.
 STAND_IN = """#!/usr/bin/env python3
 import json, pathlib, sys
-here, flag = pathlib.Path(__file__).parent, lambda name: sys.argv[sys.argv.index(name) + 1]
+here, flag = pathlib.Path(__file__).parent, lambda name: [*sys.argv, name, ""][[*sys.argv, name].index(name) + 1]
 print(*sys.argv[1:], file=open(here / "calls", "a"))
 script = json.loads((here / "script.json").read_text())
 if sys.argv[1] == "reduce":
@@ -26,7 +25,15 @@ if sys.argv[1] == "reduce":
     (run / "reduced").mkdir()
     (run / "reduced/reduced.json").touch()
     sys.exit(1)
-anomalies = script.get(flag("--system") + " " + flag("--seed"), [])
+if flag("--store"):
+    run = pathlib.Path(flag("--store"), "latest")
+    run.mkdir(exist_ok=True)
+    (run / "history.jsonl").write_text((here / "calls").read_text() if "varies" in script else "")
+    if sys.argv[1] == "crash":
+        crash = {"verdict": "valid", "states_checked": 5, "states_left": 0}
+        (run / "crash.json").write_text(json.dumps(crash | {"findings": script.get(flag("--system")[-4:], [])}))
+    sys.exit(script.get(flag("--seed"), 0))
+anomalies = script.get(flag("--system") + flag("--bug") + " " + flag("--seed"), [])
 if anomalies is None:
     print("no node started")
     sys.exit(255)
@@ -48,7 +55,6 @@ sys.exit(bool(anomalies))
 """
 FOUND = {"nats 1": ["non-atomic-cas"], "nats 3": ["crash", "non-atomic-cas"]}
 
-
 class RealBugs(unittest.TestCase):
     def setUp(self):
         self.folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
@@ -58,11 +64,12 @@ class RealBugs(unittest.TestCase):
             (self.folder / build).mkdir()
             (self.folder / build / "versions.txt").write_text(version)
 
-    def run_with(self, script, *words, row="nats-cas"):
+    def run_with(self, script, *words, row="nats-cas", preset="real-bugs"):
         (self.folder / "script.json").write_text(json.dumps(script))
         (self.folder / "calls").write_text("")
         paths = ["--workloads", self.folder / "workloads", "--cache", self.folder, "--out", self.folder / "out"]
-        done = subprocess.run([SCRIPT, row, "--jobs", "6", *paths, *words], capture_output=True, text=True)
+        command = [SCRIPT.with_name(preset), row, "--jobs", "6", *paths, *words]
+        done = subprocess.run(command, capture_output=True, text=True)
         return done.returncode, done.stdout + done.stderr, (self.folder / "calls").read_text().splitlines()
 
     def test_two_of_three_is_found_and_a_second_call_runs_nothing(self):
@@ -125,21 +132,37 @@ class RealBugs(unittest.TestCase):
 
     def test_a_crash_finding_has_a_cause_only_if_its_files_show_one(self):
         def cause(sentence, *losses):
-            return Cause.of_crash({"cause": sentence, "files": [{"lost": lost} for lost in losses]}).name
+            return Finding(0, self.folder, crash={"cause": sentence, "files": [{"lost": it} for it in losses]}).cause
 
         self.assertEqual(cause("", "torn", "torn"), "torn-write")
         for unclear in [("", "metadata"), ("", "data", "torn"), ("",), ("cannot tell the cause", "data")]:
             self.assertEqual(cause(*unclear), "cannot-tell", unclear)
 
-    def test_cannot_tell_is_neither_right_nor_wrong_and_has_no_limit(self):
-        def has_failed(right, wrong, undecided):
-            causes = ["a"] * right + ["b"] * wrong + ["cannot-tell"] * undecided
-            return CauseScore.of(("bug", Cause(cause), ["a"]) for cause in causes).has_failed
+    def test_a_planted_bug_fails_by_a_miss_or_a_wrong_cause_but_not_by_cannot_tell(self):
+        found = {"no-fsync 1": ["lost-write"]}
+        for script, expected, text in [
+            ({}, 1, "found 0 of 1"),
+            (found, 0, "0 right, 0 wrong, 1 cannot tell"),
+            (found | {"cause": "stale-read"}, 1, "1 wrong"),
+            (found | {"candidates": [{}], "reduced": "unsynced-data"}, 0, "1 right (1 only after a reduction)"),
+        ]:
+            flags = ["--bugs", "no-fsync", "--seeds", "1", "--fresh"]
+            code, output, _ = self.run_with(script, *flags, row="planted", preset="hunt-bugs")
+            self.assertEqual((code, text in output), (expected, True), output)
 
-        self.assertFalse(has_failed(1, 0, 20))
-        self.assertTrue(has_failed(20, 1, 0))
-        self.assertTrue(has_failed(0, 1, 0))
-        self.assertIn("1 right (1 only after a reduction)", str(CauseScore.of([("bug", Cause("a", True), ["a"])])))
+    def test_a_crash_row_must_be_in_the_affected_store_only(self):
+        bug = {"signature": "lost-write", "seconds": 3, "folder": "", "cause": "the unlink", "effect": ""}
+        bug |= {"files": [{"path": "db-journal"}], "before_first_acknowledgement": False}
+        for affected, control, code in [([bug], [], 0), ([bug], [bug], 1), ([bug | {"cause": "a write"}], [], 1)]:
+            script = {"full": affected, "xtra": control}
+            self.assertEqual(self.run_with(script, "--crash", "--fresh", row="sqlite-rollback-journal")[0], code)
+
+    def test_simulated_runs_must_repeat_and_most_must_be_valid(self):
+        def code(check, script, *flags):
+            return self.run_with(script, *flags, "--rate", "5", row=check, preset="guest-runs")[0]
+
+        self.assertEqual([code("repeat", it) for it in ({"1": 1}, {"varies": True})], [0, 1])
+        self.assertEqual([code("clean", it, "--seeds=3") for it in ({"1": 2}, {"1": 2, "2": 2}, {"1": 1})], [0, 1, 1])
 
     def test_a_larger_budget_resumes_the_hunts_without_a_finding(self):
         self.run_with(FOUND, "--only", "affected")
@@ -209,7 +232,6 @@ class RealBugs(unittest.TestCase):
         self.assertFalse(is_lost("ok", 9, [7]))
         self.assertFalse(is_lost("ok", 5, None))
         self.assertFalse(is_lost("info", 9, None))
-
 
 if __name__ == "__main__":
     unittest.main()
