@@ -19,7 +19,7 @@ jobs:
     steps:
       - uses: actions/checkout@v7
         with:
-          # ci/upgrade builds the last release.
+          # ci/checks/upgrade builds the last release.
           fetch-depth: 0
       - name: Rust
         run: rustup toolchain install 1.95 --profile minimal --component rustfmt,clippy && rustup default 1.95

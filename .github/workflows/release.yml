@@ -25,7 +25,7 @@ jobs:
       - name: The tag must name the version
         run: test -f "target/dist/ordeal-${GITHUB_REF_NAME#v}-$(uname -m)-linux.tar.gz"
       - name: Test the archive
-        run: ci/test-install archive
+        run: ci/package/test-install archive
       - name: Test the wheel
         run: |
           python3 -m venv "$RUNNER_TEMP/venv"

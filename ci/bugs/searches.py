@@ -102,7 +102,7 @@ class Search:
             process = subprocess.Popen(command, cwd=cwd, env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         try:
             while process.poll() is None:
-                if INTERRUPTED.wait(1):
+                if INTERRUPTED.wait(0.25):
                     raise KeyboardInterrupt
                 if is_over():
                     return "invalid"

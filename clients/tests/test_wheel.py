@@ -1,4 +1,4 @@
-"""The installed wheel and its pytest fixture, as ci/clients installs them."""
+"""The installed wheel and its pytest fixture, as ci/package/clients installs them."""
 
 import re
 import subprocess

@@ -1,4 +1,4 @@
-//! The simulated side of `ci/disk-model`: `disk_states FOLDER PROGRAM [ARGUMENT...]`.
+//! The simulated side of `ci/checks/disk-model`: `disk_states FOLDER PROGRAM [ARGUMENT...]`.
 //!
 //! Runs a program in FOLDER, whose `data` is a recorded disk. After each step, the program sends a line of folders to
 //! the socket `steps`, and waits for a byte. Prints each folder that a power failure could not have left at that time.

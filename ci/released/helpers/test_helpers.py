@@ -1,4 +1,4 @@
-"""Programs that were written for the released helpers work with today's. ci/clients builds them."""
+"""Programs that were written for the released helpers work with today's. ci/package/clients builds them."""
 
 import json
 import shlex

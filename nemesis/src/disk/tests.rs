@@ -1,4 +1,4 @@
-//! Tests short scripts of calls against every state that each can leave. `ci/disk-model` compares the
+//! Tests short scripts of calls against every state that each can leave. `ci/checks/disk-model` compares the
 //! model with real file systems.
 
 use std::collections::BTreeSet;

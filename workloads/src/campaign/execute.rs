@@ -1,4 +1,4 @@
-//! The loop shared by all commands with many runs. A [`Strategy`] chooses each run from the results so far. The
+//! Starts the runs of all commands with many runs. A [`Strategy`] chooses each run from the results so far. The
 //! [`Executor`] starts it, shows its progress, enforces the time budget and handles Ctrl-C.
 
 use std::fs::{self, File};

@@ -21,7 +21,7 @@ def glibc_licence() -> str:
     for files in GLIBC_FILES:
         if all(Path(file).is_file() for file in files):
             return "\n".join(Path(file).read_text(encoding="utf-8") for file in files)
-    sys.exit("ci/licences.py: cannot find the licence of the GNU C Library; add its files to GLIBC_FILES")
+    sys.exit("ci/package/licences.py: cannot find the licence of the GNU C Library; add its files to GLIBC_FILES")
 
 
 def cargo(*arguments: str) -> str:

@@ -9,7 +9,7 @@ import unittest
 from pathlib import Path
 from types import SimpleNamespace
 
-script = SimpleNamespace(**runpy.run_path(str(Path(__file__).with_name("test"))))
+script = SimpleNamespace(**runpy.run_path(str(Path(__file__).resolve().parents[1] / "test")))
 script.NEEDS.update({"etcd": (lambda: False, "install it"), "go": (lambda: True, ""), "root": (lambda: True, "")})
 
 
