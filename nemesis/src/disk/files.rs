@@ -59,6 +59,12 @@ impl Image {
     /// # Errors
     /// If the directory cannot be emptied or written.
     pub fn save(&self, path: &Path) -> io::Result<()> {
+        // A directory stays writable for its owner, who must be able to remove it.
+        self.save_with(path, 0o700)
+    }
+
+    /// Like [`Self::save`]. Directories get `more` permissions than they have.
+    pub(super) fn save_with(&self, path: &Path, more: u32) -> io::Result<()> {
         fs::create_dir_all(path)?;
         for entry in fs::read_dir(path)? {
             let entry = entry?;
@@ -82,8 +88,7 @@ impl Image {
             let node = self.node(inode)?;
             let time = TimeSpec::from(Duration::from_nanos(node.modified_ns));
             utimensat(AT_FDCWD, &path, &time, &time, UtimensatFlags::NoFollowSymlink)?;
-            // A directory stays writable for its owner, who must be able to remove it.
-            let mode = u32::from(node.attributes.mode) | if node.is_folder() { 0o700 } else { 0 };
+            let mode = u32::from(node.attributes.mode) | if node.is_folder() { more } else { 0 };
             if !matches!(node.kind, Kind::Link(_)) {
                 fs::set_permissions(path, Permissions::from_mode(mode))?;
             }

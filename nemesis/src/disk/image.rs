@@ -126,7 +126,7 @@ pub(crate) enum Change {
 
 impl Change {
     /// The inode that it names or changes.
-    pub(super) fn inode(&self) -> Inode {
+    pub(crate) fn inode(&self) -> Inode {
         let (Self::Link { inode, .. }
         | Self::Unlink { inode, .. }
         | Self::Rename { inode, .. }

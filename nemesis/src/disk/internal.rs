@@ -41,11 +41,18 @@ pub fn relies_on_write_range(replay: &Replay<'_>) -> bool {
     replay.model.relies_on_write_range
 }
 
+/// Like [`Image::save`], but read-only directories stay so. Only the lab's privileges can remove them.
+pub fn save_exactly(image: &Image, path: &std::path::Path) -> std::io::Result<()> {
+    image.save_with(path, 0)
+}
+
 /// Deliberate damage, to test whether a check notices it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Spoil {
     /// The file loses its contents.
     Empty,
+    /// The file loses its second half.
+    Halve,
     /// Every byte changes, and differently in different files.
     Garble,
     /// The file or directory loses its names.
@@ -60,6 +67,7 @@ pub fn spoiled(image: &Image, inodes: &[u64], how: Spoil) -> Option<Image> {
             _ if inodes.binary_search(&inode).is_err() => {}
             (Spoil::Remove, _) => spoiled.set_entry(&image.entry_of(&path)?, None),
             (Spoil::Empty, _) => spoiled.change_file(inode, |file| file.resize(0)),
+            (Spoil::Halve, _) => spoiled.change_file(inode, |file| file.resize(file.length() / 2)),
             (Spoil::Garble, Ok(intact)) => {
                 for offset in intact.page_numbers().map(|number| number * PAGE as u64) {
                     let mut bytes = intact.read(offset, PAGE);

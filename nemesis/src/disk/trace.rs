@@ -151,12 +151,17 @@ fn is_split(call: &Call, next: &Call) -> bool {
 /// The latest calls to a disk in words. Unlike a [`Trace`], it holds no data and outlasts power failures.
 #[derive(Debug, Default)]
 pub(crate) struct CallLog {
-    paths: Paths,
+    pub(crate) paths: Paths,
     pub(crate) calls: VecDeque<(Instant, String)>,
 }
 
 impl CallLog {
     const MOST_CALLS: usize = 100_000;
+
+    pub(crate) fn new(image: &Image) -> Self {
+        let (paths, calls) = (Paths::of(image), VecDeque::new());
+        Self { paths, calls }
+    }
 
     /// Continues on a disk with these contents.
     pub(crate) fn restart(&mut self, image: &Image) {
@@ -175,7 +180,7 @@ impl CallLog {
 
 /// The names of each inode, the latest last. An inode that has lost all its names keeps the last.
 #[derive(Debug, Default)]
-struct Paths(BTreeMap<Inode, Vec<Entry>>);
+pub(crate) struct Paths(BTreeMap<Inode, Vec<Entry>>);
 
 impl Paths {
     fn of(image: &Image) -> Paths {
@@ -194,7 +199,7 @@ impl Paths {
         }
     }
 
-    fn get(&self, inode: Inode) -> String {
+    pub(crate) fn get(&self, inode: Inode) -> String {
         match self.0.get(&inode).and_then(|names| names.last()) {
             Some(entry) => self.of_entry(entry),
             None if inode == super::ROOT => ".".to_owned(),
@@ -209,7 +214,7 @@ impl Paths {
         }
     }
 
-    fn of_entry(&self, entry: &Entry) -> String {
+    pub(crate) fn of_entry(&self, entry: &Entry) -> String {
         let above = std::iter::successors(Some(entry), |entry| self.0.get(&entry.folder)?.last());
         let names: Vec<_> = above.take(self.0.len() + 1).map(|entry| &entry.name).collect();
         PathBuf::from_iter(names.into_iter().rev()).display().to_string()

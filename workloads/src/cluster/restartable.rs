@@ -24,7 +24,8 @@ const LOG: &str = "node.log";
 
 /// What the nodes run, and how one thread reaches them.
 pub(crate) struct Restartable {
-    specs: Vec<(NodeSpec, NodeExtras)>,
+    /// What the nodes will run in the next lab.
+    pub(crate) specs: Vec<(NodeSpec, NodeExtras)>,
     /// The nodes that serve clients.
     pub(crate) members: Vec<Member>,
     pub(crate) client: Client,
@@ -95,11 +96,6 @@ impl Restartable {
         // Try twice, because a node that is starting may remove a file while its directory is being read.
         let load = |dir: &PathBuf| Image::load(dir, &[DATA, LOG]).or_else(|_| Image::load(dir, &[DATA, LOG]));
         Ok(self.dirs().iter().map(load).collect::<Result<_, _>>()?)
-    }
-
-    /// What the nodes will run when they are first started.
-    pub(crate) fn specs_mut(&mut self) -> impl Iterator<Item = &mut NodeSpec> {
-        self.specs.iter_mut().map(|(spec, _)| spec)
     }
 
     fn start_lab(&mut self, handle: LabHandle, record_limit: Option<u64>) -> Result<()> {

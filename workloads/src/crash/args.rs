@@ -40,6 +40,10 @@ pub(crate) struct CrashArgs {
     /// Shell command that prepares the folder for --run. What it writes is durable
     #[arg(long, value_name = "CMD", requires = "run", conflicts_with_all = OF_SYSTEMS)]
     pub(super) setup: Option<String>,
+    /// Test disk errors instead of power failures: repeat the load, each time with a full disk, an I/O error or a short
+    /// write at one call
+    #[arg(long, conflicts_with = "replay")]
+    pub(super) errors: bool,
     /// Number of writes in the load. Default: it grows until the store has rotated, resized or compacted its files
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=100_000), value_name = "N")]
     pub(super) writes: Option<u32>,
@@ -110,6 +114,7 @@ impl CrashArgs {
                 .flatten(),
         );
         words.extend(self.skip_creation.then(|| "--skip-creation".to_owned()));
+        words.extend(self.errors.then(|| "--errors".to_owned()));
         words
     }
 }

@@ -6,6 +6,7 @@ use nemesis::disk::TracedCall;
 use nemesis::disk::internal::tear;
 use serde::{Deserialize, Serialize};
 
+use super::injection::{DiskError, Site};
 use super::names::pattern;
 use super::timeline::{Disks, Loss, Timeline};
 use super::workload::Violation;
@@ -49,7 +50,7 @@ pub(super) struct LostFile {
     pub(super) never_synced: bool,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Cause {
     pub(super) state: Vec<Loss>,
     /// The crash point at which the finding's disk images are taken.
@@ -65,6 +66,8 @@ pub(super) struct Cause {
     pub(super) durable_at: Option<usize>,
     /// Whether `state` is minimal. If not, some of `files` may be harmless.
     pub(super) is_reduced: bool,
+    /// The injected error, and the verb of its call.
+    pub(super) error: Option<(DiskError, &'static str)>,
     is_before_acknowledgement: bool,
 }
 
@@ -133,6 +136,42 @@ impl Cause {
             sentence: context.unwrap_or_default() + &sentence,
             harmful_from,
             is_reduced: true,
+            error: None,
+        }
+    }
+
+    /// The load of `timeline` got `error` at `site`, and the disks at its end fail with the losses of `state`.
+    pub(super) fn of_error(timeline: &Timeline<'_>, site: &Site, error: DiskError, state: Vec<Loss>) -> Self {
+        let call = timeline.point_of(site.at);
+        let file = LostFile {
+            node: site.node + 1,
+            path: site.call.path.clone(),
+            lost: Lost::Nothing,
+            first_call: call,
+            never_synced: false,
+        };
+        let who = if timeline.nodes() > 1 {
+            format!("n{}", file.node)
+        } else {
+            "the program".to_owned()
+        };
+        Self {
+            sentence: format!("{who} must cope with {}, after call {call}", site.describe(error)),
+            state,
+            point: timeline.calls.len(),
+            files: vec![file],
+            // Only a store has other files.
+            is_early: !timeline.recording.dirs.is_empty()
+                && timeline
+                    .recording
+                    .load
+                    .acknowledged
+                    .first()
+                    .is_none_or(|first| site.at < *first),
+            harmful_from: call,
+            is_reduced: true,
+            error: Some((error, site.call.verb)),
+            ..Self::default()
         }
     }
 
@@ -174,10 +213,11 @@ impl Cause {
 
     /// The weakest fault that leaves its state.
     pub(super) fn fault(&self) -> &'static str {
-        match self.kill_is_enough {
-            true => "kill",
-            false if self.state.iter().any(|loss| loss.is_torn()) => "torn-write",
-            false => "power-failure",
+        match self.error {
+            Some((error, _)) => error.fault(),
+            None if self.kill_is_enough => "kill",
+            None if self.state.iter().any(|loss| loss.is_torn()) => "torn-write",
+            None => "power-failure",
         }
     }
 

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use nemesis::disk::internal::{Spoil, spoiled};
+use nemesis::disk::internal::{Spoil, save_exactly, spoiled};
 use nemesis::disk::{Image, Rules};
 use nemesis::lab::internal::before_each_call;
 use nemesis::lab::{Lab, LabHandle, LabOptions, NodeExtras, NodeSpec};
@@ -19,6 +19,7 @@ use nix::sys::stat::Mode;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use super::injection::Injection;
 use super::recording::{CrashState, LIMIT, Load, Recording};
 use super::stacks::Tracer;
 use super::subject::{Attempt, Cache, Place, Profile, Rerun, Subject, Tester, with_quote};
@@ -29,6 +30,7 @@ use crate::record::folder::RunDir;
 use crate::record::program_copy::with_its_kind;
 use crate::record::system_files::is_separator;
 use crate::runner::exit_log::ExitLog;
+use crate::system::quoted;
 
 /// What `crash.json` and `finding.json` give as the system.
 pub(super) const NAME: &str = "command";
@@ -39,6 +41,20 @@ const POLL: Duration = Duration::from_millis(1);
 const MOST_OUTPUT: usize = 64 << 20;
 /// To test the check, this many of the first and of the last files are also damaged one at a time.
 const SPOILED_ALONE: usize = 4;
+/// Words of a command's failure, and the advice for them.
+const ADVICE: [(&str, &str); 3] = [
+    ("does not finish", "If it needs longer, increase --budget"),
+    (
+        "unreachable|resolve|name resolution|connection refused",
+        "The commands have no network",
+    ),
+    (
+        "no such file|not found|cannot open|no module",
+        "The commands run in a new folder: prepare it with --setup, and give your own files by their absolute paths",
+    ),
+];
+const ONLY_ON_A_COPY: &str = "It passes on the original folder. Each state is a copy, with other inode numbers and change \
+                              times, and without the processes of --run: make --check independent of those";
 
 /// The shell commands of `--setup`, `--run` and `--check`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -79,6 +95,7 @@ impl CommandSubject {
             dir,
             checker: None,
             tracer: None,
+            injection: None,
         })
     }
 }
@@ -137,7 +154,11 @@ impl Subject for CommandSubject {
         }
         let changes = timeline.calls.iter().filter(|(_, call)| !call.is_sync);
         let inodes = Vec::from_iter(BTreeSet::from_iter(changes.filter_map(|(_, call)| call.inode)));
-        let mut damages = vec![(after, Spoil::Empty), (after, Spoil::Garble)];
+        let mut damages = vec![
+            (after, Spoil::Empty),
+            (after, Spoil::Garble),
+            (after, Spoil::Halve),
+        ];
         // A check of names alone is enough only if no crash can leave a file incomplete under its final name.
         if spoiled(after, &exposed_files(timeline), Spoil::Empty).is_none() {
             damages.extend([(after, Spoil::Remove), (before, Spoil::Remove)]);
@@ -184,6 +205,7 @@ struct Shell<'a> {
     /// The lab whose node is the check.
     checker: Option<Lab>,
     tracer: Option<Arc<Tracer>>,
+    injection: Option<Arc<Injection>>,
 }
 
 /// Reads the command's standard output. The disk does so before each call, which orders the two exactly.
@@ -231,6 +253,10 @@ impl Shell<'_> {
         }
         let (mut extras, mut options) = (NodeExtras::default(), LabOptions::default());
         (extras.disk_rules, extras.record_limit) = (self.subject.rules, Some(LIMIT));
+        if let Some(injection) = self.injection.as_ref().filter(|_| records) {
+            injection.attach(0, &mut extras);
+            injection.tracer.iter().for_each(|tracer| tracer.wrap(&mut spec));
+        }
         options.simulated_disks = records;
         Ok(Lab::start_with(handle, &options, vec![(spec, extras)])?)
     }
@@ -261,26 +287,55 @@ impl Shell<'_> {
         with_quote(how, &self.dir.join("node.log"))
     }
 
-    fn require_success(&self, what: &str, failure: Option<String>) -> Result<()> {
-        let Some(how) = failure.map(|how| self.quote(how)) else {
-            return Ok(());
-        };
-        bail!(
-            "without any crash, {what} {how}\nThe commands run in a new folder, without a network: prepare it with --setup, \
-             and give your own files by their absolute paths"
-        )
+    /// How a command failed, with the limit of the lab that its error points to, if any.
+    fn explain(&self, how: String) -> String {
+        let log = fs::read(self.dir.join("node.log")).unwrap_or_default();
+        let text = format!("{how} {}", String::from_utf8_lossy(&log)).to_lowercase();
+        let advice = ADVICE
+            .iter()
+            .find(|(signs, _)| signs.split('|').any(|sign| text.contains(sign)));
+        self.quote(how)
+            + &advice
+                .map(|(_, advice)| format!("\n{advice}"))
+                .unwrap_or_default()
     }
 
-    fn run(&self, limit: Duration, must_finish: bool) -> Result<Recording> {
-        let (commands, pipe) = (&self.subject.commands, self.dir.join("stdout"));
-        if let Some(setup) = &commands.setup {
+    /// Like [`Self::run`], in a folder that no other thread sees.
+    fn run_apart(&self, command: &str, limit: Duration) -> Result<Recording> {
+        super::on_thread(|| {
+            self.handle.isolate_thread(std::slice::from_ref(&self.dir))?;
+            fs::create_dir(self.dir.join("data"))?;
+            self.run(command, limit)
+        })
+    }
+
+    /// Why the check fails after an uninterrupted run.
+    fn explain_check(&self, how: String, limit: Duration) -> Result<String> {
+        let Commands { run, check, .. } = &self.subject.commands;
+        let both = format!(
+            "sh -c {} >../stdin && sh -c {} <../stdin",
+            quoted(run),
+            quoted(check)
+        );
+        Ok(match self.run_apart(&both, limit)?.load.failure {
+            Some(_) => self.explain(how),
+            None => format!("{}\n{ONLY_ON_A_COPY}", self.quote(how)),
+        })
+    }
+
+    /// Runs `--setup`, and records `command`. The load says how that failed, if it did.
+    fn run(&self, command: &str, limit: Duration) -> Result<Recording> {
+        let pipe = self.dir.join("stdout");
+        if let Some(setup) = &self.subject.commands.setup {
             let lab = self.start(self.handle.isolate_thread(&[])?, setup, "", false)?;
-            self.require_success("--setup", self.wait(&lab, limit, || Ok(()))?)?;
+            if let Some(how) = self.wait(&lab, limit, || Ok(()))? {
+                bail!("without any crash, --setup {}", self.explain(how));
+            }
             fs::rename(self.dir.join("node.log"), self.dir.join("setup.log"))?;
         }
         nix::unistd::mkfifo(&pipe, Mode::S_IRWXU)
             .with_context(|| format!("cannot create {}", pipe.display()))?;
-        let lab = self.start(self.handle.isolate_thread(&[])?, &commands.run, ">stdout", true)?;
+        let lab = self.start(self.handle.isolate_thread(&[])?, command, ">stdout", true)?;
         let output = Arc::new(Mutex::new(Output::default()));
         let (hook, tracer) = (output.clone(), self.tracer.clone());
         before_each_call(
@@ -311,16 +366,19 @@ impl Shell<'_> {
         };
         let failure = self.wait(&lab, limit, poll);
         fs::remove_file(pipe)?;
-        self.require_success("--run", failure?.filter(|_| must_finish))?;
         poll()?;
-        let load = std::mem::take(&mut output.lock().load);
+        let mut load = std::mem::take(&mut output.lock().load);
+        load.failure = failure?.map(|how| match self.injection {
+            Some(_) => format!("--run {}", self.quote(how)),
+            None => self.explain(how),
+        });
         Recording::new(Vec::from_iter(lab.take_trace(&self.node)), Vec::new(), load)
     }
 
     fn check(&mut self, data: &Image, input: &[Vec<u8>], limit: Duration) -> Result<Option<String>> {
         let isolate = || self.handle.isolate_thread(std::slice::from_ref(&self.dir));
         let handle = self.checker.is_none().then(isolate).transpose()?;
-        data.save(&self.dir.join("data"))?;
+        save_exactly(data, &self.dir.join("data"))?;
         fs::write(self.dir.join("stdin"), input.concat())?;
         fs::write(self.dir.join("node.log"), "")?;
         let lab = match self.checker.clone() {
@@ -386,8 +444,12 @@ fn constant_words(line: &str, data: Option<&HashSet<String>>) -> String {
 impl Tester for Shell<'_> {
     fn record(&mut self, budget: Duration) -> Result<Recording> {
         let limit = budget.max(LEAST_TIME);
-        let mut recording = self.run(limit, true)?;
+        let mut recording = self.run(&self.subject.commands.run, limit)?;
         let (trace, load) = (&recording.traces[0], &mut recording.load);
+        if let Some(how) = &load.failure {
+            let refused = String::from_iter(trace.unmodelled().flat_map(|it| ["\nnote: ", it]));
+            bail!("without any crash, --run {how}{refused}");
+        }
         ensure!(
             trace.describe().iter().any(|call| !call.is_sync),
             "--run changed nothing in its working directory, which is the only folder that loses power"
@@ -396,8 +458,16 @@ impl Tester for Shell<'_> {
             let mut replay = trace.replay();
             replay.advance_to(calls);
             let started = Instant::now();
-            let failure = self.check(&replay.image(&[]), input, limit)?;
-            self.require_success(&format!("on the folder as it is {when} --run, --check"), failure)?;
+            if let Some(how) = self.check(&replay.image(&[]), input, limit)? {
+                let why = match calls {
+                    0 => {
+                        self.quote(how)
+                            + "\nA crash can leave that state too: require only what --run has printed"
+                    }
+                    _ => self.explain_check(how, limit)?,
+                };
+                bail!("without any crash, on the folder as it is {when} --run, --check {why}");
+            }
             load.startup = load.startup.max(started.elapsed());
         }
         load.notes
@@ -411,7 +481,19 @@ impl Tester for Shell<'_> {
 
     fn record_again(&mut self, rerun: &Rerun) -> Result<Recording> {
         self.tracer.clone_from(&rerun.tracer);
-        self.run(rerun.limit, false)
+        self.run(&self.subject.commands.run, rerun.limit)
+    }
+
+    fn record_with(
+        &mut self,
+        injection: &Arc<Injection>,
+        first: &Timeline<'_>,
+        limit: Duration,
+    ) -> Result<Recording> {
+        self.injection = Some(injection.clone());
+        let mut recording = self.run_apart(&self.subject.commands.run, limit)?;
+        recording.load.startup = first.recording.load.startup;
+        Ok(recording)
     }
 
     fn calibrate(&mut self, timeline: &Timeline<'_>, _: usize) -> Result<()> {
@@ -421,7 +503,7 @@ impl Tester for Shell<'_> {
 
     fn test(&mut self, state: &CrashState<'_>, attempt: Attempt) -> Result<Option<Violation>> {
         let (subject, input) = (self.subject, state.past.output);
-        subject.cache.get(&state.data, input.len(), attempt, || {
+        subject.cache.get(&state.data, input, attempt, || {
             let Some(status) = self.check(&state.data[0], input, state.generous_limit())? else {
                 return Ok(None);
             };

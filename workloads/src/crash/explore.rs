@@ -22,7 +22,7 @@ use super::workload::{Symptom, Violation};
 /// A failure may be reduced for at least this long after the budget has ended.
 const LEAST_OVERTIME: Duration = Duration::from_secs(20);
 /// The lines of each node's log that a finding keeps.
-const LOG_LINES: usize = 100;
+pub(super) const LOG_LINES: usize = 100;
 /// How many groups of failures are printed when they are found. Many may turn out to be one bug.
 const ANNOUNCED: usize = 3;
 
@@ -70,6 +70,13 @@ pub(super) struct Explored {
     pub(super) recoveries_left: usize,
     /// The failures that did not recur on the same state.
     pub(super) unconfirmed: Vec<Violation>,
+    /// The number of kinds of point or error that a pass requires, and those that were not checked.
+    pub(super) kinds: usize,
+    pub(super) kinds_unchecked: Vec<String>,
+    /// With `--errors`, how often each fault was injected.
+    pub(super) injected: Option<BTreeMap<&'static str, usize>>,
+    /// Why it could not continue.
+    pub(super) doubt: Option<String>,
 }
 
 /// A state from which the subject has recovered.
@@ -180,7 +187,12 @@ impl<'a> Explorer<'a> {
         }
         let findings = self.findings.into_inner().into_values().collect();
         let explored = self.explored.into_inner();
+        let required = &self.plan.points.representatives;
+        let unchecked = required.iter().filter(|point| !explored.points.contains(point));
+        let kinds_unchecked = unchecked.map(|point| kind(self.plan.timeline, *point)).collect();
         Explored {
+            kinds: required.len(),
+            kinds_unchecked,
             recoveries_left: explored.recoveries_left + self.survived.into_inner().values().flatten().count(),
             findings,
             total,

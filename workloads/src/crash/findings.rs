@@ -10,6 +10,7 @@ use nemesis::fault::FilePattern;
 
 use super::cause::Cause;
 use super::names::{RandomNames, common, pattern};
+use super::recording::Recording;
 use super::stacks::Stacks;
 use super::timeline::Timeline;
 use super::workload::{Symptom, Violation};
@@ -32,13 +33,15 @@ pub(super) struct FailureGroup {
     pub(super) symptoms: BTreeSet<Symptom>,
     /// For a failure during a recovery: the point of the first power failure, and the calls that `cause` refers to.
     pub(super) recovery: Option<(usize, Arc<[Trace]>)>,
+    /// For an injected error: the run that `cause` refers to.
+    pub(super) rerun: Option<Arc<Recording>>,
     pub(super) signature: Signature,
     /// The known bugs that accept it.
     pub(super) known: Vec<KnownBug>,
     /// The stacks of its calls, as lines.
     pub(super) code: Vec<String>,
     /// The places in the code that made the lost calls, if all are known.
-    sites: Option<BTreeSet<String>>,
+    pub(super) sites: Option<BTreeSet<String>>,
     /// Whether a second recording had the same calls and acknowledgements before the crash.
     pub(super) has_recurred: bool,
 }
@@ -48,6 +51,7 @@ fn signature(cause: &Cause, violation: &Violation) -> Signature {
     let words = violation.check.as_ref().map_or("", |check| &check.words);
     let mut signature = Signature::new(&violation.symptom.label().replace(' ', "-"))
         .needing([cause.fault()])
+        .at(cause.error.map_or("", |(_, verb)| verb))
         .with_message(words);
     signature.file = path(cause).map(pattern);
     signature
@@ -97,6 +101,7 @@ impl FailureGroup {
             states: 0,
             symptoms: BTreeSet::new(),
             recovery: None,
+            rerun: None,
             known: Vec::new(),
             code: Vec::new(),
             sites: None,
@@ -122,6 +127,15 @@ impl FailureGroup {
                 self.known.push(bug.clone());
             }
         }
+    }
+
+    /// The calls that its cause refers to, unless they are those of `load`.
+    pub(super) fn own_timeline<'a>(&'a self, load: &Timeline<'a>) -> Option<Timeline<'a>> {
+        let recovery = self
+            .recovery
+            .as_ref()
+            .map(|(point, traces)| load.of_recovery(*point, traces));
+        recovery.or_else(|| self.rerun.as_deref().map(Timeline::new))
     }
 
     pub(super) fn finding(&self) -> Finding {
@@ -179,7 +193,10 @@ impl FailureGroup {
                 it.violation.check_key(),
             )
         };
-        self.cause.continues(&other.cause)
+        let is_same_error =
+            self.cause.error.is_some() && (&self.signature, &self.known) == (&other.signature, &other.known);
+        is_same_error && self.cause.is_early <= other.cause.is_early
+            || self.cause.continues(&other.cause)
             || self.cause.is_milder_than(&other.cause) && effect(self) == effect(other)
     }
 }

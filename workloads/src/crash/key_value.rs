@@ -120,6 +120,10 @@ impl Workload for KeyValue {
         Some(self.write(letter, unique, 0, &mut self.rng(unique)))
     }
 
+    fn is_idempotent(&self, write: &Invocation) -> bool {
+        write.f != "append"
+    }
+
     fn growth(&self, number: usize) -> Option<Invocation> {
         let (letter, unique) = (GROWTH[number % GROWTH.len()], 10_000 + number * 10);
         Some(self.write(

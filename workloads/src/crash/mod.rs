@@ -3,14 +3,17 @@
 //! A [`Subject`] is a store (`system.rs`) or a command (`command.rs`). Its load is recorded once. `timeline.rs` lists the
 //! states between the calls, and `points.rs` and `rounds.rs` order them. `explore.rs` tests each and minimises the
 //! failures, which `cause.rs` words and `findings.rs` groups. `second.rs` does the same for the calls of a recovery.
+//! With `--errors`, `errors.rs` takes the place of `explore.rs`.
 //! The method follows ALICE (Pillai et al., OSDI 2014) and PACE (Alagappan et al., OSDI 2016).
 
 mod args;
 mod barrier;
 mod cause;
 mod command;
+mod errors;
 mod explore;
 mod findings;
+mod injection;
 mod key_value;
 mod names;
 mod own;
@@ -49,6 +52,7 @@ use crate::runner::signals::TerminationSignals;
 use crate::runner::{closing_line, last_line};
 pub(crate) use args::CrashArgs;
 use command::{CommandSubject, Commands};
+use errors::ErrorExplorer;
 use explore::{Explored, Explorer, Plan};
 use findings::FailureGroup;
 pub(crate) use findings::is_same_bug;
@@ -188,8 +192,11 @@ impl Crash {
         let [grows_from, last] = growth.map_or([calls; 2], |time| {
             [time.start, time.end].map(|at| timeline.point_of(at))
         });
-        let points = Points::new(&timeline, *first.unwrap_or(&0)..=last, grows_from, args.seed);
-        timeline.focus(&points.order);
+        let mut points = Points::default();
+        if !args.errors {
+            points = Points::new(&timeline, *first.unwrap_or(&0)..=last, grows_from, args.seed);
+            timeline.focus(&points.order);
+        }
         let spent = growth.map_or(Duration::ZERO, |time| time.end - time.start);
         let interrupted = watch_signals()?;
         // A server spends much of its start waiting, for an election or the like.
@@ -268,7 +275,7 @@ impl Crash {
         });
         let reduced = groups
             .iter()
-            .filter(|it| it.cause.is_reduced && it.recovery.is_none());
+            .filter(|it| it.cause.is_reduced && it.recovery.is_none() && it.rerun.is_none());
         let Some(last) = reduced
             .map(|it| it.cause.point)
             .max()
@@ -321,14 +328,22 @@ impl Crash {
             let latest = plan
                 .limit
                 .map_or(deadline, |limit| limit - (limit - plan.started) / 3);
-            Explorer::new(Plan {
+            Plan {
                 deadline: deadline.min(latest),
                 ..plan
-            })
+            }
+        };
+        let errors = OnceLock::new();
+        let explore = |tester: &mut dyn Tester| {
+            if !self.args.errors {
+                return second.work(explorer.get_or_init(|| Explorer::new(start())), tester);
+            }
+            let errors = errors.get_or_init(|| ErrorExplorer::new(start(), tester, self.args.skip_creation));
+            errors.as_ref().map_or(Ok(()), |errors| errors.work(tester))
         };
         let work = |worker, tester: &mut dyn Tester| {
             (tester.calibrate(plan.timeline, worker))
-                .and_then(|()| second.work(explorer.get_or_init(start), tester))
+                .and_then(|()| explore(tester))
                 // An error stops the other threads too.
                 .inspect_err(|_| plan.interrupted.store(true, Ordering::Relaxed))
         };
@@ -338,7 +353,10 @@ impl Crash {
                 .map(|(worker, mut tester)| scope.spawn(move || work(worker, &mut *tester)));
             Vec::from_iter(threads).into_iter().try_for_each(join)
         })?;
-        Ok(explorer.into_inner().expect("there is a worker").finish())
+        match errors.into_inner() {
+            Some(errors) => Ok(errors?.finish()),
+            None => Ok(explorer.into_inner().expect("there is a worker").finish()),
+        }
     }
 
     fn replay(&self, saved: &Saved, folder: &Path, handle: &LabHandle) -> Result<u8> {

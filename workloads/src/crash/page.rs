@@ -58,8 +58,12 @@ fn lines(timeline: &Timeline<'_>, point: usize) -> String {
 }
 
 pub(super) fn html(results: &Summary, explored: &Explored, timeline: &Timeline<'_>) -> String {
+    let (faults, mark) = match results.errors {
+        true => ("Disk errors", "<b>       ---- error ----</b>\n"),
+        false => ("Power failures", "<b>       ---- crash ----</b>\n"),
+    };
     let mut body = format!(
-        "<main>\n<p>Power failures of {}</p>\n<h1>{}</h1>\n",
+        "<main>\n<p>{faults} of {}</p>\n<h1>{}</h1>\n",
         Escaped(&results.system),
         Escaped(&results.headline)
     );
@@ -72,11 +76,8 @@ pub(super) fn html(results: &Summary, explored: &Explored, timeline: &Timeline<'
         let _ = writeln!(body, "<p>Note: {}.</p>", prose(note));
     }
     for ((number, finding), group) in (1..).zip(&results.findings).zip(&explored.findings) {
-        let recovery = group
-            .recovery
-            .as_ref()
-            .map(|(point, traces)| timeline.of_recovery(*point, traces));
-        let timeline = recovery.as_ref().unwrap_or(timeline);
+        let own = group.own_timeline(timeline);
+        let timeline = own.as_ref().unwrap_or(timeline);
         let _ = writeln!(body, "<section><h2>{number}. {}</h2>", prose(&finding.cause));
         let _ = writeln!(body, "<p>{}</p>", prose(&finding.facts().join(" ")));
         if !finding.code.is_empty() {
@@ -87,9 +88,12 @@ pub(super) fn html(results: &Summary, explored: &Explored, timeline: &Timeline<'
             );
         }
         let shown = shown(timeline, finding);
-        body += &drawing(timeline, finding, &shown);
-        body += "<p>Circles are changes, red if they are lost. Squares are syncs, and triangles acknowledgements. The line is \
-                 the crash, and the lost changes are not durable within the shaded window.</p>\n<pre class=\"calls\">";
+        if !results.errors {
+            body += &drawing(timeline, finding, &shown);
+            body += "<p>Circles are changes, red if they are lost. Squares are syncs, and triangles acknowledgements. The line is \
+                 the crash, and the lost changes are not durable within the shaded window.</p>\n";
+        }
+        body += "<pre class=\"calls\">";
         for (place, number) in shown.iter().enumerate() {
             let gap = if place > 0 && shown[place - 1] + 1 < *number {
                 "    …\n"
@@ -101,11 +105,7 @@ pub(super) fn html(results: &Summary, explored: &Explored, timeline: &Timeline<'
             } else {
                 "span"
             };
-            let crash = if *number == finding.call {
-                "<b>       ---- crash ----</b>\n"
-            } else {
-                ""
-            };
+            let crash = if *number == finding.call { mark } else { "" };
             let _ = write!(
                 body,
                 "{gap}<{tag}>{}</{tag}>{crash}",
@@ -122,7 +122,7 @@ pub(super) fn html(results: &Summary, explored: &Explored, timeline: &Timeline<'
     }
     let policy = "<meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src 'unsafe-inline'; img-src data:\">\n";
     document(
-        &format!("{}: power failures", results.system),
+        &format!("{}: {}", results.system, faults.to_lowercase()),
         &format!("{STYLE}{OWN_STYLE}"),
         policy,
         &(body + "</main>\n"),

@@ -18,6 +18,7 @@ const EXPOSED_FILES: usize = 3;
 /// The size of the disk's pages, in bytes.
 const PAGE: usize = 4096;
 
+#[derive(Default)]
 pub(super) struct Points {
     /// The points, in an order that alternates between situations, so that even a short budget reaches the rare ones.
     pub(super) order: Vec<usize>,

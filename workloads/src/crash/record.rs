@@ -10,9 +10,11 @@ use nemesis::lab::internal::{CallKind, before_each_call, observe_maps};
 use tokio::sync::Notify;
 
 use super::barrier::Barrier;
+use super::injection::Injection;
 use super::recording::{LIMIT, Load, Recording};
 use super::store::{CLIENTS, Store, Unusable};
 use super::subject::Rerun;
+use super::timeline::Timeline;
 use super::workload::{Observed, Past, Step};
 use crate::generator::Invocation;
 use crate::system::{Durability, Outcome};
@@ -79,7 +81,11 @@ struct Recorder<'a, 'b> {
 pub(super) fn record(store: &mut Store<'_>, size: Size, rerun: Option<&Rerun>) -> Result<Recording> {
     let tracer = rerun.and_then(|rerun| rerun.tracer.clone());
     if let Some(tracer) = &tracer {
-        store.cluster.specs_mut().for_each(|spec| tracer.wrap(spec));
+        store
+            .cluster
+            .specs
+            .iter_mut()
+            .for_each(|(spec, _)| tracer.wrap(spec));
     }
     let dirs = store.cluster.start_recording(store.handle, LIMIT)?;
     let monitor = Arc::new(Monitor::default());
@@ -131,7 +137,108 @@ pub(super) fn record(store: &mut Store<'_>, size: Size, rerun: Option<&Rerun>) -
     Recording::new(store.cluster.take_traces(), dirs, load)
 }
 
+/// Repeats the load of `first` with one client, until shortly after the injection.
+pub(super) fn record_with(
+    store: &mut Store<'_>,
+    injection: &Arc<Injection>,
+    first: &Timeline<'_>,
+) -> Result<Recording> {
+    let (specs, start) = (store.cluster.specs.clone(), first.state(&first.at(0), &[], 0));
+    for (node, (spec, extras)) in store.cluster.specs.iter_mut().enumerate() {
+        injection.attach(node, extras);
+        injection.tracer.iter().for_each(|tracer| tracer.wrap(spec));
+    }
+    let earlier = &first.recording.load;
+    let sent = earlier
+        .sent
+        .partition_point(|at| earlier.growth.as_ref().is_none_or(|growth| *at < growth.end));
+    let recorded = store.recording(&start, |store| {
+        let mut recorder = Recorder {
+            store,
+            monitor: Arc::default(),
+            load: Load::default(),
+            remaining: sent - earlier.batches.iter().map(ExactSizeIterator::len).sum::<usize>(),
+            deadline: None,
+        };
+        match recorder.create() {
+            Ok(()) => recorder.run_until(injection)?,
+            Err(error) => recorder.load.failure = error.to_string().lines().next().map(str::to_owned),
+        }
+        anyhow::Ok(Load {
+            startup: start.startup,
+            ..recorder.load
+        })
+    });
+    store.cluster.specs = specs;
+    let (load, traces) = recorded?;
+    Recording::new(traces, start.dirs.to_vec(), load?)
+}
+
 impl Recorder<'_, '_> {
+    /// Performs the load up to the injection, and then one more write, which a damaged log would lose.
+    fn run_until(&mut self, injection: &Injection) -> Result<()> {
+        let (workload, script) = (self.store.workload, self.store.workload.steps());
+        let (length, mut is_intact) = (script.len(), true);
+        let growth = (0..self.remaining)
+            .map_while(|number| workload.growth(number))
+            .map(Step::Write);
+        for (place, step) in script.into_iter().chain(growth).enumerate() {
+            if place == length {
+                self.load.growth = Some(Instant::now()..Instant::now());
+            }
+            match step {
+                _ if injection.hit().is_some() || !is_intact || self.load.failure.is_some() => break,
+                Step::Write(_) if self.remaining == 0 => {}
+                Step::Write(write) => self.write_despite(injection, write)?,
+                Step::Maintain => self.load.failure = self.maintain().filter(|_| injection.hit().is_none()),
+                Step::Reopen | Step::Kill => is_intact = self.restart(matches!(step, Step::Reopen))?,
+            }
+        }
+        if let Some(write) = workload
+            .independent_write(0)
+            .filter(|_| is_intact && self.load.failure.is_none())
+        {
+            self.remaining += 1;
+            self.write_despite(injection, write)?;
+        }
+        if !self.store.system.is_embedded() && self.store.cluster.exit().is_none() {
+            std::thread::sleep(BACKGROUND);
+        }
+        observe_maps(self.store.cluster.lab()?);
+        Ok(())
+    }
+
+    /// A write that fails after the injection may have taken effect. It ends the load, unless a retry is safe and succeeds.
+    fn write_despite(&mut self, injection: &Injection, write: Invocation) -> Result<()> {
+        let sent = Instant::now();
+        let mut outcome = self.store.write(&write);
+        if let (Outcome::Fail { error } | Outcome::Info { error }, Some(_)) =
+            (outcome.clone(), injection.hit())
+        {
+            let retry = self
+                .store
+                .workload
+                .is_idempotent(&write)
+                .then(|| self.store.write(&write));
+            outcome = retry
+                .filter(|it| matches!(it, Outcome::Ok { .. }))
+                .unwrap_or(Outcome::Info { error });
+        }
+        self.complete(write, outcome, sent..Instant::now())
+    }
+
+    /// Returns how it failed, if it did.
+    fn maintain(&mut self) -> Option<String> {
+        match self.store.write(&Invocation::new("maintain", "", Value::Nil)) {
+            Outcome::Fail { error } | Outcome::Info { error } => {
+                return Some(format!("`maintain` failed: {error}"));
+            }
+            _ if self.store.system.is_embedded() => {}
+            _ => std::thread::sleep(BACKGROUND),
+        }
+        None
+    }
+
     fn past(&self) -> Past<'_> {
         self.load
             .past(self.load.writes.len(), self.load.acknowledged.len())
@@ -189,13 +296,7 @@ impl Recorder<'_, '_> {
             match step {
                 Step::Write(_) if self.remaining == 0 => {}
                 Step::Write(write) => self.write(write)?,
-                Step::Maintain => match self.store.write(&Invocation::new("maintain", "", Value::Nil)) {
-                    Outcome::Fail { error } | Outcome::Info { error } => {
-                        self.load.failure = Some(format!("`maintain` failed: {error}"));
-                    }
-                    _ if self.store.system.is_embedded() => {}
-                    _ => std::thread::sleep(BACKGROUND),
-                },
+                Step::Maintain => self.load.failure = self.maintain(),
                 Step::Reopen | Step::Kill => {
                     self.require_readable()?;
                     if !self.restart(matches!(step, Step::Reopen))? {

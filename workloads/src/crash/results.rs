@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
 
 use anyhow::{Context as _, Result};
 use nemesis::disk::internal::relies_on_write_range;
@@ -14,7 +15,6 @@ use super::cause::LostFile;
 use super::explore::{Explored, Plan};
 use super::findings::FailureGroup;
 use super::names::pattern;
-use super::points::kind;
 use super::rounds::COUNTLESS;
 use super::subject::Subject;
 use super::workload::Symptom;
@@ -58,6 +58,8 @@ pub(crate) struct Summary {
     /// A digest of the tested programs, if there is a finding.
     pub(crate) fingerprint: Option<String>,
     pub(crate) situations: Situations,
+    /// Whether it injected disk errors instead of power failures.
+    pub(super) errors: bool,
     nodes: usize,
     seed: u64,
     durability: Durability,
@@ -93,8 +95,10 @@ pub(crate) struct FindingResult {
     pub(crate) recurred: bool,
     /// The call of an earlier power failure. If there is one, the other numbers count the calls of the recovery from it.
     pub(crate) first_failure: Option<usize>,
+    /// What followed the injected error, if there was one. The numbers then count the calls of that run.
+    reaction: Option<String>,
     pub(super) files: Vec<LostFile>,
-    /// The power fails after this call.
+    /// The power fails, or the error is injected, after this call.
     pub(super) call: usize,
     pub(super) durable_at: Option<usize>,
     before_first_acknowledgement: bool,
@@ -127,7 +131,9 @@ pub(crate) fn findings(folder: &Path) -> Vec<Finding> {
     let finding = |it: FindingResult| {
         Some(Finding {
             evidence: vec![
-                if it.kill_is_enough {
+                if it.reaction.is_some() {
+                    "The same load passes without the disk error."
+                } else if it.kill_is_enough {
                     "A kill is enough."
                 } else {
                     ONE_LOAD
@@ -158,12 +164,7 @@ impl Summary {
             ..
         } = context.plan;
         let (promise, known) = (&profile.promise, &profile.known_bugs);
-        let unchecked = points
-            .representatives
-            .iter()
-            .filter(|point| !explored.points.contains(point));
-        let kinds_unchecked = Vec::from_iter(unchecked.map(|point| kind(timeline, *point)));
-        let inconclusive = doubt(context, explored, &kinds_unchecked);
+        let inconclusive = doubt(context, explored);
         let (verdict, headline) = match (explored.findings.len(), &inconclusive) {
             (0, None) => (
                 Verdict::Valid,
@@ -216,7 +217,11 @@ impl Summary {
             effect: finding.violation.text.clone(),
             symptoms: finding.symptoms.clone(),
             files: finding.cause.files.clone(),
-            call: finding.cause.point,
+            call: finding
+                .cause
+                .error
+                .map_or(finding.cause.point, |_| finding.cause.harmful_from),
+            reaction: reaction(finding),
             durable_at: finding.cause.durable_at,
             before_first_acknowledgement: finding.cause.is_early,
             kill_is_enough: finding.cause.kill_is_enough,
@@ -238,6 +243,7 @@ impl Summary {
                 .chain([("ordeal", env!("CARGO_PKG_VERSION").to_owned())])
                 .map(|(name, version)| (name.to_owned(), version))
                 .collect(),
+            errors: explored.injected.is_some(),
             nodes: timeline.nodes(),
             seed: context.plan.seed,
             durability: profile.durability,
@@ -247,8 +253,8 @@ impl Summary {
             points: points.order.len(),
             points_checked: explored.points.len(),
             points_skipped: points.skipped,
-            kinds: points.representatives.len(),
-            kinds_unchecked,
+            kinds: explored.kinds,
+            kinds_unchecked: explored.kinds_unchecked.clone(),
             recoveries: explored.recoveries.0,
             recovery_states_checked: explored.recoveries.1,
             states_checked: explored.checked,
@@ -271,16 +277,22 @@ impl Summary {
             COUNTLESS => "more than 10^18 are left".to_owned(),
             left => format!("{} are left", count(left)),
         };
+        let kinds = format!(
+            "({} of {} kinds) in {:.1} s; {left}.",
+            self.kinds - self.kinds_unchecked.len(),
+            self.kinds,
+            self.seconds
+        );
+        if self.errors {
+            return format!("Injected {} disk errors {kinds}", count(self.states_checked));
+        }
         let mut text = format!(
-            "Checked {} states ({} distinct) at {} of {} crash points ({} of {} kinds) in {:.1} s; {left}.",
+            "Checked {} states ({} distinct) at {} of {} crash points {kinds}",
             count(self.states_checked),
             // Reductions open further images.
             count(self.states_checked.min(self.images_opened as u64)),
             count(self.points_checked as u64),
             count(self.points as u64),
-            self.kinds - self.kinds_unchecked.len(),
-            self.kinds,
-            self.seconds
         );
         let lossy = self
             .situations
@@ -325,11 +337,11 @@ impl FindingResult {
         } else {
             "a power failure"
         };
-        let mut facts = vec![format!(
-            "After {fault} at call {}, {}.",
-            self.call,
-            self.effect.trim_end_matches('.')
-        )];
+        let effect = self.effect.trim_end_matches('.');
+        let mut facts = match &self.reaction {
+            Some(reaction) => vec![reaction.clone(), format!("Then {effect}.")],
+            None => vec![format!("After {fault} at call {}, {effect}.", self.call)],
+        };
         let never_synced = BTreeSet::from_iter(
             self.files
                 .iter()
@@ -371,8 +383,25 @@ impl FindingResult {
     }
 }
 
+/// What happened between an injected error and the check, in sentences.
+fn reaction(finding: &FailureGroup) -> Option<String> {
+    let end = finding
+        .rerun
+        .as_ref()?
+        .load
+        .failure
+        .as_deref()
+        .unwrap_or("the load ends normally");
+    let loss = match finding.cause.error? {
+        _ if !finding.cause.state.is_empty() => " The power fails.",
+        (_, "fsync") => " Linux does not write the pages of a failed sync again, so they are lost.",
+        _ => "",
+    };
+    Some(format!("After the error, {}.{loss}", end.trim_end_matches('.')))
+}
+
 /// Why the absence of findings is not a pass.
-fn doubt(context: &Context<'_>, explored: &Explored, unchecked: &[String]) -> Option<String> {
+fn doubt(context: &Context<'_>, explored: &Explored) -> Option<String> {
     let (load, opened) = (
         &context.plan.timeline.recording.load,
         context.subject.distinct_states(),
@@ -380,7 +409,7 @@ fn doubt(context: &Context<'_>, explored: &Explored, unchecked: &[String]) -> Op
     let mut unconfirmed = explored.unconfirmed.iter();
     Some(if let Some(failure) = &load.failure {
         format!("the load ended early: {failure}")
-    } else if let Some(doubt) = context.doubt.clone() {
+    } else if let Some(doubt) = explored.doubt.clone().or(context.doubt.clone()) {
         doubt
     } else if let Some(violation) = unconfirmed.find(|violation| violation.symptom != Symptom::DoesNotOpen) {
         format!("once, but not again on the same state, {}", violation.text)
@@ -388,12 +417,18 @@ fn doubt(context: &Context<'_>, explored: &Explored, unchecked: &[String]) -> Op
         "the exploration was interrupted".to_owned()
     } else if explored.has_unreduced {
         "the time ended before a failure was reduced to its cause; increase --budget".to_owned()
-    } else if let [first, ..] = unchecked {
-        let (left, all) = (unchecked.len(), context.plan.points.representatives.len());
-        format!(
-            "{left} of {all} kinds of crash point were not checked, such as after {first}; increase --budget"
-        )
+    } else if let [first, ..] = &explored.kinds_unchecked[..] {
+        let (left, all) = (explored.kinds_unchecked.len(), explored.kinds);
+        let (what, advice) = match explored.injected {
+            Some(_) if Instant::now() < context.plan.deadline => {
+                ("disk error", "the load did not repeat that call")
+            }
+            Some(_) => ("disk error", "increase --budget"),
+            None => ("crash point", "increase --budget"),
+        };
+        format!("{left} of {all} kinds of {what} were not checked, such as after {first}; {advice}")
     } else if opened < FEWEST_STATES
+        && explored.injected.is_none()
         && context.plan.enough.is_none_or(|enough| explored.checked < enough)
         && explored.checked + explored.implied < explored.total
     {
@@ -405,16 +440,18 @@ fn doubt(context: &Context<'_>, explored: &Explored, unchecked: &[String]) -> Op
 
 /// What was reached. `replay` must not pass a program that now acknowledges nothing, or that excludes the fault.
 fn situations(plan: Plan<'_>, explored: &Explored) -> Situations {
-    let acknowledged = explored
-        .points
-        .iter()
-        .filter(|point| plan.timeline.is_acknowledged(**point))
-        .count();
+    let acknowledged = match explored.injected {
+        Some(_) => plan.timeline.acknowledged.len(),
+        None => (explored.points.iter())
+            .filter(|point| plan.timeline.is_acknowledged(**point))
+            .count(),
+    };
     let faults = ["power-failure", "torn-write"]
         .into_iter()
         .take_while(|fault| !plan.profile.except.iter().any(|it| it == fault));
     (faults
         .map(|fault| (fault, explored.points.len()))
+        .chain(explored.injected.clone().unwrap_or_default())
         .chain([("acknowledged", acknowledged)]))
     .map(|(name, points)| (Situation::CrashState(name.to_owned()), points as u64))
     .chain([(Situation::UnsyncedDataLost, explored.lossy)])
@@ -455,6 +492,19 @@ fn notes(plan: Plan<'_>, explored: &Explored, verdict: Verdict) -> Vec<String> {
         .as_ref()
         .filter(|_| verdict == Verdict::Invalid);
     notes.extend(failure.map(|failure| format!("the load ended early: {failure}")));
+    let (faults, untested) = match explored.injected {
+        Some(_) => (
+            &["disk-full", "disk-error", "fsync-error"][..],
+            "several errors in one run, and power failures at every call; for those, omit --errors",
+        ),
+        None => (
+            &["power-failure", "torn-write"][..],
+            "a full disk, I/O errors and short writes; for those, add --errors",
+        ),
+    };
+    if explored.findings.iter().all(|group| !group.known.is_empty()) {
+        notes.push(format!("not tested: {untested}"));
+    }
     let mapped = plan.timeline.calls.iter().filter(|(_, call)| call.is_mapped);
     let mapped = BTreeSet::from_iter(mapped.map(|(_, call)| pattern(&call.path)));
     notes.extend(
@@ -477,7 +527,7 @@ fn notes(plan: Plan<'_>, explored: &Explored, verdict: Verdict) -> Vec<String> {
     let excluded = profile
         .except
         .iter()
-        .filter(|fault| ["power-failure", "torn-write"].contains(&fault.as_str()));
+        .filter(|fault| faults.contains(&fault.as_str()));
     notes.extend(excluded.map(|fault| format!("[scope] excludes the states of a {fault}")));
     if let [first, ..] = &explored.unconfirmed[..] {
         notes.push(format!(

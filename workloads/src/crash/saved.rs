@@ -103,11 +103,8 @@ impl Saved {
         timeline: &Timeline<'_>,
         source: &Source,
     ) -> Result<()> {
-        let recovery = finding
-            .recovery
-            .as_ref()
-            .map(|(point, traces)| timeline.of_recovery(*point, traces));
-        let timeline = recovery.as_ref().unwrap_or(timeline);
+        let own = finding.own_timeline(timeline);
+        let timeline = own.as_ref().unwrap_or(timeline);
         let (past, recording) = (timeline.past(finding.cause.point), timeline.recording);
         let write = |write: &Invocation| SavedWrite {
             f: write.f.to_owned(),
@@ -140,7 +137,7 @@ impl Saved {
         if source.commands.is_some() {
             write_whole(&folder.join(OUTPUT), &past.output.concat())?;
         }
-        if recovery.is_some() {
+        if own.is_some() {
             write_whole(&folder.join("calls.txt"), page::calls(timeline).as_bytes())?;
         }
         write_whole(&folder.join("store.log"), finding.log.as_bytes())?;

@@ -171,15 +171,26 @@ impl<'a> Store<'a> {
     /// Starts the store on `state` and returns its calls until it has been read. `None` if it does not open.
     pub(super) fn record_recovery(&mut self, state: &CrashState<'_>) -> Result<Option<Vec<Trace>>> {
         let reads = self.workload.reads(state.past)?;
+        let (has_opened, traces) =
+            self.recording(state, |store| store.open(&reads, state.generous_limit()).is_ok())?;
+        Ok((has_opened && traces.iter().all(Trace::is_complete)).then_some(traces))
+    }
+
+    /// Starts the store on `state`, and kills it after `work`. Also returns its calls.
+    pub(super) fn recording<T>(
+        &mut self,
+        state: &CrashState<'_>,
+        work: impl FnOnce(&mut Self) -> T,
+    ) -> Result<(T, Vec<Trace>)> {
         self.is_parked = false;
         self.cluster.discard_lab()?;
         self.cluster
             .start_on(self.handle, state.dirs, &state.data, false, Some(LIMIT))?;
-        let has_opened = self.open(&reads, state.generous_limit()).is_ok();
+        let result = work(self);
         self.cluster.kill()?;
         let traces = self.cluster.take_traces();
         self.cluster.discard_lab()?;
-        Ok((has_opened && traces.iter().all(Trace::is_complete)).then_some(traces))
+        Ok((result, traces))
     }
 
     /// Kills the store, but keeps a fork server that still responds.

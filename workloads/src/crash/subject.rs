@@ -11,6 +11,7 @@ use nemesis::disk::{Image, Rules, Trace};
 use nemesis::lab::LabHandle;
 use parking_lot::Mutex;
 
+use super::injection::Injection;
 use super::recording::{CrashState, Recording};
 use super::stacks::Tracer;
 use super::timeline::Timeline;
@@ -91,6 +92,14 @@ pub(super) trait Tester: Send {
     fn record(&mut self, budget: Duration) -> Result<Recording>;
 
     fn record_again(&mut self, rerun: &Rerun) -> Result<Recording>;
+
+    /// Repeats the load of `first` with an injection. The subject may fail, and a command is killed after `limit`.
+    fn record_with(
+        &mut self,
+        injection: &Arc<Injection>,
+        first: &Timeline<'_>,
+        limit: Duration,
+    ) -> Result<Recording>;
 
     /// Fails if a copy of the disks misbehaves without any crash, since every finding would then be false.
     /// `worker` spreads the work over the threads.

@@ -12,9 +12,10 @@ use nemesis::lab::{LabHandle, Net};
 use parking_lot::Mutex;
 
 use super::args::CrashArgs;
+use super::injection::Injection;
 use super::key_value::KeyValue;
 use super::own::Own;
-use super::record::{Size, record};
+use super::record::{Size, record, record_with};
 use super::recording::{CrashState, Recording};
 use super::saved::{SavedWorkload, Source};
 use super::store::{Recovery, Start, Store};
@@ -32,6 +33,8 @@ use crate::workload::OwnWorkload;
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The load may grow for the budget divided by this.
 const GROWTH_SHARE: u32 = 6;
+/// The same with `--errors`, which repeats the load many times.
+const REPEATED_GROWTH_SHARE: u32 = 60;
 
 pub(super) struct SystemSubject {
     pub(super) source: Source,
@@ -39,6 +42,7 @@ pub(super) struct SystemSubject {
     workload: Box<dyn Workload>,
     seed: u64,
     is_replay: bool,
+    growth_share: u32,
     writes: Option<usize>,
     binary: OnceLock<Binary>,
     /// Verdicts are not cached, because the same images can be valid at one point and invalid at the next.
@@ -146,6 +150,11 @@ impl SystemSubject {
             seed: args.seed,
             writes,
             is_replay: replayed.is_some(),
+            growth_share: if args.errors {
+                REPEATED_GROWTH_SHARE
+            } else {
+                GROWTH_SHARE
+            },
             binary: OnceLock::new(),
             cache: Cache::new(),
             distinct: Mutex::default(),
@@ -302,7 +311,7 @@ impl Tester for StoreTester<'_> {
         let SystemSubject { system, writes, .. } = self.subject;
         let mut recording = record(
             &mut self.store,
-            writes.map_or(Size::GrowFor(budget / GROWTH_SHARE), Size::Writes),
+            writes.map_or(Size::GrowFor(budget / self.subject.growth_share), Size::Writes),
             None,
         )?;
         let missing = Vec::from_iter(
@@ -322,6 +331,15 @@ impl Tester for StoreTester<'_> {
 
     fn record_again(&mut self, rerun: &Rerun) -> Result<Recording> {
         record(&mut self.store, Size::Writes(rerun.writes), Some(rerun))
+    }
+
+    fn record_with(
+        &mut self,
+        injection: &Arc<Injection>,
+        first: &Timeline<'_>,
+        _: Duration,
+    ) -> Result<Recording> {
+        record_with(&mut self.store, injection, first)
     }
 
     /// Repeats each start of the recording on a copy of `{data}`.

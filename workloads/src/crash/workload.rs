@@ -107,6 +107,11 @@ pub(super) trait Workload: Sync {
         None
     }
 
+    /// Whether sending `write` twice has the effect of sending it once.
+    fn is_idempotent(&self, _write: &Invocation) -> bool {
+        false
+    }
+
     /// One of the writes that then make the store grow.
     fn growth(&self, number: usize) -> Option<Invocation>;
 

@@ -9,6 +9,8 @@ use std::time::Instant;
 pub use super::disk::CallKind;
 use super::disk::Disk;
 pub use super::disk::caller::calling_thread;
+use super::error_hook::ErrorHook;
+pub use super::error_hook::PendingCall;
 pub use super::replies::Replies;
 use super::{Lab, Launch, Network, NodeExtras};
 use crate::disk::internal::AtomicWrite;
@@ -23,6 +25,14 @@ pub fn set_atomic_write(extras: &mut NodeExtras, unit: AtomicWrite) {
 /// Makes a node's power failures leave the matching paths as they are. Other files lose what they otherwise would.
 pub fn spare_files(extras: &mut NodeExtras, files: Vec<FilePattern>) {
     extras.spared = files;
+}
+
+/// Lets `hook` decide each call of a node that can fail. It returns the error, or the most bytes that may be written.
+pub fn fail_calls(
+    extras: &mut NodeExtras,
+    hook: impl Fn(PendingCall) -> nix::Result<u64> + Send + Sync + 'static,
+) {
+    extras.errors = Some(ErrorHook(Arc::new(std::panic::AssertUnwindSafe(Box::new(hook)))));
 }
 
 /// Gives a node other commands for the time after its data was wiped: those that initialise it, and the processes of

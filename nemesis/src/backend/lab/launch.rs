@@ -57,6 +57,7 @@ pub struct NodeExtras {
     pub(super) atomic_write: AtomicWrite,
     /// The files that a power failure leaves as they are.
     pub(super) spared: Vec<FilePattern>,
+    pub(super) errors: Option<super::error_hook::ErrorHook>,
     /// What it runs instead once its data was wiped.
     pub(super) rejoin: Option<Commands>,
 }
@@ -81,6 +82,7 @@ impl Default for NodeExtras {
             record_limit: None,
             atomic_write: AtomicWrite::default(),
             spared: Vec::new(),
+            errors: None,
             rejoin: None,
         }
     }

@@ -33,6 +33,7 @@ mod bridge;
 mod clock;
 mod disk;
 mod enter;
+mod error_hook;
 mod forward;
 #[doc(hidden)]
 pub mod internal;

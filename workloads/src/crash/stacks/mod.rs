@@ -29,6 +29,13 @@ pub(super) struct Stacks {
 }
 
 impl Tracer {
+    /// The stack of the first call that was sampled on a node.
+    pub(super) fn first_stack(&self, node: usize) -> Option<Stack> {
+        self.stacks([(node, std::time::Instant::now())].into_iter())
+            .0
+            .pop()?
+    }
+
     /// `first` has the calls of the first recording with their nodes, and `second` each node's traced calls.
     pub(super) fn finish(&self, first: &[(usize, TracedCall)], second: &[Trace]) -> Stacks {
         let second = Vec::from_iter(

@@ -23,7 +23,8 @@ use rand::RngExt;
 use super::caller::{Caller, calling_thread};
 use super::gate::{self, Call as Gated};
 use super::{Shared, State};
-use crate::disk::{Call, Change, Entry, Image, Inode, Kind, Node, PAGE, Pages, ROOT, SyncScope};
+use crate::backend::lab::error_hook::{ErrorHook, PendingCall};
+use crate::disk::{Call, Change, Entry, Image, Inode, Kind, Node, PAGE, Pages, Paths, ROOT, SyncScope};
 use crate::fault::link::Probability;
 
 /// A file that is created with this name prefix gets no directory entry. This emulates `O_TMPFILE`.
@@ -109,6 +110,26 @@ impl State {
         Ok(())
     }
 
+    /// The error hook's decision on a call. The arguments are the fields of [`PendingCall`].
+    fn admit(
+        &self,
+        verb: &'static str,
+        path: impl FnOnce(&Paths) -> String,
+        bytes: Range<u64>,
+        room: Option<u64>,
+    ) -> Result<u64, Errno> {
+        let (Some(ErrorHook(hook)), Some(log)) = (&self.errors, &self.log) else {
+            return Ok(u64::MAX);
+        };
+        let path = path(&log.paths);
+        (hook.0)(PendingCall {
+            verb,
+            path,
+            bytes,
+            room,
+        })
+    }
+
     /// Fails with ENOSPC if the disk is full and `pages` is not zero.
     fn may_grow(&mut self, pages: u64) -> Result<(), Errno> {
         if self.faults.full && pages > 0 {
@@ -121,6 +142,14 @@ impl State {
     /// Makes a journaled change, unless a write error is injected.
     fn change(&mut self, change: Change) -> Result<(), Errno> {
         self.may_fail(self.faults.write)?;
+        let verb = match change {
+            Change::Link { .. } => "link",
+            Change::Unlink { .. } => "unlink",
+            Change::Rename { .. } => "rename",
+            Change::Resize { .. } => "truncate",
+            _ => "setattr",
+        };
+        self.admit(verb, |paths| paths.get(change.inode()), 0..0, None)?;
         let folders = change.folders();
         self.perform(Call::Change(change));
         folders
@@ -152,6 +181,8 @@ impl State {
         self.may_grow(1)?;
         let (inode, entry) = (self.model.new_inode(), entry_in(parent, name));
         self.require_free(&entry)?;
+        let verb = if node.is_folder() { "mkdir" } else { "create" };
+        self.admit(verb, |paths| paths.of_entry(&entry), 0..0, Some(0))?;
         node.modified_ns = now_ns();
         let is_unnamed = name.as_encoded_bytes().starts_with(UNNAMED.as_bytes());
         self.perform(Call::Create {
@@ -233,6 +264,7 @@ impl State {
 
     pub(super) fn read(&mut self, inode: Inode, offset: u64, length: usize) -> Result<Vec<u8>, Errno> {
         self.may_fail(self.faults.read)?;
+        self.admit("read", |paths| paths.get(inode), 0..0, None)?;
         Ok(self.model.live().file(inode)?.read(offset, length))
     }
 
@@ -240,14 +272,22 @@ impl State {
         &mut self,
         inode: Inode,
         offset: u64,
-        data: &[u8],
+        mut data: &[u8],
         is_mapped: bool,
     ) -> Result<u32, Errno> {
         // A dying process hands over the maps that it changed before the power failed. They are unsynced data like any other.
         if !(self.off && is_mapped) {
             self.may_fail(self.faults.write)?;
         }
-        let missing = self.model.live().file(inode)?.missing(offset, data.len());
+        let (file, length) = (self.model.live().file(inode)?, data.len() as u64);
+        let missing = file.missing(offset, data.len());
+        if !is_mapped {
+            let room = Some(file.length().saturating_sub(offset))
+                .filter(|room| *room < length)
+                .or((missing > 0).then_some(0));
+            let most = self.admit("write", |paths| paths.get(inode), offset..offset + length, room)?;
+            data = &data[..most.min(length) as usize];
+        }
         self.may_grow(missing)?;
         self.perform(Call::Write {
             inode,
@@ -356,6 +396,7 @@ impl State {
             offset.checked_add(length).ok_or(Errno::EFBIG)?,
         );
         let (old, reserves) = (file.length(), mode & libc::FALLOC_FL_PUNCH_HOLE == 0);
+        self.admit("fallocate", |paths| paths.get(inode), 0..0, reserves.then_some(0))?;
         if reserves && self.faults.full {
             self.may_grow(file.missing(offset, length as usize))?;
         }
@@ -402,7 +443,12 @@ pub(super) fn sync(
     shared.changed.wait_while(&mut state, waits);
     state.syncs += 1;
     let chance = state.faults.fsync;
-    let synced = state.may_fail(chance);
+    let mut synced = state.may_fail(chance);
+    if let (Ok(()), Some((inode, _))) = (synced, &file) {
+        synced = state
+            .admit("fsync", |paths| paths.get(*inode), 0..0, None)
+            .map(drop);
+    }
     match (synced, file) {
         (Ok(()), Some((inode, scope))) => {
             if let (Some(since), SyncScope::All | SyncScope::Data) = (state.mappable.get_mut(&inode), &scope)
@@ -424,6 +470,7 @@ fn sync_folder(shared: &Shared, inode: Inode) -> Result<(), Errno> {
     state.syncs += 1;
     let chance = state.faults.fsync;
     state.may_fail(chance)?;
+    state.admit("fsync", |paths| paths.get(inode), 0..0, None)?;
     let (began, scope) = (state.model.calls(), SyncScope::All);
     state.perform(Call::Sync { inode, began, scope });
     Ok(())

@@ -23,6 +23,7 @@ use parking_lot::{Condvar, Mutex};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
+use crate::backend::lab::error_hook::ErrorHook;
 use crate::backend::lab::launch::NodeExtras;
 use crate::backend::linux::damage::{self, DataFile, Wound};
 use crate::backend::{DiskTrap, OnDiskCall};
@@ -92,6 +93,8 @@ struct State {
     trace: Option<(Trace, u64)>,
     log: Option<CallLog>,
     hook: Option<Hook>,
+    /// It takes the paths of calls from `log`.
+    errors: Option<ErrorHook>,
     /// Reaches the kernel's cache while the disk is mounted.
     notifier: Option<Notifier>,
     /// The number of power failures. It is each file's generation, so that the kernel forgets what it knew of the
@@ -216,8 +219,9 @@ impl Shared {
         model.atomic_write = extras.atomic_write;
         let state = State {
             trace: (extras.record_limit).map(|limit| (Trace::new(model.clone(), limit), limit)),
+            log: extras.errors.as_ref().map(|_| CallLog::new(model.live())),
+            errors: extras.errors.clone(),
             model,
-            log: None,
             hook: None,
             notifier: None,
             generation: 0,
@@ -358,7 +362,7 @@ impl Disk {
 
     pub(crate) fn log_calls(&self) {
         let state = &mut *self.shared.state.lock();
-        state.log.insert(CallLog::default()).restart(state.model.live());
+        state.log = Some(CallLog::new(state.model.live()));
     }
 
     pub(crate) fn logged_calls(&self) -> Vec<(Instant, String)> {

@@ -32,6 +32,8 @@ const ARCHITECTURE: Option<u32> = if cfg!(target_arch = "x86_64") {
 };
 /// The number of `sync_file_range`, which the `libc` crate lacks for some targets.
 const SYNC_FILE_RANGE: libc::c_long = if cfg!(target_arch = "x86_64") { 277 } else { 84 };
+/// The number of `open`, which musl uses. Other architectures have only `openat`.
+const OPEN: libc::c_long = if cfg!(target_arch = "x86_64") { 2 } else { -1 };
 
 nix::ioctl_readwrite!(receive, b'!', 0, libc::seccomp_notif);
 nix::ioctl_readwrite!(respond, b'!', 1, libc::seccomp_notif_resp);
@@ -56,17 +58,20 @@ fn install_filter() -> io::Result<OwnedFd> {
     let load = |offset| step(libc::BPF_LD | libc::BPF_W | libc::BPF_ABS, offset, 0, 0);
     let equals = |value: libc::c_long, yes, no| step(libc::BPF_JMP | libc::BPF_JEQ, value as u32, yes, no);
     let has = |bit: i32, yes, no| step(libc::BPF_JMP | libc::BPF_JSET, bit as u32, yes, no);
-    // The offsets are those of `seccomp_data`: the number, the architecture, and the third argument.
+    // The offsets are those of `seccomp_data`: the number, the architecture, and the second and third arguments.
     let mut steps = [
         load(4),
-        equals(architecture.into(), 0, 11),
+        equals(architecture.into(), 0, 14),
         load(0),
-        equals(SYNC_FILE_RANGE, 8, 0),
-        equals(libc::SYS_sync, 7, 0),
-        equals(libc::SYS_syncfs, 6, 0),
+        equals(SYNC_FILE_RANGE, 11, 0),
+        equals(libc::SYS_sync, 10, 0),
+        equals(libc::SYS_syncfs, 9, 0),
         equals(libc::SYS_msync, 0, 2),
         load(32),
-        has(libc::MS_SYNC, 3, 4),
+        has(libc::MS_SYNC, 6, 7),
+        equals(OPEN, 0, 2),
+        load(24),
+        has(TMPFILE, 3, 4),
         equals(libc::SYS_openat, 0, 3),
         load(32),
         has(TMPFILE, 0, 1),
@@ -191,7 +196,13 @@ impl Interceptor {
                 state.perform(disk::Call::WriteRange { inode, pages, flags });
                 None
             }
-            _ => self.open_unnamed(listener, request, &process),
+            OPEN => self.open_unnamed(
+                listener,
+                request,
+                &process,
+                [libc::AT_FDCWD as u64, first, second, third],
+            ),
+            _ => self.open_unnamed(listener, request, &process, [first, second, third, fourth]),
         }
     }
 
@@ -207,8 +218,8 @@ impl Interceptor {
         listener: &OwnedFd,
         request: &libc::seccomp_notif,
         process: &Path,
+        [base, path, flags, mode]: [u64; 4],
     ) -> Option<Result<i64, Errno>> {
-        let [base, path, flags, mode, ..] = request.data.args;
         let mut bytes = [0; libc::PATH_MAX as usize];
         let length = File::open(process.join("mem"))
             .ok()?

@@ -1,0 +1,40 @@
+//! Errors at chosen calls: a hook sees each call that can fail, and decides its result.
+
+use std::fmt;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+
+use nix::errno::Errno;
+
+/// A call that has not taken effect yet.
+#[derive(Clone, Debug, Default)]
+pub struct PendingCall {
+    /// What it does, such as `write` or `rename`.
+    pub verb: &'static str,
+    /// The file or directory that it concerns.
+    pub path: String,
+    /// The bytes of the file that a write covers.
+    pub bytes: std::ops::Range<u64>,
+    /// If it needs space, the number of its first bytes that do not.
+    pub room: Option<u64>,
+}
+
+/// Returns a call's error, or else the most bytes that it may write.
+type Decide = dyn Fn(PendingCall) -> Result<u64, Errno> + Send + Sync;
+
+#[derive(Clone)]
+pub(crate) struct ErrorHook(pub(crate) Arc<AssertUnwindSafe<Box<Decide>>>);
+
+impl fmt::Debug for ErrorHook {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("ErrorHook")
+    }
+}
+
+impl PartialEq for ErrorHook {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for ErrorHook {}
