@@ -1,6 +1,6 @@
 //! The client: sends one operation to one node and classifies the outcome.
 //!
-//! It never retries and never follows a redirect, since either would hide what the system did. An error before the
+//! It never retries, which would hide what the system did. Only a `Router` follows redirects. An error before the
 //! connection is established is `fail`, since nothing was sent. Any later error makes the outcome indeterminate.
 //!
 //! Each protocol has a `Transport`, which sends one request to one node and returns one complete response. The
@@ -21,6 +21,7 @@ mod postgres;
 pub(crate) mod program;
 #[cfg(feature = "redis")]
 mod redis;
+mod router;
 mod zookeeper;
 
 use std::net::SocketAddr;
@@ -43,6 +44,7 @@ use maelstrom::network::Network;
 pub(crate) use moves::Moves;
 use open_streams::Watch;
 use program::{Owner, Programs, Session};
+pub(crate) use router::Router;
 
 /// How long a watch listens before it reports its changes. The next watch resumes from there.
 const LISTENS: Duration = Duration::from_millis(700);
@@ -121,6 +123,7 @@ pub struct Client {
     keys: Option<KeySpace>,
     /// The nodes' current addresses, if they can change.
     moves: Option<Moves>,
+    router: Option<Arc<Router>>,
     sending: Sending,
 }
 
@@ -336,12 +339,33 @@ impl Client {
             patience,
             keys: None,
             moves: None,
+            router: None,
             sending: Sending::default(),
         })
     }
 
     /// Sends `invocation` to the node at `address`.
     pub async fn invoke(&self, system: &System, address: SocketAddr, invocation: &Invocation) -> Outcome {
+        let send = |address| self.invoke_at(system, address, invocation);
+        match self
+            .router
+            .as_ref()
+            .and_then(|it| Some((it, it.place_of(address)?)))
+        {
+            Some((router, node)) => router.follow(node, invocation, send).await.0,
+            None => send(address).await,
+        }
+    }
+
+    /// The same client, following each key to its node.
+    pub(crate) fn routed(self, router: Arc<Router>) -> Self {
+        Self {
+            router: Some(router),
+            ..self
+        }
+    }
+
+    async fn invoke_at(&self, system: &System, address: SocketAddr, invocation: &Invocation) -> Outcome {
         if !matches!(self.sending, Sending::Encoded) {
             return self.send_verbatim(system, address, invocation.clone()).await;
         }

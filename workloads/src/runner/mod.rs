@@ -65,7 +65,7 @@ use crate::analysis::{
     DEPENDENCIES, FEWEST_OPERATIONS, FINAL, LOAD, Minimum, Note, OPERATORS, OWN_NODES, Plan, Violated,
     revision_order,
 };
-use crate::client::Client;
+use crate::client::{Client, Router};
 use crate::cluster::kubernetes::Link;
 use crate::cluster::{Cluster, Member, Provisioner, StartPlan};
 use crate::config::schedule::Schedule;
@@ -492,12 +492,14 @@ impl Run<'_> {
 
     /// Creates the workers that perform the operations.
     fn workers(&self, client: &Client, recording: &Recording, signals: &Signals) -> Workers {
+        let nodes = Vec::from_iter(
+            self.served()
+                .map(|it| (it.id.to_string(), self.cluster.workload_address(it))),
+        );
         Workers {
             system: Arc::new(System::clone(&self.config.system)),
-            nodes: self
-                .served()
-                .map(|it| (it.id.to_string(), self.cluster.workload_address(it)))
-                .collect(),
+            router: (self.config.system.sends_on()).then(|| Arc::new(Router::new(nodes.clone()))),
+            nodes: nodes.into(),
             client: match self.config.workload.is_verbatim(&self.config.system) {
                 true => client
                     .clone()

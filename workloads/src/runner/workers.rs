@@ -22,7 +22,7 @@ use super::progress::Tally;
 use super::scheduling;
 use super::signals::Signals;
 use super::timer::AlarmClock;
-use crate::client::Client;
+use crate::client::{Client, Router};
 use crate::generator::{Context, Generator, Invocation, Next};
 use crate::record::recorder::Recorder;
 use crate::system::{ErrorCode, Outcome, System, is_elsewhere, is_reply};
@@ -33,6 +33,10 @@ const REFUSED_PAUSE: Duration = Duration::from_millis(20);
 
 /// The least time that a worker that stays at a follower waits after a redirect.
 const REDIRECTED_PAUSE: Duration = Duration::from_millis(250);
+
+/// In a sharded system, the first worker of a node does not follow its redirect if the node has served it nothing for
+/// this long. The history thus shows that a node without keys responds.
+const UNSEEN_NS: u64 = 1_000_000_000;
 
 /// What all workers of a run share.
 #[derive(Debug, Clone)]
@@ -58,6 +62,8 @@ pub(super) struct Workers {
     /// Whether only the leader serves, so that workers follow it. One worker stays at each node, to catch stale reads
     /// there.
     pub(super) follows_leader: bool,
+    /// Follows keys to their nodes, if the system has redirects.
+    pub(super) router: Option<Arc<Router>>,
     /// Paces the search for the leader.
     pub(super) backoff: Arc<Backoff>,
     /// The first process id that no worker used yet, for the next phase.
@@ -160,12 +166,9 @@ impl Workers {
         // One worker stays at each node, but at least half of the workers follow the leader.
         let stays = worker < self.nodes.len().min(self.concurrency / 2);
         // With fewer workers than nodes, workers rotate so that every node gets requests.
-        let step = if self.follows_leader && !stays {
-            self.nodes.len()
-        } else {
-            self.concurrency.min(self.nodes.len())
-        };
-        let mut turn = worker;
+        let step = self.concurrency.min(self.nodes.len());
+        let (mut turn, mut leader) = (worker, worker);
+        let mut seen = self.recorder.now();
         let mut process = self.first_process + worker as u64;
         let interrupted = self.signals.first();
         tokio::pin!(interrupted);
@@ -173,7 +176,9 @@ impl Workers {
             if *stop.borrow() {
                 break;
             }
-            let node = turn % self.nodes.len();
+            let is_sharded = self.router.as_ref().is_some_and(|router| router.is_sharded());
+            let follows_leader = self.follows_leader && !is_sharded;
+            let node = if follows_leader && !stays { leader } else { turn } % self.nodes.len();
             let (name, _) = &self.nodes[node];
             let context = Context {
                 now: self.recorder.now(),
@@ -211,9 +216,11 @@ impl Workers {
                 Some(true) => self.observer.write_invoked(worker, node, &invocation, invoked),
                 Some(false) => {}
             }
+            let is_unseen = is_sharded && worker < self.nodes.len() && invoked.0 > seen.0 + UNSEEN_NS;
+            let router = self.router.as_deref().filter(|_| !is_unseen);
             let (outcome, answered) = tokio::select! {
                 biased;
-                said = self.perform(node, &invocation) => said,
+                said = self.perform(router, node, &invocation) => said,
                 signal = &mut interrupted => {
                     let error = format!("interrupted by {signal} before a response");
                     let outcome = Outcome::Info { error };
@@ -227,6 +234,9 @@ impl Workers {
                 .complete(ProcessId(process), name, &invocation, &outcome);
             self.observer
                 .completed(worker, answered, &outcome, invoked, completed);
+            if answered == node {
+                seen = completed;
+            }
             let since = intended.unwrap_or(invoked);
             self.tally.add(
                 &outcome,
@@ -243,10 +253,10 @@ impl Workers {
                 }
                 continue;
             };
-            let is_redirected = self.follows_leader && is_elsewhere(error);
+            let is_redirected = follows_leader && is_elsewhere(error);
             let is_silent = ErrorCode::of(error).is_none() && !is_reply(error);
-            let moves = !stays && (is_redirected || self.follows_leader && is_silent);
-            turn += usize::from(moves);
+            let moves = !stays && (is_redirected || follows_leader && is_silent);
+            leader += usize::from(moves);
             // Continue as a new process after an unknown outcome. Do so after a move too, because a session may not
             // carry over to another node.
             if moves || matches!(outcome, Outcome::Info { .. }) {
@@ -274,24 +284,36 @@ impl Workers {
 
     /// Performs one operation, which may take several requests, and retries on other nodes if it is repeatable.
     /// Also returns the node that was tried last.
-    async fn perform(&self, node: usize, invocation: &Invocation) -> (Outcome, usize) {
+    async fn perform(
+        &self,
+        router: Option<&Router>,
+        mut node: usize,
+        invocation: &Invocation,
+    ) -> (Outcome, usize) {
         if let Some(repeat) = &invocation.repeat {
-            let send = |node| self.ask(node, invocation);
+            let send = |node| async move { self.ask(router, node, invocation).await.0 };
             return attempts::until_answered(send, self.nodes.len(), node, repeat).await;
         }
         let mut answers = Vec::new();
         loop {
             match self.workload.say(&self.system, invocation, &answers) {
-                Say::Ask(asked) => answers.push(self.ask(node, &asked).await),
+                Say::Ask(asked) => {
+                    let (outcome, answered) = self.ask(router, node, &asked).await;
+                    answers.push(outcome);
+                    node = answered;
+                }
                 Say::Over(outcome) => return (outcome, node),
             }
         }
     }
 
-    /// Sends one request to a node.
-    async fn ask(&self, node: usize, invocation: &Invocation) -> Outcome {
-        let (_, address) = &self.nodes[node];
-        self.client.invoke(&self.system, *address, invocation).await
+    /// Sends one request to a node. Also returns the node that responded.
+    async fn ask(&self, router: Option<&Router>, node: usize, invocation: &Invocation) -> (Outcome, usize) {
+        let send = |address| self.client.invoke(&self.system, address, invocation);
+        match router {
+            Some(router) => router.follow(node, invocation, send).await,
+            None => (send(self.nodes[node].1).await, node),
+        }
     }
 
     /// Sleeps until `at`. Returns false if the run was stopped meanwhile.

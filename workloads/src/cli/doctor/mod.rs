@@ -9,6 +9,7 @@ mod node_count;
 mod program;
 mod roles;
 mod rule;
+mod shards;
 mod simulated;
 mod transactions;
 mod trial;
@@ -223,6 +224,9 @@ async fn examine(system: &SystemSpec, args: &DoctorArgs, cluster: &Cluster) -> R
             node.id
         ),
     }
+    let routed = shards::client_for(system, &client, &members).await;
+    let is_sharded = routed.is_some();
+    let client = routed.unwrap_or(client);
     let mut findings = unsafe_rules(system, has_bare_404(system, &client, node.client).await);
     findings.extend(no_load(system));
     findings.extend(on_a_node(system, &client, node.client).await);
@@ -236,7 +240,7 @@ async fn examine(system: &SystemSpec, args: &DoctorArgs, cluster: &Cluster) -> R
     if system.clients == Clients::All {
         findings.extend(through_the_others(system, &client, node, others).await);
     }
-    findings.extend(check_leader(system, &client, cluster).await);
+    findings.extend(check_leader(system, &client, cluster, is_sharded).await);
     findings.extend(check_state_digest(system, &client, node.client).await);
     if let Some(request) = cluster.replica_request(system) {
         let error = client.replica(system, request, node.client).await.err();
@@ -322,12 +326,18 @@ fn no_load(system: &SystemSpec) -> Option<Finding> {
     })
 }
 
-/// Exactly one leader must be reported, or faults cannot target it.
-async fn check_leader(system: &System, client: &Client, cluster: &Cluster) -> Option<Finding> {
+/// Exactly one leader must be reported, or faults cannot target it. A sharded system has several, each with its own term.
+async fn check_leader(
+    system: &System,
+    client: &Client,
+    cluster: &Cluster,
+    is_sharded: bool,
+) -> Option<Finding> {
     let prober = cluster.leader_prober(system, client)?;
     let begun = Instant::now();
     let (mut leaders, mut stranger) = (BTreeSet::new(), None);
-    while leaders.len() != 1 && begun.elapsed() < ELECTED {
+    let fits = |count: usize| count == 1 || is_sharded && count > 1;
+    while !fits(leaders.len()) && begun.elapsed() < ELECTED {
         tokio::time::sleep(Duration::from_millis(200)).await;
         let reported = prober.leaders(ELECTED).await;
         // An unknown name is remembered but is not an error yet: before an election, it may mean "no leader".
@@ -338,13 +348,13 @@ async fn check_leader(system: &System, client: &Client, cluster: &Cluster) -> Op
         // A deposed leader that does not know it yet reports an older term.
         let newest = known.clone().map(|(term, _)| term).max();
         leaders = known
-            .filter(|(term, _)| Some(*term) == newest)
+            .filter(|(term, _)| is_sharded || Some(*term) == newest)
             .map(|(_, it)| it)
             .collect();
     }
     let names = Vec::from_iter(leaders.iter().cloned()).join(" and ");
     let (mark, seen, advice) = match (leaders.len(), stranger) {
-        (1, _) => ("✓", names, ""),
+        (count, _) if fits(count) => ("✓", names, ""),
         (2.., _) => (
             "!",
             format!("{names} are all reported as leader"),
