@@ -158,7 +158,9 @@ pub fn doubts(conduct: &Conduct, plan: &Plan) -> Vec<String> {
                 doubts.push(format!("{kind} faults were planned, but none took effect"));
             }
         }
-        doubts.extend(all_lead(conduct).filter(|_| !plan.faults.is_empty()));
+        // If nodes redirect their clients and yet all of them serve, each may be the leader of a shard.
+        let all_serve = plan.takes_over && !conduct.served.is_empty() && unserved(conduct).is_none();
+        doubts.extend(all_lead(conduct).filter(|_| !plan.faults.is_empty() && !all_serve));
         if plan.churn && conduct.member_changes == 0 {
             doubts.push(
                 "the workload requires membership changes, and none took effect. Add `membership` to --nemesis, or increase \

@@ -82,16 +82,23 @@ impl<'a> Timeline<'a> {
         }
     }
 
-    /// The leader at `at`. If several nodes claim the role, the highest term wins, and then the latest claim.
+    /// The leader at `at`. If several nodes claim the role, the highest term wins, and then the latest claim. A
+    /// system that had several leaders before its first fault is sharded, and has none for all keys.
     pub(crate) fn leader_at(&self, at: Nanos) -> Option<&'a Standing> {
+        let calm = Nanos(self.faults.first().map_or(u64::MAX, |it| it.record.from_ns));
+        let (_, leader) = self
+            .leaders(at)
+            .max_by_key(|(time, standing)| (standing.term, *time))?;
+        (self.leaders(calm).count() < 2).then_some(leader)
+    }
+
+    fn leaders(&self, at: Nanos) -> impl Iterator<Item = &'a (u64, Standing)> {
         let before = self.standings.iter().take_while(|(time, _)| *time <= at.0);
         let latest: BTreeMap<&str, &'a (u64, Standing)> =
             before.map(|report| (&*report.1.node, report)).collect();
-        let leaders = latest
+        latest
             .into_values()
-            .filter(|(_, standing)| standing.role == Role::Leader);
-        let (_, leader) = leaders.max_by_key(|(time, standing)| (standing.term, *time))?;
-        Some(leader)
+            .filter(|(_, standing)| standing.role == Role::Leader)
     }
 
     /// Whether the operation's node was cut off from a majority or paused, or had only just returned.
