@@ -2,8 +2,10 @@
 
 pub use crate::broker::log::RETENTION;
 use crate::broker::{self, BrokerAnalysis};
+pub use crate::convergence::{Convergence, check_convergence};
 use crate::history::History;
-pub use crate::proof::verify_under;
+pub use crate::model::eventual::Eventual;
+pub use crate::proof::{verify_eventual, verify_under};
 use crate::transactions::TransactionAnalysis;
 pub use crate::transactions::visibility::check_visibility;
 pub use crate::verdict::Visibility;
@@ -41,8 +43,13 @@ pub fn transactions_note(analysis: &TransactionAnalysis) -> Option<String> {
     .filter(|_| analysis.valid == Validity::True)
 }
 
-/// What a run's valid verdict does not show. An [`Analysis`] has no notes, so a broker's history is checked again.
+/// What a run's valid verdict does not show. An [`Analysis`] has no notes, so the history may be checked again.
 pub fn notes(history: &History, analysis: &Analysis) -> Vec<String> {
+    let recorded = history.header.other.get("consistency");
+    if let Some(Ok(promise)) = recorded.and_then(|name| Eventual::named(name.as_str()?)) {
+        let checked = check_convergence(history, &CheckOptions::default(), promise);
+        return Vec::from_iter(checked.ok().and_then(|it| it.note));
+    }
     match broker::check(history, &CheckOptions::default()) {
         Ok(result) => result.notes,
         Err(_) => Vec::from_iter(consistency_note(analysis)),

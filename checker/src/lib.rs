@@ -83,6 +83,7 @@
 pub mod broker;
 mod check;
 mod compat;
+mod convergence;
 pub mod convert;
 pub mod cut;
 mod explain;

@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 
 use checker::broker::{self, BrokerAnalysis};
 use checker::history::{Header, History, HistoryError, Value};
-use checker::internal::{Visibility, broker_notes, check_visibility, consistency_note, transactions_note};
+use checker::internal::{
+    broker_notes, check_convergence, check_visibility, consistency_note, transactions_note,
+};
 use checker::{
     Analysis, Audit, CheckError, CheckOptions, ModelName, Monitor, SetFull, Stale, StaleBound, StaleLimits,
     Validity, Violations, Warning, check, comments, durable, model_of, pn_counter, set_full, stale_bound,
@@ -374,6 +376,16 @@ impl Check {
                 ));
             }
             Asked::Sequential => in_order(history, options).map(CheckResult::Operations),
+            Asked::Eventual(_) if self.all => {
+                return Err(about(history, "--all cannot be used with -c eventual; remove it"));
+            }
+            Asked::Eventual(promise) => {
+                check_convergence(history, options, promise).map(|found| CheckResult::Visibility {
+                    analysis: found.analysis,
+                    consistency_models: vec![promise.to_string()],
+                    notes: Vec::from_iter(found.note),
+                })
+            }
             Asked::Visibility(rules, _) if self.all => {
                 return Err(about(
                     history,
@@ -388,7 +400,10 @@ impl Check {
                 check_visibility(history, &options, &consistency_models).map(|(analysis, notes)| {
                     CheckResult::Visibility {
                         analysis,
-                        consistency_models,
+                        consistency_models: consistency_models
+                            .iter()
+                            .map(|rule| rule.as_str().to_owned())
+                            .collect(),
                         notes,
                     }
                 })
@@ -525,7 +540,7 @@ enum CheckResult {
     Visibility {
         #[serde(flatten)]
         analysis: Analysis,
-        consistency_models: Vec<Visibility>,
+        consistency_models: Vec<String>,
         #[serde(skip_serializing_if = "Vec::is_empty")]
         notes: Vec<String>,
     },

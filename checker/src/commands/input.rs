@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use checker::broker::QueuePromise;
 use checker::history::{Form, History, Value};
-use checker::internal::check_visibility;
+use checker::internal::{check_convergence, check_visibility};
 use checker::{
     Analysis, CasFail, CheckOptions, ModelName, ReadOptions, Renames, Tuples, check, durable, model_of,
 };
@@ -257,6 +257,14 @@ impl CheckedInput {
             .map(|(options, _)| options)
     }
 
+    /// Whether the property is eventual consistency, whose deadline depends on the whole history.
+    pub(crate) fn is_eventual(&self, history: &History) -> bool {
+        matches!(
+            self.question(history, self.input.options()),
+            Ok((_, Asked::Eventual(_)))
+        )
+    }
+
     fn by_program(&self, history: &History) -> Result<Option<Analysis>, String> {
         self.program
             .check(history, &self.limits.of(CheckOptions::default()))
@@ -267,6 +275,7 @@ impl CheckedInput {
         let analysis = match asked {
             Asked::Sequential => in_order(history, &options),
             Asked::Durable => durable(history, &options),
+            Asked::Eventual(promise) => check_convergence(history, &options, promise).map(|it| it.analysis),
             Asked::Visibility(rules, _) => {
                 check_visibility(history, &options, &rules).map(|(analysis, _)| analysis)
             }

@@ -29,7 +29,7 @@ impl Minimize {
             explain(format_args!("{file}: {limit}"));
             return Ok(analysis.verdict.exit_code());
         }
-        if matches!(&analysis.verdict, Verdict::Illegal(found) if matches!(found.anomaly, Anomaly::Broker(_) | Anomaly::Invariant))
+        if matches!(&analysis.verdict, Verdict::Illegal(found) if matches!(found.anomaly, Anomaly::Broker(_) | Anomaly::Invariant) || self.source.is_eventual(&history))
         {
             return Err(format!(
                 "{file}: cannot minimize: this violation needs the whole history; use `checker explain`"

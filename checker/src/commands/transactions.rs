@@ -4,7 +4,7 @@ use std::path::Path;
 use std::str::FromStr;
 
 use checker::history::Header;
-use checker::internal::Visibility;
+use checker::internal::{Eventual, Visibility};
 use checker::transactions::{
     AnomalyKind, BankOptions, ConsistencyModel, RegisterOptions, TransactionAnalysis, TransactionOptions,
     Unwritten,
@@ -23,7 +23,8 @@ pub(crate) struct Flags {
     /// Comma-separated consistency models to check, by Elle's names: read-committed, snapshot-isolation,
     /// serializable, ... Non-transactional models take linearizable or, on a complete history, sequential or
     /// durable. Registers, rw-register and list-append also take causal, strong-session-read-atomic, read-your-writes,
-    /// monotonic-reads, monotonic-writes and writes-follow-reads.
+    /// monotonic-reads, monotonic-writes and writes-follow-reads. Registers and sets also take eventual, or eventual:10s
+    /// with the time in which replicas must agree (default 30s).
     /// Default: the one that the run recorded, or else strict-serializable or linearizable.
     #[arg(long, short = 'c', value_name = "MODELS", value_delimiter = ',')]
     consistency_models: Vec<Promise>,
@@ -122,12 +123,16 @@ enum Promise {
     Durable,
     Transactions(ConsistencyModel),
     Sessions(Visibility),
+    Eventual(Eventual),
 }
 
 impl FromStr for Promise {
     type Err = String;
 
     fn from_str(name: &str) -> Result<Promise, String> {
+        if let Some(promise) = Eventual::named(&name.to_ascii_lowercase()) {
+            return promise.map(Promise::Eventual);
+        }
         match name.to_ascii_lowercase().as_str() {
             "linearizable" => Ok(Promise::Linearizable),
             "sequential" => Ok(Promise::Sequential),
@@ -147,6 +152,7 @@ pub(crate) enum Asked {
     Linearizable,
     Sequential,
     Durable,
+    Eventual(Eventual),
     Transactions(TransactionOptions),
     Visibility(Vec<Visibility>, TransactionOptions),
 }
@@ -162,6 +168,7 @@ impl Asked {
             }
             Asked::Sequential => "sequential consistency",
             Asked::Durable => "durability",
+            Asked::Eventual(_) => "eventual consistency",
             Asked::Visibility(rules, _) => rules[0].as_str(),
         };
         Err(format!(
@@ -275,6 +282,7 @@ impl Flags {
         let mut asked = match self.consistency_models[..] {
             [] => Asked::Linearizable,
             [Promise::Durable] => Asked::Durable,
+            [Promise::Eventual(promise)] => return Ok(Asked::Eventual(promise)),
             _ => Asked::Sequential,
         };
         for promise in &self.consistency_models {
@@ -284,6 +292,9 @@ impl Flags {
                 }
                 Promise::Sequential | Promise::Transactions(ConsistencyModel::StrongSessionSerializable) => {}
                 Promise::Durable if self.consistency_models.len() == 1 => {}
+                Promise::Eventual(_) => {
+                    return Err("eventual cannot be combined with other consistency models".to_owned());
+                }
                 Promise::Durable => {
                     return Err("durable cannot be combined with other consistency models".to_owned());
                 }
@@ -303,6 +314,9 @@ impl Flags {
         let models = self.consistency_models.iter().map(|promise| match promise {
             Promise::Transactions(asked) => Ok(*asked),
             Promise::Sessions(rule) => Err(not_combined(*rule)),
+            Promise::Eventual(_) => {
+                Err("eventual applies to registers and sets, not to transactions".to_owned())
+            }
             // Parsing these fails with a message that names the model to use instead.
             Promise::Linearizable => "linearizable".parse(),
             Promise::Sequential => "sequential".parse(),

@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::PathBuf;
 
-use checker::internal::verify_under;
+use checker::internal::{verify_eventual, verify_under};
 use checker::{Fault, Proof, model_of, verify};
 use clap::Args;
 
@@ -68,6 +68,10 @@ impl VerifyProof {
             Asked::Visibility(asked, transactions) => {
                 (rules, options.transactions) = (asked, transactions);
                 checker::Asked::Transactions
+            }
+            Asked::Eventual(promise) => {
+                return verify_eventual(&text, &history, &options, promise)
+                    .map_err(|error| format!("{results}: {error}"));
             }
             // A lost write is proved as a violation of linearizability.
             Asked::Linearizable | Asked::Durable => checker::Asked::Linearizable,

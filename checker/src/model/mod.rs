@@ -7,6 +7,7 @@ mod counter;
 mod dispatch;
 mod domain;
 mod effect;
+pub(crate) mod eventual;
 mod general;
 mod guarded;
 pub(crate) mod infer;

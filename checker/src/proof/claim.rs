@@ -8,6 +8,7 @@ use serde_json::Value as Json;
 use super::outcome::Fault;
 use crate::history::{History, Subhistories, Value};
 use crate::model::choose_init;
+use crate::model::eventual::Eventual;
 use crate::verdict::{Asked, CheckOptions, ModelName, Visibility};
 
 /// Why a file holds no claim.
@@ -141,6 +142,15 @@ impl Claim {
             .unwrap_or_default()
     }
 
+    /// The promise that was checked, if the results are about eventual consistency.
+    pub(super) fn eventual(&self, history: &History) -> Option<Eventual> {
+        let named = self.consistency_models.as_ref().map(|names| &names[0]);
+        let name = named.or(history.header().other.get("consistency"))?.as_str()?;
+        Eventual::named(name)?
+            .ok()
+            .filter(|_| self.question == Some(Asked::Transactions))
+    }
+
     /// Returns a fault if the claim's model, question or operation count does not match the history.
     pub(super) fn contradicts(&self, history: &History, model: ModelName) -> Option<Fault> {
         let claimed = self.model.as_ref().and_then(Json::as_str);
@@ -154,6 +164,7 @@ impl Claim {
         if let Some(question) = self.question
             && model != ModelName::Program
             && self.visibility(history, model).is_empty()
+            && self.eventual(history).is_none()
             && (question == Asked::Transactions) != model.is_transactional()
         {
             let problem = format!("{question} does not apply to model {model}");

@@ -9,6 +9,7 @@
 //! rewords a counterexample for a note.
 
 mod claim;
+mod convergence;
 mod counterexample;
 mod cycle;
 mod invariants;
@@ -19,6 +20,7 @@ mod witness;
 
 use crate::explain::describe;
 use crate::history::{History, Subhistories};
+use crate::model::eventual::{Eventual, Replicated};
 use crate::model::{
     CheckError, Domain, General, Model, ModelFailure, Registers, WithDomain, caught, model_of,
     model_settings, with_domain,
@@ -82,6 +84,10 @@ pub fn verify_under(
     if let Some(fault) = claim.contradicts(history, model) {
         return Ok(fault.into());
     }
+    if let Some(promise) = claim.eventual(history).filter(|_| wanted.is_empty()) {
+        let state = Replicated::of(history, options)?;
+        return Ok(convergence::verify(&claim, history, &state, promise).unwrap_or_else(Proof::from));
+    }
     let rules = claim.visibility(history, model);
     let wants_other = match wanted {
         [] => {
@@ -92,11 +98,7 @@ pub fn verify_under(
         wanted => wanted != rules,
     };
     let proof = match model.is_transactional() {
-        _ if wants_other => Fault::new(
-            "consistency_models",
-            "are not those requested; change --consistency-models to match",
-        )
-        .into(),
+        _ if wants_other => Fault::new("consistency_models", NOT_REQUESTED).into(),
         _ if !rules.is_empty() => {
             transactions::verify_visibility(&claim, history, model, options, &rules, validate)?
         }
@@ -107,6 +109,22 @@ pub fn verify_under(
         Proof::Wrong(fault) if claim.streamed => Proof::Undecided(format!("{STREAMED} ({fault})")),
         proof => proof,
     })
+}
+
+/// Like [`verify`], and requires that the results are about the `wanted` promise.
+///
+/// # Errors
+/// As [`verify`].
+pub fn verify_eventual(
+    results: &str,
+    history: &History,
+    options: &CheckOptions,
+    wanted: Eventual,
+) -> Result<Proof, ProofError> {
+    match Claim::read(results, history.file())?.eventual(history) == Some(wanted) {
+        true => verify(results, history, options),
+        false => Ok(Fault::new("consistency_models", NOT_REQUESTED).into()),
+    }
 }
 
 /// Verifies the results of a program against the `violation` that its invariants report. Returns `None` if the
@@ -241,6 +259,7 @@ impl Question<'_> {
     }
 }
 
+const NOT_REQUESTED: &str = "are not those requested; change --consistency-models to match";
 const MODEL_NOT_RECORDED: &str = "the results do not record the consistency model, and prove only sequential consistency, not \
      linearizability; run `checker check` again to record it";
 const STREAMED: &str = "the results come from a streamed check, whose counterexample starts mid-history and cannot be \

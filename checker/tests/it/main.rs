@@ -5,6 +5,7 @@ mod cases;
 mod causes;
 mod cli;
 mod contradictions;
+mod convergence;
 mod corpus;
 mod forms;
 mod fuzz_seeds;

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, anyhow, bail};
 use checker::broker::QueuePromise;
 use checker::history::{Header, History};
-use checker::internal::{Visibility, check_visibility};
+use checker::internal::{Eventual, Visibility, check_convergence, check_visibility};
 use checker::transactions::{AnomalyKind, ConsistencyModel};
 use checker::{Analysis, CheckOptions, ModelName};
 
@@ -27,6 +27,8 @@ pub(crate) enum Consistency {
     Transactions(ConsistencyModel),
     /// Causal consistency or a session guarantee.
     Sessions(Visibility),
+    /// The replicas agree some time after the last write and fault.
+    Eventual(Eventual),
     /// How a broker's queue delivers its messages.
     Queue(QueuePromise),
 }
@@ -40,6 +42,9 @@ impl Consistency {
         {
             return Ok(Self::Sessions(rule));
         }
+        if let Some(promise) = name.and_then(Eventual::named) {
+            return promise.map(Self::Eventual).map_err(anyhow::Error::msg);
+        }
         Ok(match name {
             None | Some("linearizable") => Self::Linearizable,
             Some("sequential") => Self::Sequential,
@@ -48,7 +53,7 @@ impl Consistency {
             Some(name) => Self::Transactions(name.parse().map_err(|_| {
                 let names: Vec<&str> = ConsistencyModel::ALL.iter().map(|model| model.as_str()).collect();
                 anyhow!(
-                    "unknown consistency model `{name}`; use linearizable, sequential or durable; one of {}; or for \
+                    "unknown consistency model `{name}`; use linearizable, sequential, eventual or durable; one of {}; or for \
                      transactions one of: {}", Visibility::OF_SESSIONS.map(Visibility::as_str).join(", "), names.join(", ")
                 )
             })?),
@@ -62,6 +67,11 @@ impl Consistency {
             .get(HEADER_FIELD)
             .map(|name| name.as_str().context("it is not a string"));
         (name.transpose().and_then(Self::named)).context("`consistency` in the history's header")
+    }
+
+    /// Whether a history was recorded for eventual consistency.
+    pub(crate) fn is_eventual(header: &Header) -> bool {
+        matches!(Self::of(header), Ok(Self::Eventual(_)))
     }
 
     /// Fails unless the workload `name`, whose data model is `model`, can be checked against this consistency model.
@@ -102,6 +112,11 @@ impl Consistency {
                     rule.as_str()
                 )
             }
+            Self::Eventual(_) if !matches!(name, "register" | "cas-register" | "set") => {
+                bail!(
+                    "eventual consistency has no rules for the {name} workload; use --workload register, cas-register or set"
+                )
+            }
             Self::Durable if model != "set" => {
                 bail!("durability is checked with the set workload, not with {name}; use --workload set")
             }
@@ -140,6 +155,7 @@ pub(crate) fn check(
     Ok(match consistency {
         Consistency::Sequential => checker::sequential(history, &options)?,
         Consistency::Sessions(rule) => check_visibility(history, &options, &[rule])?.0,
+        Consistency::Eventual(promise) => check_convergence(history, &options, promise)?.analysis,
         Consistency::Durable => {
             Consistency::Durable
                 .require_fit("recorded", history.header().model.as_deref().unwrap_or_default())?;
@@ -252,13 +268,14 @@ mod tests {
 
     #[test]
     fn a_model_that_is_unknown_or_does_not_fit_is_refused() {
-        let error = checked("set", "eventual", &[]).expect_err("unknown");
+        let error = checked("set", "weak", &[]).expect_err("unknown");
         assert!(
-            format!("{error:#}").contains("use linearizable, sequential or durable"),
+            format!("{error:#}").contains("use linearizable, sequential, eventual or durable"),
             "{error:#}"
         );
         for (name, model, advice) in [
             ("durable", "kv", "--workload set"),
+            ("eventual", "queue", "--workload register"),
             ("causal", "set", "--workload register"),
             ("serializable", "kv", "--workload list-append"),
             ("sequential", "bank", "strong-session-serializable"),

@@ -150,7 +150,9 @@ impl Search<'_> {
             true => Finding::from(run.diagnosis.signature.clone()),
             false => Signature::new(&anomaly_name(anomaly)).into(),
         };
-        if model == ModelName::Program || matches!(consistency, Consistency::Sessions(_)) {
+        if model == ModelName::Program
+            || matches!(consistency, Consistency::Sessions(_) | Consistency::Eventual(_))
+        {
             None
         } else if model.is_transactional() {
             options.transactions.time_limit = options.time_limit;

@@ -140,7 +140,10 @@ pub(super) fn incident(history: &History) -> Option<Incident> {
     let scope = declared_scope(history)?;
     let follows_real_time = match Consistency::of(history.header()).ok()? {
         // These models promise no order of writes.
-        Consistency::Durable | Consistency::Queue(_) | Consistency::Sessions(_) => return None,
+        Consistency::Durable
+        | Consistency::Queue(_)
+        | Consistency::Sessions(_)
+        | Consistency::Eventual(_) => return None,
         Consistency::Linearizable => true,
         Consistency::Sequential | Consistency::Transactions(_) => false,
     };

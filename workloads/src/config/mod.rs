@@ -529,7 +529,9 @@ fn fitting_workload(
         _ if matches!(consistency, Consistency::Queue(_)) => named("broker"),
         // The default workload overwrites its values, so it cannot show that every write has survived.
         _ if consistency == Consistency::Durable => named("set"),
-        _ if matches!(consistency, Consistency::Sessions(_)) && system.operation.contains_key("get") => {
+        _ if matches!(consistency, Consistency::Sessions(_) | Consistency::Eventual(_))
+            && system.operation.contains_key("get") =>
+        {
             named("register")
         }
         // The client program runs transactions but has no `get`, so it cannot run the default workload.
@@ -547,6 +549,14 @@ fn fitting_workload(
             .unwrap_or(given),
     };
     consistency.require_fit(workload.name(), workload.model())?;
+    if matches!(consistency, Consistency::Eventual(_))
+        && workload.name() == "set"
+        && !workload.is_verbatim(system)
+    {
+        bail!(
+            "under eventual consistency, concurrent appends may overwrite each other, so the set workload needs the operations set-add and set-read; add them, or use --workload register"
+        );
+    }
     Ok(workload)
 }
 

@@ -23,7 +23,7 @@ const SIMULATION: &str = "Simulation";
 #[non_exhaustive]
 pub struct RunOptions {
     /// Consistency model to check: linearizable, sequential, durable, causal, a session guarantee such as
-    /// read-your-writes, or for transactions one of Elle's models, such as
+    /// read-your-writes, eventual (replicas agree within 30s, or as in eventual:10s), or for transactions one of Elle's models, such as
     /// snapshot-isolation, or for a broker its promise, such as at-least-once,ordered. Default: the system file's, or linearizable
     #[arg(long, value_name = "NAME", help_heading = CHECKING)]
     pub consistency: Option<String>,

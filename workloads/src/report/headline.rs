@@ -15,6 +15,7 @@ use super::escape::shortened;
 use super::promise::{kept, promise};
 use super::scale::{clock, duration, seconds};
 use super::{Details, Finding, FollowUp, ReportInput, RunOutcome, context, count};
+use crate::analysis::consistency::Consistency;
 use crate::analysis::{Conduct, Coverage, Violated, incidents};
 
 /// The maximum number of operations listed. A longer counterexample shows its first and last ones.
@@ -120,6 +121,9 @@ impl Brief {
             (Some(rule), ..) => shortened(rule, 400),
             (_, Some("program"), _) => format!("A rule of the workload was broken{on_key}"),
             (_, Some("unique-ids"), _) => format!("Duplicate id{on_key}"),
+            (.., Some("divergence")) if Consistency::is_eventual(input.history.header()) => {
+                format!("Replicas did not converge{on_key}")
+            }
             (.., Some("stale-read")) => title(Anomaly::StaleRead) + &on_key,
             _ => title(found.anomaly) + &on_key,
         };
@@ -259,7 +263,10 @@ impl Brief {
             let notes = String::from_iter(notes.iter().map(|note| format!(" Note: {note}.")));
             self.add(
                 EXPLANATION,
-                [format!("{}{notes} Checked in {took}.", kept(analysis))],
+                [format!(
+                    "{}{notes} Checked in {took}.",
+                    kept(analysis, input.history.header())
+                )],
             );
         }
     }
@@ -399,7 +406,7 @@ fn transaction_title(kind: AnomalyKind) -> String {
 /// The model that a violation rules out. A broken invariant, such as the bank's, is named by the headline alone.
 fn violated_model(analysis: &Analysis, header: &checker::history::Header) -> Option<String> {
     let named = analysis.question != Asked::Transactions
-        || matches!(&*analysis.model, "list-append" | "rw-register" | "kv");
+        || matches!(&*analysis.model, "list-append" | "rw-register" | "kv" | "set");
     (named && analysis.model != "program").then(|| format!("not {}", promise(analysis, header)))
 }
 

@@ -11,6 +11,7 @@ pub(super) fn promise(analysis: &Analysis, header: &Header) -> String {
         return rule.as_str().to_owned();
     }
     match (analysis.question, &*analysis.model) {
+        _ if Consistency::is_eventual(header) => "eventually consistent".to_owned(),
         (_, "program") => "the workload's rules hold".to_owned(),
         (_, "broker-queue") => "delivered as promised".to_owned(),
         (_, "kafka-log") => "a consistent log".to_owned(),
@@ -31,8 +32,11 @@ pub(super) fn promise(analysis: &Analysis, header: &Header) -> String {
 }
 
 /// What a valid run demonstrates, and which anomalies it could not have detected.
-pub(super) fn kept(analysis: &Analysis) -> &'static str {
+pub(super) fn kept(analysis: &Analysis, header: &Header) -> &'static str {
     match (analysis.question, &*analysis.model) {
+        _ if Consistency::is_eventual(header) => {
+            "reads returned only written values, and the replicas agreed in the end. Stale reads would not show, nor the loss of one of two concurrent writes to a register."
+        }
         (Asked::Transactions, "program") => "the workload's invariants hold for the whole history.",
         (_, "program") => "the operations fit one order that respects real time and the workload's model.",
         (_, "broker-queue") => "every queue was drained, and no message broke the broker's promise.",

@@ -13,6 +13,7 @@ mod backoff;
 pub mod bench;
 mod checks;
 pub(crate) mod control;
+mod convergence;
 mod driver;
 mod events;
 pub(crate) mod exit_log;
@@ -652,7 +653,7 @@ impl Run<'_> {
         let (not_ready, healed) = self.heal(&workers.client, patience, recorder).await;
         // The run can no longer be valid, so do not wait long for unresponsive nodes.
         let hopeless = !not_ready.is_empty() && recovery.is_none();
-        Note::Healed { not_ready }.record(recorder, "healed");
+        let ready = Note::Healed { not_ready }.record(recorder, "healed");
         // Read through every node, even if the load had fewer workers.
         workers.concurrency = workers.concurrency.max(node_count);
         let load_lasted = Duration::from_nanos(recorder.now().0).min(self.config.longest_load());
@@ -692,6 +693,12 @@ impl Run<'_> {
             reads = reads.awaiting_nodes_until(Nanos(deadline.as_nanos() as u64));
         }
         let mut reads = workers.work(reads, never.clone()).await?;
+        if let Ok(Consistency::Eventual(promise)) = Consistency::named(self.config.consistency.as_deref())
+            && !decided
+        {
+            let history = self.dir.join("history.jsonl");
+            convergence::await_agreement(workers, &last, &history, promise, ready).await?;
+        }
         // A node that did not respond in one round is unlikely to respond in the next.
         let again = |earlier: &FinalReads| {
             reading(if earlier.unread() > 0 {

@@ -177,10 +177,12 @@ pub(crate) fn diagnose(
         proof,
         timeline: &timeline,
     };
-    // Skip the search for missed writes if the checker accepted the history: it would find none.
+    // Skip the search for missed writes if the checker accepted the history: it would find none. An eventually
+    // consistent register may drop a write in favour of an earlier one.
     if !matches!(analysis.verdict, Verdict::Linearizable(_))
         && !run.is_workload("lease")
         && run.is_about_values()
+        && (run.is_workload("set") || !Consistency::is_eventual(history.header()))
     {
         let load_end = Nanos(conduct.load_end_ns);
         run.missed = missed_writes(history, &timeline, load_end, real_time);

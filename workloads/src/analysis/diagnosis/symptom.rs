@@ -12,6 +12,7 @@ use super::scope::{AFTERMATH_NS, Scope};
 use super::{Observations, is_acknowledged_write};
 use crate::analysis::FINAL;
 use crate::analysis::balances::Discrepancy;
+use crate::analysis::consistency::Consistency;
 use crate::analysis::events::{Entry, Note};
 use crate::analysis::fates::{Fate, MissedWrite};
 use crate::analysis::revision_order::{self, given_twice};
@@ -99,6 +100,7 @@ impl<'a> Observations<'a> {
             Anomaly::PhantomValue | Anomaly::ReadFromTheFuture | Anomaly::Isolation(Kind::GarbageRead) => {
                 Symptom::Garbage
             }
+            Anomaly::LostWrite if Consistency::is_eventual(self.history.header()) => Symptom::Lost,
             Anomaly::NonAtomicCas => Symptom::RacingCas,
             Anomaly::StaleRead => Symptom::Stale,
             Anomaly::Divergence | Anomaly::Isolation(Kind::IncompatibleOrder) => Symptom::Diverged,

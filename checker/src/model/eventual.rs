@@ -1,0 +1,337 @@
+//! The rules of eventual consistency, for registers and grow-only sets.
+//!
+//! Reads return only written values. Once writes and faults have ended, the replicas get a limited time. After that, all
+//! reads of a key agree, on a register value that no acknowledged write had seen and replaced, or on a set with every
+//! acknowledged element.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::time::Duration;
+
+use rustc_hash::FxHashMap;
+
+use super::{Builtin, CheckError, Domain, Effect, Function, Set, choose_init, model_of, registers};
+use crate::history::{Flaw, History, Nanos, Operation, Outcome, Value, faults};
+use crate::verdict::{Anomaly, CheckOptions, ModelName};
+
+/// Parts of the names of the nemesis events at which a node may forget what it has seen.
+const RESTARTS: [&str; 9] = [
+    "kill", "start", "crash", "power", "stop", "grade", "wipe", "damage", "member",
+];
+
+/// The promise that replicas converge, written as `eventual` or `eventual:10s`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Eventual {
+    /// How long they may take.
+    pub within: Duration,
+}
+
+impl Eventual {
+    /// Parses the name of a consistency model. Returns `None` if it is another model's.
+    pub fn named(name: &str) -> Option<Result<Eventual, String>> {
+        let time = Some(name.strip_prefix("eventual")?)
+            .filter(|it| !it.is_empty())
+            .unwrap_or(":30s");
+        let within = [("ms", 1e-3), ("s", 1.0), ("m", 60.0), ("h", 3600.0)]
+            .into_iter()
+            .find_map(|(unit, seconds)| {
+                let seconds = time.strip_prefix(':')?.strip_suffix(unit)?.parse::<f64>().ok()? * seconds;
+                (1e-3..=86_400.0)
+                    .contains(&seconds)
+                    .then(|| Duration::from_secs_f64(seconds))
+            });
+        Some(within.map(|within| Eventual { within }).ok_or_else(|| {
+            format!("unknown consistency model `{name}`; write eventual, or with a time from 1ms to 24h, eventual:10s")
+        }))
+    }
+}
+
+impl fmt::Display for Eventual {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "eventual:{:?}", self.within)
+    }
+}
+
+/// An operation, with what it saw and what it tried to write.
+pub(crate) struct Access<'a> {
+    pub(crate) op: Operation<'a>,
+    /// Its node, or its process if the history names none.
+    pub(crate) replica: String,
+    /// The register's value, or the set's elements.
+    pub(crate) saw: Option<BTreeSet<Value>>,
+    pub(crate) wrote: Option<Value>,
+}
+
+impl Access<'_> {
+    pub(crate) fn shows(&self, value: &Value) -> bool {
+        self.saw.as_ref().is_some_and(|saw| saw.contains(value))
+    }
+
+    fn is_acknowledged_write(&self) -> bool {
+        self.wrote.is_some() && self.op.outcome() == Outcome::Ok
+    }
+
+    pub(crate) fn is_read_since(&self, time: Nanos) -> bool {
+        self.saw.is_some() && self.wrote.is_none() && self.op.invoked_at() >= time
+    }
+}
+
+/// A read that breaks a rule.
+pub(crate) struct Breach<'a> {
+    pub(crate) anomaly: Anomaly,
+    pub(crate) read: &'a Access<'a>,
+    /// The value or element in question.
+    pub(crate) value: &'a Value,
+    /// The read that differs, the write that is missing, or the write that cannot have been read.
+    pub(crate) other: Option<&'a Access<'a>>,
+    /// The operation that shows that the missing write had seen `value`.
+    pub(crate) sighting: Option<&'a Access<'a>>,
+}
+
+/// A history, as these rules see it.
+pub(crate) struct Replicated<'a> {
+    pub(crate) model: ModelName,
+    pub(crate) init: Value,
+    pub(crate) keys: BTreeMap<Option<Value>, Vec<Access<'a>>>,
+    /// When the last write and the last fault had ended; `None` if the faults were not healed.
+    pub(crate) quiet: Option<Nanos>,
+    restarts: Vec<Nanos>,
+}
+
+impl<'a> Replicated<'a> {
+    pub(crate) fn of(history: &'a History, options: &CheckOptions) -> Result<Self, CheckError> {
+        let model = model_of(history, options)?;
+        let init = choose_init(history, options, model).value;
+        history.refuse_other_values(model.as_str())?;
+        let keys = if model == ModelName::Set {
+            let domain = Set::domain(&init).map_err(|problem| CheckError::Init { model, problem })?;
+            accesses(history, &domain.map(Builtin::Set), true)?
+        } else if model.is_register() {
+            accesses(history, &registers(history, options, model), false)?
+        } else {
+            return Err(CheckError::NoMeasure(format!(
+                "eventual applies to registers and sets, not to {model}"
+            )));
+        };
+        let writes = keys.values().flatten().filter(|it| it.wrote.is_some());
+        let ends = writes.map(|it| it.op.completed_at().unwrap_or(it.op.invoked_at()));
+        let quiet = healed(history).map(|healed| ends.fold(healed, Nanos::max));
+        let restarts = history
+            .nemesis
+            .iter()
+            .filter(|event| RESTARTS.iter().any(|part| event.f.contains(part)));
+        Ok(Self {
+            model,
+            init,
+            keys,
+            quiet,
+            restarts: restarts.map(|event| event.time).collect(),
+        })
+    }
+
+    /// The first breach that the operations `among` show. `key` has all operations of their key.
+    pub(crate) fn breach(
+        &self,
+        key: &'a [Access<'a>],
+        among: &[&'a Access<'a>],
+        promise: Eventual,
+    ) -> Option<Breach<'a>> {
+        self.unwritten(key, among).or_else(|| {
+            let deadline = Nanos(self.quiet?.0.saturating_add(promise.within.as_nanos() as u64));
+            let late = Vec::from_iter(among.iter().copied().filter(|it| it.is_read_since(deadline)));
+            self.unsettled(key, among, &late)
+        })
+    }
+
+    /// The last read of each replica of a key, if these show that it has converged. A key that was never written needs
+    /// none.
+    pub(crate) fn agreement(&self, key: &'a [Access<'a>]) -> Result<Vec<&'a Access<'a>>, String> {
+        let quiet = self.quiet.ok_or("the faults were not all healed")?;
+        if key.iter().all(|it| it.wrote.is_none()) {
+            return Ok(Vec::new());
+        }
+        let last = BTreeMap::from_iter(
+            key.iter()
+                .filter(|it| it.is_read_since(quiet))
+                .map(|it| (&*it.replica, it)),
+        );
+        let mut nodes = key
+            .iter()
+            .filter(|it| it.op.outcome() == Outcome::Ok)
+            .filter_map(|it| it.op.node());
+        if let Some(node) = nodes
+            .find(|node| !last.contains_key(node))
+            .or(last.is_empty().then_some("any node"))
+        {
+            return Err(format!(
+                "it was not read at {node} after the last write and fault"
+            ));
+        }
+        let last = Vec::from_iter(last.into_values());
+        match self.unsettled(key, &Vec::from_iter(key), &last) {
+            Some(_) => {
+                Err("it had not converged at its last reads, which began before the time was up".to_owned())
+            }
+            None => Ok(last),
+        }
+    }
+
+    fn is_initial(&self, value: &Value) -> bool {
+        match self.model {
+            ModelName::Set => self.init.as_list().is_some_and(|it| it.contains(value)),
+            _ => *value == self.init,
+        }
+    }
+
+    fn unwritten(&self, key: &'a [Access<'a>], among: &[&'a Access<'a>]) -> Option<Breach<'a>> {
+        // For each value, its first write that did not fail, or else one that did.
+        let mut writes = FxHashMap::default();
+        for (value, write) in key.iter().filter_map(|it| Some((it.wrote.as_ref()?, it))) {
+            let first: &mut &Access<'a> = writes.entry(value).or_insert(write);
+            if first.op.outcome() == Outcome::Fail {
+                *first = write;
+            }
+        }
+        let mut seen = among
+            .iter()
+            .flat_map(|&read| read.saw.iter().flatten().map(move |value| (read, value)));
+        seen.find_map(|(read, value)| {
+            let other = writes.get(value).copied();
+            let anomaly = match other {
+                _ if self.is_initial(value) => return None,
+                None => Anomaly::PhantomValue,
+                Some(write) if write.op.outcome() == Outcome::Fail => Anomaly::FailedWriteVisible,
+                Some(write) if precedes(read, write) => Anomaly::ReadFromTheFuture,
+                Some(_) => return None,
+            };
+            Some(Breach {
+                anomaly,
+                read,
+                value,
+                other,
+                sighting: None,
+            })
+        })
+    }
+
+    /// Why `reads` cannot all show the final state.
+    fn unsettled(
+        &self,
+        key: &'a [Access<'a>],
+        among: &[&'a Access<'a>],
+        reads: &[&'a Access<'a>],
+    ) -> Option<Breach<'a>> {
+        let read = *reads.first()?;
+        let saw = read.saw.as_ref()?;
+        let breach = |anomaly, value, other, sighting| {
+            Some(Breach {
+                anomaly,
+                read,
+                value,
+                other: Some(other),
+                sighting,
+            })
+        };
+        if let Some(&other) = reads.iter().find(|it| it.saw != read.saw) {
+            return breach(
+                Anomaly::Divergence,
+                saw.symmetric_difference(other.saw.as_ref()?).next()?,
+                other,
+                None,
+            );
+        }
+        let writes = || among.iter().copied().filter(|it| it.is_acknowledged_write());
+        if self.model == ModelName::Set {
+            let add = writes().find(|add| add.wrote.as_ref().is_some_and(|it| !saw.contains(it)))?;
+            return breach(Anomaly::LostWrite, add.wrote.as_ref()?, add, None);
+        }
+        let value = saw.first()?;
+        let is_source =
+            |it: &Access<'_>| it.wrote.as_ref() == Some(value) && it.op.outcome() != Outcome::Fail;
+        // If the value has several sources, the one that was replaced need not be the one that was read.
+        if key.iter().filter(|it| is_source(it)).count() + usize::from(self.is_initial(value)) > 1 {
+            return None;
+        }
+        let sightings = among
+            .iter()
+            .copied()
+            .filter(|it| it.shows(value) || is_source(it) && it.is_acknowledged_write());
+        let sightings = Vec::from_iter(sightings);
+        writes().filter(|write| !is_source(write)).find_map(|write| {
+            let sighting = match self.is_initial(value) || write.shows(value) {
+                true => None,
+                false => Some(*sightings.iter().find(|it| self.is_remembered(it, write))?),
+            };
+            breach(Anomaly::LostWrite, value, write, sighting)
+        })
+    }
+
+    /// Whether the replica of `write` must have known of `earlier`.
+    fn is_remembered(&self, earlier: &Access<'_>, write: &Access<'_>) -> bool {
+        let is_between = |at: &Nanos| earlier.op.invoked_at() <= *at && Some(*at) <= write.op.completed_at();
+        precedes(earlier, write) && earlier.replica == write.replica && !self.restarts.iter().any(is_between)
+    }
+}
+
+fn precedes(first: &Access<'_>, second: &Access<'_>) -> bool {
+    first.op.record().completed < second.op.record().invoked
+}
+
+/// When the last fault had ended. A run records when its nodes were ready again.
+fn healed(history: &History) -> Option<Nanos> {
+    if history.header().other.contains_key("plan") {
+        let event = history.nemesis.iter().rfind(|event| event.f == "healed")?;
+        return event.value.to_json()["not_ready"][0]
+            .is_null()
+            .then_some(event.time);
+    }
+    let mut harmful = faults(history, |event| event.time.0)
+        .into_iter()
+        .filter(|fault| fault.harms);
+    harmful.try_fold(Nanos(0), |last, fault| Some(last.max(Nanos(fault.to?))))
+}
+
+fn accesses<'a>(
+    history: &'a History,
+    domain: &impl Domain,
+    is_set: bool,
+) -> Result<BTreeMap<Option<Value>, Vec<Access<'a>>>, CheckError> {
+    domain
+        .validate(history)
+        .map_err(|(op, flaw)| history.malformed(op, flaw))?;
+    let mut keys = BTreeMap::<_, Vec<_>>::new();
+    for op in history.operations() {
+        let call = domain
+            .call(op, true)
+            .map_err(|flaw| history.malformed(op.id(), flaw))?;
+        let effect = call
+            .map(|call| Effect::of(domain.name(), &call))
+            .unwrap_or_default();
+        let wrote = match Function::named(op.f()) {
+            Some(Function::Append) => {
+                let problem =
+                    "eventual consistency has no rule for appends; use get, set, cas and delete, or a set";
+                return Err(history.malformed(op.id(), Flaw::Field(problem.to_owned())).into());
+            }
+            Some(Function::Get | Function::Cas | Function::Delete) => effect.made,
+            Some(Function::Set) | None => Some(op.input()),
+        };
+        let saw = effect
+            .saw
+            .filter(|_| op.outcome() != Outcome::Info)
+            .map(|saw| match saw {
+                Value::List(elements) if is_set => BTreeSet::from_iter(elements),
+                value => BTreeSet::from([value]),
+            });
+        let replica = op
+            .node()
+            .map_or_else(|| format!("process {}", op.process().0), str::to_owned);
+        keys.entry(op.key()).or_default().push(Access {
+            op,
+            replica,
+            saw,
+            wrote,
+        });
+    }
+    Ok(keys)
+}
