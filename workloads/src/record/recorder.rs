@@ -48,6 +48,7 @@ struct Inner {
     /// The lines that are not written to the file yet.
     lines: Vec<u8>,
     next_index: u64,
+    last_event: Nanos,
     /// The first write error. Nothing is recorded after it, so that the written prefix can still be checked.
     broken: Option<io::Error>,
 }
@@ -67,6 +68,7 @@ impl Recorder {
             listener,
             lines: Vec::new(),
             next_index: 0,
+            last_event: Nanos(0),
             broken: None,
         };
         Ok(Self {
@@ -84,6 +86,11 @@ impl Recorder {
     #[must_use]
     pub fn now(&self) -> Nanos {
         Nanos(u64::try_from(self.start.elapsed().as_nanos()).unwrap_or(u64::MAX))
+    }
+
+    /// The time since the last event.
+    pub(crate) fn quiet(&self) -> Duration {
+        self.instant(self.inner.lock().last_event).elapsed()
     }
 
     /// The instant that is `at` on the run's clock.
@@ -198,6 +205,7 @@ impl Recorder {
         event.index = inner.next_index;
         event.time = now;
         inner.next_index += 1;
+        inner.last_event = now;
         serde_json::to_writer(&mut inner.lines, &event).expect("events are plain data");
         inner.lines.push(b'\n');
         // Stop sending once the listener has disconnected.

@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use crate::analysis::{Assertion, Note};
 use crate::cluster::assertion_files;
 use crate::record::recorder::Recorder;
+use crate::simulation::idle;
 
 /// How often the files are read.
 const INTERVAL: Duration = Duration::from_millis(20);
@@ -57,17 +58,15 @@ impl Assertions {
             nodes: nodes.map(|node| (node.clone(), dir.join(node))).collect(),
             ..State::default()
         };
+        let folders = state.nodes.iter().map(|(_, dir)| dir.clone()).collect();
         let assertions = Arc::new(Self {
             state: Mutex::new(state),
             recorder,
             stop,
         });
         let weak = Arc::downgrade(&assertions);
-        tokio::spawn(async move {
-            while weak.upgrade().map(|assertions| assertions.read()).is_some() {
-                tokio::time::sleep(INTERVAL).await;
-            }
-        });
+        let read = move || weak.upgrade().map(|assertions| assertions.read());
+        tokio::spawn(idle::follow(folders, INTERVAL, read));
         assertions
     }
 

@@ -10,6 +10,7 @@ use super::observer::{Claim, Observer};
 use crate::analysis::{Note, Role, Standing};
 use crate::cluster::LeaderProber;
 use crate::record::recorder::Recorder;
+use crate::simulation::idle;
 
 /// The polling interval.
 const EVERY: Duration = Duration::from_millis(200);
@@ -25,9 +26,9 @@ pub(super) fn watch(
     tokio::spawn(async move {
         let mut last = BTreeMap::new();
         let mut beat = tokio::time::interval(EVERY);
-        beat.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             beat.tick().await;
+            beat.reset_after(idle::pause(EVERY, &recorder));
             for (place, (node, said)) in prober.standings(PATIENCE).await.into_iter().enumerate() {
                 let claim = said.as_ref().map(|said| Claim::of(&node, said));
                 let role = match claim {

@@ -15,6 +15,7 @@ use super::log_tail::LogTail;
 use crate::analysis::{Conduct, Entry, Note, Timeline};
 use crate::record::recorder::Recorder;
 use crate::report::{LogDigest, Moments};
+use crate::simulation::idle;
 
 const LOG: &str = "node.log";
 /// The file that dates the lines without a timestamp. Each line has a time in nanoseconds, and the log's size then.
@@ -62,11 +63,8 @@ pub(super) fn follow(
         Some(())
     };
     poll();
-    tokio::spawn(async move {
-        while poll().is_some() {
-            tokio::time::sleep(INTERVAL).await;
-        }
-    })
+    let folders = nodes.iter().map(|node| dir.join(node)).collect();
+    tokio::spawn(idle::follow(folders, INTERVAL, poll))
 }
 
 fn sizes(folder: &Path) -> Vec<(i64, u64)> {

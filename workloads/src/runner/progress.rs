@@ -9,6 +9,7 @@ use hdrhistogram::Histogram;
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use parking_lot::Mutex;
 
+use crate::simulation::guest;
 use crate::system::Outcome;
 
 /// How often plain lines are printed.
@@ -235,7 +236,7 @@ impl Live {
                 screen.faults.set_message(nemesis::out::one_line(&faults));
                 screen.verdict.set_message(nemesis::out::one_line(&inner.verdict));
             }
-            None => nemesis::say!("{line}  [{faults}]  {}", inner.verdict),
+            None => nemesis::say!("{}{line}  [{faults}]  {}", guest::progress_mark(), inner.verdict),
         }
         inner.last = (now, counts);
         inner.next_plain = now + PLAIN_EVERY;

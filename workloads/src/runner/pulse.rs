@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use super::progress::{Live, Tally};
 use crate::analysis::Note;
 use crate::record::recorder::Recorder;
+use crate::simulation::idle;
 
 /// How often the history is flushed and the view redrawn.
 const PULSE: Duration = Duration::from_millis(100);
@@ -53,8 +54,10 @@ impl Pulse {
         let (stop, stopped) = channel::<()>();
         let beat = move || {
             let (mut said, mut sleeps, mut asleep) = (false, Sleeps::default(), Instant::now());
-            while let Err(RecvTimeoutError::Timeout) = stopped.recv_timeout(PULSE) {
-                if let Some(lasted) = sleeps.add(asleep.elapsed()) {
+            while let pause = idle::pause(PULSE, &recorder)
+                && let Err(RecvTimeoutError::Timeout) = stopped.recv_timeout(pause)
+            {
+                if let Some(lasted) = sleeps.add((asleep.elapsed() + PULSE).saturating_sub(pause)) {
                     let lasted_ms = lasted.as_millis() as u64;
                     Note::Starved { lasted_ms }.record(&recorder, "starved");
                 }

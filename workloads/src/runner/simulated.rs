@@ -111,7 +111,7 @@ fn inputs(config: &Settings) -> Result<Inputs> {
         discard_data: false,
         ..config.clone()
     };
-    inputs.set_command(inside.arguments(), config.longest_load());
+    inputs.set_command(inside.arguments());
     Ok(inputs)
 }
 

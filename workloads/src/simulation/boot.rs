@@ -23,8 +23,8 @@ use nix::unistd::{Pid, getpid, getppid};
 use sha2::{Digest, Sha256};
 
 use super::IN_GUEST;
-use super::guest::{EXCHANGE, EXIT_CODE, HEARTBEAT, LATENCY, STDERR, STDOUT, STOP, STOPPED};
-use super::init::{INPUTS_FD, MOUNTS_FD, passed};
+use super::guest::{EXCHANGE, EXIT_CODE, HEARTBEAT, LATENCY, PROGRESS, STDERR, STDOUT, STOP, STOPPED};
+use super::init::{COPY_EVERY, INPUTS_FD, MOUNTS_FD, passed};
 use super::inputs::{Inputs, SEARCH_PATHS};
 use super::options::Simulation;
 use super::spin;
@@ -36,6 +36,8 @@ const INPUTS: &str = "guest/inputs";
 const COMMAND_LINE: &str = "seccomp=on time-travel=inf-cpu time-travel-start=1800000000000000000 root=/dev/root \
     rootfstype=hostfs ro con=null stderr=1 console=stderr loglevel=4 uml_dir=. umid=kernel noreboot";
 const POLL: Duration = Duration::from_millis(50);
+/// The real time between two lines of progress.
+const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 
 /// Finds the guest kernel.
 pub(crate) fn kernel() -> Result<PathBuf> {
@@ -90,7 +92,7 @@ impl Guest<'_> {
         if let Some(why) = ended? {
             return Ok(Some(why));
         }
-        let errors = self.read(STDERR);
+        let errors = self.inputs.for_host(&self.read(STDERR), self.run);
         let (warnings, error) = errors.split_once("workloads: ").unwrap_or((&errors, "see above"));
         warnings.lines().for_each(|line| nemesis::complain!("{line}"));
         match self.read(EXIT_CODE).parse() {
@@ -187,14 +189,31 @@ impl Guest<'_> {
         output: &mut File,
         interrupted: &AtomicBool,
     ) -> Result<Option<String>> {
-        let (mut text, mut beats, mut since) = (Vec::new(), 0, Instant::now());
-        let mut spinning = None;
+        let (mut text, mut beats, mut since) = (Vec::new(), 0_u64, Instant::now());
+        let (mut spinning, mut shown) = (None, Instant::now());
         loop {
             let has_exited = kernel.try_wait()?.is_some();
             output.read_to_end(&mut text)?;
             while let Some(end) = text.iter().position(|byte| *byte == b'\n') {
-                nemesis::say!("{}", String::from_utf8_lossy(&text[..end]));
+                let line = String::from_utf8_lossy(&text[..end]);
+                match line.strip_prefix(PROGRESS) {
+                    Some(_) if shown.elapsed() < PROGRESS_EVERY => {}
+                    Some(progress) => {
+                        nemesis::say!("{progress}");
+                        shown = Instant::now();
+                    }
+                    // The output of `replay --exec` stays as it is.
+                    None if self.options.stop.is_some() => nemesis::say!("{line}"),
+                    None => nemesis::say!("{}", self.inputs.for_host(&line, self.run)),
+                }
                 text.drain(..=end);
+            }
+            if shown.elapsed() > 3 * PROGRESS_EVERY {
+                nemesis::say!(
+                    "  the guest has simulated {:.1} s since it booted",
+                    COPY_EVERY.as_secs_f64() * beats as f64
+                );
+                shown = Instant::now();
             }
             let now = self.run.join(HEARTBEAT).metadata().map_or(0, |file| file.len());
             if has_exited {

@@ -12,6 +12,7 @@ use nemesis::lab::internal::set_link_latency;
 use nix::time::{ClockId, clock_gettime};
 
 use super::AFTER_EXEC;
+use super::idle::Writes;
 use super::options::Stop;
 
 /// The variable that is set in a guest.
@@ -27,6 +28,8 @@ pub(super) const STDERR: &str = "guest/stderr.log";
 pub(super) const HEARTBEAT: &str = "guest/heartbeat";
 pub(super) const EXIT_CODE: &str = "guest/exit-code";
 pub(super) const STOP: &str = "guest/stop.json";
+/// Starts a line of progress. Only the host knows the real time, so it decides which of them to print.
+pub(super) const PROGRESS: &str = "ordeal-progress:";
 /// The exit code of a run that has reached its [`Stop`].
 pub(super) const STOPPED: i32 = -1;
 /// The files of the guest's run that the host has its own of, or that mean nothing there.
@@ -64,6 +67,11 @@ fn request(request: Request, first: usize, second: usize) -> i64 {
 
 pub(crate) fn is_inside() -> bool {
     std::env::var_os(MARK).is_some()
+}
+
+/// [`PROGRESS`] in a guest, and otherwise nothing.
+pub(crate) fn progress_mark() -> &'static str {
+    if is_inside() { PROGRESS } else { "" }
 }
 
 pub(super) fn require_kernel() -> Result<()> {
@@ -135,17 +143,17 @@ pub(super) fn power_off(outcome: Result<i32>) {
 }
 
 /// How much of a run's folder is copied.
-#[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Extent {
-    /// What the history and the logs have gained.
-    Growth,
+#[derive(Clone, Copy)]
+pub(crate) enum Extent<'a> {
+    /// What the history and the logs have gained. Their folders are watched from then on.
+    Growth(&'a Writes),
     /// Everything except for the nodes' data.
     Results,
     WithData,
 }
 
 /// Copies the run's folder to the host.
-pub(crate) fn copy_out(run: &Path, extent: Extent) -> Result<()> {
+pub(crate) fn copy_out(run: &Path, extent: Extent<'_>) -> Result<()> {
     copy_folder(run, Path::new(OUT), 0, extent).context("cannot copy the run's files out of the guest")
 }
 
@@ -156,8 +164,11 @@ pub(crate) fn copy_out_after_exec(run: &Path, node: &str) -> Result<()> {
         .context("cannot copy the command's files out of the guest")
 }
 
-fn copy_folder(from: &Path, to: &Path, depth: usize, extent: Extent) -> io::Result<()> {
+fn copy_folder(from: &Path, to: &Path, depth: usize, extent: Extent<'_>) -> io::Result<()> {
     fs::create_dir_all(to)?;
+    if let Extent::Growth(writes) = extent {
+        writes.watch(from)?;
+    }
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let (name, kind) = (entry.file_name(), entry.file_type()?);
@@ -165,7 +176,7 @@ fn copy_folder(from: &Path, to: &Path, depth: usize, extent: Extent) -> io::Resu
         let grows = depth < 2 && (name == "history.jsonl" || name == "node.log");
         let is_left_out = match extent {
             _ if depth == 0 && NOT_COPIED.iter().any(|it| name == *it) => true,
-            Extent::Growth => {
+            Extent::Growth(_) => {
                 !(grows || depth == 0 && (kind.is_dir() || name == "plan.json" && !to.exists()))
             }
             Extent::Results => depth == 1 && name == "data",

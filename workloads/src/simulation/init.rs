@@ -6,7 +6,7 @@ use std::io::Write;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use nix::mount::{MsFlags, mount};
@@ -14,6 +14,7 @@ use nix::sys::resource::{Resource, setrlimit};
 use serde::{Deserialize, Serialize};
 
 use super::guest::{self, Extent, HEARTBEAT, OUT, STDERR, STDOUT};
+use super::idle::Writes;
 
 /// The descriptors that the kernel inherits. The first is also named in `nemesis/kernel/host_user.c`.
 pub(super) const INPUTS_FD: i32 = 100;
@@ -25,10 +26,10 @@ pub(super) const BIN: &str = "/run/ordeal/bin";
 pub(super) const PLAN: &str = "/run/ordeal/plan.json";
 /// The folders that start empty, if the host has them.
 pub(super) const TEMPORARY: [&str; 3] = ["/run", "/tmp", "/var/tmp"];
-const STORE: &str = "/run/ordeal/store";
+pub(super) const STORE: &str = "/run/ordeal/store";
 const PRELOAD: &str = "/run/ordeal/preload.so";
-/// How often the history and the logs are copied out, in simulated time.
-const COPY_EVERY: Duration = Duration::from_millis(250);
+/// How often the heartbeat grows, and the history and the logs are copied out, in simulated time.
+pub(super) const COPY_EVERY: Duration = Duration::from_millis(250);
 /// The files of /etc that differ between machines with the same software.
 const ETC: [(&str, &str); 13] = [
     (
@@ -58,8 +59,6 @@ pub(super) struct Order {
     pub(super) directory: PathBuf,
     /// Where the guest sees each of the files and folders that the host passes.
     pub(super) mounts: Vec<PathBuf>,
-    /// The simulated time after which the run counts as hung.
-    pub(super) limit: Duration,
 }
 
 /// The path of a descriptor of the kernel, while the guest still sees the host's /proc.
@@ -90,15 +89,21 @@ fn run() -> Result<i32> {
         .stdout(create(STDOUT)?)
         .stderr(create(STDERR)?)
         .spawn()?;
-    let (started, mut folder) = (Instant::now(), None);
-    while started.elapsed() < order.limit {
+    let (writes, mut folder) = (Writes::new()?, None);
+    loop {
         std::thread::sleep(COPY_EVERY);
         heartbeat.write_all(b".")?;
         let status = runner.try_wait()?;
+        if folder.is_some() && status.is_none() && !writes.take() {
+            continue;
+        }
         let follow = |link| Path::new(STORE).join(link).canonicalize().ok();
         folder = folder.or_else(|| follow("current")).or_else(|| follow("latest"));
         if let Some(folder) = &folder {
-            guest::copy_out(folder, status.map_or(Extent::Growth, |_| Extent::Results))?;
+            guest::copy_out(
+                folder,
+                status.map_or(Extent::Growth(&writes), |_| Extent::Results),
+            )?;
         }
         if let Some(status) = status {
             return status
@@ -106,10 +111,6 @@ fn run() -> Result<i32> {
                 .with_context(|| format!("the runner ended with {status}"));
         }
     }
-    bail!(
-        "the run did not end within {} of simulated time",
-        nemesis::Span(order.limit)
-    )
 }
 
 fn set_up(order: &Order) -> Result<()> {

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use nemesis::FaultPlan;
+use regex_lite::{NoExpand, Regex};
 
 use super::guest::{LATENCY, MARK};
-use super::init::{BIN, Order, PLAN, TEMPORARY};
+use super::init::{BIN, Order, PLAN, STORE, TEMPORARY};
 use crate::record::system_files::SystemFiles;
 use crate::system::{SystemSpec, shipped_text};
 
@@ -23,8 +24,6 @@ const ENV: [(&str, &str); 5] = [
 ];
 /// The variables that are passed on. Without them, a guest might test another version of the store.
 pub(super) const SEARCH_PATHS: [&str; 4] = ["CLASSPATH", "LD_LIBRARY_PATH", "NODE_PATH", "PYTHONPATH"];
-/// The simulated time that a run may take besides its load.
-const OVERHEAD: Duration = Duration::from_secs(900);
 
 #[derive(Default)]
 pub(crate) struct Inputs {
@@ -33,12 +32,17 @@ pub(crate) struct Inputs {
     pub(super) sources: Vec<PathBuf>,
     /// The guest's value of `--system`.
     pub(crate) system_name: String,
+    /// The user's value of it.
+    given_name: String,
 }
 
 impl Inputs {
     /// `programs` are Ordeal's other programs that the run needs, by name.
     pub(crate) fn new(system: &SystemSpec, name: &str, programs: Vec<(String, PathBuf)>) -> Result<Self> {
-        let mut inputs = Self::default();
+        let mut inputs = Self {
+            given_name: name.to_owned(),
+            ..Self::default()
+        };
         let ourselves = ("workloads".to_owned(), std::env::current_exe()?);
         for (name, path) in [ourselves].into_iter().chain(programs) {
             inputs.mount(path, Path::new(BIN).join(name));
@@ -124,15 +128,26 @@ impl Inputs {
         PLAN.into()
     }
 
-    pub(crate) fn set_command(&mut self, arguments: Vec<String>, longest_load: Duration) {
-        // The final reads may take as long as the load.
-        (self.order.arguments, self.order.limit) = (arguments, longest_load * 3 + OVERHEAD);
+    pub(crate) fn set_command(&mut self, arguments: Vec<String>) {
+        self.order.arguments = arguments;
     }
 
     pub(crate) fn set_latency(&mut self, latency: Duration) {
         self.order
             .env
             .insert(LATENCY.into(), latency.as_micros().to_string());
+    }
+
+    /// Replaces the guest's paths in a message with the host's. `run` is the run's folder.
+    pub(super) fn for_host(&self, message: &str, run: &Path) -> String {
+        let mut message = message.replace(&self.system_name, &self.given_name);
+        for (guest, host) in self.order.mounts.iter().zip(&self.sources) {
+            message = message.replace(&*guest.to_string_lossy(), &host.to_string_lossy());
+        }
+        let folder = Regex::new(&format!("{STORE}/[^/]+/[0-9T.]+Z")).expect("a valid pattern");
+        folder
+            .replace_all(&message, NoExpand(&run.to_string_lossy()))
+            .into_owned()
     }
 
     fn mount(&mut self, source: PathBuf, target: PathBuf) {

@@ -11,6 +11,7 @@
 
 mod boot;
 pub(crate) mod guest;
+pub(crate) mod idle;
 pub(crate) mod init;
 mod inputs;
 mod options;

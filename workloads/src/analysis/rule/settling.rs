@@ -27,7 +27,7 @@ const QUIET: Duration = Duration::from_secs(10);
 const LONG_QUIET: Duration = Duration::from_secs(70);
 /// Replaces [`DEFAULT_LIMIT`] once the system has been idle.
 const LONG_LIMIT: Duration = Duration::from_secs(150);
-/// The shortest and the longest pause between two rounds.
+/// The shortest and the longest pause between two rounds, early in the wait.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(2));
 
 /// Decides how long the rounds go on.
@@ -122,7 +122,9 @@ impl Settling {
             }
             _ => {}
         }
-        Some((self.began.elapsed() / 4).clamp(PAUSES.0, PAUSES.1).min(left))
+        // Each round reads the whole history, so a long wait has fewer.
+        let waited = self.began.elapsed();
+        Some((waited / 4).clamp(PAUSES.0, PAUSES.1.max(waited / 50)).min(left))
     }
 }
 

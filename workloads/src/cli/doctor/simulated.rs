@@ -21,7 +21,7 @@ pub(super) fn examine(args: &DoctorArgs, system: &SystemSpec, nodes: u8) -> Resu
         format!("--nodes={nodes}"),
         format!("--timeout={}", nemesis::Span(args.timeout)),
     ];
-    inputs.set_command(arguments, system.ready_within());
+    inputs.set_command(arguments);
     let dir = RunDir::create(
         &args.store,
         &format!("{}-doctor", system.name),

@@ -688,7 +688,8 @@ impl<'a> Driver<'a> {
     /// Sleeps for at most a tick: until something is due, a trigger fires or the load ends.
     async fn tick(&self, now: Duration) {
         let due = (self.pacing.appointments()).chain(self.waiting.iter().filter_map(Waiting::due));
-        let next = due.filter(|due| *due > now).fold(now + TICK, Duration::min);
+        let tick = crate::simulation::idle::pause(TICK, &self.run.recorder);
+        let next = due.filter(|due| *due > now).fold(now + tick, Duration::min);
         tokio::select! {
             () = self.sleep_until(next) => {}
             () = self.run.events.changed() => {}
