@@ -70,6 +70,8 @@ pub(super) enum Scenario {
     Upgrade,
     /// Pauses and outages that outlast every lease and timeout: holders that act on an expired lease.
     Timeouts,
+    /// The workload `exercise`, which restarts an idle system by itself: data that changes when it is stored or copied.
+    Exercise,
     /// Any faults, overlapping.
     Mixed,
 }
@@ -82,7 +84,7 @@ impl Scenario {
     /// Whether it has a run to itself, with the load of `workloads run`. A role may never recover from the restart of
     /// another, and any later fault that restarts it would hide that.
     pub(super) fn is_alone(self) -> bool {
-        matches!(self, Self::Default | Self::Role | Self::Timeouts)
+        matches!(self, Self::Default | Self::Role | Self::Timeouts | Self::Exercise)
     }
 }
 

@@ -252,8 +252,17 @@ impl Hunt {
             );
         }
         flags.insert(limit.to_owned(), nemesis::Span(whole_millis(time)).to_string());
+        if experiment.scenario == Scenario::Exercise && flags.remove("time-limit").is_some() {
+            let time = left.clamp(time, time * 2);
+            flags.insert(
+                "extend-to".to_owned(),
+                nemesis::Span(whole_millis(time)).to_string(),
+            );
+        }
         flags.extend(pins.clone());
         flags.extend(chosen.map(|(name, value)| (name.to_owned(), value)));
+        // That workload has faults of its own.
+        flags.retain(|name, _| experiment.scenario != Scenario::Exercise || name != "nemesis");
         args::configure(&self.space.config.system, &flags)
     }
 }

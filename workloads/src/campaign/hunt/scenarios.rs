@@ -43,7 +43,9 @@ pub(super) fn draw(scenario: Scenario, mut timeline: Timeline<'_>) -> Option<(Fa
         Scenario::Default if !faults.standard.is_empty() => {
             return Some((Faults::Paced(faults.standard.join(",")), length));
         }
-        Scenario::Default | Scenario::Quiet => return Some((Faults::Planned(Vec::new()), length)),
+        Scenario::Default | Scenario::Quiet | Scenario::Exercise => {
+            return Some((Faults::Planned(Vec::new()), length));
+        }
         Scenario::Failover => match (pace.failover, plan.named(&OF_THE_LEADER)) {
             (Failover::After(_), Some(of_leader)) if faults.nodes > 1 => isolations(plan, &of_leader, round),
             _ => return failover(faults, pace, length, round),

@@ -52,6 +52,7 @@ const SCENARIOS: &[(Scenario, f64)] = &[
     (Scenario::Absence, 1.0),
     (Scenario::Disks, 1.0),
     (Scenario::Timeouts, 1.0),
+    (Scenario::Exercise, 4.0),
 ];
 /// The sweep starts with this many scenarios, and then alternates the others with the distinct workloads.
 const OPENING: usize = 5;
@@ -183,6 +184,11 @@ impl<'a> Search<'a> {
     /// The workloads that are still worth running, the main one first. A workload is dropped if its runs never reach a
     /// verdict, or if it has a finding that would recur in every scenario.
     fn workloads(&self) -> Vec<&'a Supported> {
+        self.workloads_for(Scenario::Default)
+    }
+
+    /// Those that suit a scenario.
+    fn workloads_for(&self, scenario: Scenario) -> Vec<&'a Supported> {
         let sizes = self.sizes();
         let is_open = |supported: &&Supported| {
             let of_it = |it: &Experiment| it.workload == supported.workload.name();
@@ -190,7 +196,13 @@ impl<'a> Search<'a> {
             let starts = |it: &Experiment| sizes.iter().any(|set| set.nodes == it.nodes);
             !findings.any(avoid::is_inherent) && !self.never_works(2, |it| of_it(it) && starts(it))
         };
-        self.space.workloads.iter().filter(is_open).collect()
+        let suits = |it: &&Supported| it.is_exercise() == (scenario == Scenario::Exercise);
+        self.space
+            .workloads
+            .iter()
+            .filter(suits)
+            .filter(is_open)
+            .collect()
     }
 
     /// Whether a scenario is still worth running. It is dropped if its goal cannot exist, if its runs never reach a
@@ -328,8 +340,8 @@ impl<'a> Search<'a> {
                 Scenario::Survey if self.lease_runs() > 0 => {
                     sweep.extend([scenario, Scenario::Timeouts].map(|it| (it, main, usual)));
                 }
-                // It takes long, so it waits for the distinct workloads.
-                Scenario::Timeouts => {}
+                // They take long, so they wait for the distinct workloads.
+                Scenario::Timeouts | Scenario::Exercise => {}
                 _ => sweep.push((scenario, main, usual)),
             }
             // Also run an outage on a single node, where no replica hides a write that was acknowledged before it was
@@ -339,6 +351,15 @@ impl<'a> Search<'a> {
             }
         }
         sweep.extend(distinct);
+        for exercise in self.workloads_for(Scenario::Exercise) {
+            // A system with a leader has more bugs in its protocol than in its formats.
+            let place = if self.space.config.knows_leader() {
+                sweep.len()
+            } else {
+                0
+            };
+            sweep.insert(place, (Scenario::Exercise, exercise, usual));
+        }
         sweep.push((Scenario::Timeouts, main, usual));
         let is_due = |(scenario, workload, set): &Choice<'a>| {
             let same = |it: &Experiment| {
@@ -393,7 +414,7 @@ impl<'a> Search<'a> {
 
     /// A run around the scenario with a random workload, cluster size and load.
     fn variation(&self, scenario: Scenario, random: &mut Random) -> Option<Experiment> {
-        let (sizes, workloads) = (self.sizes(), self.workloads());
+        let (sizes, workloads) = (self.sizes(), self.workloads_for(scenario));
         // A single node can show only a few kinds of bug.
         let set = sizes
             .choose_weighted(random, |set| if set.nodes == 1 { 1 } else { 2 })
@@ -442,6 +463,7 @@ impl<'a> Search<'a> {
                 DEFAULT_RUN.0.min(self.args.budget / DEFAULT_SHARE).max(SHORT / 2),
                 1.0,
             ),
+            Scenario::Exercise => (DEFAULT_RUN.0, 1.0),
             _ if varied => (
                 short.mul_f64(random.random_range(1.0..2.0)),
                 log_uniform(0.4..3.0, random),

@@ -35,6 +35,10 @@ pub(super) struct Supported {
 }
 
 impl Supported {
+    pub(super) fn is_exercise(&self) -> bool {
+        self.workload.name() == "exercise" && !matches!(self.workload, AnyWorkload::Own(_))
+    }
+
     pub(super) fn is_transactional(&self) -> bool {
         self.workload.needs("txn")
             && self
