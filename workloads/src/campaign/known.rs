@@ -56,6 +56,7 @@ fn run_controls(arguments: &[String], request: &Request, attempts: &Attempts) ->
         nodes: config.nodes,
         clients: config.concurrency,
         keys: config.keys,
+        params: config.system.vary.chosen.clone(),
         spare: options.spare.as_ref().map(ToString::to_string),
     };
     let original = original.lasting(

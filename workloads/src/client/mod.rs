@@ -15,6 +15,7 @@ pub(crate) mod maelstrom;
 mod moves;
 mod nats;
 mod open_streams;
+mod padding;
 mod pool;
 #[cfg(feature = "postgres")]
 mod postgres;
@@ -369,13 +370,16 @@ impl Client {
         if !matches!(self.sending, Sending::Encoded) {
             return self.send_verbatim(system, address, invocation.clone()).await;
         }
-        let Some(keys) = &self.keys else {
-            return self.send(system, address, invocation).await;
+        let padding = padding::Padding::of(system);
+        let padded = padding.map(|padding| padding.enter(invocation.clone()));
+        let sent = padded.as_ref().unwrap_or(invocation);
+        let outcome = match &self.keys {
+            Some(keys) => keys.leave(sent, self.send(system, address, &keys.enter(sent)).await),
+            None => self.send(system, address, sent).await,
         };
-        keys.leave(
-            invocation,
-            self.send(system, address, &keys.enter(invocation)).await,
-        )
+        padding
+            .into_iter()
+            .fold(outcome, |outcome, padding| padding.leave(outcome))
     }
 
     /// The same client, confined to `keys`.

@@ -9,6 +9,7 @@ use super::{Settings, joined};
 use crate::generator::{Arrivals, KeyChoice, Pace};
 use crate::simulation::Simulation;
 use crate::system::quoted;
+use crate::system::vary::assignments;
 
 /// The default of `--check-limit`; must match the command line's.
 const CHECK_LIMIT: Duration = Duration::from_secs(60);
@@ -148,6 +149,7 @@ impl Settings {
                 "bursts",
                 (self.bursts > 1 || self.simulation.is_some()).then(|| self.bursts.to_string()),
             ),
+            ("param", assignments(&self.system.vary.chosen)),
             ("consistency", self.consistency.clone()),
             (
                 "spare",

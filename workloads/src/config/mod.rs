@@ -25,6 +25,7 @@ use crate::cluster::{ClusterSpec, DOCKER_NODES, Provisioner};
 use crate::finding::KnownBug;
 use crate::generator::{Arrivals, KeyChoice, Pace};
 use crate::simulation::{self, Simulation};
+use crate::system::vary::{VALUE_SIZE, can_pad};
 use crate::system::{CONSISTENCY_MODEL, DurationRange, SystemSpec, is_write};
 use crate::workload::{
     AnyWorkload, Load, LoadOptions, OwnWorkload, Phase, Reserved, Timing, Weighed, Workload, reserve, weigh,
@@ -154,6 +155,7 @@ impl Settings {
             system.require_file("--simulate")?;
             simulation::kernel()?;
         }
+        system.choose(&options.param)?;
         system.defaults.is_simulated = options.simulate;
         system.defaults.spare.clone_from(&options.spare);
         if let Some(model) = &options.consistency {
@@ -431,6 +433,13 @@ impl Settings {
                 return Err(format!("the program of [workload.{name}] was not started"));
             }
         };
+        let operations = Vec::from_iter(load.shares().iter().map(|(f, _)| *f));
+        if self.system.vary.chosen.contains_key(VALUE_SIZE) && (self.own.is_some() || !can_pad(&operations)) {
+            return Err(
+                "`value_size` works only with workloads of registers, such as mix: remove it from --param"
+                    .to_owned(),
+            );
+        }
         let load = weigh(load, &self.weights, self.seed ^ WEIGHTS_STREAM)
             .map_err(flawed("--weights", joined(&self.weights)))?;
         let load = reserve(load, &self.reserve, self.concurrency)

@@ -61,6 +61,9 @@ pub struct RunOptions {
     /// without --arrivals, at most the number of clients
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=4096), value_name = "N", help_heading = LOAD)]
     pub(crate) bursts: Option<u32>,
+    /// Give a param one of its values in `[vary]`, or add BYTES to each value with `value_size=BYTES`. Repeatable
+    #[arg(long, value_delimiter = ';', value_parser = param, value_name = "NAME=VALUE", help_heading = LOAD)]
+    pub(crate) param: Vec<(String, String)>,
     /// Run in a guest kernel with simulated time, so that the seed repeats the run exactly. Needs no privileges
     #[arg(long, help_heading = SIMULATION)]
     pub(crate) simulate: bool,
@@ -153,6 +156,11 @@ impl RunOptions {
             stop: None,
         })
     }
+}
+
+fn param(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text.split_once('=').ok_or("write NAME=VALUE")?;
+    Ok((name.to_owned(), value.to_owned()))
 }
 
 /// The kernel counts twenty times a latency in 32 bits of microseconds.

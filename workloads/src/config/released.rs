@@ -127,7 +127,8 @@ impl From<&Settings> for RunConfig {
 impl Settings {
     /// The settings that were passed to a released function. Reads the system file for the sections that `config` lacks.
     pub(crate) fn from_released(config: &RunConfig, options: &RunOptions) -> Result<Self> {
-        let system = SystemSpec::from_released(&config.system)?;
+        let mut system = SystemSpec::from_released(&config.system)?;
+        system.choose(&options.param)?;
         let settings = Self {
             own: OwnWorkload::examine(AnyWorkload::from_released(config.workload), &system, config.seed)?,
             ..Self::assemble(system, config, options)

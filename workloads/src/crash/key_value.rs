@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::workload::{Observed, Past, Read, Step, Symptom, Violation, Workload};
 use crate::generator::Invocation;
-use crate::system::{Durability, Encoding, Pointer, System};
+use crate::system::{Durability, Encoding, System};
 
 /// The keys. Replays of stored findings read these, so they must not change.
 const KEYS: [&str; 8] = ["k0", "k1", "k2", "k3", "k4", "k5", "list", "later"];
@@ -34,14 +34,9 @@ pub(super) struct KeyValue {
 
 impl KeyValue {
     pub(super) fn new(system: &System, seed: u64) -> Self {
-        let steps = system.operation.get("get").into_iter().flat_map(|get| &get.steps);
-        let mut values = steps
-            .flat_map(|step| &step.rules)
-            .filter_map(|rule| rule.value.as_ref());
-        let has_strings = system.values.encode == Encoding::String && !values.any(Pointer::is_integer);
         Self {
             seed,
-            has_strings,
+            has_strings: system.has_strings(),
             operations: system.operation.keys().cloned().collect(),
         }
     }

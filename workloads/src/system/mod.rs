@@ -43,6 +43,7 @@ mod spec;
 mod stream;
 mod template;
 mod tls;
+pub(crate) mod vary;
 mod workloads;
 
 pub(crate) use custom_fault::CustomKind;

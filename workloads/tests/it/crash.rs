@@ -313,6 +313,11 @@ fn command_that_fails_without_a_crash_is_an_error() {
         (REPLACE, "grep old f", "after --run, --check fails"),
         (REPLACE, "grep new f", "before --run, --check fails"),
         ("rm missing", IS_WHOLE, "--run fails"),
+        (
+            "stat -c %i f >i",
+            "test $(stat -c %i f) = $(cat i)",
+            "other inode numbers",
+        ),
         ("cat f", "true", "--run changed nothing"),
     ] {
         let out = command(folder().path(), run, check, &[], 255);
@@ -495,4 +500,56 @@ fn bad_input_is_refused() {
         let out = expect(dir.path(), &words, 254);
         assert!(out.contains(expected), "{out}");
     }
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn ignored_disk_error_is_found_and_a_reported_one_is_valid() {
+    let (dir, errors) = (folder(), ["--errors", "--budget=10m"]);
+    let (dir, careful) = (dir.path(), format!("set -e; {REPLACE}"));
+    assert!(command(dir, &careful, IS_WHOLE, &[], 0).contains("add --errors"));
+    assert!(command(dir, &careful, IS_WHOLE, &errors, 0).contains("none is left"));
+    let short = "python3 -S -c 'import os; os.write(1, b\"new\\n\")'";
+    for (old, new, expected) in [
+        ("sync t", "sync t || :", "disk-error in t at fsync"),
+        ("sync .", "sync . || :", "disk-error in . at fsync"),
+        ("echo new", short, "disk-full in t at write"),
+    ] {
+        let (run, signature) = (
+            careful.replace(old, new),
+            format!("check-failed needs {expected}"),
+        );
+        command(dir, &run, IS_WHOLE, &errors, 1);
+        assert_eq!(new_signatures(dir), [signature.as_str()]);
+        expect(dir, "crash --replay store/latest/findings/1", 1);
+        command(
+            dir,
+            &run,
+            IS_WHOLE,
+            &["--errors", "--known-bug", &format!("{signature}=reported")],
+            0,
+        );
+    }
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn store_is_blamed_for_a_short_write_only_if_it_passes_without_it() {
+    for (bug, code, expected) in [("none", 1, "a short write to `log`"), ("buffered", 2, "the load")] {
+        let dir = folder();
+        let system = journal(dir.path(), bug, "scope.except = ['disk-error']");
+        let out = expect(
+            dir.path(),
+            &format!("crash --errors --system {system} --writes 2 --budget 10m"),
+            code,
+        );
+        assert!(out.contains(expected), "{out}");
+    }
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn check_sees_a_read_only_directory() {
+    let check = "! grep -q done || test $(stat -c %a a) = 555";
+    command(folder().path(), "mkdir -m 555 a; sync; echo done", check, &[], 0);
 }

@@ -76,6 +76,7 @@ impl<'a> LiveRunner<'a> {
         if config.workload.is_about_members() && !recipe.kinds().contains("membership") {
             config.workload = AnyWorkload::BuiltIn(DEFAULT);
         }
+        config.system.vary.chosen.clone_from(&recipe.params);
         let spare = recipe.spare.as_deref().map(str::parse).transpose();
         config.system.defaults.spare = spare.map_err(anyhow::Error::msg)?;
         if config

@@ -9,6 +9,7 @@ use nemesis::{FaultKind, FaultSpec, Span, Target};
 use serde::{Deserialize, Serialize};
 
 use crate::finding::{fault_kind, weaker};
+use crate::system::vary::{Params, assignments};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// The shortest load.
@@ -32,6 +33,9 @@ pub(crate) struct Recipe {
     pub(crate) keys: usize,
     /// The pattern of the files that survive power failures.
     pub(crate) spare: Option<String>,
+    /// The settings that do not have their defaults.
+    #[serde(default, skip_serializing_if = "Params::is_empty")]
+    pub(crate) params: Params,
 }
 
 /// A difference between a recipe and its control. Faults are selected by their kind.
@@ -44,6 +48,8 @@ pub(crate) enum Change {
     /// The faults do not wait for their events.
     Untriggered(String),
     Spare(String),
+    /// This setting has its default.
+    Reset(String),
 }
 
 fn kind_of(step: &FaultStep) -> String {
@@ -81,7 +87,7 @@ impl Recipe {
 
     /// How many runs of `other` one run of this is worth, if it has the same faults and load and is no shorter.
     pub(crate) fn multiple_of(&self, other: &Self) -> Option<f64> {
-        let setting = |it: &Self| (it.size(), it.spare.clone());
+        let setting = |it: &Self| (it.size(), it.spare.clone(), it.params.clone());
         let time = self.length().div_duration_f64(other.length());
         let times = match other.plan.steps.len() {
             0 => time,
@@ -227,6 +233,11 @@ impl Recipe {
                 let nodes = Vec::from_iter((1..=self.nodes).map(nemesis::NodeId::numbered));
                 step.fault = step.fault.caused_by(&nemesis::NodeId::numbered(1), &nodes);
             }),
+            Change::Reset(name) => {
+                let mut recipe = self.clone();
+                recipe.params.remove(name);
+                recipe
+            }
             Change::Spare(files) => Self {
                 spare: Some(files.clone()),
                 ..self.clone()
@@ -266,6 +277,9 @@ impl fmt::Display for Recipe {
         self.spare
             .iter()
             .try_for_each(|files| write!(f, ", sparing {files}"))?;
+        assignments(&self.params)
+            .iter()
+            .try_for_each(|params| write!(f, ", with {params}"))?;
         let sizes = [
             many(self.nodes, "node"),
             many(self.clients, "client"),
@@ -294,6 +308,7 @@ impl Recipe {
             clients: 8,
             keys: 4,
             spare: None,
+            params: Params::new(),
         }
     }
 }

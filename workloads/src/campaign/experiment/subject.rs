@@ -65,6 +65,7 @@ impl Subject {
             nodes: args.nodes.into(),
             clients: args.concurrency.into(),
             keys: args.keys.into(),
+            params: options.param.iter().cloned().collect(),
             spare: options.spare.as_ref().map(ToString::to_string),
         };
         Ok(Self {

@@ -182,6 +182,7 @@ impl Ledger {
         kinds
             .iter()
             .map(|kind| self.control_of(kind))
+            .chain(self.best().params.keys().cloned().map(Change::Reset))
             .chain(files)
             .chain(details)
             .collect()
@@ -201,7 +202,7 @@ impl Ledger {
                     return true;
                 }
             }
-            Change::OneTarget(_) | Change::Untriggered(_) | Change::Spare(_) => {}
+            Change::OneTarget(_) | Change::Untriggered(_) | Change::Spare(_) | Change::Reset(_) => {}
         }
         let fails = |it: &Outcome| matches!(it, Outcome::Failed(_)) || self.has_companion(it, self.best());
         self.alike()
@@ -215,7 +216,12 @@ impl Ledger {
             let (bug, (cured, runs)) = (self.rate(recipe), self.passes(&recipe.with(change)?));
             bug.rules_out(Rate { runs, ..cured }).then_some((bug, cured))
         };
-        (self.alike().find_map(rates)).filter(|_| self.has_long_calm() && !self.survives(change))
+        match change {
+            // Either of two settings may be enough, so a failure of a recipe that had more does not count.
+            Change::Reset(_) if self.survives(change) => rates(self.best()),
+            Change::Reset(_) => self.alike().find_map(rates),
+            _ => (self.alike().find_map(rates)).filter(|_| self.has_long_calm() && !self.survives(change)),
+        }
     }
 
     /// The finding with the signature and the evidence that the runs support.
@@ -242,6 +248,18 @@ impl Ledger {
             self.add_symptoms(&mut finding);
         }
         let (best, rate) = (self.best(), self.rate(self.best()));
+        for (name, value) in &self.adopted[0].params {
+            let is_optional = self.failing().any(|it| !it.params.contains_key(name));
+            finding
+                .evidence
+                .push(match self.cure(&Change::Reset(name.clone())) {
+                    Some((bug, cured)) => {
+                        format!("Needs `{name}={value}` ({bug}). Gone with its default ({cured}).")
+                    }
+                    None if is_optional => format!("Also fails without `{name}={value}`."),
+                    None => format!("Too few runs show whether it needs `{name}={value}`."),
+                });
+        }
         finding
             .evidence
             .extend((rate.failed > 0).then(|| format!("Smallest failing run: {best} ({rate}).")));
@@ -322,7 +340,7 @@ impl Ledger {
             (Change::Untriggered(kind), Some((_, cured))) => {
                 format!("Gone when {} does not wait for its event ({cured}).", named(kind))
             }
-            (_, None) => return,
+            (Change::Reset(_), _) | (_, None) => return,
         };
         finding.evidence.push(sentence);
     }

@@ -67,6 +67,7 @@ pub fn shrink(
         clients: start.clients,
         keys: start.keys,
         spare: None,
+        params: [].into(),
     };
     whole.plan.length.0 = start.time_limit;
     // `ask` does its own repeating, so each candidate is asked about once.

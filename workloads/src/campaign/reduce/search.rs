@@ -54,7 +54,9 @@ impl Search<'_> {
             if !self.best().plan.steps.is_empty() && is_calm_due {
                 self.adopt_any(vec![calm.clone()], round.div_ceil(3).min(self.tries))?;
             }
-            if self.ledger.has_long_calm() && !self.is_provisional(round) {
+            if (self.ledger.has_long_calm() || self.best().plan.steps.is_empty())
+                && !self.is_provisional(round)
+            {
                 self.run_controls()?;
             }
             if round >= rounds && before == (self.ledger.runs.len(), self.best()) {
@@ -214,6 +216,17 @@ impl Search<'_> {
                 rate => rate.failed > 0 || self.is_flaky() && it.length() * 2 <= best.length(),
             });
         }
+        // The settings without which a control has failed: all at once, and then each.
+        let mut plain = best.clone();
+        plain
+            .params
+            .retain(|name, _| !self.ledger.survives(&Change::Reset(name.clone())));
+        let optional = best
+            .params
+            .keys()
+            .filter(|name| !plain.params.contains_key(*name));
+        candidates.extend(Some(plain.clone()).filter(|plain| plain != best));
+        candidates.extend(optional.filter_map(|name| best.with(&Change::Reset(name.clone()))));
         candidates
     }
 

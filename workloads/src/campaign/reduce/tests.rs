@@ -389,3 +389,26 @@ fn bug_that_needs_its_original_timing_is_explained_before_any_smaller_load() {
     assert_eq!(needs, ["partition"], "{runs:#?}");
     assert!(ledger.runs[2].1.is_failure(), "{runs:#?}");
 }
+
+#[test]
+fn only_the_setting_that_matters_is_kept() {
+    for needs_kill in [true, false] {
+        let mut ledger = ledger();
+        ledger.adopted[0].params = ["cache", "compress", "segment"]
+            .map(|name| (name.to_owned(), "1".to_owned()))
+            .into();
+        let chance = |it: &Recipe| {
+            f64::from(it.params.contains_key("compress") && (!needs_kill || count(it, "kill") > 0))
+        };
+        let evidence = search(&mut ledger, 600.0, bug(1, chance)).0.evidence.join(" ");
+        assert_eq!(
+            Vec::from_iter(ledger.best().params.keys()),
+            ["compress"],
+            "{evidence}"
+        );
+        assert!(
+            evidence.contains("Needs `compress=1`") && evidence.contains("Also fails without `cache=1`"),
+            "{evidence}"
+        );
+    }
+}

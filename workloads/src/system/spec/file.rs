@@ -21,6 +21,7 @@ use crate::system::program::ClientProgram;
 use crate::system::role::Role;
 use crate::system::scope::Scope;
 use crate::system::tls::Tls;
+use crate::system::vary::Vary;
 use crate::system::workloads::WorkloadProgram;
 use crate::system::{
     Clients, DriverKind, Durability, DurationRange, LeaderProbe, Login, Operation, Ready, StateProbe, System,
@@ -173,6 +174,8 @@ pub(in crate::system) struct RawSystem {
     #[serde(default)]
     params: BTreeMap<String, String>,
     #[serde(default)]
+    vary: Vary,
+    #[serde(default)]
     clients: Clients,
     #[serde(default = "RawNode::absent")]
     node: RawNode,
@@ -274,6 +277,7 @@ impl From<RawSystem> for SystemSpec {
                 spare: None,
                 is_simulated: false,
             },
+            vary: raw.vary,
             tls: raw.tls,
             scope: raw.scope,
             known_bugs: raw.known_bug,

@@ -16,6 +16,7 @@ use super::problem::{self, Problem};
 use super::program::{self, ClientProgram};
 use super::scope::Scope;
 use super::tls::Tls;
+use super::vary::Vary;
 use super::workloads::WorkloadProgram;
 use super::{DriverKind, Operation, System, SystemError, check, embedded, shipped};
 pub(crate) use file::{CONSISTENCY_MODEL, Revisions};
@@ -44,6 +45,8 @@ pub(crate) struct SystemSpec {
     pub(crate) deployment: Deployment,
     /// The `[tls]` table.
     pub(crate) tls: Tls,
+    /// The `[vary]` table, without the params that the variant sets.
+    pub(crate) vary: Vary,
     /// The `[scope]` table.
     pub(crate) scope: Scope,
     /// The `[[known_bug]]` tables.
@@ -80,6 +83,11 @@ impl SystemSpec {
             None => Self::open(Path::new(base))?,
         };
         if let Some(variant) = variant {
+            if let Some(variant) = spec.base.variant.get(variant) {
+                spec.vary
+                    .values
+                    .retain(|name, _| !variant.params.contains_key(name));
+            }
             spec.base = spec.base.varied(variant)?;
             spec.use_settings_of(variant);
         }
@@ -159,6 +167,7 @@ impl SystemSpec {
             check::check_replica(system, replica, is_program)?;
         }
         self.tls.check(system.driver, is_program)?;
+        self.vary.check(system)?;
         self.scope.check(&self.deployment)?;
         self.defaults.load.check()?;
         if self
@@ -190,6 +199,13 @@ impl SystemSpec {
             return Err(Problem::new("node", "rejoin", message));
         }
         Ok(())
+    }
+
+    /// Applies the values of `--param`.
+    pub(crate) fn choose(&mut self, values: &[(String, String)]) -> anyhow::Result<()> {
+        self.vary
+            .choose(&mut self.base, values)
+            .map_err(anyhow::Error::msg)
     }
 
     fn use_settings_of(&mut self, variant: &str) {
@@ -225,6 +241,7 @@ impl SystemSpec {
             grpc: None,
             deployment: Deployment::default(),
             tls: Tls::default(),
+            vary: Vary::default(),
             scope: Scope::default(),
             known_bugs: Vec::new(),
             replica: None,
