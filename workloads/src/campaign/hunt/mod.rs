@@ -29,6 +29,7 @@ mod tests;
 mod timeline;
 mod timeouts;
 mod triggered;
+mod vary;
 
 use std::collections::BTreeSet;
 use std::fs;

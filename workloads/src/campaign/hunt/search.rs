@@ -545,6 +545,10 @@ impl<'a> Search<'a> {
             let load = (style, rate, pace.throughput);
             experiment.load = load::draw(self.space, workload, load, set.nodes, varied, random);
         }
+        // The first run shows that the system works with its defaults.
+        if !self.past.is_empty() {
+            super::vary::draw(self.space, workload, varied, &mut experiment);
+        }
         Some(experiment)
     }
 

@@ -399,12 +399,13 @@ pub(super) fn label(number: usize, experiment: &Experiment) -> String {
 pub(super) fn line(number: usize, entry: &Entry) -> String {
     let (seconds, observation) = (entry.elapsed_s as u64, &entry.observation);
     format!(
-        "{:>3}:{:02} {} {:>3} faults  {}",
+        "{:>3}:{:02} {} {:>3} faults  {}{}",
         seconds / 60,
         seconds % 60,
         label(number, &entry.experiment),
         observation.faults.values().sum::<usize>(),
-        result(entry)
+        result(entry),
+        (entry.experiment.load.get("param")).map_or(String::new(), |params| format!("  ({params})"))
     )
 }
 

@@ -953,3 +953,32 @@ fn service_gets_early_long_pauses_and_no_scenario_that_needs_replicas() {
         assert!(!untested(&hunt, &past).contains("failover"));
     }
 }
+
+#[test]
+fn runs_draw_the_settings_that_the_user_has_not_fixed() {
+    let drawn = |flags: &str| {
+        let (hunt, dir) = (
+            hunt(flags).expect("valid"),
+            tempfile::tempdir().expect("a folder"),
+        );
+        let of_run = |entry: Entry| {
+            let config = hunt.configure(&entry.experiment, &dir.path().join("plan"), Duration::MAX);
+            let (_, recorded) =
+                crate::campaign::experiment::parse(&config.expect("valid").arguments()).expect("valid");
+            recorded.param.into_iter().map(|(name, _)| name)
+        };
+        Vec::from_iter(
+            simulate(&hunt, 40, |_| ())
+                .into_iter()
+                .flat_map(of_run)
+                .collect::<BTreeSet<_>>(),
+        )
+    };
+    assert_eq!(
+        drawn("--workload mix"),
+        ["log_keep", "snapshot_every", "value_size"]
+    );
+    assert_eq!(drawn("--workload mix --param log_keep=20"), ["log_keep"]);
+    let error = hunt("--param log_keep=7").expect_err("not listed").to_string();
+    assert!(error.contains("add it to [vary]"), "{error}");
+}

@@ -1,0 +1,49 @@
+//! Draws the settings of a run from `[vary]`.
+
+use rand::SeedableRng;
+use rand::seq::IndexedRandom;
+
+use super::experiment::{Experiment, Random};
+use super::space::{Space, Supported};
+use crate::config::ClusterKind;
+use crate::system::vary::{Params, VALUE_SIZE, assignments, can_pad};
+
+/// The value sizes of varied runs, unless the table lists its own.
+const SIZES: [&str; 4] = ["0", "0", "1024", "16384"];
+/// A run's operations times its value size stay below this, since disks are in memory. It fills a log of 64 MB.
+const MOST_BYTES: f64 = 256e6;
+
+pub(super) fn draw(space: &Space, workload: &Supported, varied: bool, experiment: &mut Experiment) {
+    let (config, vary) = (&space.config, &space.config.system.vary);
+    // Only the lab starts its nodes from the system file.
+    if vary.values.is_empty()
+        || space.pins.contains_key("param")
+        || config.cluster != ClusterKind::Lab
+        || config.placement.is_own()
+    {
+        return;
+    }
+    let mut random = Random::seed_from_u64(experiment.seed);
+    let pick = |name: &String| Some((name.clone(), vary.of(name).choose(&mut random)?.clone()));
+    let mut params = Params::from_iter(vary.values.keys().filter_map(pick));
+    if let Some(size) = SIZES
+        .choose(&mut random)
+        .filter(|_| varied && config.system.has_strings() && !space.pins.contains_key("rate"))
+    {
+        params.entry(VALUE_SIZE.to_owned()).or_insert((*size).to_owned());
+    }
+    params.retain(|name, value| match name.as_str() {
+        VALUE_SIZE => value != "0" && workload.workload.built_in().is_some() && can_pad(&workload.operations),
+        _ => config.system.params.get(name) != Some(&*value),
+    });
+    let load = &mut experiment.load;
+    if let Some(size) = params.get(VALUE_SIZE).and_then(|size| size.parse::<f64>().ok()) {
+        let rate = load
+            .get("rate")
+            .and_then(|rate| rate.parse().ok())
+            .unwrap_or(config.rate);
+        let most = MOST_BYTES / size / experiment.length.0.as_secs_f64();
+        load.insert("rate".to_owned(), rate.min(most.ceil()).to_string());
+    }
+    load.extend(assignments(&params).map(|params| ("param".to_owned(), params)));
+}
