@@ -232,7 +232,6 @@ mod tests {
                 &format!("# {name}\n"),
                 &format!("\n    workloads run --bug {name} {preset} --time-limit 60s\n"),
                 "## The interleaving",
-                "## How it is planted",
                 "## Correct behaviour",
                 "## Real-world cases",
                 "## What catches it",

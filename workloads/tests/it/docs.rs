@@ -204,8 +204,10 @@ fn typed(line: &str) -> Option<Vec<String>> {
     } else {
         rest.strip_prefix(' ')?
     };
-    let word = regex_lite::Regex::new(r"'[^']*'|\S+").expect("a pattern");
-    let words = word.find_iter(rest).map(|it| it.as_str().trim_matches('\''));
+    let word = regex_lite::Regex::new(r#"'[^']*'|"[^"]*"|\S+"#).expect("a pattern");
+    let words = word
+        .find_iter(rest)
+        .map(|it| it.as_str().trim_matches(['\'', '"']));
     Some(
         words
             .skip_while(|word| *word == "--")

@@ -5,9 +5,6 @@ use crate::config::{Placement, unsupported_by};
 use crate::system::{SystemSpec, quoted};
 use crate::workload::AnyWorkload;
 
-/// The faults that a store cannot survive if it keeps its data in memory.
-const CRASHES: [&str; 4] = ["kill", "stop", "restart", "crash-loop"];
-
 /// The default workload if the system supports it, or else the first that it supports.
 pub(super) fn first_workload(system: &SystemSpec) -> Option<AnyWorkload> {
     AnyWorkload::all_of(system).find(|workload| unsupported_by(*workload, system).is_none())
@@ -32,7 +29,7 @@ pub(super) fn suggest(args: &DoctorArgs, system: &SystemSpec, nodes: u8, placeme
     }
     if !placement.is_own() && !system.uses_disk() {
         nemesis::say!("[node] does not use {{data}}, so this command kills no node: its data would be lost");
-        nemesis::say!("a hunt does kill nodes, unless [scope] has except = {CRASHES:?}");
+        nemesis::say!(r#"a hunt does kill nodes, unless the file has [scope] except = ["kill", "stop"]"#);
         command += if nodes > 1 {
             " --nemesis partition,pause"
         } else {
