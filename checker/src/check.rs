@@ -50,6 +50,9 @@ pub fn check_key_first(
     if model == ModelName::UniqueIds {
         return Ok(unique_ids::check(history)?);
     }
+    if model == ModelName::Scan {
+        return transactions::scan::check(history, &options.transactions_of(history));
+    }
     if model.is_broker() {
         return Ok(broker::check(history, options)?.analysis);
     }

@@ -5,15 +5,16 @@ use crate::broker::{self, BrokerAnalysis};
 pub use crate::convergence::{Convergence, check_convergence};
 use crate::history::History;
 pub use crate::model::eventual::Eventual;
+pub use crate::model::scan::{DELETE_RESULTS, SCANS};
 pub use crate::proof::{verify_eventual, verify_under};
 use crate::transactions::TransactionAnalysis;
 pub use crate::transactions::visibility::check_visibility;
 pub use crate::verdict::Visibility;
 use crate::verdict::{Analysis, CheckOptions, Validity, Verdict, partial_check};
 
-/// Declares that a history's log may delete its oldest messages.
-pub fn declare_retention(history: &mut History) {
-    history.header.other.insert(RETENTION.to_owned(), true.into());
+/// Sets a field of a history's header.
+pub fn declare(history: &mut History, field: &str, value: serde_json::Value) {
+    history.header.other.insert(field.to_owned(), value);
 }
 
 /// What a broker's valid verdict does not show.

@@ -55,7 +55,7 @@ pub fn warnings(history: &History) -> Vec<Warning> {
 fn observes(operation: Operation<'_>) -> bool {
     let is_read = |step: &Value| {
         let f = step.as_list().and_then(|step| step.first()?.as_str());
-        matches!(f, Some("r" | "read" | "get"))
+        matches!(f, Some("r" | "read" | "get" | "scan" | "range"))
     };
     match operation.f() {
         "txn" | "write" | "append" => [operation.input(), operation.output()]

@@ -65,7 +65,7 @@ pub(crate) struct Check {
     /// For register models, operations that can no longer matter are dropped. A long valid history gets no
     /// witness; a counterexample starts at the last point where the key's value was known. Other models keep
     /// the whole history, and the verdict is unknown if it exceeds --memory-limit (default 256M).
-    #[arg(long, conflicts_with_all = ["all", "independent", "rename", "cas_fail", "promise", "retention", "program", "Conventions", "checker", "Flags"])]
+    #[arg(long, conflicts_with_all = ["all", "independent", "rename", "cas_fail", "promise", "retention", "scans", "delete_results", "program", "Conventions", "checker", "Flags"])]
     stream: bool,
     #[command(flatten)]
     transactions: Flags,
@@ -407,6 +407,13 @@ impl Check {
                         notes,
                     }
                 })
+            }
+            Asked::Transactions(transactions) if model == ModelName::Scan => {
+                let options = CheckOptions {
+                    transactions,
+                    ..options.clone()
+                };
+                check(history, &options).map(CheckResult::Operations)
             }
             Asked::Transactions(mut wanted) => {
                 wanted.registers.init = options.init.clone();

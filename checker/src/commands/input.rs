@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use checker::broker::QueuePromise;
 use checker::history::{Form, History, Value};
-use checker::internal::{check_convergence, check_visibility};
+use checker::internal::{DELETE_RESULTS, SCANS, check_convergence, check_visibility, declare};
 use checker::{
     Analysis, CasFail, CheckOptions, ModelName, ReadOptions, Renames, Tuples, check, durable, model_of,
 };
@@ -100,6 +100,13 @@ pub(crate) struct Assumptions {
     /// Allow a kafka-log to delete its oldest messages. Default: the header's retention, or else it must keep all.
     #[arg(long)]
     retention: bool,
+    /// What a scan promises: one state of its whole range, or only that each key is read at some time during the
+    /// scan. Default: the header's scans, or else snapshot.
+    #[arg(long, value_name = "PROMISE", value_parser = ["snapshot", "per-key"])]
+    scans: Option<String>,
+    /// Check the result of each delete: true or 1 if its key existed, false or 0 if not. Implies model scan.
+    #[arg(long)]
+    delete_results: bool,
     #[command(flatten)]
     conventions: Conventions,
 }
@@ -116,6 +123,21 @@ impl Assumptions {
 
     /// The history as the options interpret it.
     pub(crate) fn apply(&self, mut history: History) -> Result<History, String> {
+        let promises = [
+            (DELETE_RESULTS, self.delete_results.then(|| true.into())),
+            (SCANS, self.scans.as_deref().map(serde_json::Value::from)),
+        ];
+        for (field, value) in promises {
+            let Some(value) = value else { continue };
+            declare(&mut history, field, value);
+            let model = model_of(&history, &self.options()).map_err(|error| about(&history, error))?;
+            if model != ModelName::Scan {
+                return Err(about(
+                    &history,
+                    format!("--{field} does not apply to model {model}; remove it"),
+                ));
+            }
+        }
         self.fit(&history)?;
         if self.rules.model == Some(Choice::UnorderedQueue) {
             history = history.with_unordered_queue();
@@ -136,7 +158,7 @@ impl Assumptions {
                     "--retention applies only to model kafka-log; remove it",
                 ));
             }
-            checker::internal::declare_retention(&mut history);
+            declare(&mut history, checker::internal::RETENTION, true.into());
         }
         let place = about(&history, "");
         let applied = self.conventions.apply(history, &self.options());

@@ -18,7 +18,9 @@ use super::explain;
 const RECORDED: &str = "consistency";
 
 #[derive(Clone, Debug, Args)]
-#[command(next_help_heading = "Transactions (list-append, rw-register, long-fork, bank, watch, monotonic)")]
+#[command(
+    next_help_heading = "Transactions (list-append, rw-register, long-fork, bank, watch, monotonic, scan)"
+)]
 pub(crate) struct Flags {
     /// Comma-separated consistency models to check, by Elle's names: read-committed, snapshot-isolation,
     /// serializable, ... Non-transactional models take linearizable or, on a complete history, sequential or
@@ -256,7 +258,7 @@ impl Flags {
             options.registers.unwritten = self.unwritten;
             Ok(Asked::Visibility(rules, options))
         } else if model.is_transactional() {
-            self.options().map(Asked::Transactions)
+            self.options(model).map(Asked::Transactions)
         } else {
             self.order(model)
         }
@@ -310,12 +312,16 @@ impl Flags {
         Ok(asked)
     }
 
-    fn options(&self) -> Result<TransactionOptions, String> {
+    fn options(&self, model: ModelName) -> Result<TransactionOptions, String> {
         let models = self.consistency_models.iter().map(|promise| match promise {
             Promise::Transactions(asked) => Ok(*asked),
             Promise::Sessions(rule) => Err(not_combined(*rule)),
             Promise::Eventual(_) => {
                 Err("eventual applies to registers and sets, not to transactions".to_owned())
+            }
+            Promise::Linearizable if model == ModelName::Scan => Ok(ConsistencyModel::StrictSerializable),
+            Promise::Sequential if model == ModelName::Scan => {
+                Ok(ConsistencyModel::StrongSessionSerializable)
             }
             // Parsing these fails with a message that names the model to use instead.
             Promise::Linearizable => "linearizable".parse(),

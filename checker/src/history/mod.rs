@@ -45,7 +45,7 @@ pub(crate) use memory::available;
 pub(crate) use operation::{Details, Margin, NEVER, Record};
 pub use operation::{OpId, Operation, Outcome};
 pub(crate) use packed::{Elements, Packed, Packer};
-pub(crate) use pool::{Parts, Pool, Word, has_steps, hash_text};
+pub(crate) use pool::{Parts, Pool, Word, has_steps, hash_text, is_scan};
 pub(crate) use repeats::writes;
 pub(crate) use subhistory::{Moments, Numbers, Subhistories};
 pub(crate) use value::{Exact, by_name};

@@ -53,6 +53,11 @@ impl Packer {
         self.0.len()
     }
 
+    /// False if no value contains this string, which must not be among [`NAMES`].
+    pub(crate) fn may_hold(&self, text: &str) -> bool {
+        memchr::memmem::find(&self.0, text.as_bytes()).is_some()
+    }
+
     pub(crate) fn clear(&mut self) {
         self.0.clear();
     }

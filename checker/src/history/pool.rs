@@ -304,10 +304,15 @@ fn hash(value: &Value) -> u64 {
     }
 }
 
-/// Whether a function's value may be a list of steps: a transaction, or a send or poll of a log.
+/// Whether a function's value may be a list of steps: a transaction, a send or poll of a log, or a scan's entries.
 #[inline]
 pub(crate) fn has_steps(f: &str) -> bool {
-    matches!(f, "txn" | "send" | "poll")
+    matches!(f, "txn" | "send" | "poll") || is_scan(f)
+}
+
+#[inline]
+pub(crate) fn is_scan(f: &str) -> bool {
+    matches!(f, "scan" | "range")
 }
 
 /// The hash by which a pool looks up a string.

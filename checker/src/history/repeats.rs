@@ -55,7 +55,12 @@ pub(super) fn late_input(form: Form, f: &str) -> Late {
 /// If a transaction's invocation omits written values, rebuilds its request from the completion, with the read
 /// results removed.
 pub(super) fn recover_request(pool: &mut Pool, asked: Word, output: Word) -> Option<Word> {
-    let reads = |f: &Value| matches!(f.as_str(), Some("r" | "read" | "get"));
+    let reads = |f: &Value| {
+        matches!(
+            f.as_str(),
+            Some("r" | "read" | "get" | "scan" | "range" | "delete")
+        )
+    };
     let is_open = |step: &Value| matches!(step.as_list(), Some([f, _, Value::Nil]) if !reads(f));
     let open = match pool.parts(asked) {
         Parts::Shared(Value::Nil) => true,
@@ -86,7 +91,8 @@ fn is_open_write(step: Packed<'_>) -> bool {
         return false;
     };
     let f = parts.iter().next().and_then(Packed::as_str);
-    !matches!(f, Some("r" | "read" | "get")) && parts.last().is_some_and(Packed::is_nil)
+    !matches!(f, Some("r" | "read" | "get" | "scan" | "range" | "delete"))
+        && parts.last().is_some_and(Packed::is_nil)
 }
 
 /// Whether a function puts its value into a register.

@@ -8,10 +8,10 @@
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::{Kept, events};
-use crate::history::{Header, History, NEVER, OpId, Operation, Outcome, Value};
+use crate::history::{Header, History, NEVER, OpId, Operation, Outcome, Value, is_scan};
 use crate::sort::ColdSort;
-use crate::transactions::check;
-use crate::verdict::{Anomaly, AnomalyKind, Counterexample, ModelName, TransactionOptions};
+use crate::transactions::{check, scan};
+use crate::verdict::{Anomaly, AnomalyKind, Counterexample, ModelName, TransactionOptions, Verdict};
 
 /// Total number of operations that may be checked during minimization.
 const OPERATION_BUDGET: usize = 1_000_000;
@@ -70,6 +70,14 @@ impl Excerpt<'_> {
     /// Whether these operations alone show a violation of the same kind.
     fn shows(&self, kept: &[Kept]) -> bool {
         let small = History::from_events(self.header.clone(), events(self.history, kept));
+        if self.model == ModelName::Scan {
+            let checked = small
+                .ok()
+                .and_then(|small| scan::check(&small, self.options).ok());
+            return checked.is_some_and(
+                |it| matches!(it.verdict, Verdict::Illegal(found) if found.anomaly == self.found.anomaly),
+            );
+        }
         let checked = small.and_then(|small| check(&small, self.model, self.options));
         let worst = checked
             .ok()
@@ -154,7 +162,22 @@ impl Excerpt<'_> {
                 };
                 changes.iter().filter_map(change).collect()
             }
-            (ModelName::Watch | ModelName::Register | ModelName::CasRegister | ModelName::Kv, seen) => {
+            (ModelName::Scan, found) if is_scan(operation.f()) => scanned(&found),
+            (ModelName::Scan, Value::List(steps)) if operation.f() == "txn" => {
+                let seen = |step: &Value| match step.as_list() {
+                    Some([Value::Str(f), _, found]) if is_scan(f) => scanned(found),
+                    _ => Vec::from_iter(version(step, true)),
+                };
+                steps.iter().flat_map(seen).collect()
+            }
+            (
+                ModelName::Scan
+                | ModelName::Watch
+                | ModelName::Register
+                | ModelName::CasRegister
+                | ModelName::Kv,
+                seen,
+            ) => {
                 let expected = operation.input().as_list().and_then(|pair| pair.first().cloned());
                 let all = [Some(seen), operation.current(), expected].into_iter().flatten();
                 all.map(|value| (key(), value)).collect()
@@ -171,6 +194,21 @@ impl Excerpt<'_> {
             _ => Vec::new(),
         }
     }
+}
+
+/// The versions in the result of a scan.
+fn scanned(found: &Value) -> Vec<Version> {
+    let pair = |entry: &Value| {
+        entry
+            .as_list()?
+            .first()
+            .cloned()
+            .zip(entry.as_list()?.get(1).cloned())
+    };
+    let pairs = found.as_list().unwrap_or_default().iter().filter_map(pair);
+    pairs
+        .chain(found.as_map().unwrap_or_default().iter().cloned())
+        .collect()
 }
 
 /// The version that a step reads or, if `reads` is false, writes.

@@ -209,7 +209,14 @@ fn header(history: &History, options: &CheckOptions, analysis: &Analysis, found:
         init: Some(found.init.clone()),
         ..Header::default()
     };
-    for setting in ["queue", "total-amount", "untouched-balance", "unwritten"] {
+    for setting in [
+        "queue",
+        "total-amount",
+        "untouched-balance",
+        "unwritten",
+        "scans",
+        "delete-results",
+    ] {
         let value = old.other.get(setting);
         header
             .other

@@ -71,6 +71,7 @@ pub(crate) fn with_domain<W: WithDomain>(
         | ModelName::LongFork
         | ModelName::Bank
         | ModelName::Watch
+        | ModelName::Scan
         | ModelName::Monotonic => {
             unreachable!("transactions have no domain")
         }

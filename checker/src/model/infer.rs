@@ -57,12 +57,21 @@ pub enum CheckError {
 }
 
 /// The model for a history: taken from the options, else from the header, else inferred from its functions.
+/// Registers become [`ModelName::Scan`] if they are scanned, or deleted in transactions.
 ///
 /// # Errors
 /// [`CheckError::UnknownModel`] if the header names an unknown model, [`CheckError::NoModel`] if none can be
 /// inferred, and [`CheckError::Init`] if the header gives an initial value for a model that has none.
 pub fn model_of(history: &History, options: &CheckOptions) -> Result<ModelName, CheckError> {
-    let model = named_or_suggested(history, options)?;
+    let model = match named_or_suggested(history, options) {
+        Ok(ModelName::Register | ModelName::CasRegister | ModelName::Kv | ModelName::RwRegister)
+        | Err(CheckError::NoModel { .. })
+            if super::scan::is_needed(history) =>
+        {
+            ModelName::Scan
+        }
+        model => model?,
+    };
     if let Some(init) = &history.header().init
         && !may_begin_with(model, init)
     {

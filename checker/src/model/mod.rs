@@ -17,6 +17,7 @@ mod multi_register;
 mod power_set;
 mod queue;
 mod register;
+pub(crate) mod scan;
 mod set;
 mod shared;
 mod steps;

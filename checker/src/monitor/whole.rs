@@ -289,7 +289,7 @@ fn may_reveal_writes(operation: Operation<'_>, model: ModelName) -> bool {
         model,
         ModelName::MultiRegister | ModelName::ListAppend | ModelName::RwRegister
     ) {
-        return false;
+        return model == ModelName::Scan && operation.input() == Value::List(Vec::new());
     }
     let input = operation.input();
     let writes_nil = |step: &Value| match step.as_list() {

@@ -4,6 +4,7 @@
 pub(crate) mod brute_force;
 mod collections;
 mod replay;
+pub(crate) mod scan;
 mod search;
 
 pub(crate) use collections::{LostElements, lost_elements, out_of_bounds, refutes};

@@ -94,7 +94,7 @@ pub struct Case {
     pub transactions: Vec<CoreOperation>,
 }
 
-const NOTHING_SUCCEEDED: &str =
+pub(super) const NOTHING_SUCCEEDED: &str =
     "no operation succeeded, so the history shows nothing; check that the clients reach the system";
 
 /// The parts of a result other than its findings.

@@ -86,6 +86,7 @@ mod met;
 mod order;
 mod prefilled;
 mod rw_register;
+pub(crate) mod scan;
 mod simulate;
 mod tables;
 mod transaction;

@@ -47,7 +47,10 @@ pub fn check_anomalies(
                 .operations()
                 .next()
                 .map_or_else(Default::default, |first| history.place(first)),
-            flaw: Flaw::Field(format!("{other} is not a transactional model")),
+            flaw: Flaw::Field(match other {
+                ModelName::Scan => "model scan has no dependency graph; use `checker::check`".to_owned(),
+                _ => format!("{other} is not a transactional model"),
+            }),
         }),
     }
 }

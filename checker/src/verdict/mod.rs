@@ -207,6 +207,22 @@ pub enum Anomaly {
     WritesOutOfOrder,
     /// A read missed a write on which an observed one depends.
     CausalityViolation,
+    /// A scan or a read did not find a key that existed.
+    MissingKey,
+    /// A scan or a read found a key that had been deleted.
+    ResurrectedKey,
+    /// A scan returned a key twice.
+    RepeatedKey,
+    /// A scan returned its keys out of order.
+    MisorderedKeys,
+    /// A scan returned a key outside its range, or more keys than its limit.
+    UnrequestedKey,
+    /// A scan mixed two states.
+    TornScan,
+    /// Another transaction changed which keys are in a range that a transaction scanned.
+    Phantom,
+    /// A delete was wrong about whether its key existed.
+    WrongDelete,
     /// A transaction isolation anomaly.
     #[serde(untagged)]
     Isolation(AnomalyKind),

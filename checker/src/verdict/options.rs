@@ -129,6 +129,8 @@ pub enum ModelName {
     UniqueIds,
     /// A queue from which every enqueued value must come out, in any order and at least once.
     TotalQueue,
+    /// An ordered map with scans and deletes, alone or in transactions. Only [`check`](crate::check()) checks it.
+    Scan,
 }
 
 impl ModelName {
@@ -153,14 +155,15 @@ impl ModelName {
         ModelName::Program,
         ModelName::UniqueIds,
         ModelName::TotalQueue,
+        ModelName::Scan,
     ];
 
     /// Whether operations are transactions, checked by [`crate::transactions`].
     pub fn is_transactional(self) -> bool {
-        use ModelName::{Bank, ListAppend, LongFork, Monotonic, RwRegister, Watch};
+        use ModelName::{Bank, ListAppend, LongFork, Monotonic, RwRegister, Scan, Watch};
         matches!(
             self,
-            ListAppend | RwRegister | LongFork | Bank | Watch | Monotonic
+            ListAppend | RwRegister | LongFork | Bank | Watch | Monotonic | Scan
         )
     }
 
@@ -204,6 +207,7 @@ impl ModelName {
             ModelName::Program => "program",
             ModelName::UniqueIds => "unique-ids",
             ModelName::TotalQueue => "total-queue",
+            ModelName::Scan => "scan",
         }
     }
 }

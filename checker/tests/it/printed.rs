@@ -12,7 +12,7 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value as Json, json};
 
-use crate::transactions::{banks, numbers, random::random_history, setting, watches};
+use crate::transactions::{banks, numbers, random::random_history, scans, setting, watches};
 
 /// The words with which an explanation refers to operations that it does not list.
 const RESTS_ON: [&str; 4] = [
@@ -148,6 +148,7 @@ fn history(model: ModelName, seed: u64) -> History {
         ModelName::UniqueIds => &[r#""generate",null,N"#, r#""generate",null,O"#],
         ModelName::ListAppend => return random_history(seed, Workload::ListAppend),
         ModelName::RwRegister => return random_history(seed, Workload::RwRegister),
+        ModelName::Scan => return scans::history(seed),
         ModelName::Bank => return banks::run(seed, banks::Bug::Lost(3), 40),
         ModelName::Watch => return watches::history(seed),
         ModelName::Monotonic => return numbers::history(seed),

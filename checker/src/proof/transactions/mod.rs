@@ -20,6 +20,7 @@ mod facts;
 mod monotonic;
 mod orders;
 mod plain;
+mod scan;
 mod serial;
 mod snapshots;
 mod visibility;
@@ -72,6 +73,9 @@ pub(super) fn verify(
     if *claimed != asked && !matches!(claim.verdict, ClaimedVerdict::Unknown) {
         let problem = format!("{claimed}, but {asked} was requested; change --consistency-models to match");
         return Ok(Fault::new("consistency_models", problem).into());
+    }
+    if model == ModelName::Scan {
+        return scan::verify(&claim.verdict, history, &options.consistency_models);
     }
     // Report a malformed history as an error in the input, not as a wrong proof.
     validate(history, model, &options)?;

@@ -8,7 +8,7 @@ use std::num::NonZeroU32;
 
 use super::cursor::Cursor;
 use super::fields::must_say_value;
-use crate::history::{EventKind, Packer, Pool, Word, has_steps, hash_text};
+use crate::history::{EventKind, Packer, Pool, Word, has_steps, hash_text, is_scan};
 
 /// A value parsed without the history's pool. Its indexes refer to the [`Parsed`] that contains it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -216,6 +216,10 @@ impl Cells {
                 b"f" => once(&mut f, self.name_at(&mut at)?)?,
                 b"key" if at.passes(b"null") => once(&mut key, Cell::Absent)?,
                 b"key" => once(&mut key, self.cell(&mut at)?)?,
+                b"value" if matches!(at.peek()?, b'[' | b'{') && f.is_some_and(|f| is_scan(self.name(f))) => {
+                    once(&mut value, Cell::Steps(u32::try_from(self.steps.end()).ok()?))?;
+                    pack_scanned(&mut at, &mut self.steps)?;
+                }
                 b"value" if at.sees(b"[[") => {
                     let (steps, after) = self.transaction(at)?;
                     at = after;
@@ -373,6 +377,35 @@ fn pack_list<'b>(
     Some(())
 }
 
+/// Packs the range or the result of a scan: a flat map, or a list of scalars and flat lists.
+fn pack_scanned(at: &mut Cursor<'_>, out: &mut Packer) -> Option<()> {
+    if !at.passes(b"{") {
+        return pack_list(at, out, |at, out| match at.peek()? {
+            b'[' => pack_list(at, out, pack_single),
+            _ => pack_single(at, out),
+        });
+    }
+    let (mut fields, mut values) = (Vec::new(), Packer::default());
+    while !at.passes(b"}") {
+        if !fields.is_empty() {
+            at.take(b',')?;
+            at.pass_space();
+        }
+        fields.push((at.text()?, values.end()));
+        at.take(b':')?;
+        at.pass_space();
+        pack_single(at, &mut values)?;
+    }
+    fields.sort_unstable();
+    let start = out.open_map();
+    for &(name, value) in &fields {
+        out.text(name);
+        out.copy(values.get(value));
+    }
+    out.close(start, 2 * fields.len());
+    fields.is_sorted_by(|one, other| one.0 < other.0).then_some(())
+}
+
 /// Packs a map from keys to lists of flat lists. A packed map is sorted, so other orders need the general parser.
 fn pack_polled(at: &mut Cursor<'_>, out: &mut Packer) -> Option<()> {
     at.take(b'{')?;
@@ -498,13 +531,15 @@ mod tests {
         true
     }
 
-    const LINES: [&str; 11] = [
+    const LINES: [&str; 13] = [
         r#"{"index":0,"time":12,"process":3,"type":"invoke","f":"get","key":"a key","value":null}"#,
         r#"{"index":1,"time":120345,"process":3,"type":"ok","f":"get","key":7,"value":"v","rev":9,"node":"n1"}"#,
         r#"{"index":2,"time":9,"process":0,"type":"fail","f":"cas","value":[1,-2],"error":"mismatch","current":null}"#,
         r#"{"index":3,"time":9,"process":0,"type":"info","f":"cas","value":["a",null],"error":"timed out"}"#,
         r#"{ "process" : 12, "type" : "invoke", "f" : "set", "value" : "h\u00e4", "intended" : 4 } "#,
         r#"{"process":1,"type":"ok","f":"txn","value":[["r","x",[1,2]],["append","x",3]]}"#,
+        r#"{"process":1,"type":"invoke","f":"scan","value":{"to": "b", "from":"a","limit":3}}"#,
+        r#"{"process":1,"type":"ok","f":"scan","value":[[1,2], ["b"],"c"]}"#,
         r#"{"process":"nemesis","type":"info","f":"partition","value":{"n1":["n2"]},"time":3}"#,
         r#"{"process":1,"type":"ok","f":"set","key":["a",1],"value":1.5e3,"extra":true}"#,
         r#"{"process":1,"type":"ok","f":"set","value":"ein längerer Text mit Umlauten: äöü ſß, and on and on"}"#,

@@ -6,14 +6,14 @@ use std::ops::Not;
 
 /// A variable or its negation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Literal(u32);
+pub(crate) struct Literal(u32);
 
 impl Literal {
-    pub(super) fn variable(self) -> usize {
+    pub(crate) fn variable(self) -> usize {
         self.0 as usize / 2
     }
 
-    pub(super) fn is_positive(self) -> bool {
+    pub(crate) fn is_positive(self) -> bool {
         self.0 & 1 == 0
     }
 }
@@ -52,7 +52,7 @@ const OVERHEAD: usize = 32;
 
 /// A partial assignment and the clauses that were learned.
 #[derive(Default)]
-pub(super) struct Clauses {
+pub(crate) struct Clauses {
     variables: Vec<Variable>,
     clauses: Vec<Clause>,
     /// By literal, the clauses to visit when it becomes false.
@@ -63,14 +63,14 @@ pub(super) struct Clauses {
     /// The place of each decision in the trail.
     decisions: Vec<usize>,
     /// The work so far, in literals and clauses visited.
-    pub(super) steps: usize,
+    pub(crate) steps: usize,
     /// The memory held, in words of 4 bytes.
-    pub(super) words: usize,
+    pub(crate) words: usize,
 }
 
 impl Clauses {
     /// The positive literal of a new variable.
-    pub(super) fn add_variable(&mut self) -> Literal {
+    pub(crate) fn add_variable(&mut self) -> Literal {
         let literal = Literal(self.watches.len() as u32);
         self.variables.push(Variable::default());
         self.watches.extend([Vec::new(), Vec::new()]);
@@ -79,7 +79,7 @@ impl Clauses {
     }
 
     /// Makes an unassigned literal true. All true literals must have been applied.
-    pub(super) fn decide(&mut self, literal: Literal) {
+    pub(crate) fn decide(&mut self, literal: Literal) {
         self.decisions.push(self.trail.len());
         self.assign(literal, None);
     }
@@ -92,14 +92,14 @@ impl Clauses {
     }
 
     /// The next true literal that the caller has not seen.
-    pub(super) fn next_to_apply(&mut self) -> Option<Literal> {
+    pub(crate) fn next_to_apply(&mut self) -> Option<Literal> {
         let literal = *self.trail.get(self.applied)?;
         self.applied += 1;
         Some(literal)
     }
 
-    /// Records a clause whose literals are all false, among them the negation of the one being applied.
-    pub(super) fn add_conflict(&mut self, literals: Vec<Literal>, support: Vec<u32>) -> u32 {
+    /// Records a clause whose literals are all false.
+    pub(crate) fn add_conflict(&mut self, literals: Vec<Literal>, support: Vec<u32>) -> u32 {
         self.add(Clause {
             literals,
             parents: Vec::new(),
@@ -114,7 +114,7 @@ impl Clauses {
     }
 
     /// Assigns the literals that a true one forces, or returns a clause that has become false.
-    pub(super) fn propagate(&mut self, literal: Literal) -> Option<u32> {
+    pub(crate) fn propagate(&mut self, literal: Literal) -> Option<u32> {
         let falsified = !literal;
         let mut at = 0;
         while let Some(&clause) = self.watches[falsified.0 as usize].get(at) {
@@ -146,7 +146,7 @@ impl Clauses {
 
     /// Learns from a false clause, takes decisions back, and returns the literals that are no longer true, in the order
     /// of their assignment. If no decision is left to take back, returns the support of the refutation.
-    pub(super) fn learn(&mut self, conflict: u32) -> Result<Vec<Literal>, Vec<u32>> {
+    pub(crate) fn learn(&mut self, conflict: u32) -> Result<Vec<Literal>, Vec<u32>> {
         if self.decisions.is_empty() {
             return Err(self.support(conflict));
         }
@@ -162,15 +162,36 @@ impl Clauses {
             }
         }
         let forced = literals[0];
+        let undone = self.undo(level);
+        let reason = self.add(clause);
+        self.assign(forced, Some(reason));
+        Ok(undone)
+    }
+
+    /// Takes back the decisions made after a clause became false, so that it can be learned from.
+    pub(crate) fn return_to(&mut self, conflict: u32) {
+        let literals = self.clauses[conflict as usize].literals.iter();
+        let level = literals
+            .map(|it| self.variables[it.variable()].level)
+            .max()
+            .unwrap_or(0);
+        if level < self.decisions.len() {
+            self.undo(level);
+        }
+    }
+
+    pub(crate) fn is_true(&self, literal: Literal) -> bool {
+        self.variables[literal.variable()].value == Some(literal)
+    }
+
+    fn undo(&mut self, level: usize) -> Vec<Literal> {
         let undone = self.trail.split_off(self.decisions[level]);
         for literal in &undone {
             self.variables[literal.variable()].value = None;
         }
         self.decisions.truncate(level);
         self.applied = self.trail.len();
-        let reason = self.add(clause);
-        self.assign(forced, Some(reason));
-        Ok(undone)
+        undone
     }
 
     /// Resolves a conflict until one literal of the last decision's level is left, which comes first in the result.

@@ -11,7 +11,7 @@
 //! appends then leave a choice ([`overlaps`]).
 
 mod arrangement;
-mod clauses;
+pub(super) mod clauses;
 mod footprint;
 mod overlaps;
 mod polygraph;

@@ -11,6 +11,7 @@ pub(crate) mod numbers;
 mod prefilled;
 mod proof;
 pub(crate) mod random;
+pub(crate) mod scans;
 mod scenarios;
 mod script;
 mod stores;

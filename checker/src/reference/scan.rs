@@ -1,0 +1,96 @@
+//! Tries every order of a few parts of a history of scans.
+//!
+//! The other parts can only help: a read may also find its state if one of them could have left it just before.
+
+use rustc_hash::FxHashSet;
+
+use crate::model::scan::{KeyState, ScanHistory};
+use crate::verdict::Evidence;
+
+/// A read and its part.
+pub(crate) type PartRead = (u32, KeyState);
+
+/// What a part needs and does. Sets of parts are bit masks, and keys are places in a list of states.
+struct Move {
+    after: u128,
+    /// Each read, with the writers that no outside source can follow, or `None` if it has no such source.
+    reads: Vec<(usize, KeyState, Option<u128>)>,
+    writes: Vec<(usize, u32)>,
+}
+
+pub(crate) fn reads_of(history: &ScanHistory, parts: &[u32]) -> Vec<PartRead> {
+    parts
+        .iter()
+        .flat_map(|&part| history.reads(part).iter().map(move |&read| (part, read)))
+        .collect()
+}
+
+/// Whether some order of `parts` explains `reads`. Returns `None` if `effort` runs out.
+pub(crate) fn has_order(
+    history: &ScanHistory,
+    parts: &[u32],
+    reads: &[PartRead],
+    respects: Evidence,
+    effort: &mut usize,
+) -> Option<bool> {
+    (parts.len() <= 128 && *effort > 0).then_some(())?;
+    let mut keys: Vec<u32> = reads.iter().map(|(_, read)| read.key).collect();
+    keys.sort_unstable();
+    keys.dedup();
+    let place = |access: &KeyState| keys.binary_search(&access.key).ok();
+    let those = |test: &dyn Fn(u32) -> bool| {
+        parts
+            .iter()
+            .rfold(0_u128, |set, &part| (set << 1) | u128::from(test(part)))
+    };
+    let read = |&(reader, read): &PartRead| {
+        let mut outside = history.sources(read).to_vec();
+        outside.retain(|&source| !history.precedes(reader, source, respects) && !parts.contains(&source));
+        let hiding = those(&|writer| {
+            history.writes(writer).iter().any(|write| write.key == read.key)
+                && outside
+                    .iter()
+                    .rev()
+                    .all(|&source| history.precedes(source, writer, respects))
+        });
+        Some((place(&read)?, read, (!outside.is_empty()).then_some(hiding)))
+    };
+    let moves = parts.iter().map(|&part| Move {
+        after: those(&|other| history.precedes(other, part, respects)),
+        reads: reads.iter().filter(|it| it.0 == part).filter_map(read).collect(),
+        writes: history
+            .writes(part)
+            .iter()
+            .filter_map(|it| Some((place(it)?, it.state)))
+            .collect(),
+    });
+    let moves: Vec<Move> = moves.collect();
+    let start: Vec<u32> = keys.iter().map(|&key| KeyState::missing(key).state).collect();
+    let (mut stack, mut seen) = (vec![(0_u128, start)], FxHashSet::default());
+    while let Some((done, states)) = stack.pop() {
+        if done.count_ones() as usize == parts.len() {
+            return Some(true);
+        }
+        *effort = effort.checked_sub(1 + states.len() / 16)?;
+        let finds = |&(key, read, hiding): &(usize, KeyState, Option<u128>)| {
+            read.accepts(states[key]) || hiding.is_some_and(|writers| writers & done == 0)
+        };
+        let is_ready = |&at: &usize| {
+            (done >> at) & 1 == 0 && moves[at].after & !done == 0 && moves[at].reads.iter().all(finds)
+        };
+        let ready: Vec<usize> = (0..moves.len()).rev().filter(is_ready).collect();
+        // A part that writes nothing gains nothing by waiting.
+        let reader = ready.iter().find(|&&at| moves[at].writes.is_empty());
+        for &at in reader.map_or(&ready[..], std::slice::from_ref) {
+            let mut next = (done | (1 << at), states.clone());
+            moves[at]
+                .writes
+                .iter()
+                .for_each(|&(key, state)| next.1[key] = state);
+            if seen.insert(next.clone()) {
+                stack.push(next);
+            }
+        }
+    }
+    Some(false)
+}

@@ -1,0 +1,139 @@
+//! The checker of model `scan`.
+
+mod describe;
+mod search;
+mod sequence;
+
+use super::budget::WorkBudget;
+use crate::history::{History, Outcome, Value};
+use crate::model::CheckError;
+use crate::model::scan::{OrderKind, ScanHistory};
+use crate::verdict::{
+    Analysis, Asked, ConsistencyModel, Evidence, Limit, Linearization, ModelName, TransactionOptions,
+    Verdict, Witness,
+};
+use search::{Unordered, orders};
+
+/// If a refutation has more parts than this, the checker looks for a simpler one.
+const SMALL: usize = 12;
+
+pub(crate) fn check(history: &History, options: &TransactionOptions) -> Result<Analysis, CheckError> {
+    let (models, mut budget) = (&options.consistency_models, options.budget());
+    let kind = OrderKind::of(history, models)?;
+    let mut verdict = decide(history, kind, models, &mut budget)?;
+    // Scans are blamed for mixing states only if each key alone is right.
+    let may_be_simpler = verdict
+        .as_ref()
+        .is_none_or(|it| matches!(it, Verdict::Illegal(found) if found.key.is_none()));
+    if may_be_simpler && !kind.per_key && kind.splits(history) {
+        let by_key = decide(
+            history,
+            OrderKind {
+                per_key: true,
+                ..kind
+            },
+            models,
+            &mut budget,
+        )?;
+        verdict = by_key.filter(|it| matches!(it, Verdict::Illegal(_))).or(verdict);
+    }
+    let too_hard =
+        "the search for an order reached its limit; use fewer clients, or delete each key less often";
+    let why = options
+        .ran_out(history, &budget)
+        .unwrap_or_else(|| too_hard.to_owned());
+    Ok(Analysis {
+        verdict: verdict.unwrap_or(Verdict::Unknown(Limit::GivenUp { why })),
+        question: Asked::Transactions,
+        consistency_models: models.clone(),
+        model: ModelName::Scan.to_string(),
+        init: Value::Nil,
+        init_guessed: false,
+        operations: history.len(),
+        subhistories: 1,
+        streamed: false,
+        illegal_keys: Vec::new(),
+        elapsed: budget.elapsed(),
+    })
+}
+
+/// Returns `None` if a limit was reached.
+fn decide(
+    history: &History,
+    kind: OrderKind,
+    models: &[ConsistencyModel],
+    budget: &mut WorkBudget,
+) -> Result<Option<Verdict>, CheckError> {
+    let Some(scans) = ScanHistory::of(history, kind, &mut |bytes| {
+        budget.goes_on(16) && budget.holds(bytes)
+    })?
+    else {
+        return Ok(None);
+    };
+    if let Some(wrong) = scans.forbidden(models) {
+        let (sentence, key) = (wrong.sentence.clone(), Some(wrong.key.clone()));
+        return Ok(Some(describe::illegal(
+            history,
+            wrong.anomaly,
+            sentence,
+            key,
+            &wrong.operations,
+        )));
+    }
+    if history
+        .operations()
+        .all(|operation| operation.outcome() != Outcome::Ok)
+    {
+        let why = super::analysis::NOTHING_SUCCEEDED.to_owned();
+        return Ok(Some(Verdict::Unknown(Limit::NoEvidence { why })));
+    }
+    // Real time leaves the fewest choices, and most systems respect it without promising to.
+    let mut found = Err(Unordered::GivenUp);
+    if scans.wrong.is_empty() {
+        found = orders(&scans, Evidence::Realtime, false, budget);
+        if found.is_err() && kind.respects != Evidence::Realtime {
+            found = orders(&scans, kind.respects, false, budget);
+        }
+    }
+    let mut core = match found {
+        Ok(found) => {
+            let orders = found
+                .into_iter()
+                .zip(&scans.groups)
+                .map(|(order, (key, _))| Linearization {
+                    key: key.clone(),
+                    order: order.into_iter().map(|part| scans.part(part).op).collect(),
+                });
+            return Ok(Some(Verdict::Linearizable(Witness {
+                orders: orders.collect(),
+            })));
+        }
+        Err(_) if !kind.is_required_by(models) => return Ok(Some(without_order(kind, models))),
+        Err(Unordered::Refuted(core)) => Some(core),
+        Err(Unordered::GivenUp) => None,
+    };
+    let size = core.as_ref().map_or(usize::MAX, Vec::len);
+    if size > SMALL
+        && let Err(Unordered::Refuted(other)) = orders(&scans, kind.respects, true, budget)
+        && other.len() < size
+    {
+        core = Some(other);
+    }
+    Ok(core.map(|core| describe::refutation(history, &scans, &core)))
+}
+
+/// The verdict under models that allow histories without an order.
+fn without_order(kind: OrderKind, models: &[ConsistencyModel]) -> Verdict {
+    if models
+        .iter()
+        .all(|&model| ConsistencyModel::ReadCommitted.implies(model))
+    {
+        return Verdict::Linearizable(Witness::default());
+    }
+    let stronger = kind.model();
+    let why = format!(
+        "for scans and deletes, this consistency model can only be proved through {stronger}, and no such order was \
+         found; check {stronger} or read-committed"
+    );
+    Verdict::Unknown(Limit::GivenUp { why })
+}

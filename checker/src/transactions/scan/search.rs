@@ -1,0 +1,315 @@
+//! Searches for an order in which every read finds its state, although several parts may leave that state.
+//!
+//! A missing key does not say which delete removed it, so there is no dependency graph to start from. Parts are taken
+//! in order of completion. Where a read misses, either it precedes the wrong writer, or one of its sources comes between
+//! the two. Each way orders one pair of parts, and the search learns a clause from each cycle that its choices close.
+//!
+//! At first only nearby sources are tried. The others, such as timed-out deletes, of which each can explain only one
+//! disappearance, are added when a refutation depends on their omission.
+
+use rustc_hash::FxHashMap;
+
+use super::sequence::{Miss, NONE, Sequence};
+use crate::history::NEVER;
+use crate::model::scan::ScanHistory;
+use crate::transactions::budget::WorkBudget;
+use crate::transactions::order::clauses::{Clauses, Literal};
+use crate::verdict::Evidence;
+
+/// How many sources of a read count as nearby.
+const NEARBY: usize = 16;
+/// Choices and clauses are forgotten whenever this many more parts are in order.
+const REMEMBERED: usize = 1024;
+/// The search gives up after this many steps. Each part that it orders gives some of them back.
+const MOST_STEPS: usize = 1 << 26;
+const STEPS_PER_PART: usize = 4096;
+
+/// Why no order was found.
+pub(super) enum Unordered {
+    /// These parts have none.
+    Refuted(Vec<u32>),
+    GivenUp,
+}
+
+struct Search<'a> {
+    history: &'a ScanHistory,
+    respects: Evidence,
+    only_refutes: bool,
+    sequence: Sequence<'a>,
+    /// By part, an estimate of when it took effect.
+    times: Vec<u32>,
+    clauses: Clauses,
+    /// By variable, the two parts in the order that its positive literal gives them.
+    pairs: Vec<(u32, u32)>,
+    variables: FxHashMap<(u32, u32), Literal>,
+    /// The misses that had no way left, and the sources that were tried. In a support, they are numbered after the parts.
+    dead_ends: Vec<(Miss, Vec<u32>)>,
+    /// By reader and state, the sources to try besides the nearby ones.
+    distant: FxHashMap<(u32, u32), Vec<u32>>,
+    /// By state, the indeterminate sources that were put in the order, and the completions of their readers.
+    used: FxHashMap<u32, Vec<(u32, u32)>>,
+    sources: Vec<u32>,
+}
+
+/// An order of each group. With `only_refutes`, reads that need distant sources are ignored, and orders prove nothing.
+pub(super) fn orders(
+    history: &ScanHistory,
+    respects: Evidence,
+    only_refutes: bool,
+    budget: &mut WorkBudget,
+) -> Result<Vec<Vec<u32>>, Unordered> {
+    let sequence = Sequence::new(history, respects);
+    let mut search = Search {
+        history,
+        respects,
+        only_refutes,
+        times: estimate_times(history, &sequence.only_source),
+        sequence,
+        clauses: Clauses::default(),
+        pairs: Vec::new(),
+        variables: FxHashMap::default(),
+        dead_ends: Vec::new(),
+        distant: FxHashMap::default(),
+        used: FxHashMap::default(),
+        sources: Vec::new(),
+    };
+    let each = history.groups.iter().map(|(_, group)| {
+        search.sequence.begin(group.clone());
+        search.run(budget)
+    });
+    each.collect()
+}
+
+/// The middle of each part's interval, narrowed by the reads that have one source.
+fn estimate_times(history: &ScanHistory, only_source: &[u32]) -> Vec<u32> {
+    let mut spans: Vec<(u32, u32)> = history
+        .parts
+        .iter()
+        .map(|part| (part.invoked, part.completed))
+        .collect();
+    for (at, part) in history.parts.iter().enumerate() {
+        for read in history.reads(at as u32) {
+            if let Some((start, end)) = spans.get_mut(only_source[read.state as usize] as usize) {
+                *end = part.completed.min(*end);
+                let start = *start;
+                spans[at].0 = spans[at].0.max(start);
+            }
+        }
+    }
+    spans
+        .into_iter()
+        .map(|(start, end)| if end == NEVER { start } else { start.midpoint(end) })
+        .collect()
+}
+
+impl Search<'_> {
+    fn run(&mut self, budget: &mut WorkBudget) -> Result<Vec<u32>, Unordered> {
+        let (mut spent, mut forget_at) = (0_usize, 0);
+        loop {
+            let steps =
+                1 + std::mem::take(&mut self.sequence.steps) + std::mem::take(&mut self.clauses.steps);
+            spent += steps;
+            if spent > MOST_STEPS || !budget.goes_on(steps) || !budget.holds(4 * self.clauses.words as u64) {
+                return Err(Unordered::GivenUp);
+            }
+            let conflict = if let Some(literal) = self.clauses.next_to_apply() {
+                let (one, other) = self.pairs[literal.variable()];
+                let (from, to) = if literal.is_positive() {
+                    (one, other)
+                } else {
+                    (other, one)
+                };
+                self.require(from, to, Some(literal))
+                    .or_else(|| self.clauses.propagate(literal))
+            } else if let Some(miss) = self
+                .sequence
+                .replay(|part, read| !self.only_refutes || !self.distant.contains_key(&(part, read.state)))
+            {
+                self.repair(miss)
+            } else {
+                if self.sequence.order.len() >= forget_at {
+                    forget_at = self.sequence.order.len() + REMEMBERED;
+                    self.forget();
+                }
+                if !self.sequence.grow() {
+                    return Ok(std::mem::take(&mut self.sequence.order));
+                }
+                spent = spent.saturating_sub(STEPS_PER_PART);
+                None
+            };
+            let Some(conflict) = conflict else { continue };
+            self.clauses.return_to(conflict);
+            match self.clauses.learn(conflict) {
+                Ok(_) => self.sequence.retract(|literal| self.clauses.is_true(literal)),
+                Err(mut support) => {
+                    let count = self.history.parts.len() as u32;
+                    let dead_ends = support.split_off(support.partition_point(|&part| part < count));
+                    if !self.widen(&dead_ends, true) && !self.widen(&dead_ends, false) {
+                        return Err(Unordered::Refuted(support));
+                    }
+                    self.forget();
+                }
+            }
+        }
+    }
+
+    fn forget(&mut self) {
+        self.sequence.retract(|_| false);
+        self.clauses = Clauses::default();
+        self.pairs.clear();
+        self.variables.clear();
+        self.dead_ends.clear();
+    }
+
+    fn require(&mut self, from: u32, to: u32, literal: Option<Literal>) -> Option<u32> {
+        let (clause, parts) = self.sequence.require(from, to, literal)?;
+        Some(self.clauses.add_conflict(clause, parts))
+    }
+
+    /// The literal that puts one part before another, if the pair has a variable.
+    fn literal(&self, (from, to): (u32, u32)) -> Option<Literal> {
+        let literal = *self.variables.get(&(from.min(to), from.max(to)))?;
+        Some(if from < to { literal } else { !literal })
+    }
+
+    /// Chooses the likeliest way to repair a miss, or returns a conflict if all are ruled out.
+    fn repair(&mut self, miss: Miss) -> Option<u32> {
+        let Miss { reader, read, writer } = miss;
+        let only = self.sequence.only_source[read.state as usize];
+        if only != NONE && self.sequence.place(only) > self.sequence.place(reader) {
+            return self.require(only, reader, None);
+        }
+        self.choose_sources(miss);
+        self.sequence.steps += NEARBY + self.sources.len();
+        let by_source = self.sources.iter().map(|&source| {
+            match self.sequence.place(source) > self.sequence.place(reader) {
+                true => (source, reader),
+                false => (writer, source),
+            }
+        });
+        let may_pass = writer != NONE && !self.history.precedes(writer, reader, self.respects);
+        let ways = by_source.chain(may_pass.then_some((reader, writer)));
+        let best = ways
+            .clone()
+            .filter(|&way| self.literal(way).is_none_or(|it| !self.clauses.is_true(!it)))
+            .max_by_key(|&(from, to)| {
+                let lead = i64::from(self.times[to as usize]) - i64::from(self.times[from as usize]);
+                if self.is_unused(from) { -lead.abs() } else { lead }
+            });
+        let Some((from, to)) = best else {
+            let clause = ways.filter_map(|way| self.literal(way)).collect();
+            let mut support = vec![reader, (self.history.parts.len() + self.dead_ends.len()) as u32];
+            support.extend(
+                self.sources
+                    .iter()
+                    .copied()
+                    .chain((writer != NONE).then_some(writer)),
+            );
+            self.dead_ends.push((miss, self.sources.clone()));
+            return Some(self.clauses.add_conflict(clause, support));
+        };
+        if self.is_unused(from) {
+            self.times[from as usize] = self.times[reader as usize];
+            self.used
+                .entry(read.state)
+                .or_default()
+                .push((from, self.history.part(reader).completed));
+        }
+        let pair = (from.min(to), from.max(to));
+        let literal = *self.variables.entry(pair).or_insert_with(|| {
+            self.pairs.push(pair);
+            self.clauses.add_variable()
+        });
+        self.clauses.decide(if from < to { literal } else { !literal });
+        None
+    }
+
+    fn is_unused(&self, part: u32) -> bool {
+        self.history.part(part).completed == NEVER && self.sequence.place(part) == NONE
+    }
+
+    /// Whether a source may come between the writer and the reader of a miss.
+    fn fits(&self, source: u32, Miss { reader, writer, .. }: Miss) -> bool {
+        let precedes = |one, other| self.history.precedes(one, other, self.respects);
+        source != reader && !precedes(reader, source) && (writer == NONE || !precedes(source, writer))
+    }
+
+    /// The sources of a read that were invoked before it completed, the latest first.
+    fn begun(&self, miss: Miss) -> impl Iterator<Item = u32> {
+        let (all, end) = (
+            self.history.sources(miss.read),
+            self.history.part(miss.reader).completed,
+        );
+        let earlier = all.partition_point(|&source| source < miss.reader);
+        let during = all[earlier..]
+            .iter()
+            .take_while(|&&source| self.history.part(source).invoked < end)
+            .count();
+        all[..earlier + during].iter().rev().copied()
+    }
+
+    fn choose_sources(&mut self, miss: Miss) {
+        let mut sources = std::mem::take(&mut self.sources);
+        sources.clear();
+        let (all, is_timed) = (
+            self.history.sources(miss.read),
+            self.respects == Evidence::Realtime,
+        );
+        if all.len() <= if is_timed { 1 } else { NEARBY } {
+            sources.extend_from_slice(all);
+        } else {
+            let is_near = |&source: &u32| !is_timed || self.history.part(source).completed != NEVER;
+            sources.extend(self.begun(miss).take(NEARBY).filter(is_near));
+            let since = self
+                .history
+                .parts
+                .get(miss.writer as usize)
+                .map_or(0, |part| part.invoked);
+            let used = self.used.get(&miss.read.state).into_iter().flatten().rev();
+            sources.extend(used.take(NEARBY).take_while(|it| it.1 > since).map(|it| it.0));
+            sources.extend(
+                self.distant
+                    .get(&(miss.reader, miss.read.state))
+                    .into_iter()
+                    .flatten(),
+            );
+        }
+        sources.retain(|&source| self.fits(source, miss));
+        self.sources = sources;
+    }
+
+    /// Gives more sources to the reads of these dead ends: a first one that is unused, or else twice as many of any
+    /// kind. Returns whether there were any.
+    fn widen(&mut self, dead_ends: &[u32], by_unused: bool) -> bool {
+        let mut has_grown = false;
+        for &number in dead_ends {
+            let (miss, tried) = &self.dead_ends[number as usize - self.history.parts.len()];
+            let (read, all) = ((miss.reader, miss.read.state), self.history.sources(miss.read));
+            let known = self.distant.get(&read).map_or(0, Vec::len);
+            let is_new = |source: &u32| self.fits(*source, *miss) && !tried.contains(source);
+            let more = if by_unused {
+                Vec::from_iter(
+                    self.begun(*miss)
+                        .find(|it| self.is_unused(*it) && is_new(it))
+                        .filter(|_| known == 0),
+                )
+            } else {
+                let mut more: Vec<u32> = all.iter().copied().filter(is_new).collect();
+                more.sort_by_key(|&it| {
+                    (
+                        !self.is_unused(it),
+                        self.times[it as usize].abs_diff(self.times[miss.reader as usize]),
+                    )
+                });
+                more.truncate(known + 1);
+                self.sequence.steps += all.len();
+                more
+            };
+            if !more.is_empty() {
+                has_grown = true;
+                self.distant.entry(read).or_default().extend(more);
+            }
+        }
+        has_grown
+    }
+}

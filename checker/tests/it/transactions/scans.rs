@@ -1,0 +1,456 @@
+//! Scans and deletes: named anomalies, and random histories against brute force.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use checker::generate::seeds;
+use checker::history::{History, Outcome};
+use checker::{CheckOptions, Proof, check, verify};
+use rand::rngs::ChaCha8Rng;
+use rand::{RngExt, SeedableRng};
+use serde_json::{Value as Json, json};
+
+use super::setting;
+
+type Store = BTreeMap<i64, i64>;
+
+const STRICT: &str = "strict-serializable";
+
+/// Runs steps, and returns them with their results.
+fn execute(steps: &[Json], store: &mut Store) -> Vec<Json> {
+    let run = |step: &Json| {
+        let key = step[1].as_i64().unwrap_or_default();
+        let bound = |name: &str, default| step[1][name].as_i64().unwrap_or(default);
+        let result = match step[0].as_str() {
+            Some("r") => json!(store.get(&key)),
+            Some("delete") => json!(store.remove(&key).is_some()),
+            Some("w") => {
+                store.insert(key, step[2].as_i64().expect("a value"));
+                step[2].clone()
+            }
+            f => {
+                // `range` stands for a listing without values.
+                let found = store
+                    .range(bound("from", 0)..bound("to", 99))
+                    .take(bound("limit", 99) as usize);
+                found
+                    .map(|entry| {
+                        if f == Some("range") {
+                            json!(entry.0)
+                        } else {
+                            json!(entry)
+                        }
+                    })
+                    .collect()
+            }
+        };
+        json!([step[0], step[1], result])
+    };
+    steps.iter().map(run).collect()
+}
+
+/// An event. A single step is an operation of its own.
+fn event(time: usize, process: usize, kind: &str, steps: &[Json]) -> String {
+    let (f, key, value) = match steps {
+        [step] if step[1].is_object() => (
+            step[0].clone(),
+            Json::Null,
+            step[if kind == "ok" { 2 } else { 1 }].clone(),
+        ),
+        [step] => (step[0].clone(), step[1].clone(), step[2].clone()),
+        _ => (json!("txn"), Json::Null, json!(steps)),
+    };
+    format!(
+        "{}\n",
+        json!({"time": time, "process": process, "type": kind, "f": f, "key": key, "value": value})
+    )
+}
+
+fn read(promise: &str, events: &str) -> History {
+    let header = json!({"ordeal": 1, "model": "scan", "scans": promise, "delete-results": true});
+    History::read(
+        format!("{header}\n{events}").as_bytes(),
+        None,
+        &Default::default(),
+    )
+    .expect("a history")
+}
+
+struct Simulation {
+    operations: usize,
+    clients: usize,
+    keys: i64,
+    most_steps: usize,
+    /// The chance that an operation sees a key as it was a little earlier.
+    stale: f64,
+}
+
+impl Simulation {
+    /// The events, and each operation's steps with their results.
+    fn run(&self, seed: u64) -> (String, Vec<Vec<Json>>) {
+        let mut random = ChaCha8Rng::seed_from_u64(seed);
+        let (mut text, mut all, mut stores) = (String::new(), Vec::<Vec<Json>>::new(), vec![Store::new()]);
+        let mut open: Vec<Option<(usize, Option<&str>)>> = vec![None; self.clients];
+        let (mut time, mut value) = (0, 0);
+        while all.len() < self.operations || open.iter().any(Option::is_some) {
+            let process = random.random_range(0..self.clients);
+            time += usize::from(random.random_bool(0.8));
+            match open[process].take() {
+                Some((at, Some(kind))) => text += &event(time, process, kind, &all[at]),
+                Some((at, None)) => {
+                    let kind = *["info", "info", "fail"]
+                        .get(random.random_range(0..20_usize))
+                        .unwrap_or(&"ok");
+                    let mut store = stores[stores.len() - 1].clone();
+                    let seen = (0..self.keys).filter_map(|key| {
+                        let lag = if random.random_bool(self.stale) {
+                            random.random_range(2..5)
+                        } else {
+                            1
+                        };
+                        Some((key, *stores[stores.len().saturating_sub(lag)].get(&key)?))
+                    });
+                    if kind == "ok" {
+                        all[at] = execute(&all[at], &mut seen.collect());
+                    }
+                    if kind == "ok" || kind == "info" && random.random_bool(0.5) {
+                        execute(&all[at], &mut store);
+                        stores.push(store);
+                    }
+                    open[process] = Some((at, Some(kind)));
+                }
+                None if all.len() < self.operations => {
+                    let steps = (0..random.random_range(1..=self.most_steps)).map(|_| {
+                        let key = random.random_range(0..self.keys);
+                        value += i64::from(random.random_bool(0.8));
+                        match random.random_range(0..11) {
+                            0..4 => json!(["w", key, value]),
+                            4..6 => json!(["delete", key, null]),
+                            6 => json!(["r", key, null]),
+                            7 => json!(["scan", {"from": key, "limit": 1}, null]),
+                            8 => json!(["range", {"to": key + 1}, null]),
+                            _ => json!(["scan", {}, null]),
+                        }
+                    });
+                    open[process] = Some((all.len(), None));
+                    all.push(steps.collect());
+                    text += &event(time, process, "invoke", &all[all.len() - 1]);
+                }
+                None => {}
+            }
+        }
+        (text, all)
+    }
+}
+
+fn small(most_steps: usize, seed: u64) -> (String, Vec<Vec<Json>>) {
+    let operations = if most_steps == 1 { 8 } else { 5 };
+    Simulation {
+        operations,
+        clients: 3,
+        keys: 2,
+        most_steps,
+        stale: 0.3,
+    }
+    .run(seed)
+}
+
+pub(crate) fn history(seed: u64) -> History {
+    read("snapshot", &small(2, seed).0)
+}
+
+struct BruteForce<'a> {
+    history: &'a History,
+    steps: &'a [Vec<Json>],
+    model: &'a str,
+    /// Under per-key scans, the key that is checked.
+    only: Option<i64>,
+}
+
+impl BruteForce<'_> {
+    /// Tries each next commit with each snapshot. `commits` has each operation, the keys that it wrote, and the store.
+    fn extends(&self, commits: &mut Vec<(usize, Vec<i64>, Store)>) -> bool {
+        let all = Vec::from_iter(self.history.operations());
+        let is_ok = |at: usize| all[at].outcome() == Outcome::Ok;
+        let left = Vec::from_iter(
+            (0..all.len())
+                .filter(|&at| all[at].outcome() != Outcome::Fail && commits.iter().all(|it| it.0 != at)),
+        );
+        let precedes = |one: usize, other: usize| {
+            let in_time =
+                !self.model.contains("session") && all[one].completed_at() < Some(all[other].invoked_at());
+            self.model.starts_with("str")
+                && is_ok(one)
+                && (in_time || one < other && all[one].process() == all[other].process())
+        };
+        for &at in left
+            .iter()
+            .filter(|&&at| !left.iter().any(|&other| precedes(other, at)))
+        {
+            let writes = self.steps[at]
+                .iter()
+                .filter(|step| step[0] == "w" || step[0] == "delete" && step[2] != false);
+            let writes = Vec::from_iter(writes.cloned());
+            let keys = Vec::from_iter(writes.iter().filter_map(|step| step[1].as_i64()));
+            let hidden = commits[1..].iter().rev().take_while(|it| {
+                self.model.contains("snapshot")
+                    && !precedes(it.0, at)
+                    && !it.1.iter().any(|key| keys.contains(key))
+            });
+            let mut snapshots = commits.iter().rev().take(1 + hidden.count());
+            if !is_ok(at) || snapshots.any(|it| self.explains(&self.steps[at], it.2.clone())) {
+                let mut store = commits[commits.len() - 1].2.clone();
+                execute(&writes, &mut store);
+                commits.push((at, keys, store));
+                if self.extends(commits) {
+                    return true;
+                }
+                commits.pop();
+            }
+        }
+        !left.into_iter().any(is_ok)
+    }
+
+    fn explains(&self, steps: &[Json], mut store: Store) -> bool {
+        if let Some(only) = self.only {
+            if steps[0][1].as_i64().is_some_and(|key| key != only) {
+                return true;
+            }
+            // The other keys are as the scan found them.
+            store.retain(|&key, _| key == only);
+            let entries = steps[0][2].as_array().into_iter().flatten();
+            let entries = entries
+                .filter_map(|it| Some((it.get(0).unwrap_or(it).as_i64()?, it[1].as_i64().unwrap_or(0))));
+            store.extend(entries.filter(|entry| entry.0 != only));
+        }
+        execute(steps, &mut store) == steps
+    }
+}
+
+fn options(model: &str) -> CheckOptions {
+    let mut options = CheckOptions::default();
+    options.transactions.consistency_models = vec![model.parse().expect("a model")];
+    options
+}
+
+/// The results of a check, whose proof must hold.
+fn proven(history: &History, model: &str, context: &str) -> Json {
+    let results = json!(check(history, &options(model)).expect("well-formed"));
+    let proof = verify(&results.to_string(), history, &options(model)).expect("results");
+    assert!(
+        matches!(proof, Proof::Holds { .. }),
+        "{context}: {proof:?} for {results}"
+    );
+    results
+}
+
+#[test]
+fn verdicts_and_proofs_agree_with_brute_force() {
+    let models = [
+        STRICT,
+        "serializable",
+        "strong-session-serializable",
+        "snapshot-isolation",
+        "strong-session-snapshot-isolation",
+        "strong-snapshot-isolation",
+    ];
+    let kinds = Vec::from_iter(
+        models
+            .map(|model| (model, "snapshot", 3))
+            .into_iter()
+            .chain([(STRICT, "snapshot", 1), (STRICT, "per-key", 1)]),
+    );
+    let mut seen = BTreeSet::new();
+    for seed in seeds(setting("CHECKER_SEED", 1), setting("CHECKER_CASES", 300)) {
+        for &(model, promise, most_steps) in &kinds {
+            let (text, steps) = small(most_steps, seed);
+            let (history, context) = (
+                read(promise, &text),
+                format!("seed {seed}, {model}, {promise}\n{text}"),
+            );
+            if !text.contains("\"ok\"") {
+                continue;
+            }
+            let keys = if promise == "per-key" {
+                vec![Some(0), Some(1)]
+            } else {
+                vec![None]
+            };
+            let is_valid = keys.into_iter().all(|only| {
+                BruteForce {
+                    history: &history,
+                    steps: &steps,
+                    model,
+                    only,
+                }
+                .extends(&mut vec![(usize::MAX, Vec::new(), Store::new())])
+            });
+            assert_eq!(proven(&history, model, &context)["valid"], is_valid, "{context}");
+            seen.insert((model, promise, most_steps, is_valid));
+        }
+    }
+    assert_eq!(seen.len(), 2 * kinds.len(), "{seen:?}");
+}
+
+#[test]
+fn long_histories_with_timeouts_are_decided_and_proved() {
+    for seed in seeds(
+        setting("CHECKER_SEED", 1),
+        setting("CHECKER_CASES", 300).div_ceil(150),
+    ) {
+        for (promise, most_steps, stale) in [
+            ("snapshot", 1, 0.0),
+            ("per-key", 1, 0.0),
+            ("snapshot", 3, 0.0),
+            ("snapshot", 3, 0.2),
+        ] {
+            let (text, _) = Simulation {
+                operations: 2000,
+                clients: 12,
+                keys: 6,
+                most_steps,
+                stale,
+            }
+            .run(seed);
+            let context = format!("seed {seed}, {promise}, {most_steps} steps");
+            assert_eq!(
+                proven(&read(promise, &text), STRICT, &context)["valid"],
+                stale == 0.0,
+                "{context}"
+            );
+        }
+    }
+}
+
+/// Operations are separated by `;` and follow each other. One that starts with `~` lasts for the whole history.
+fn scripted(promise: &str, script: &str) -> History {
+    let mut events = Vec::new();
+    for (at, line) in script.split(';').map(str::trim).enumerate() {
+        let steps: Vec<Json> =
+            serde_json::from_str(&format!("[{}]", line.trim_start_matches('~'))).expect(line);
+        let (start, end) = if line.starts_with('~') {
+            (0, 99)
+        } else {
+            (2 * at + 1, 2 * at + 2)
+        };
+        events.extend([
+            (start, event(start, at, "invoke", &steps)),
+            (end, event(end, at, "ok", &steps)),
+        ]);
+    }
+    events.sort();
+    read(promise, &events.into_iter().map(|it| it.1).collect::<String>())
+}
+
+const TORN: &str = r#"["w","a",1]; ["w","b",1]; ~["scan",{},[["b",1]]]"#;
+
+#[test]
+fn anomalies_are_named_with_few_operations() {
+    let after_writes = |rest: &str| format!(r#"["w","a",1]; ["w","b",1]; {rest}"#);
+    for (script, anomaly, size) in [
+        (after_writes(r#"["scan",{"limit":1},["b"]]"#), "missing-key", 2),
+        (
+            after_writes(r#"["delete","a",null]; ["scan",{},{"a":1,"b":1}]"#),
+            "resurrected-key",
+            3,
+        ),
+        (
+            after_writes(r#"["w","a",2]; ["scan",{"prefix":"a"},[["a",1]]]"#),
+            "stale-read",
+            3,
+        ),
+        (after_writes(r#"["scan",{},["a","a","b"]]"#), "repeated-key", 1),
+        (after_writes(r#"["scan",{},["b","a"]]"#), "misordered-keys", 1),
+        (
+            after_writes(r#"["scan",{"to":"b"},["a","b"]]"#),
+            "unrequested-key",
+            1,
+        ),
+        (
+            after_writes(r#"["scan",{"limit":1},["a","b"]]"#),
+            "unrequested-key",
+            1,
+        ),
+        (after_writes(r#"["scan",{},["a","b","c"]]"#), "phantom-value", 1),
+        (
+            after_writes(r#"["delete","a",true]; ["delete","a",1]"#),
+            "wrong-delete",
+            3,
+        ),
+        (TORN.to_owned(), "torn-scan", 3),
+        (
+            r#"["w",1,1]; ~["scan",{},[]],["scan",{},[1]]"#.to_owned(),
+            "phantom",
+            1,
+        ),
+        (
+            r#"~["scan",{},[]],["w",1,1]; ~["scan",{},[]],["w",2,1]"#.to_owned(),
+            "phantom",
+            2,
+        ),
+    ] {
+        let found = &proven(&scripted("snapshot", &script), STRICT, &script)["counterexample"];
+        let named = (
+            found["anomaly"].as_str(),
+            found["operations"].as_array().map(Vec::len),
+        );
+        assert_eq!(named, (Some(anomaly), Some(size)), "{script}: {found}");
+    }
+}
+
+#[test]
+fn altered_proofs_are_wrong() {
+    let (snapshot, per_key) = (scripted("snapshot", TORN), scripted("per-key", TORN));
+    let (invalid, valid) = (proven(&snapshot, STRICT, TORN), proven(&per_key, STRICT, TORN));
+    let altered = |results: &Json, list: &str, change: fn(&mut Vec<Json>)| {
+        let mut results = results.clone();
+        change(
+            results
+                .pointer_mut(list)
+                .and_then(Json::as_array_mut)
+                .expect(list),
+        );
+        results
+    };
+    for (results, history) in [
+        (
+            altered(&invalid, "/counterexample/operations", |list| {
+                drop(list.remove(1))
+            }),
+            &snapshot,
+        ),
+        (
+            altered(&valid, "/witness/orders/0/order", |list| list.reverse()),
+            &per_key,
+        ),
+        (
+            altered(&valid, "/witness/orders/0/order", |list| list.truncate(1)),
+            &per_key,
+        ),
+        (invalid, &per_key),
+        (valid, &snapshot),
+    ] {
+        let proof = verify(&results.to_string(), history, &options(STRICT)).expect("results");
+        assert!(matches!(proof, Proof::Wrong(_)), "{proof:?} for {results}");
+    }
+}
+
+#[test]
+fn model_is_inferred_and_malformed_scans_are_refused() {
+    for steps in [
+        vec![json!(["range", {}, []])],
+        vec![json!(["w", 1, 1]), json!(["delete", 1])],
+    ] {
+        let text = event(0, 0, "invoke", &steps) + &event(1, 0, "ok", &steps);
+        let history = History::read(text.as_bytes(), None, &Default::default()).expect("a history");
+        assert_eq!(proven(&history, STRICT, &text)["model"], "scan");
+    }
+    for (script, advice) in [
+        (r#"["scan",{"start":1},[]]"#, "prefix, from and to"),
+        (r#"["w",1,1]; ["scan",{"prefix":"1"},[]]"#, "the keys' type"),
+        (r#"["w",1,1]; ["scan",{},{"1":1}]"#, "the written type"),
+        (r#"["delete",1,"OK"]"#, "true, false"),
+    ] {
+        let error = check(&scripted("snapshot", script), &options(STRICT)).expect_err(script);
+        assert!(error.to_string().contains(advice), "{error}");
+    }
+}
