@@ -104,6 +104,15 @@ impl Consistency {
                     promised.as_str()
                 )
             }
+            Self::Transactions(promised)
+                if model == "scan"
+                    && promised != ConsistencyModel::ReadCommitted
+                    && !promised.implies(ConsistencyModel::SnapshotIsolation) =>
+            {
+                bail!(
+                    "the scan workload cannot decide {promised}; use read-committed, or snapshot-isolation or stronger"
+                )
+            }
             Self::Sessions(rule)
                 if !matches!(name, "register" | "cas-register" | "list-append" | "rw-register") =>
             {

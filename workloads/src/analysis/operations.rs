@@ -7,7 +7,8 @@ use crate::system::is_read;
 
 /// Whether an operation asks for a change of any kind, a removal included.
 pub(crate) fn is_mutation(f: &str, input: &Value) -> bool {
-    let reads = |step: &Value| step.as_list().and_then(<[Value]>::first).and_then(Value::as_str) == Some("r");
+    let reads =
+        |step: &Value| matches!(step.as_list(), Some([Value::Str(f), ..]) if matches!(&**f, "r" | "scan"));
     match f {
         "txn" => !input.as_list().unwrap_or_default().iter().all(reads),
         "receive" | "ack" | "drain" => false,

@@ -162,7 +162,7 @@ pub(super) fn keys(history: &History) -> Vec<Key<'_>> {
     for operation in history.operations() {
         let key = operation.key().unwrap_or_default();
         match (operation.f(), operation.input()) {
-            _ if matches!(model, "bank" | "counter" | "lock") => break,
+            _ if matches!(model, "bank" | "counter" | "lock" | "scan") => break,
             ("get" | "read", _) => match operation.output() {
                 Value::Map(values) if model == "monotonic" => {
                     values

@@ -75,7 +75,8 @@ impl KeySpace {
         }
         let mut value = sent.value.to_json();
         match (sent.f, &mut value) {
-            ("txn", Json::Array(steps)) => {
+            ("scan", range) => self.enter_key(range),
+            ("txn" | "scan-txn", Json::Array(steps)) => {
                 let keys = steps.iter_mut().filter_map(|step| step.get_mut(1));
                 keys.for_each(|key| self.enter_key(key));
             }
@@ -129,6 +130,11 @@ impl KeySpace {
                     }
                 }
             }
+            ("scan", entries) => self.leave_entries(entries),
+            ("scan-txn", Json::Array(steps)) => steps
+                .iter_mut()
+                .filter_map(|step| step.get_mut(2))
+                .for_each(|found| self.leave_entries(found)),
             // A bank's read also returns the accounts of earlier runs. Keep only those of this run.
             ("read", Json::Object(accounts)) => {
                 let own = |(account, balance): (&String, &Json)| {
@@ -150,6 +156,25 @@ impl KeySpace {
             *key = (number + self.offset).into();
         } else if let Json::String(text) = key {
             text.insert_str(0, &self.prefix);
+        } else if let Json::Object(range) = key {
+            range
+                .iter_mut()
+                .filter(|(name, _)| *name != "limit")
+                .for_each(|(_, bound)| self.enter_key(bound));
+        }
+    }
+
+    /// Translates the result of a scan, whose entries are keys or start with one.
+    fn leave_entries(&self, entries: &mut Json) {
+        for entry in entries.as_array_mut().into_iter().flatten() {
+            let key = if entry.get(0).is_some() {
+                &mut entry[0]
+            } else {
+                entry
+            };
+            if let Some(own) = self.own_key(key) {
+                *key = own;
+            }
         }
     }
 
@@ -229,6 +254,16 @@ mod tests {
                 "watch",
                 json!([[41, "pk1", 1], [42, "other", 2]]),
                 json!([[41, "k1", 1], [42, "other", 2]]),
+            ),
+            (
+                "scan",
+                json!([["pa", "p1"], "pb", "c"]),
+                json!([["a", "p1"], "b", "c"]),
+            ),
+            (
+                "scan-txn",
+                json!([["scan", {}, [[103, 101]]]]),
+                json!([["scan", {}, [[3, 101]]]]),
             ),
             ("txn", json!([["r", 103, [101]]]), json!([["r", 3, [101]]])),
             ("txn", json!([{ "value": "pa" }]), json!([{ "value": "pa" }])),

@@ -790,6 +790,11 @@ fn bind<'a>(system: &'a System, operation: &Operation, invocation: &'a Invocatio
             .value("new", &pair[1], encoding)
             .value("value", &pair[1], encoding),
         Value::Map(asked) if invocation.f == "watch" => bind_watch(bindings, asked),
+        Value::Map(range) if invocation.f == "scan" => range
+            .iter()
+            .fold(bindings.json(VERBATIM, Json::Null), |bound, (name, value)| {
+                bound.json(name.as_str().unwrap_or_default(), value.to_json())
+            }),
         value if invocation.f == "txn" => {
             let asked = value.to_json();
             let (compare, then) = match &operation.parts {

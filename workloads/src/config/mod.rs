@@ -521,7 +521,7 @@ fn fitting_workload(
     if let Some(name) = system
         .workloads
         .keys()
-        .find(|name| Workload::named(name).is_some())
+        .find(|name| *name != "scan" && Workload::named(name).is_some())
     {
         bail!(
             "[workload.{name}] of system {} has the name of a built-in workload: rename it",
@@ -534,6 +534,8 @@ fn fitting_workload(
         .filter(is_usable)
         .min_by_key(|workload| workload.built_in().is_some());
     let workload = match built_in("list-append") {
+        // Files had workloads named `scan` before it was built in.
+        _ if system.workloads.contains_key(given.name()) => AnyWorkload::own(given.name()),
         _ if !given.is_default() => given,
         _ if matches!(consistency, Consistency::Queue(_)) => named("broker"),
         // The default workload overwrites its values, so it cannot show that every write has survived.
@@ -557,6 +559,12 @@ fn fitting_workload(
             .filter(|_| unsupported_by(given, system).is_some())
             .unwrap_or(given),
     };
+    if workload.needs("scan")
+        && consistency != Consistency::Linearizable
+        && matches!(system.scans, Some(crate::system::ScanPromise::PerKey))
+    {
+        bail!("per-key scans can be checked only with --consistency linearizable");
+    }
     consistency.require_fit(workload.name(), workload.model())?;
     if matches!(consistency, Consistency::Eventual(_))
         && workload.name() == "set"
@@ -582,6 +590,26 @@ pub(crate) fn unsupported_by(workload: AnyWorkload, system: &SystemSpec) -> Opti
 
 /// What the file of `system` lacks for a built-in workload.
 fn missing_operation(workload: &Workload, system: &SystemSpec) -> Option<String> {
+    if workload.name == "scan" {
+        let has_range = |scan: &crate::system::Operation| {
+            scan.names("prefix") || scan.names("to") && (scan.names("from") || scan.names("after"))
+        };
+        let lacks = match system.operation.get("scan") {
+            _ if system.scans.is_none() => {
+                Some("an operation `scan`, and its promise `scans = \"snapshot\"` or `\"per-key\"`,")
+            }
+            Some(scan) if system.client.is_none() && !has_range(scan) => {
+                Some("{prefix}, or {from} and {to}, in [operation.scan]")
+            }
+            _ => None,
+        };
+        if let Some(what) = lacks {
+            return Some(format!(
+                "the scan workload needs {what} in the file of system {}",
+                system.name
+            ));
+        }
+    }
     if workload.is_interactive(system) || workload.is_native(system) {
         return None;
     }

@@ -132,7 +132,7 @@ impl Brief {
             .and_then(|it| violated_model(it, input.history.header()));
         let operations = shown(input, details);
         let are_transactions = matches!(found.anomaly, Anomaly::Isolation(_))
-            || matches!(model, Some("list-append" | "rw-register"));
+            || matches!(model, Some("list-append" | "rw-register" | "scan"));
         self.facts = facts(&operations, are_transactions);
         if let Some(example) = example {
             let number = 1 + operations.iter().take_while(|it| it.id != example.write).count();
@@ -355,6 +355,14 @@ fn title(anomaly: Anomaly) -> String {
         Anomaly::NonAtomicCas => "Non-atomic compare-and-set",
         Anomaly::WrongCas => "Compare-and-set wrongly succeeded",
         Anomaly::WrongMismatch => "Compare-and-set wrongly failed",
+        Anomaly::MissingKey => "Missing key",
+        Anomaly::ResurrectedKey => "Deleted key was found",
+        Anomaly::RepeatedKey => "Scan repeated a key",
+        Anomaly::MisorderedKeys => "Scan out of order",
+        Anomaly::UnrequestedKey => "Scan exceeded its range or limit",
+        Anomaly::TornScan => "Scan mixed two states",
+        Anomaly::Phantom => "Phantom",
+        Anomaly::WrongDelete => "Wrong result of a delete",
         Anomaly::FracturedRead => "Fractured read",
         Anomaly::MissedOwnWrite => "Client missed its own write",
         Anomaly::WritesOutOfOrder => "Writes of one client seen out of order",
@@ -406,7 +414,10 @@ fn transaction_title(kind: AnomalyKind) -> String {
 /// The model that a violation rules out. A broken invariant, such as the bank's, is named by the headline alone.
 fn violated_model(analysis: &Analysis, header: &checker::history::Header) -> Option<String> {
     let named = analysis.question != Asked::Transactions
-        || matches!(&*analysis.model, "list-append" | "rw-register" | "kv" | "set");
+        || matches!(
+            &*analysis.model,
+            "list-append" | "rw-register" | "kv" | "scan" | "set"
+        );
     (named && analysis.model != "program").then(|| format!("not {}", promise(analysis, header)))
 }
 

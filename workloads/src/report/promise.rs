@@ -15,6 +15,14 @@ pub(super) fn promise(analysis: &Analysis, header: &Header) -> String {
         (_, "program") => "the workload's rules hold".to_owned(),
         (_, "broker-queue") => "delivered as promised".to_owned(),
         (_, "kafka-log") => "a consistent log".to_owned(),
+        (_, "scan")
+            if header
+                .other
+                .get(checker::internal::SCANS)
+                .is_some_and(|it| *it == "per-key") =>
+        {
+            "linearizable key by key".to_owned()
+        }
         (_, "unique-ids") => "all ids are unique".to_owned(),
         (Asked::Transactions, "bank") => "all accounts add up".to_owned(),
         (Asked::Transactions, "long-fork") => "no long fork".to_owned(),

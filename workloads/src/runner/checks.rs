@@ -61,7 +61,7 @@ impl Checks {
         };
         // Keep only plain reads. Watches and dequeues depend on the state of the load, or change it.
         reads.retain(|read| {
-            matches!(read.f, "get" | "read" | "txn")
+            matches!(read.f, "get" | "read" | "txn" | "scan")
                 && !is_mutation(read.f, &read.value)
                 && !self.checked.contains(&read.key)
         });

@@ -784,6 +784,13 @@ impl Run<'_> {
                 .other
                 .insert(notation::READS.to_owned(), own.reads.to_vec().into());
         }
+        if config.workload.needs("scan") {
+            (header.other).insert(
+                checker::internal::SCANS.to_owned(),
+                serde_json::json!(config.system.scans),
+            );
+            (header.other).insert(checker::internal::DELETE_RESULTS.to_owned(), true.into());
+        }
         if config.system.retention {
             (header.other).insert(checker::internal::RETENTION.to_owned(), true.into());
         }

@@ -132,7 +132,8 @@ mod tests {
     }
 
     /// An invalid pattern for each model: an operation, its input, and two results.
-    const WRONG: [(&str, &str, [&str; 3]); 13] = [
+    const WRONG: [(&str, &str, [&str; 3]); 14] = [
+        ("scan", "scan", ["null", "[7]", "[7]"]),
         ("register", "get", ["null", "7", "7"]),
         ("cas-register", "get", ["null", "7", "7"]),
         ("kv", "get", ["null", "7", "7"]),

@@ -151,7 +151,7 @@ pub(super) fn check(
 
 /// Rejects an operation that no workload uses. It is probably a typo, which would otherwise be silently ignored.
 fn check_name(section: &str, name: &str, has_workloads: bool) -> Result<(), Problem> {
-    let known = [OPERATIONS, NATIVE_OPERATIONS].concat();
+    let known = [OPERATIONS, NATIVE_OPERATIONS, &["scan"]].concat();
     if has_workloads || known.contains(&name) {
         return Ok(());
     }
@@ -291,6 +291,7 @@ fn check_operation(
         let special = match name {
             "watch" => WATCH_PLACEHOLDERS,
             "txn" => TXN_PLACEHOLDERS,
+            "scan" => &["prefix", "from", "after", "to", "limit"],
             _ => &[],
         };
         let templates = step

@@ -69,7 +69,7 @@ pub use rules::{Answer, Outcome, OutcomeKind, Rule, StatusPattern};
 pub(crate) use rules::{Ruling, VERBATIM, classify};
 pub(crate) use shell::quoted;
 pub(crate) use shipped::{HELPER, client_files, shipped_text};
-pub(crate) use spec::{CONSISTENCY_MODEL, Revisions, SystemSpec};
+pub(crate) use spec::{CONSISTENCY_MODEL, Revisions, ScanPromise, SystemSpec};
 use spec::{RawSystem, RawVariant};
 pub(crate) use stream::Change;
 pub use stream::{Stream, StreamForm};

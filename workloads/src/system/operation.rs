@@ -114,6 +114,14 @@ impl Operation {
         })
     }
 
+    /// Whether one of its requests has this placeholder.
+    pub(crate) fn names(&self, placeholder: &str) -> bool {
+        self.steps
+            .iter()
+            .flat_map(|step| step.call.templates())
+            .any(|template| template.names(placeholder))
+    }
+
     /// Whether any response can be classified as `ok`.
     #[must_use]
     pub fn can_succeed(&self) -> bool {

@@ -11,6 +11,9 @@ use serde_json::Value as Json;
 /// How a pointer to a header begins.
 const HEADER: &str = "header:";
 
+/// How a pointer to the elements of an XML body begins.
+const XML: &str = "xml:";
+
 /// A conversion applied to a value in a request or a response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Filter {
@@ -88,7 +91,8 @@ fn number(json: &Json) -> Option<Json> {
 /// A JSON pointer (RFC 6901) followed by filters: `/kvs/0/value|base64`.
 ///
 /// The empty pointer is the whole body, which is one string if it is not JSON. `header:ETag` is the value of that
-/// response header.
+/// response header. `/kvs/*/key,value` lists these fields of each element of a list, and `xml:Key` the texts of those
+/// XML elements.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(try_from = "String")]
 pub struct Pointer {
@@ -107,7 +111,7 @@ impl TryFrom<String> for Pointer {
                     "`{name}` is not a header name: write one as in \"header:ETag\""
                 ));
             }
-        } else if !path.is_empty() && !path.starts_with('/') {
+        } else if !path.is_empty() && !path.starts_with('/') && !path.starts_with(XML) {
             return Err(format!(
                 "`{text}` is not a JSON pointer: it must begin with /, as in \"/value\", be empty for the \
                  whole response, or name a header, as in \"header:ETag\""
@@ -128,7 +132,28 @@ impl Pointer {
 
     /// The filtered value that it points to in `answer`, if there is one.
     pub(super) fn find(&self, answer: &Json) -> Option<Json> {
-        self.filtered(answer.pointer(&self.path)?.clone())
+        if let Some(name) = self.path.strip_prefix(XML) {
+            let (open, close) = (format!("<{name}>"), format!("</{name}>"));
+            let texts = answer.as_str()?.split(&open).skip(1);
+            return texts
+                .map(|rest| self.filtered(rest.split_once(&close)?.0.into()))
+                .collect();
+        }
+        if let Some(found) = answer.pointer(&self.path) {
+            return self.filtered(found.clone());
+        }
+        let (list, fields) = self.path.split_once("/*/")?;
+        let of_element = |element: &Json| -> Option<Json> {
+            let mut found = fields
+                .split(',')
+                .map(|field| self.filtered(element.pointer(&format!("/{field}"))?.clone()));
+            if fields.contains(',') {
+                found.collect()
+            } else {
+                found.next()?
+            }
+        };
+        answer.pointer(list)?.as_array()?.iter().map(of_element).collect()
     }
 
     /// Whether it points to a header.
@@ -166,6 +191,26 @@ impl fmt::Display for Pointer {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn lists_are_extracted_whole_or_not_at_all() {
+        let find = |text: &str, body: &Json| {
+            Pointer::try_from(text.to_owned())
+                .expect("valid")
+                .find(body)
+                .map(|it| it.to_string())
+        };
+        let body =
+            serde_json::json!({"kvs": [{"k": "YQ==", "v": "MQ==", "n": 1}, {"k": "Yg==", "v": "Mg=="}]});
+        assert_eq!(
+            find("/kvs/*/k,v|base64", &body).as_deref(),
+            Some(r#"[["a","1"],["b","2"]]"#)
+        );
+        assert_eq!(find("/kvs/*/n", &body), None);
+        let listing = "<KeyCount>2</KeyCount><Key>a</Key><Key>b</Key>";
+        assert_eq!(find("xml:Key", &listing.into()).as_deref(), Some(r#"["a","b"]"#));
+        assert_eq!(find("xml:Key", &"<Key>a</Key><Key>b".into()), None);
+    }
 
     #[test]
     fn filters_read_what_they_wrote() {

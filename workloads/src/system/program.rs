@@ -22,6 +22,8 @@ const OPERATIONS: &[&str] = &[
     "list-append",
     "rw-register",
     "bank",
+    "scan",
+    "scan-txn",
     "ready",
     "setup",
     "leader",

@@ -24,7 +24,10 @@ impl AnyWorkload {
 
     /// Every built-in workload, and then those that the file of `system` defines.
     pub(crate) fn all_of(system: &SystemSpec) -> impl Iterator<Item = Self> {
-        (all().map(Self::BuiltIn)).chain(system.workloads.keys().map(|name| Self::own(name)))
+        (all()
+            .filter(|it| !system.workloads.contains_key(it.name))
+            .map(Self::BuiltIn))
+        .chain(system.workloads.keys().map(|name| Self::own(name)))
     }
 
     pub(crate) fn built_in(self) -> Option<&'static Workload> {

@@ -4,6 +4,7 @@ use checker::history::Value;
 use serde_json::Value as Json;
 
 use super::random_steps::{Transactions, Write};
+use super::scan::{self, Groups, SCAN_TXN};
 use super::{Load, LoadOptions, Say, Workload, bank, in_vain};
 use crate::generator::Invocation;
 use crate::system::{Encoding, Outcome, System};
@@ -20,6 +21,7 @@ impl Workload {
     /// Whether the client program of `system` lists this workload.
     pub(crate) fn is_interactive(&self, system: &System) -> bool {
         self.can_be_interactive() && system.operation.contains_key(self.name)
+            || self.name == "scan" && system.operation.contains_key(SCAN_TXN)
     }
 
     /// The load to run on `system`.
@@ -27,6 +29,7 @@ impl Workload {
         match (self.name, self.is_interactive(system)) {
             ("list-append", true) => Box::new(Transactions::interactive(options, Write::Append)),
             ("rw-register", true) => Box::new(Transactions::interactive(options, Write::Set)),
+            ("scan", _) => Box::new(Groups::new(options, Some(system))),
             _ => (self.load)(options),
         }
     }
@@ -41,6 +44,9 @@ impl Workload {
 pub(super) fn speak(workload: &Workload, invocation: &Invocation, answers: &[Outcome]) -> Say {
     let steps = invocation.value.as_list().unwrap_or_default();
     Say::Over(match (answers.last(), invocation.f) {
+        (None | Some(Outcome::Ok { .. }), _) if workload.name == "scan" => {
+            return scan::speak(invocation, answers);
+        }
         (None, "txn") => {
             let steps = steps.iter().filter_map(numbered).collect();
             return Say::Ask(Invocation::new("txn", "", Value::List(steps)));

@@ -30,6 +30,7 @@ mod random_steps;
 mod registers;
 mod released;
 mod rw_register;
+mod scan;
 mod set;
 mod shape;
 mod texts;
@@ -45,6 +46,7 @@ use checker::history::Value;
 pub(crate) use any::AnyWorkload;
 pub(crate) use broker::{BROKER, Drain};
 pub(crate) use own::{OwnWorkload, invocation_of};
+pub(crate) use scan::scan_request;
 pub use shape::reserve::{Reserved, reserve};
 pub use shape::timing::{Phase, Timing};
 pub use shape::weigh::{Weighed, weigh};
@@ -92,6 +94,7 @@ static ALL: &[&Workload] = &[
     &BROKER,
     &log::LOG,
     &unique_ids::UNIQUE_IDS,
+    &scan::SCAN,
 ];
 
 /// The 16 workloads of the first release, the default first. [`Workload::named`] also finds the later ones.

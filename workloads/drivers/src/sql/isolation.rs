@@ -26,6 +26,7 @@ impl FromStr for Isolation {
     type Err = &'static str;
 
     fn from_str(name: &str) -> Result<Self, Self::Err> {
+        let name = name.split(',').find(|it| !it.is_empty()).unwrap_or_default();
         let name = name.to_lowercase().replace([' ', '_'], "-");
         // These prefixes add guarantees about order, for which SQL has no setting.
         let base = ["strong-session-", "strong-", "strict-"]

@@ -4,6 +4,7 @@ mod bank;
 mod connection;
 mod isolation;
 mod rows;
+mod scans;
 mod session;
 mod steps;
 mod tables;
@@ -37,7 +38,8 @@ pub(crate) struct Args {
     /// The certificate's private key in PEM format
     #[arg(long, value_name = "FILE", requires = "certificate")]
     key: Option<PathBuf>,
-    /// An SQL isolation level, or a consistency model of the checker, which selects the level that should provide it
+    /// An SQL isolation level, or a consistency model of the checker, which selects the level that should provide it.
+    /// Of several that are separated by commas, the first that is not empty counts
     #[arg(long, value_name = "LEVEL", default_value = "serializable")]
     isolation: Isolation,
     /// Comma-separated kinds of statement not to use
@@ -124,11 +126,12 @@ fn perform(session: &mut Session, request: &Request) -> Result<Option<Json>, Fai
         "teardown" => tables::remove(session).map(|()| None),
         "leader" => session.is_primary().map(|leads| Some(leads.into())),
         "txn" => steps::run(session, &parse::<Vec<_>>(value)?).map(Some),
+        "scan-txn" => scans::run(session, &parse::<Vec<_>>(value)?).map(Some),
         "open" => bank::open(session, &parse(value)?).map(|()| None),
         "transfer" => bank::transfer(session, &parse(value)?).map(|()| None),
         "read" => bank::read(session).map(Some),
         other => Err(Failure::NoEffect(format!(
-            "the sql driver has no operation `{other}`; it serves list-append, rw-register, bank, setup, teardown and leader"
+            "the sql driver has no operation `{other}`; it serves list-append, rw-register, bank, scan-txn, setup, teardown and leader"
         ))),
     }
 }

@@ -95,7 +95,7 @@ fn write(session: &mut Session, key: i64, change: Change) -> Result<(), Failure>
 }
 
 /// A stored value as JSON. What the driver cannot have written stays a string, for the checker to report.
-fn decode(text: &str) -> Json {
+pub(super) fn decode(text: &str) -> Json {
     let number = |text: &str| text.parse::<i64>().map_or_else(|_| json!(text), Json::from);
     match text.strip_prefix(',') {
         Some(list) => list.split(',').map(number).collect(),

@@ -102,6 +102,12 @@ impl<'a> Observations<'a> {
             }
             Anomaly::LostWrite if Consistency::is_eventual(self.history.header()) => Symptom::Lost,
             Anomaly::NonAtomicCas => Symptom::RacingCas,
+            Anomaly::StaleRead | Anomaly::MissingKey | Anomaly::ResurrectedKey
+                if self.is_workload("scan") =>
+            {
+                Symptom::Missing
+            }
+            Anomaly::Phantom => Symptom::Isolation,
             Anomaly::StaleRead => Symptom::Stale,
             Anomaly::Divergence | Anomaly::Isolation(Kind::IncompatibleOrder) => Symptom::Diverged,
             Anomaly::Isolation(

@@ -14,6 +14,14 @@ use crate::workload::{self, Say, Workload};
 fn script(workload: &Workload, system: &System) -> Vec<(&'static str, Json, Option<Json>)> {
     let (write, key, absent, present) = match workload.name {
         "list-append" => ("append", "k1", json!([]), json!([7])),
+        "scan" => {
+            let steps = |found: Json, existed: Json| json!([["w", 17, 7], ["scan", {"from": 16, "to": 32}, found], ["delete", 17, existed]]);
+            return vec![(
+                "txn",
+                steps(Json::Null, Json::Null),
+                Some(steps(json!([[17, 7]]), json!(true))),
+            )];
+        }
         "rw-register" => ("w", "k2", Json::Null, json!(7)),
         _ => {
             let Some(open) = workload.preparation(system) else {

@@ -192,6 +192,21 @@ fn others(system: &System) -> Vec<Trial> {
     ];
     let watch = Invocation::new("watch", "", Value::map(all));
     trial("watch of these writes from revision 0", watch, Expected::Results);
+    if system
+        .operation
+        .get("scan")
+        .is_some_and(|scan| scan.names("prefix") || scan.names("to"))
+    {
+        trial(
+            "set of a key to scan",
+            Invocation::new("set", "doctorx1", Value::Int(1)),
+            Expected::Done,
+        );
+        let scan =
+            |prefix: &str| crate::workload::scan_request(&Value::map([("prefix".into(), prefix.into())]));
+        trial("scan of its prefix", scan("doctorx"), Expected::Results);
+        trial("scan of an empty range", scan("doctory"), Expected::Done);
+    }
     let leases = ["grant", "lock", "revoke"].into_iter();
     trials.extend(
         leases

@@ -155,7 +155,9 @@ fn request(invocation: &Invocation) -> Message {
 /// Whether a request changes nothing.
 fn reads_only(f: &str, value: &Json) -> bool {
     match (f, value, &value["then"]) {
-        ("txn", Json::Array(steps), _) => steps.iter().all(|step| step[0] == "r"),
+        ("txn" | "scan-txn", Json::Array(steps), _) => {
+            steps.iter().all(|step| step[0] == "r" || step[0] == "scan")
+        }
         ("txn", _, Json::Array(steps)) => steps.iter().all(|step| step["op"] == "get"),
         _ => is_read(f),
     }
@@ -208,7 +210,7 @@ fn outcome(invocation: &Invocation, response: &Message) -> Result<Outcome, Strin
     let f = invocation.f;
     match refusal(response)? {
         None => {}
-        Some(Outcome::Mismatch { .. }) if matches!(f, "txn" | "lock" | "revoke") => {
+        Some(Outcome::Mismatch { .. }) if matches!(f, "txn" | "scan-txn" | "lock" | "revoke") => {
             return Ok(Outcome::Mismatch { current: None });
         }
         Some(Outcome::Mismatch { .. }) if f != "cas" => return Ok(Outcome::fail("mismatch")),
@@ -230,6 +232,7 @@ fn outcome(invocation: &Invocation, response: &Message) -> Result<Outcome, Strin
         _ => None,
     };
     let value = match (f, response.get("value")) {
+        ("delete", Some(Json::Bool(existed))) => Some(Value::Bool(*existed)),
         ("set" | "cas" | "delete" | "append", _) => None,
         ("get", Some(json)) => Some(stored(json)),
         ("watch", Some(json)) => {

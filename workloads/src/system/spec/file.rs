@@ -104,6 +104,16 @@ pub(crate) enum Revisions {
     Unchecked,
 }
 
+/// The values of `scans`.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum ScanPromise {
+    /// A scan returns one state of its range.
+    Snapshot,
+    /// Each key is read at some time during the scan.
+    PerKey,
+}
+
 /// The values of `driver`: those of [`DriverKind`], which is frozen by the public API, and later ones.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -200,6 +210,7 @@ pub(in crate::system) struct RawSystem {
     revisions: Revisions,
     #[serde(default)]
     retention: bool,
+    scans: Option<ScanPromise>,
     snapshot_log: Option<String>,
     #[serde(default)]
     values: Values,
@@ -298,6 +309,7 @@ impl From<RawSystem> for SystemSpec {
             workloads: raw.workload,
             revisions: raw.revisions,
             retention: raw.retention,
+            scans: raw.scans,
             snapshot_log: raw.snapshot_log,
             is_piped: false,
             base: System {

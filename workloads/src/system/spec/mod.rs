@@ -19,7 +19,7 @@ use super::tls::Tls;
 use super::vary::Vary;
 use super::workloads::WorkloadProgram;
 use super::{DriverKind, Operation, System, SystemError, check, embedded, shipped};
-pub(crate) use file::{CONSISTENCY_MODEL, Revisions};
+pub(crate) use file::{CONSISTENCY_MODEL, Revisions, ScanPromise};
 use file::{Driver, RunDefaults};
 pub(super) use file::{RawSystem, RawVariant};
 
@@ -58,6 +58,8 @@ pub(crate) struct SystemSpec {
     pub(crate) revisions: Revisions,
     /// Whether a log may delete its oldest messages.
     pub(crate) retention: bool,
+    /// What scans promise. Without it, an operation `scan` belongs to a workload of the user.
+    pub(crate) scans: Option<ScanPromise>,
     /// A part of the line that a node logs when it receives a snapshot.
     pub(crate) snapshot_log: Option<String>,
     /// Whether the text came from a pipe, which no other process can read again.
@@ -248,6 +250,7 @@ impl SystemSpec {
             workloads: BTreeMap::new(),
             revisions: Revisions::default(),
             retention: false,
+            scans: None,
             snapshot_log: None,
             is_piped: false,
             variant_settings: BTreeMap::new(),
