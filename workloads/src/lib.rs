@@ -36,6 +36,7 @@ pub mod cluster;
 mod compat;
 pub mod config;
 mod crash;
+mod exercise;
 mod finding;
 pub mod generator;
 mod record;

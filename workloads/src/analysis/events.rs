@@ -139,6 +139,8 @@ pub(crate) enum Note {
     DiskLoss(DiskLoss),
     /// A node logged that it received a snapshot.
     SnapshotTransfer { node: String },
+    /// A step of the workload `exercise`.
+    Exercise(crate::exercise::Mark),
     /// What the runner measured while the load was on.
     Measured(Measurements),
     /// The runner was starved of CPU time for much of the last `lasted_ms`.

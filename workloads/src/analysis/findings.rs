@@ -69,7 +69,9 @@ impl CheckedRun<'_> {
             let times = Vec::from_iter(facts.map(|(at, _)| *at));
             let event =
                 (self.history.nemesis_events().iter()).find(|it| it.f == "crash" && times.contains(&it.time));
-            search.add(search.placed(of_incident(anomaly, event), &times));
+            let signature = incidents.get(place).and_then(|it| it.signature.clone());
+            let finding = signature.map_or_else(|| of_incident(anomaly, event), Finding::from);
+            search.add(search.placed(finding, &times));
         }
         let is_hiding = !is_complete && search.found.iter().all(|finding| finding.known.is_some());
         (search.found, is_hiding.then(|| UNCHECKED.to_owned()))

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use checker::history::{History, Nanos, Operation, Outcome};
 
 use super::operations::mutates;
-use crate::finding::IncidentKind;
+use crate::finding::{IncidentKind, Signature};
 use crate::record::results::Finding;
 
 /// A finding, with the details that the report shows.
@@ -17,6 +17,8 @@ pub(crate) struct Incident {
     pub(crate) facts: Vec<(Nanos, String)>,
     /// The nodes that have stopped working, if it is known which.
     pub(crate) stuck: BTreeSet<String>,
+    /// Its signature, if that says more than its kind and its sentence.
+    pub(crate) signature: Option<Signature>,
 }
 
 impl Incident {
@@ -32,6 +34,7 @@ impl Incident {
             headline,
             facts,
             stuck: BTreeSet::new(),
+            signature: None,
         }
     }
 

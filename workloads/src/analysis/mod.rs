@@ -14,6 +14,7 @@ mod coverage;
 mod diagnosis;
 mod disk_loss;
 mod events;
+pub(crate) mod exercise;
 mod failovers;
 mod fates;
 mod faults;

@@ -7,6 +7,7 @@ use nemesis::internal::Record;
 
 use super::coverage::Coverage;
 use super::events::{Entry, Note};
+use super::exercise::Exercised;
 use super::incident::{Incident, is_write, last_write, node_of};
 use super::liveness::Liveness;
 use super::revision_order;
@@ -33,6 +34,11 @@ pub(crate) fn incidents(
         Liveness::Unremarkable => (None, None),
     };
     let all = failed_assertions(history).chain(crashes).chain(diverged);
+    let all = all.chain(
+        Exercised::of(history)
+            .map(|it| it.incidents())
+            .unwrap_or_default(),
+    );
     let others = [reported_loss(history), revision_order::incident(history), stall];
     (all.chain(others.into_iter().flatten()).collect(), doubt)
 }

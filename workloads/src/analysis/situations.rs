@@ -26,7 +26,7 @@ pub(super) fn reached(history: &History, faults: &[Injection], failovers: usize)
         _ => None,
     });
     let injected = faults.iter().map(|it| Situation::Fault(it.record.family.clone()));
-    for situation in noted.chain(injected) {
+    for situation in noted.chain(injected).chain(super::exercise::situations(history)) {
         *all.entry(situation).or_default() += 1;
     }
     all.retain(|_, count| *count > 0);

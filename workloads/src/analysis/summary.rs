@@ -254,7 +254,10 @@ impl Reader {
             Note::Begin {} | Note::Triggered { .. } | Note::Isolation(_) | Note::Measured(_) => {}
             Note::Assertion(_) | Note::DiskLoss(_) | Note::SnapshotTransfer { .. } | Note::Starved { .. } => {
             }
-            Note::Incomplete { .. } | Note::Delayed { .. } | Note::Unresponsive { .. } => {}
+            Note::Exercise(_)
+            | Note::Incomplete { .. }
+            | Note::Delayed { .. }
+            | Note::Unresponsive { .. } => {}
             Note::Ready {} => {
                 self.recovering.clear();
                 self.changed(at);

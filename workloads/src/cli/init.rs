@@ -36,6 +36,8 @@ enum Template {
     Embedded,
     /// A job queue on Redis with two workers, and the rule that every accepted job runs
     Jobs,
+    /// Random SQL with schema changes on SQLite, whose dump must survive restarts
+    Exercise,
 }
 
 impl Template {
@@ -61,6 +63,13 @@ impl Template {
                 (SYSTEM_FILE, include_str!("../../templates/jobs/system.toml")),
                 ("rule.py", include_str!("../../templates/jobs/rule.py")),
                 ("worker.py", include_str!("../../templates/jobs/worker.py")),
+            ],
+            Self::Exercise => &[
+                (SYSTEM_FILE, include_str!("../../../systems/sqlite.toml")),
+                (
+                    "sqlite_client.py",
+                    include_str!("../../../systems/sqlite_client.py"),
+                ),
             ],
             Self::Embedded => &[
                 system_file!("embedded", "embedded.toml"),

@@ -29,6 +29,10 @@ pub fn text() -> String {
         line(format!("  {:NAMES$} {}", workload.name, workload.about));
     }
     line(format!(
+        "  {:NAMES$} any requests of [exercise]; their effect must be the same on replicas and after restarts",
+        "exercise"
+    ));
+    line(format!(
         "\nstandard faults, used without --nemesis (a system file may add more):\n  {}",
         DEFAULT_FAULTS.join(", ")
     ));

@@ -8,6 +8,7 @@
 
 mod action;
 pub(crate) mod embedded;
+pub(crate) mod exercise;
 pub(crate) mod grpc;
 mod http;
 mod key_space;

@@ -413,7 +413,13 @@ pub(super) fn create_node_dir<'a>(
         .dir
         .node(id.as_str())
         .with_context(|| format!("cannot create the directory of node {id}"))?;
-    let bound = bindings(plan, deployment, place, &dir);
+    let mut bound = bindings(plan, deployment, place, &dir);
+    if plan.start.system.is_embedded() {
+        bound = bound.text(
+            "here",
+            super::programs_folder(plan.start.system, plan.start.dir)?.to_string_lossy(),
+        );
+    }
     for (name, text) in &plan.start.system.node.files {
         let path = dir.join(name);
         std::fs::write(&path, text.fill(&bound))

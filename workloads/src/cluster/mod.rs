@@ -49,6 +49,7 @@ pub(crate) use lab::LabSpec;
 pub use lab::enter;
 pub(crate) use leader::LeaderProber;
 use leader::ProberSlot;
+pub(crate) use programs::programs_folder;
 use provisioner::Provisioned;
 pub(crate) use provisioner::{Provisioner, StartPlan};
 pub use released::LabPlan;

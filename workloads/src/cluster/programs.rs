@@ -1,7 +1,7 @@
 //! Prepares the client programs of a cluster: their files, their command for each node, and their log.
 
 use std::ffi::OsString;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
@@ -34,8 +34,7 @@ pub(super) fn prepare(
         .iter()
         .map(|member| member.client)
         .zip(launches(system, members, dir)?);
-    let files = dir.join(FILES);
-    write_files(system, &files).with_context(|| format!("cannot write to {}", files.display()))?;
+    programs_folder(system, dir)?;
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
     setrlimit(Resource::RLIMIT_NOFILE, soft.max(hard.min(OPEN_FILES)), hard)?;
     let log = dir.join(LOG);
@@ -88,9 +87,20 @@ pub(super) fn launches(system: &SystemSpec, members: &[Member], dir: &RunDir) ->
     Ok(members.iter().map(launch).collect())
 }
 
-fn write_files(system: &SystemSpec, folder: &Path) -> std::io::Result<()> {
-    std::fs::create_dir_all(folder)?;
-    client_files(system).try_for_each(|(name, text)| std::fs::write(folder.join(name), text))
+/// Writes the Python helper and a built-in system's programs. Returns the folder that `{here}` stands for.
+pub(crate) fn programs_folder(system: &SystemSpec, dir: &RunDir) -> Result<PathBuf> {
+    let folder = dir.join(FILES);
+    // A node may be reading one of them.
+    let is_missing =
+        |(name, text): &(&str, &str)| !std::fs::read(folder.join(name)).is_ok_and(|it| it == text.as_bytes());
+    std::fs::create_dir_all(&folder)
+        .and_then(|()| {
+            client_files(system)
+                .filter(is_missing)
+                .try_for_each(|(name, text)| std::fs::write(folder.join(name), text))
+        })
+        .with_context(|| format!("cannot write to {}", folder.display()))?;
+    Ok(system.here.clone().unwrap_or(folder))
 }
 
 /// `PYTHONPATH` with the helper's folder at its end, so that a client can import the helper without a copy.

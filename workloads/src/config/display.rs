@@ -151,6 +151,7 @@ impl Settings {
             ),
             ("param", assignments(&self.system.vary.chosen)),
             ("consistency", self.consistency.clone()),
+            ("script", self.script.as_ref().map(|it| it.display().to_string())),
             (
                 "spare",
                 self.system.defaults.spare.as_ref().map(ToString::to_string),

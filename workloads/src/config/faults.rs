@@ -154,6 +154,9 @@ fn standard_set(
         |name: &str| specs_named(name).is_some_and(|faults| faults.iter().all(FaultSpec::needs_leader));
     let mut names = match workload.built_in().and_then(|it| it.faults) {
         Some(names) => names.to_vec(),
+        None if workload == AnyWorkload::Exercise => {
+            super::exercise::usual_faults(system, nodes, matches!(spec, ClusterSpec::Lab(_)))
+        }
         None if !matches!(spec, ClusterSpec::Lab(_)) => DEFAULT_FAULTS.to_vec(),
         None => {
             let more = system.faults.iter().map(String::as_str);
@@ -163,7 +166,10 @@ fn standard_set(
     };
     let dependencies = spec.dependencies(system, nodes);
     let mut added = Vec::new();
-    for dependency in dependencies.iter().filter(|dependency| dependency.is_default) {
+    for dependency in dependencies
+        .iter()
+        .filter(|dependency| dependency.is_default && workload != AnyWorkload::Exercise)
+    {
         let kinds = ["kill", "pause", "partition"].into_iter();
         let kinds = kinds.filter(|kind| !is_outside_scope(system, &format!("{kind}-one")));
         added.extend(kinds.map(|kind| format!("{kind}-{}", dependency.name)));

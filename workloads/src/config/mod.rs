@@ -2,6 +2,7 @@
 
 mod args;
 mod display;
+mod exercise;
 mod faults;
 mod jobs;
 mod options;
@@ -35,6 +36,7 @@ use schedule::Schedule;
 pub use args::{ClusterKind, RunArgs};
 pub(crate) use args::{duration, latest, positive, workload};
 pub(crate) use display::command_on;
+pub(crate) use exercise::rebuilds;
 pub use faults::{DEFAULT_FAULTS, is_fault};
 pub(crate) use faults::{
     LeftOut, is_excluded, is_fault_of, is_in_scope, killed, of_a_dependency, promises_recovery,
@@ -62,6 +64,8 @@ pub(crate) struct Settings {
     pub(crate) workload: AnyWorkload,
     /// The program of the workload, if the system file defines it.
     pub(crate) own: Option<Arc<OwnWorkload>>,
+    /// The file whose requests and faults the workload `exercise` repeats.
+    pub(crate) script: Option<PathBuf>,
     /// The consistency model to check, if the flag or the file names one.
     pub(crate) consistency: Option<String>,
     /// The planted bug.
@@ -168,7 +172,10 @@ impl Settings {
         let args = &options.with_usual_load(args, &system)?;
         let [is_omitted, ..] = options.picks_load;
         let workload = fitting_workload(
-            AnyWorkload::from_released(args.workload),
+            match options.script {
+                Some(_) if is_omitted => AnyWorkload::Exercise,
+                _ => AnyWorkload::from_released(args.workload).resolved(&system),
+            },
             is_omitted,
             consistency.as_deref(),
             &system,
@@ -303,6 +310,7 @@ impl Settings {
             .or(recorded_seed.filter(|seed| u32::try_from(*seed).is_ok()));
         let mut config = Self {
             own: None,
+            script: options.script.as_ref().map(std::path::absolute).transpose()?,
             consistency,
             fault_duration: options.fault_duration.or(system.defaults.fault_duration),
             recovery: options.recovery.or(system.defaults.recovery),
@@ -348,6 +356,7 @@ impl Settings {
             check_limit: args.check_limit,
             store: args.store.clone(),
         };
+        config.adapt_to_exercise()?;
         config.bursts = config.largest_burst(options);
         config.own = OwnWorkload::examine(config.workload, &config.system, config.seed)?;
         if let Err(why) = config.load() {
@@ -428,6 +437,8 @@ impl Settings {
                 workload.with_lasting_keys(&self.system, &options)
             }
             (AnyWorkload::BuiltIn(workload), _) => workload.load_for(&self.system, &options),
+            // It has its own runner, so this load is empty.
+            (AnyWorkload::Exercise, _) => return Ok((self.workload.released().load)(&options)),
             (AnyWorkload::Own(_), Some(own)) => own.load(self.seed),
             (AnyWorkload::Own(name), None) => {
                 return Err(format!("the program of [workload.{name}] was not started"));
@@ -551,7 +562,10 @@ fn fitting_workload(
         }
         _ => own_first
             .or_else(|| {
-                let simpler = ["cas-register", "register"].map(named).into_iter();
+                let simpler = ["cas-register", "register"]
+                    .map(named)
+                    .into_iter()
+                    .chain([AnyWorkload::Exercise]);
                 simpler
                     .filter(|_| is_omitted)
                     .find(|it| unsupported_by(*it, system).is_none())
@@ -565,7 +579,9 @@ fn fitting_workload(
     {
         bail!("per-key scans can be checked only with --consistency linearizable");
     }
-    consistency.require_fit(workload.name(), workload.model())?;
+    if workload != AnyWorkload::Exercise {
+        consistency.require_fit(workload.name(), workload.model())?;
+    }
     if matches!(consistency, Consistency::Eventual(_))
         && workload.name() == "set"
         && !workload.is_verbatim(system)
@@ -579,8 +595,8 @@ fn fitting_workload(
 
 /// Why `system` cannot run `workload`, if it cannot.
 pub(crate) fn unsupported_by(workload: AnyWorkload, system: &SystemSpec) -> Option<String> {
-    match workload {
-        AnyWorkload::BuiltIn(workload) => missing_operation(workload, system),
+    match workload.resolved(system) { AnyWorkload::BuiltIn(workload) => missing_operation(workload, system),
+AnyWorkload::Exercise => system.exercise.is_none().then(|| format!("the exercise workload needs [exercise] in the file of system {}; see `workloads init exercise`", system.name)),
         AnyWorkload::Own(name) => (!system.workloads.contains_key(name)).then(|| {
             let names = Vec::from_iter(AnyWorkload::all_of(system).map(AnyWorkload::name));
             format!("unknown workload `{name}`; choose from {}", names.join(", "))

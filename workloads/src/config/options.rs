@@ -45,6 +45,9 @@ pub struct RunOptions {
     /// Accept the bug with this signature: it is reported, but only other findings fail the command. Repeatable
     #[arg(long, value_delimiter = ';', value_name = "SIGNATURE=REASON", help_heading = CHECKING)]
     pub(crate) known_bug: Vec<KnownBug>,
+    /// Repeat the requests and faults in this file, which a finding of the exercise workload has in its folder
+    #[arg(long, value_name = "FILE", help_heading = LOAD)]
+    pub(crate) script: Option<std::path::PathBuf>,
     /// Start no control run after a known bug. Experiments use it, since they look for one finding only
     #[arg(long, hide = true)]
     pub(crate) no_control: bool,

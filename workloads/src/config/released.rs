@@ -147,7 +147,8 @@ impl Settings {
     fn assemble(mut system: SystemSpec, config: &RunConfig, options: &RunOptions) -> Self {
         system.defaults.spare.clone_from(&options.spare);
         with_shared_fields!(config => Self {
-        workload: AnyWorkload::from_released(config.workload),
+        workload: AnyWorkload::from_released(config.workload).resolved(&system),
+                script: options.script.clone(),
                 left_out: config.left_out.iter().cloned().map(LeftOut::Note).collect(),
                 families: converted(&config.families),
                 plan: config.plan.as_ref().map(|(path, plan)| (path.clone(), plan.into())),

@@ -61,12 +61,14 @@ impl Schedule {
     /// When the load is over before any fault could take effect.
     pub(crate) fn of(config: &Settings) -> Result<Self> {
         let limit = config.fault_limit();
-        if let Some((_, plan)) = &config.plan {
+        // That workload injects its faults between its rounds.
+        let is_exercise = config.workload == crate::workload::AnyWorkload::Exercise;
+        if let Some((_, plan)) = config.plan.as_ref().filter(|_| !is_exercise) {
             return Ok(Self::replaying(plan, limit));
         }
         // A stream of its own, so that the load's choices do not shift it.
         let seed = config.seed ^ STREAM;
-        if config.families.is_empty() {
+        if config.families.is_empty() || is_exercise {
             return Ok(Self::replaying(&FaultPlan::calm(seed, config.time_limit), limit));
         }
         // The shortest that the load can last. With --ops, it ends between this time and the time limit.
@@ -220,7 +222,7 @@ impl Schedule {
 
     /// The faults that were asked for and have no turn, since the load is too short for all.
     pub(crate) fn skipped(&self, config: &Settings) -> Vec<LeftOut> {
-        if config.plan.is_some() {
+        if config.plan.is_some() || config.workload == crate::workload::AnyWorkload::Exercise {
             return Vec::new();
         }
         let has_turn = |family: &[FaultSpec]| self.owed().any(|fault| family.contains(fault));

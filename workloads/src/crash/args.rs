@@ -28,7 +28,7 @@ pub(crate) struct CrashArgs {
     /// Built-in system or system file, with an optional :VARIANT. Default: kvnode, or that of the replayed finding
     #[arg(long, value_name = "NAME|FILE")]
     pub(super) system: Option<String>,
-    /// A workload of the system file. Default: sets, appends and transactions on a few keys, or else the file's first
+    /// A workload of the system file, or exercise. Default: sets, appends and transactions on a few keys, or else the file's first
     #[arg(long, value_name = "NAME")]
     pub(super) workload: Option<String>,
     /// Test this shell command instead of a system. It runs in a simulated folder, and once more after a finding

@@ -11,6 +11,7 @@ mod barrier;
 mod cause;
 mod command;
 mod errors;
+mod exercise;
 mod explore;
 mod findings;
 mod injection;

@@ -281,6 +281,13 @@ impl Recorder<'_, '_> {
             )
         })?;
         self.load.startup = started.elapsed();
+        if let Some((exerciser, seed)) = &store.exerciser {
+            store.workload.draw_from(
+                store
+                    .runtime
+                    .block_on(exerciser.sequences(&store.cluster.members[0], *seed))?,
+            );
+        }
         if let Some(text) = self.objection(&empty, Durability::Acknowledged)? {
             bail!(
                 "the store is not empty at its first start, so it may keep its files outside {{data}}: {text}"
@@ -400,6 +407,12 @@ impl Recorder<'_, '_> {
 
     /// Reads the running store. If it fails before any crash, every later failure would be blamed on the wrong cause.
     fn require_readable(&mut self) -> Result<()> {
+        if self.store.exerciser.is_some() && self.load.failure.is_none() {
+            let first = self.dump()?;
+            std::thread::sleep(crate::exercise::IDLE);
+            return super::exercise::change(&first, &self.dump()?)
+                .map_or(Ok(()), |it| Err(anyhow!(it.advice())));
+        }
         if self.store.workload.own_reads().is_some() || self.load.failure.is_some() {
             return Ok(());
         }
@@ -417,11 +430,21 @@ impl Recorder<'_, '_> {
 
     fn write(&mut self, write: Invocation) -> Result<()> {
         let sent = Instant::now();
-        let (outcome, at) = self
+        let (mut outcome, at) = self
             .monitor
             .barrier
             .during(|| (self.store.write(&write), Instant::now()));
+        if let (Some(_), Outcome::Ok { value, .. }) = (&self.store.exerciser, &mut outcome) {
+            *value = Some(self.dump()?);
+        }
         self.complete(write, outcome, sent..at)
+    }
+
+    fn dump(&mut self) -> Result<Value> {
+        let mut found = self
+            .read()?
+            .map_err(|it| anyhow!("the running store has no dump: {}", it.why))?;
+        Ok(found.remove(0).1)
     }
 
     fn complete(

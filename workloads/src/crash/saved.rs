@@ -77,7 +77,7 @@ pub(super) struct Saved {
     /// The ranges of `writes` that were concurrent.
     #[serde(default)]
     batches: Vec<Range<usize>>,
-    /// What the acknowledged writes returned.
+    /// What the writes returned.
     #[serde(default)]
     results: Vec<serde_json::Value>,
 }
@@ -122,7 +122,7 @@ impl Saved {
             results: past
                 .results
                 .iter()
-                .take(past.acknowledged)
+                .take(past.writes.len())
                 .map(Value::to_json)
                 .collect(),
         };

@@ -14,7 +14,9 @@ use super::subject::with_quote;
 use super::workload::{Observed, Past, Read, Symptom, Violation, Workload};
 use crate::client::Client;
 use crate::client::embedded::{NOT_RUNNING, RESET};
+use crate::client::exercise::Exerciser;
 use crate::cluster::Restartable;
+use crate::exercise::{DUMP, Dump};
 use crate::generator::Invocation;
 use crate::system::{Clients, Durability, Outcome, SystemSpec};
 
@@ -91,6 +93,8 @@ pub(super) struct Store<'a> {
     pub(super) system: &'a SystemSpec,
     pub(super) workload: &'a dyn Workload,
     pub(super) runtime: Runtime,
+    /// Set for the workload `exercise`, with its seed.
+    pub(super) exerciser: Option<(Exerciser, u64)>,
     /// The member that gets the next request.
     place: usize,
     /// Whether the fork server is still running after it has killed the store's program.
@@ -130,6 +134,7 @@ impl<'a> Store<'a> {
             handle,
             system,
             workload,
+            exerciser: None,
             runtime,
             place: 0,
             is_parked: false,
@@ -246,10 +251,7 @@ impl<'a> Store<'a> {
     pub(super) fn write(&mut self, write: &Invocation) -> Outcome {
         let mut attempts = self.cluster.members.len();
         loop {
-            let address = self.cluster.members[self.place].client;
-            let outcome = self
-                .runtime
-                .block_on(self.cluster.client.invoke(self.system, address, write));
+            let outcome = self.runtime.block_on(self.invoke(write));
             attempts -= 1;
             if !matches!(outcome, Outcome::Fail { .. }) {
                 return outcome;
@@ -299,6 +301,29 @@ impl<'a> Store<'a> {
         };
         self.runtime
             .block_on(async { tokio::join!(send(0), send(1), send(2), send(3)).into() })
+    }
+
+    async fn invoke(&self, operation: &Invocation) -> Outcome {
+        let (client, member) = (&self.cluster.client, &self.cluster.members[self.place]);
+        match (&self.exerciser, operation.value.as_str()) {
+            (Some((exerciser, _)), _) if operation.f == DUMP => {
+                match exerciser.dump(client, member, super::exercise::ROUND).await {
+                    Ok((mut dump, _)) => {
+                        dump.position.take();
+                        Outcome::told(Value::from(dump.since(&Dump::default())))
+                    }
+                    Err(error) => Outcome::fail(error),
+                }
+            }
+            (Some((exerciser, _)), Some(text)) => {
+                match exerciser.send(client, member.client, &operation.key, text).await {
+                    // A refused request may have changed the state too.
+                    Outcome::Fail { .. } => Outcome::told(Value::Nil),
+                    outcome => outcome,
+                }
+            }
+            _ => client.invoke(self.system, member.client, operation).await,
+        }
     }
 
     fn next_node(&mut self) {
@@ -367,17 +392,15 @@ impl<'a> Store<'a> {
                         .await?;
                 }
                 (Request::Setup, None) => {}
-                (Request::Idempotent(operation), _) => {
-                    match client.invoke(system, address, operation).await {
-                        Outcome::Ok { value, .. } => return Ok(value.unwrap_or_default()),
-                        Outcome::Fail { error } | Outcome::Info { error } => {
-                            return Err(format!("`{}` failed: {error}", operation.f));
-                        }
-                        Outcome::Mismatch { .. } => {
-                            return Err(format!("`{}` failed: mismatch", operation.f));
-                        }
+                (Request::Idempotent(operation), _) => match self.invoke(operation).await {
+                    Outcome::Ok { value, .. } => return Ok(value.unwrap_or_default()),
+                    Outcome::Fail { error } | Outcome::Info { error } => {
+                        return Err(format!("`{}` failed: {error}", operation.f));
                     }
-                }
+                    Outcome::Mismatch { .. } => {
+                        return Err(format!("`{}` failed: mismatch", operation.f));
+                    }
+                },
             }
             Ok(Value::Nil)
         };

@@ -12,6 +12,7 @@ use nemesis::lab::{LabHandle, Net};
 use parking_lot::Mutex;
 
 use super::args::CrashArgs;
+use super::exercise::Exercise;
 use super::injection::Injection;
 use super::key_value::KeyValue;
 use super::own::Own;
@@ -22,12 +23,14 @@ use super::store::{Recovery, Start, Store};
 use super::subject::{Attempt, Cache, Place, Profile, Rerun, Subject, Tester};
 use super::timeline::Timeline;
 use super::workload::{Past, Violation, Workload};
+use crate::client::exercise::Exerciser;
 use crate::cluster::binary::Binary;
 use crate::cluster::{LabSpec, Restartable, StartPlan};
+use crate::exercise::EXERCISE;
 use crate::record::folder::RunDir;
 use crate::record::system_files::SystemFiles;
 use crate::system::{DriverKind, Durability, SystemSpec};
-use crate::workload::OwnWorkload;
+use crate::workload::{AnyWorkload, OwnWorkload};
 
 /// The timeout of a request.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -41,6 +44,8 @@ pub(super) struct SystemSubject {
     system: SystemSpec,
     workload: Box<dyn Workload>,
     seed: u64,
+    /// Set for the workload `exercise`.
+    exercise_seed: Option<u64>,
     is_replay: bool,
     growth_share: u32,
     writes: Option<usize>,
@@ -63,7 +68,7 @@ pub(crate) fn unsupported(system: &SystemSpec) -> Option<String> {
             "system {name} keeps no files in {{data}}, so a power failure has nothing to lose"
         ));
     }
-    lacks_key_values(system).filter(|_| system.workloads.is_empty())
+    lacks_key_values(system).filter(|_| system.workloads.is_empty() && system.exercise.is_none())
 }
 
 /// Why `system` cannot run the built-in load, if it cannot.
@@ -121,7 +126,16 @@ impl SystemSubject {
             "--bug works only with kvnode, not with {}",
             system.name
         );
-        let first_own = || lacks_key_values(&system).and(system.workloads.keys().next().cloned());
+        let first_own = || {
+            lacks_key_values(&system).and(
+                system
+                    .workloads
+                    .keys()
+                    .next()
+                    .cloned()
+                    .or(Some(EXERCISE.to_owned())),
+            )
+        };
         let own = match replayed {
             Some(saved) => saved.workload.clone(),
             None => (args.workload.clone().or_else(first_own)).map(|name| SavedWorkload {
@@ -129,9 +143,28 @@ impl SystemSubject {
                 seed: args.seed,
             }),
         };
+        let is_exercise =
+            |it: &&SavedWorkload| AnyWorkload::own(&it.name).resolved(&system) == AnyWorkload::Exercise;
+        let exercise_seed = own.as_ref().filter(is_exercise).map(|it| it.seed);
         let workload: Box<dyn Workload> = match &own {
+            _ if exercise_seed.is_some() => {
+                ensure!(
+                    system.exercise.is_some(),
+                    "the file of system {} has no [exercise]",
+                    system.name
+                );
+                ensure!(
+                    !args.errors,
+                    "--errors does not work with the exercise workload: choose another with --workload"
+                );
+                ensure!(
+                    nodes == 1,
+                    "`crash` exercises a single node: add --nodes 1, or use `workloads run`"
+                );
+                Box::<Exercise>::default()
+            }
             Some(SavedWorkload { name, seed }) => {
-                let program = OwnWorkload::examine(crate::workload::AnyWorkload::own(name), &system, *seed)?;
+                let program = OwnWorkload::examine(AnyWorkload::own(name), &system, *seed)?;
                 let missing = || format!("the file of system {} has no [workload.{name}]", system.name);
                 Box::new(Own::new(program.with_context(missing)?, &system, *seed, writes)?)
             }
@@ -149,6 +182,7 @@ impl SystemSubject {
             workload,
             seed: args.seed,
             writes,
+            exercise_seed,
             is_replay: replayed.is_some(),
             growth_share: if args.errors {
                 REPEATED_GROWTH_SHARE
@@ -232,7 +266,11 @@ impl Subject for SystemSubject {
                 .keys()
                 .try_for_each(|name| cluster.pin(name))?;
         }
-        let store = Store::new(cluster, handle, &self.system, &*self.workload)?;
+        let mut store = Store::new(cluster, handle, &self.system, &*self.workload)?;
+        if self.exercise_seed.is_some() {
+            let here = crate::cluster::programs_folder(&self.system, dir)?;
+            store.exerciser = Exerciser::new(&self.system, &here, 1).zip(self.exercise_seed);
+        }
         Ok(Box::new(StoreTester { subject: self, store }))
     }
 
@@ -319,7 +357,7 @@ impl Tester for StoreTester<'_> {
                 .into_iter()
                 .filter(|f| !system.operation.contains_key(*f)),
         );
-        if !missing.is_empty() {
+        if !missing.is_empty() && self.store.exerciser.is_none() {
             let note = format!(
                 "not tested, because the system file lacks the operation: {}",
                 missing.join(", ")

@@ -99,6 +99,9 @@ pub(super) struct CheckFailure {
 
 /// A load and its oracle.
 pub(super) trait Workload: Sync {
+    /// Takes the requests of `[exercise]`, which may be known only once the store runs.
+    fn draw_from(&self, _sequences: crate::exercise::Sequences) {}
+
     /// The script with which the load begins.
     fn steps(&self) -> Vec<Step>;
 

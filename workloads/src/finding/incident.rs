@@ -9,6 +9,7 @@ pub(crate) enum IncidentKind {
     NoRecovery,
     RevisionDecreased,
     RevisionReused,
+    StateDiffers,
 }
 
 impl IncidentKind {
@@ -22,6 +23,7 @@ impl IncidentKind {
             Self::NoRecovery => "no-recovery",
             Self::RevisionDecreased => "revision-decreased",
             Self::RevisionReused => "revision-reused",
+            Self::StateDiffers => "state-differs",
         }
     }
 }

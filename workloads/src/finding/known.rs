@@ -21,7 +21,7 @@ const ANOMALIES: &str = "stale-read phantom-value read-from-the-future lost-writ
     wrong-total negative-value nil-balance unexpected-key watch-gap watch-duplicate watch-order watch-disagreement \
     revision-order inconsistent-offsets unexpected redelivered-after-ack redelivered out-of-order precommitted-read \
     int-nonmonotonic-poll int-poll-skip nonmonotonic-poll poll-skip int-nonmonotonic-send nonmonotonic-send \
-    int-send-skip";
+    int-send-skip state-differs";
 
 /// A `[[known_bug]]` of a system file, or a value of `--known-bug`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -141,7 +141,10 @@ impl Trigger {
         let bug = &known.iter().find(|bug| finding.fits(&bug.signature))?.signature;
         let needs = bug.needs.as_ref().or(finding.signature.needs.as_ref());
         let faults = needs.unwrap_or(&finding.circumstances.nearest_faults);
-        (!faults.is_empty()).then(|| Self {
+        // The other sequences of an exercise are checked in any case.
+        let is_isolated = finding.signature.what == super::IncidentKind::StateDiffers.name()
+            && finding.signature.frame.is_some();
+        (!faults.is_empty() && !is_isolated).then(|| Self {
             faults: faults.iter().map(|it| fault_kind(it).to_owned()).collect(),
             file: bug.file.as_deref().map(file_pattern),
         })

@@ -41,7 +41,7 @@ impl Notation {
     pub(super) fn apply(&self, event: &mut Event, invocation: &Invocation) {
         let is_invocation = event.kind == EventKind::Invoke;
         match self.model {
-            Some(ModelName::Program) if is_invocation => {
+            model if is_invocation && (model == Some(ModelName::Program) || !self.reads.is_empty()) => {
                 let is_write = !self.reads.iter().any(|f| f == invocation.f);
                 event.other.insert(IS_WRITE.to_owned(), is_write.into());
             }

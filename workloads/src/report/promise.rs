@@ -23,6 +23,7 @@ pub(super) fn promise(analysis: &Analysis, header: &Header) -> String {
         {
             "linearizable key by key".to_owned()
         }
+        (_, "exercise") => "all dumps agree".to_owned(),
         (_, "unique-ids") => "all ids are unique".to_owned(),
         (Asked::Transactions, "bank") => "all accounts add up".to_owned(),
         (Asked::Transactions, "long-fork") => "no long fork".to_owned(),
@@ -50,6 +51,9 @@ pub(super) fn kept(analysis: &Analysis, header: &Header) -> &'static str {
         (_, "broker-queue") => "every queue was drained, and no message broke the broker's promise.",
         (_, "kafka-log") => {
             "every acknowledged message that the log must retain was polled, at one offset, and no poll skipped it or went back."
+        }
+        (_, "exercise") => {
+            "the dump was the same on every node and after every fault. A result that is equally wrong everywhere would not show."
         }
         (_, "unique-ids") => "no id was returned twice.",
         (Asked::Transactions, "bank") => {

@@ -22,9 +22,11 @@ use super::json;
 use super::node_logs;
 use super::signals::Signals;
 use super::suspicion;
+use crate::analysis::exercise::Exercised;
 use crate::analysis::findings::CheckedRun;
 use crate::analysis::{Conduct, Coverage, Diagnosis, Finding, Note, Plan, Role, diagnose, doubts, incidents};
 use crate::analysis::{consistency, rule};
+use crate::exercise::{Script, script_file};
 use crate::finding::{self, KnownBug};
 use crate::record::folder::write_whole;
 use crate::record::results::{Validity, Violation};
@@ -116,6 +118,8 @@ struct Assessment {
     conduct: Conduct,
     coverage: Coverage,
     findings: Vec<finding::Finding>,
+    /// For the workload `exercise`, the script of each finding.
+    scripts: Vec<Script>,
     anomalies: Vec<Finding>,
     doubts: Vec<String>,
     details: Details,
@@ -202,6 +206,14 @@ fn assess(
     let place = if is_root { 0 } else { doubts.len() };
     doubts.splice(place..place, unrecovered);
     doubts.extend(unread);
+    let exercised = Exercised::of(history);
+    if let Some(exercised) = &exercised {
+        // These end the load, and so explain the faults that are missing.
+        let first = exercised.doubts();
+        doubts.retain(|it| !first.contains(it));
+        doubts.splice(..0, first);
+        rule_notes.extend(exercised.notes());
+    }
     if history.operations().len() == 0 && doubts.is_empty() {
         doubts.push("the history has no operations".to_owned());
     }
@@ -295,6 +307,10 @@ fn assess(
         metadata.notes.extend(simulation.notes);
     }
     Ok(Assessment {
+        scripts: exercised
+            .iter()
+            .flat_map(|it| findings.iter().map(move |finding| it.script(finding)))
+            .collect(),
         findings,
         details,
         metadata,
@@ -331,7 +347,11 @@ fn save(dir: &Path, input: ReportInput<'_>, assessment: &Assessment, brief: &Bri
         anomalies,
         doubts,
         details,
+        scripts,
     } = assessment;
+    for (index, script) in scripts.iter().enumerate() {
+        write_whole(&dir.join(script_file(index)), &serde_json::to_vec_pretty(script)?)?;
+    }
     let (history, outcome) = (input.history, input.outcome());
     let header = history.header();
     let mut notes = details.follow_up.notes.clone();

@@ -16,6 +16,7 @@ pub(crate) mod control;
 mod convergence;
 mod driver;
 mod events;
+mod exercise;
 pub(crate) mod exit_log;
 mod faults;
 mod file_limit;
@@ -77,7 +78,7 @@ use crate::record::recorder::Recorder;
 use crate::record::{notation, program_copy};
 use crate::simulation::guest;
 use crate::system::{Clients, Revisions, System};
-use crate::workload::{BROKER, Drain, Load};
+use crate::workload::{AnyWorkload, BROKER, Drain, Load};
 use analyze::{RunMetadata, conclude, report_is_in};
 use assertions::Assertions;
 use driver::Driver;
@@ -367,25 +368,14 @@ impl Run<'_> {
         let leader_watch = self.watch_leaders(&client, &recording);
         let probes = probes::watch(self.cluster, &recording.recorder, &recording.faults);
         let pulse = Pulse::start(&recording.recorder, live, &workers.tally, recording.stop.clone())?;
-        let mut driver = self.fault_driver(&workers, &recording, startup);
-
-        let load = self
-            .load_under_faults(&mut workers, &mut driver, &recording)
-            .await?;
-        self.end_load(&*load, &mut driver, &recording, signals);
-
-        let violated = recording.violation.borrow().is_some();
-        // The violation may be a known bug, and then the rest of the run still counts.
-        let decided = violated && self.config.known_bugs().is_empty() || recording.node_failure().is_some();
-        let awaits_recovery = !decided && !self.config.families.is_empty() && driver.is_recovery_promised();
-        let recovery = awaits_recovery.then_some(&driver.pacing);
-        // The final reads go to every node.
-        workers.follows_leader = false;
-        let final_reads = |node| load.final_reads(node);
-        let over = tokio::select! {
-            over = self.heal_and_read(&mut workers, final_reads, recovery, violated, decided) => Some(over?),
-            _ = signals.first() => None,
+        let over = match self.config.workload {
+            AnyWorkload::Exercise => self.exercise(&workers, &recording).await?,
+            _ => {
+                self.load_and_read(&mut workers, &recording, signals, startup)
+                    .await?
+            }
         };
+        let violated = recording.violation.borrow().is_some();
 
         // Heal here, so that the history shows it. `Cluster::stop` tries again, and reports a failure.
         if over.is_none() && self.cluster.outlives_run() {
@@ -398,6 +388,34 @@ impl Run<'_> {
         drop(pulse);
         inspector.iter().try_for_each(Inspector::save_disk_calls)?;
         recording.close(violated)
+    }
+
+    /// Runs the load under its faults, and then the final phase. Returns the note of that, unless a signal came.
+    async fn load_and_read(
+        &self,
+        workers: &mut Workers,
+        recording: &Recording,
+        signals: &Signals,
+        startup: Duration,
+    ) -> Result<Option<Note>> {
+        let mut driver = self.fault_driver(workers, recording, startup);
+
+        let load = self.load_under_faults(workers, &mut driver, recording).await?;
+        self.end_load(&*load, &mut driver, recording, signals);
+
+        let violated = recording.violation.borrow().is_some();
+        // The violation may be a known bug, and then the rest of the run still counts.
+        let decided = violated && self.config.known_bugs().is_empty() || recording.node_failure().is_some();
+        let awaits_recovery = !decided && !self.config.families.is_empty() && driver.is_recovery_promised();
+        let recovery = awaits_recovery.then_some(&driver.pacing);
+        // The final reads go to every node.
+        workers.follows_leader = false;
+        let final_reads = |node| load.final_reads(node);
+        let over = tokio::select! {
+            over = self.heal_and_read(workers, final_reads, recovery, violated, decided) => Some(over?),
+            _ = signals.first() => None,
+        };
+        Ok(over)
     }
 
     /// Waits until the cluster is ready and set up, and prints its addresses. Returns how long it took to start.
@@ -791,6 +809,9 @@ impl Run<'_> {
             );
             (header.other).insert(checker::internal::DELETE_RESULTS.to_owned(), true.into());
         }
+        if config.workload == AnyWorkload::Exercise {
+            (header.other).insert(notation::READS.to_owned(), vec![crate::exercise::DUMP].into());
+        }
         if config.system.retention {
             (header.other).insert(checker::internal::RETENTION.to_owned(), true.into());
         }
@@ -857,6 +878,18 @@ impl Run<'_> {
     /// What the run must do to be conclusive: some of each operation under faults, and the final reads.
     fn plan(&self) -> Plan {
         let config = self.config;
+        if config.workload == AnyWorkload::Exercise {
+            let faults = config
+                .families
+                .iter()
+                .flatten()
+                .map(nemesis::FaultSpec::label)
+                .collect();
+            return Plan {
+                faults,
+                ..Plan::default()
+            };
+        }
         let (load, timing) = (self.load(config.time_limit), config.timing());
         let planned = timing.due(GREATEST_RATE);
         let of = |share: f64| ((planned * share * LEAST_SHARE) as u64).max(FEWEST_OPERATIONS);

@@ -33,6 +33,8 @@ const OPERATIONS: &[&str] = &[
     "remove-member",
     "transfer-leader",
     "maintain",
+    "request",
+    "dump",
 ];
 /// The placeholders of `command` and `env`, besides the params.
 const PLACEHOLDERS: &[&str] = &["here", "address", "host", "port", "addresses", "node", "nodes"];

@@ -30,6 +30,7 @@ pub(super) const NAMES: &[&str] = &[
     "rabbitmq",
     "nats-streams",
     "redis-streams",
+    "sqlite",
 ];
 
 /// The default operations of Maelstrom's `lin-kv` workload. A system file may override them.
@@ -111,6 +112,7 @@ pub(super) fn text(name: &str) -> Option<&'static str> {
         "rabbitmq" => include_str!("../../../systems/rabbitmq.toml"),
         "nats-streams" => include_str!("../../../systems/nats-streams.toml"),
         "redis-streams" => include_str!("../../../systems/redis-streams.toml"),
+        "sqlite" => include_str!("../../../systems/sqlite.toml"),
         _ => return None,
     })
 }
@@ -120,8 +122,20 @@ pub(crate) const HELPER: (&str, &str) = (
     "ordeal_client.py",
     include_str!("../../../clients/python/ordeal_client.py"),
 );
-/// The client programs of built-in systems, by their names in `systems/`: `SYSTEM_client.py`.
+/// The programs of built-in systems, by their names in `systems/`.
 const CLIENTS: &[(&str, &str)] = &[
+    (
+        "redis_exercise.py",
+        include_str!("../../../systems/redis_exercise.py"),
+    ),
+    (
+        "nats_exercise.py",
+        include_str!("../../../systems/nats_exercise.py"),
+    ),
+    (
+        "sqlite_client.py",
+        include_str!("../../../systems/sqlite_client.py"),
+    ),
     (
         "mongodb_client.py",
         include_str!("../../../systems/mongodb_client.py"),
@@ -139,10 +153,11 @@ const CLIENTS: &[(&str, &str)] = &[
 /// The names and texts of the files that a run writes for the client program of `system`. A built-in system finds them
 /// in `{here}`.
 pub(crate) fn client_files(system: &System) -> impl Iterator<Item = (&'static str, &'static str)> {
-    let is_its_own = |(name, _): &&(&str, &str)| {
-        let stem = name.split(['.', '_']).next().unwrap_or(name);
-        system.file.is_none() && system.name.starts_with(stem)
-    };
+    let base = NAMES
+        .iter()
+        .rfind(|name| system.file.is_none() && system.name.starts_with(**name));
+    let file = base.and_then(|name| text(name)).unwrap_or_default();
+    let is_its_own = move |(name, _): &&(&str, &str)| file.contains(*name);
     CLIENTS.iter().filter(is_its_own).copied().chain([HELPER])
 }
 

@@ -6,6 +6,7 @@ use checker::ModelName;
 use parking_lot::Mutex;
 
 use super::{DEFAULT, Say, Workload, all, plainly};
+use crate::exercise::EXERCISE;
 use crate::generator::Invocation;
 use crate::system::{Outcome, System, SystemSpec};
 
@@ -15,6 +16,8 @@ pub(crate) enum AnyWorkload {
     BuiltIn(&'static Workload),
     /// The name of a `[workload.NAME]` table. [`OwnWorkload`](super::OwnWorkload) runs its program.
     Own(&'static str),
+    /// The `[exercise]` table. It has its own runner, and no generator or model.
+    Exercise,
 }
 
 impl AnyWorkload {
@@ -28,12 +31,23 @@ impl AnyWorkload {
             .filter(|it| !system.workloads.contains_key(it.name))
             .map(Self::BuiltIn))
         .chain(system.workloads.keys().map(|name| Self::own(name)))
+        .chain(
+            (system.exercise.is_some() && !system.workloads.contains_key(EXERCISE)).then_some(Self::Exercise),
+        )
+    }
+
+    /// What its name means for `system`, whose `[workload.exercise]` comes before `[exercise]`.
+    pub(crate) fn resolved(self, system: &SystemSpec) -> Self {
+        match self {
+            Self::Own(EXERCISE) if !system.workloads.contains_key(EXERCISE) => Self::Exercise,
+            other => other,
+        }
     }
 
     pub(crate) fn built_in(self) -> Option<&'static Workload> {
         match self {
             Self::BuiltIn(workload) => Some(workload),
-            Self::Own(_) => None,
+            Self::Own(_) | Self::Exercise => None,
         }
     }
 
@@ -45,12 +59,17 @@ impl AnyWorkload {
         match self {
             Self::BuiltIn(workload) => workload.name,
             Self::Own(name) => name,
+            Self::Exercise => EXERCISE,
         }
     }
 
     /// The model that checks its histories.
     pub(crate) fn model(self) -> &'static str {
-        self.built_in().map_or(ModelName::Program.as_str(), |it| it.model)
+        match self {
+            Self::BuiltIn(workload) => workload.model,
+            Self::Own(_) => ModelName::Program.as_str(),
+            Self::Exercise => EXERCISE,
+        }
     }
 
     /// Whether it is built in, and needs the operation `f`.
@@ -65,14 +84,14 @@ impl AnyWorkload {
 
     /// See [`Workload::is_verbatim`].
     pub(crate) fn is_verbatim(self, system: &System) -> bool {
-        self.built_in().is_none_or(|it| it.is_verbatim(system))
+        self != Self::Exercise && self.built_in().is_none_or(|it| it.is_verbatim(system))
     }
 
     /// See [`Workload::say`].
     pub(crate) fn say(self, system: &System, invocation: &Invocation, answers: &[Outcome]) -> Say {
         match self {
             Self::BuiltIn(workload) => workload.say(system, invocation, answers),
-            Self::Own(_) => plainly(invocation, answers),
+            Self::Own(_) | Self::Exercise => plainly(invocation, answers),
         }
     }
 }

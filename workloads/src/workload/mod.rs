@@ -259,7 +259,8 @@ impl Workload {
 /// Whether the model of this name needs the whole history. These models are not about the values of keys.
 pub(crate) fn is_checked_at_the_end(model: &str) -> bool {
     use checker::ModelName::{BrokerQueue, KafkaLog, Program, UniqueIds};
-    matches!(model.parse(), Ok(BrokerQueue | KafkaLog | Program | UniqueIds))
+    model == crate::exercise::EXERCISE
+        || matches!(model.parse(), Ok(BrokerQueue | KafkaLog | Program | UniqueIds))
 }
 
 impl fmt::Debug for Workload {

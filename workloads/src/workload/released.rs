@@ -17,7 +17,7 @@ impl AnyWorkload {
         static PLACEHOLDERS: Mutex<Vec<&'static Workload>> = Mutex::new(Vec::new());
         let name = match self {
             Self::BuiltIn(workload) => return workload,
-            Self::Own(name) => name,
+            Self::Own(_) | Self::Exercise => self.name(),
         };
         let mut placeholders = PLACEHOLDERS.lock();
         if let Some(workload) = placeholders.iter().find(|workload| workload.name == name) {
@@ -28,7 +28,7 @@ impl AnyWorkload {
             about: "defined by the system file",
             finds: "violations of its own rules",
             often: "every change",
-            model: self.model(),
+            model: ModelName::Program.as_str(),
             header: &[],
             needs: &[],
             faults: None,

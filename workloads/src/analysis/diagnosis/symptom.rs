@@ -58,6 +58,13 @@ impl<'a> Observations<'a> {
         let named = self.named_symptom();
         let diverged = self.disappearance(Fate::Diverged);
         match (named, self.loss(named)) {
+            _ if self
+                .findings
+                .first()
+                .is_some_and(|it| it.kind == IncidentKind::StateDiffers.name()) =>
+            {
+                (Other, self.proof_scope())
+            }
             (AppliedTwice | FailedButApplied | Garbage, _) => (named, self.proof_scope()),
             // Writes that a fault erased also look like races, gaps and divergence.
             (_, Some(loss)) if !loss.tied.is_empty() => (Lost, loss),

@@ -13,6 +13,7 @@ use serde::Deserialize;
 use super::Recipe;
 use crate::campaign::Results;
 use crate::config::{RunArgs, RunOptions, Settings};
+use crate::exercise::{REDUCED_SCRIPT, script_file};
 use crate::finding::{Finding, principal};
 use crate::record::origin;
 
@@ -60,7 +61,7 @@ impl Subject {
         let recorded = (args.clone(), options.clone());
         args.plan = Some(folder.join("plan.json"));
         options.open_ended = true;
-        let executed = Recipe {
+        let mut executed = Recipe {
             plan: FaultPlan::from_json(&read("plan.json")?).with_context(|| format!("{shown}/plan.json"))?,
             nodes: args.nodes.into(),
             clients: args.concurrency.into(),
@@ -68,6 +69,19 @@ impl Subject {
             params: options.param.iter().cloned().collect(),
             spare: options.spare.as_ref().map(ToString::to_string),
         };
+        let scripts = [
+            REDUCED_SCRIPT.to_owned(),
+            script_file(findings.iter().take_while(|it| *it != finding).count()),
+        ];
+        if let Some(script) = scripts
+            .iter()
+            .map(|name| folder.join(name))
+            .find(|it| it.is_file())
+        {
+            // The script has its own faults and length.
+            executed = executed.without_faults(Duration::ZERO);
+            options.script = Some(script);
+        }
         Ok(Self {
             finding: finding.clone(),
             folder,

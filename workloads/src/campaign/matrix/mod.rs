@@ -88,7 +88,7 @@ impl Matrix {
         let known = || found.iter().flat_map(|(_, system)| AnyWorkload::all_of(system));
         if let Some(unknown) = workloads
             .iter()
-            .find(|workload| !known().any(|it| it == **workload))
+            .find(|workload| !known().any(|it| it.name() == workload.name()))
         {
             bail!(unsupported_by(*unknown, &found[0].1).unwrap_or_default());
         }

@@ -7,6 +7,7 @@ mod journal;
 mod ledger;
 mod onset;
 mod released;
+mod script;
 mod search;
 #[cfg(test)]
 mod tests;
@@ -204,6 +205,16 @@ pub(crate) fn reduce_with(
         store: &out.join("runs"),
         deadline: Instant::now().checked_add(args.reduce_budget),
     };
+    if let Some(path) = &subject.options.script {
+        return script::reduce(
+            &subject,
+            crate::exercise::Script::read(path)?,
+            config,
+            executor,
+            &out,
+            args.tries.into(),
+        );
+    }
     // The ledger decides again which other symptoms belong to the finding.
     let mut live = LiveRunner::new(executor, config, subject.finding.all_symptoms()[..1].to_vec());
     let mut journal = Journal::<Tried>::open(&out.join(JOURNAL), &edition(config)?)?;

@@ -346,7 +346,10 @@ impl RunReplay {
                 target.runs.push(outcome.into());
             }
         }
-        nemesis::say!("  with {recipe}");
+        match &self.target.script {
+            Some(script) => nemesis::say!("  with {}", script.display()),
+            None => nemesis::say!("  with {recipe}"),
+        }
         let original = self.original.as_ref().filter(|_| args.system != args.original);
         let is_untouched = args.system.is_none() && is_untouched(folder, &self.target)?;
         let code = session.count(

@@ -32,6 +32,7 @@ use error_replies::unsafe_rules;
 pub use trial::{Trial, trials};
 
 use crate::client::Client;
+use crate::client::exercise::Exerciser;
 use crate::cluster::{Cluster, Member, StartPlan};
 use crate::config::{Placement, duration, simulates_disk};
 use crate::generator::Invocation;
@@ -250,6 +251,14 @@ async fn examine(system: &SystemSpec, args: &DoctorArgs, cluster: &Cluster) -> R
             "state of the replica"
         );
         findings.extend(error.map(|error| Finding::new("replica", error)));
+    }
+    // The programs of a built-in system are written only for a run.
+    let here = system.here.as_ref().filter(|_| !cluster.outlives_run());
+    if let Some(exerciser) = here.and_then(|it| Exerciser::new(system, it, members.len())) {
+        let listed = exerciser.sequences(node, 0).await.err().map(|it| it.to_string());
+        let error = listed.or(exerciser.dump(&client, node, (0, 1)).await.err());
+        nemesis::say!("  {} dump of [exercise]", if error.is_some() { "!" } else { "✓" });
+        findings.extend(error.map(|error| Finding::new("exercise", error)));
     }
     if cluster.outlives_run() {
         nemesis::say!(

@@ -12,6 +12,7 @@ use super::SystemSpec;
 use crate::finding::KnownBug;
 use crate::system::custom_fault::CustomFault;
 use crate::system::deployment::Deployment;
+use crate::system::exercise::ExerciseTable;
 use crate::system::external::ExternalFaults;
 use crate::system::grpc::{self, Protos};
 use crate::system::membership::{MemberCall, MemberRequest};
@@ -206,6 +207,7 @@ pub(in crate::system) struct RawSystem {
     leader: Option<LeaderProbe>,
     state: Option<StateProbe>,
     replica: Option<Operation>,
+    exercise: Option<ExerciseTable>,
     #[serde(default)]
     revisions: Revisions,
     #[serde(default)]
@@ -306,6 +308,7 @@ impl From<RawSystem> for SystemSpec {
                 faults: raw.fault,
             },
             replica: raw.replica,
+            exercise: raw.exercise,
             workloads: raw.workload,
             revisions: raw.revisions,
             retention: raw.retention,

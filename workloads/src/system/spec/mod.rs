@@ -9,6 +9,7 @@ use std::path::Path;
 
 use super::custom_fault::CustomKind;
 use super::deployment::Deployment;
+use super::exercise::ExerciseTable;
 use super::external::ExternalFaults;
 use super::grpc::{self, Protos};
 use super::membership::{MemberCall, MemberRequest};
@@ -53,6 +54,8 @@ pub(crate) struct SystemSpec {
     pub(crate) known_bugs: Vec<crate::finding::KnownBug>,
     /// The `[replica]` table.
     pub(crate) replica: Option<Operation>,
+    /// The `[exercise]` table.
+    pub(crate) exercise: Option<ExerciseTable>,
     /// The `[workload.*]` tables.
     pub(crate) workloads: BTreeMap<String, WorkloadProgram>,
     pub(crate) revisions: Revisions,
@@ -189,6 +192,9 @@ impl SystemSpec {
             client.describe(system);
             self.replica = system.operation.remove("replica");
         }
+        if let Some(exercise) = &self.exercise {
+            exercise.check(system, is_program, self.replica.is_some())?;
+        }
         self.external.check(system)?;
         if self
             .deployment
@@ -247,6 +253,7 @@ impl SystemSpec {
             scope: Scope::default(),
             known_bugs: Vec::new(),
             replica: None,
+            exercise: None,
             workloads: BTreeMap::new(),
             revisions: Revisions::default(),
             retention: false,

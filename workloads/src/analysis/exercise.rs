@@ -1,0 +1,250 @@
+//! The findings, doubts and notes of a history of the workload `exercise`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use checker::history::{History, Operation, Outcome, Value};
+use checker::{Analysis, Asked, Verdict};
+use nemesis::FaultSpec;
+
+use super::events::{Entry, Note};
+use super::incident::Incident;
+use crate::exercise::{
+    Change, DUMP, Difference, Dump, EXERCISE, Ledger, Owner, Purpose, REQUEST, Request, Script,
+};
+use crate::finding::{Finding, IncidentKind, KnownBug, Signature};
+use crate::record::situation::Situation;
+
+pub(crate) fn is_exercise(history: &History) -> bool {
+    history.header().model.as_deref() == Some(EXERCISE)
+}
+
+/// Stands in for the checker, which has no model to check. The differences are incidents.
+pub(super) fn without_model(history: &History) -> Analysis {
+    Analysis {
+        verdict: Verdict::Linearizable(Default::default()),
+        question: Asked::Transactions,
+        consistency_models: Vec::new(),
+        model: EXERCISE.to_owned(),
+        init: Value::Nil,
+        init_guessed: false,
+        operations: history.len(),
+        subhistories: 1,
+        streamed: false,
+        illegal_keys: Vec::new(),
+        elapsed: Default::default(),
+    }
+}
+
+fn request_of(operation: Operation<'_>) -> Option<(Owner, Request)> {
+    let owner = Owner::of(operation.key().filter(|_| operation.f() == REQUEST)?.as_str()?)?;
+    Some((owner, serde_json::from_value(operation.input().to_json()).ok()?))
+}
+
+fn setting<'a>(history: &'a History, name: &str) -> Option<&'a str> {
+    let settings = history.header().other.get("settings")?.as_array()?;
+    settings.iter().find(|it| it[0] == name)?[1].as_str()
+}
+
+/// For the run of a script, which requests were accepted. A store that refuses them has not been tested.
+pub(super) fn situations(history: &History) -> impl Iterator<Item = Situation> {
+    let operations = setting(history, "script")
+        .map(|_| history.operations())
+        .into_iter()
+        .flatten();
+    let accepted = operations
+        .filter(|it| it.outcome() == Outcome::Ok)
+        .filter_map(request_of);
+    accepted.map(|(_, request)| Situation::Result {
+        f: request.name,
+        kind: "ok".to_owned(),
+    })
+}
+
+pub(crate) struct Exercised<'a> {
+    history: &'a History,
+    ledger: Ledger,
+    findings: Vec<Difference>,
+}
+
+impl<'a> Exercised<'a> {
+    /// `None` for the history of another workload.
+    pub(crate) fn of(history: &'a History) -> Option<Self> {
+        is_exercise(history).then_some(())?;
+        let (mut ledger, mut dump) = (Ledger::default(), Dump::default());
+        let mut operations = history.operations().peekable();
+        for event in history.nemesis_events().iter().map(Some).chain([None]) {
+            while let Some(operation) =
+                operations.next_if(|it| event.is_none_or(|event| it.invoked_index() < event.index))
+            {
+                if let Some((owner, request)) = request_of(operation) {
+                    ledger.request(owner, request, operation.outcome());
+                } else if operation.f() == DUMP && operation.outcome() == Outcome::Ok {
+                    dump.advance(&operation.output().to_json());
+                    ledger.dump(operation.node().unwrap_or_default(), dump.clone());
+                }
+            }
+            if let Some(event) = event
+                && let Entry::Note(Note::Exercise(mark)) = Entry::of(event)
+            {
+                ledger.mark(&mark, event.time);
+            }
+        }
+        let mut findings = ledger.findings();
+        let mut exercised = Self {
+            history,
+            ledger,
+            findings: Vec::new(),
+        };
+        // A report shows the script of the first finding, so that should be a new one.
+        let known = history
+            .header()
+            .other
+            .get("known_bugs")
+            .cloned()
+            .unwrap_or_default();
+        let known: Vec<KnownBug> = serde_json::from_value(known).unwrap_or_default();
+        findings.sort_by_cached_key(|it| {
+            known
+                .iter()
+                .any(|bug| Finding::from(exercised.signature(it)).fits(&bug.signature))
+        });
+        exercised.findings = findings;
+        Some(exercised)
+    }
+
+    fn signature(&self, difference: &Difference) -> Signature {
+        let words = difference.field().replace(['/', '*'], " ");
+        let words = if words.trim().is_empty() {
+            "whole entry"
+        } else {
+            words.as_str()
+        };
+        let signature = Signature::new(IncidentKind::StateDiffers.name()).with_message(words);
+        let Some((name, case)) = self.ledger.culprit(difference).zip(self.ledger.case(difference)) else {
+            return signature;
+        };
+        let labels = Vec::from_iter(case.faults.iter().map(FaultSpec::label));
+        signature.at(&name).needing(labels.iter().map(String::as_str))
+    }
+
+    pub(super) fn incidents(&self) -> Vec<Incident> {
+        self.findings.iter().map(|it| self.incident(it)).collect()
+    }
+
+    fn incident(&self, difference: &Difference) -> Incident {
+        let Difference {
+            round,
+            sequence,
+            comparison,
+            node,
+            changes,
+            between,
+        } = difference;
+        let (path, from, to, writer) = (
+            &changes[0].path,
+            &changes[0].from,
+            &changes[0].to,
+            &comparison.writer,
+        );
+        let fault = self.ledger.rounds[*round]
+            .faults
+            .get(comparison.after.wrapping_sub(1));
+        let (headline, result) = match fault.filter(|_| !comparison.follows_requests) {
+            Some(fault) => (
+                format!("The state changed across `{}`", fault.label()),
+                format!(
+                    "{path} was {from}, and after `{}` is {to} on {node}",
+                    fault.label()
+                ),
+            ),
+            None => (
+                "Replicas differ".to_owned(),
+                format!("{path} is {from} on {writer}, but {to} on {node}"),
+            ),
+        };
+        let owner = Owner {
+            round: *round,
+            sequence: sequence.unwrap_or(0),
+        };
+        let mut lines = Vec::from_iter(setting(self.history, "param").map(|it| format!("[with {it}]")));
+        lines.extend(match self.ledger.case(difference) {
+            Some(case) => case.into_round(Purpose::Search).lines(|_| owner.prefix()),
+            None => vec![format!(
+                "[the requests up to round {round}, which `workloads reduce` shrinks]"
+            )],
+        });
+        let sentence = format!("{}: {result}", lines.join("; "));
+        let facts = lines
+            .into_iter()
+            .map(|it| (between.0, it))
+            .chain([(between.1, result)]);
+        let mut incident = Incident::new(IncidentKind::StateDiffers, headline, sentence, facts.collect());
+        incident.signature = Some(self.signature(difference));
+        incident
+    }
+
+    /// The script that repeats a finding.
+    pub(crate) fn script(&self, finding: &Finding) -> Script {
+        let symptom = finding.signature.symptom();
+        self.ledger.script(
+            self.findings
+                .iter()
+                .find(|it| self.signature(it).symptom() == symptom),
+        )
+    }
+
+    /// Why a pass would mean nothing.
+    pub(crate) fn doubts(&self) -> Vec<String> {
+        let Ledger {
+            unstable,
+            compared,
+            rounds,
+            ..
+        } = &self.ledger;
+        let mut doubts = Vec::from_iter(unstable.values().take(5).map(Change::advice));
+        doubts.extend(Note::incomplete_faults(self.history));
+        if !doubts.is_empty() {
+            return doubts;
+        }
+        let faults = BTreeSet::from_iter(rounds.iter().flat_map(|it| &it.faults).map(FaultSpec::label));
+        if compared.is_empty() {
+            let doubt = "the dump never changed, so it cannot show a difference. Check that it has the keys that the \
+                         requests write, and that those are accepted in time";
+            doubts.push(doubt.to_owned());
+        } else if faults.is_empty() && self.history.header().nodes.len() == 1 {
+            doubts.push(
+                "one node without faults leaves nothing to compare: add --nodes or --nemesis".to_owned(),
+            );
+        } else {
+            let missed = faults
+                .iter()
+                .filter(|it| !compared.contains(&Some((*it).clone())));
+            doubts.extend(missed.map(|it| format!("no data was compared across `{it}`")));
+        }
+        doubts
+    }
+
+    pub(crate) fn notes(&self) -> Vec<String> {
+        let mut accepted = BTreeMap::<&str, bool>::new();
+        for request in self.ledger.rounds.iter().flat_map(|it| &it.sequences).flatten() {
+            *accepted.entry(request.name.as_str()).or_default() |= request.is_accepted;
+        }
+        let refused = Vec::from_iter(accepted.iter().filter(|(_, it)| !**it).map(|(name, _)| *name));
+        let mut notes = Vec::from_iter((!refused.is_empty()).then(|| {
+            format!(
+                "Always refused ({} of {} requests): {}",
+                refused.len(),
+                accepted.len(),
+                refused.join(", ")
+            )
+        }));
+        notes.extend(self.findings.first().map(|it| {
+            format!(
+                "If a field may differ, list it in `ignore` or `unordered` of [exercise], as in \"{}\". To repeat \
+                 finding N alone, add --script with the run's script-N.json",
+                it.field()
+            )
+        }));
+        notes
+    }
+}

@@ -1,0 +1,129 @@
+//! Reduces a finding of the workload `exercise`: its script and its settings, each candidate on a new cluster.
+
+use std::path::Path;
+
+use anyhow::Result;
+use nemesis::FaultSpec;
+
+use super::{RESULT, Reduced, Size, update_reports};
+use crate::absence::{Rate, Required};
+use crate::campaign::experiment::{Baseline, LiveRunner, Recipe, Subject, fingerprint};
+use crate::campaign::{Executor, forget};
+use crate::config::Settings;
+use crate::exercise::{REDUCED_SCRIPT, Script, minimize};
+use crate::finding::EXPLAINED;
+use crate::record::folder::write_whole;
+use crate::system::vary::assignments;
+
+/// The most lines of a script that the evidence lists.
+const LISTED: usize = 30;
+
+/// `out` is the folder of the reduction. Returns `None` if it was interrupted.
+pub(super) fn reduce(
+    subject: &Subject,
+    mut script: Script,
+    config: &Settings,
+    executor: Executor<'_>,
+    out: &Path,
+    tries: usize,
+) -> Result<Option<Reduced>> {
+    let (candidate, result) = (out.join("candidate.json"), subject.folder.join(REDUCED_SCRIPT));
+    let with = |script: &Path| Settings {
+        script: Some(script.to_owned()),
+        ..config.clone()
+    };
+    let (trial, mut finding, mut recipe) = (with(&candidate), subject.finding.clone(), subject.recipe());
+    let (mut runs, from, mut reached) = (0, script.faults().count(), Default::default());
+    let mut fails = |script: &Script, recipe: &Recipe| {
+        write_whole(&candidate, &serde_json::to_vec(script)?)?;
+        let mut label = format!(
+            "requests: {}, faults: {}",
+            script.requests(),
+            script.faults().count()
+        );
+        label.extend(assignments(&recipe.params).map(|it| format!(", with {it}")));
+        let mut live = LiveRunner::new(executor, &trial, subject.finding.all_symptoms());
+        runs += 1;
+        anyhow::Ok(
+            live.run(&label, recipe, &Required::default())?
+                .map(|(run, folder)| {
+                    folder.iter().for_each(|it| forget(executor.store, it));
+                    if run.outcome.is_failure() {
+                        reached = run.reached;
+                    }
+                    run.outcome.is_failure()
+                }),
+        )
+    };
+    let mut complete = false;
+    if fails(&script, &recipe)? == Some(true) {
+        complete = minimize(&mut script, |it| fails(it, &recipe))?;
+        for name in subject.executed.params.keys() {
+            let mut plain = recipe.clone();
+            plain.params.remove(name);
+            match fails(&script, &plain)? {
+                Some(true) => recipe = plain,
+                other => complete &= other.is_some(),
+            }
+        }
+        write_whole(&result, &serde_json::to_vec_pretty(&script)?)?;
+    }
+    let mut rate = Rate { failed: 0, runs: 0 };
+    while rate.runs < tries
+        && let Some(has_failed) = fails(&script, &recipe)?
+    {
+        rate = rate.plus(Rate {
+            failed: has_failed.into(),
+            runs: 1,
+        });
+    }
+    if executor.attempts.interrupted() {
+        return Ok(None);
+    }
+    let (plan, size) = (out.join("plan.json"), Size::of(&recipe));
+    let reduced = Reduced {
+        from: Size { faults: from, ..size },
+        to: Size {
+            faults: script.faults().count(),
+            ..size
+        },
+        failed: rate.failed,
+        tries: rate.runs,
+        anomalies: vec![finding.signature.what.clone()],
+        runs,
+        complete,
+        again: LiveRunner::new(executor, &with(&result), Vec::new())
+            .configure(&recipe, &plan)?
+            .again(),
+        plan,
+    };
+    write_whole(&out.join(RESULT), &serde_json::to_vec_pretty(&reduced)?)?;
+    if rate.failed > 0 {
+        let lines = (1..)
+            .zip(&script.rounds)
+            .flat_map(|(round, it)| it.lines(|sequence| crate::exercise::Owner { round, sequence }.prefix()));
+        finding.evidence = vec![format!(
+            "{REDUCED_SCRIPT} failed in {} of {} runs:",
+            rate.failed, rate.runs
+        )];
+        finding
+            .evidence
+            .extend(assignments(&recipe.params).map(|it| format!("[with {it}]")));
+        finding.evidence.extend(lines.take(LISTED));
+        // A part that was tried once is needed only if the script fails every time.
+        if complete && rate.failed == tries {
+            let labels = Vec::from_iter(script.faults().map(FaultSpec::label));
+            finding.signature = finding.signature.needing(labels.iter().map(String::as_str));
+        }
+        write_whole(
+            &subject.folder.join(EXPLAINED),
+            &serde_json::to_vec_pretty(&finding)?,
+        )?;
+        let mut baseline = Baseline::new(&subject.folder, recipe);
+        baseline.evidence.add_rate(&fingerprint(config)?, rate);
+        baseline.evidence.required.add_failure(&reached);
+        baseline.write(&subject.folder)?;
+        update_reports(&subject.folder, config);
+    }
+    Ok(Some(reduced))
+}

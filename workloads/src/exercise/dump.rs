@@ -1,0 +1,238 @@
+//! A node's state, split by key and without the fields that may differ.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Map, Value as Json, json};
+use sha2::{Digest, Sha256};
+
+use super::keys::{Owner, keys_in};
+
+/// The largest dump, in bytes.
+pub(crate) const LARGEST_DUMP: usize = 4 << 20;
+/// A longer string is replaced by its start and its digest.
+const LONGEST_STRING: usize = 240;
+
+/// The fields are documented in `docs/schema/system.schema.json`.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct DumpRules<'a> {
+    pub(crate) ignore: &'a [String],
+    pub(crate) unordered: &'a [String],
+}
+
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct Dump {
+    /// The node's place in the log, or null.
+    pub(crate) position: Json,
+    /// By path. A path ends at the first key.
+    pub(crate) entries: BTreeMap<String, Json>,
+}
+
+/// A field with two values.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Change {
+    pub(crate) path: String,
+    pub(crate) from: String,
+    pub(crate) to: String,
+}
+
+impl Change {
+    /// The path with `*` for keys, indexes and drawn values, as `ignore` accepts it.
+    pub(crate) fn field(&self) -> String {
+        let is_data =
+            |it: &str| it.len() == 1 || it.len() > 40 || it.contains(|it: char| it.is_ascii_digit());
+        Vec::from_iter(self.path.split('/').map(|it| if is_data(it) { "*" } else { it })).join("/")
+    }
+
+    /// What to tell the user if no request has caused it.
+    pub(crate) fn advice(&self) -> String {
+        let (Self { path, from, to }, field) = (self, self.field());
+        format!(
+            "two dumps of the idle store differ: {path} is {from} in one and {to} in the other. Add \"{field}\" to \
+             `ignore` of [exercise], or its list to `unordered`. Keys must not expire during a run"
+        )
+    }
+}
+
+/// Whether `path` ends as one of `patterns` does. One with a leading slash must match all of it.
+fn is_listed(patterns: &[String], path: &str) -> bool {
+    patterns.iter().any(|pattern| {
+        let mut own = path.rsplit('/');
+        (pattern.rsplit('/')).all(|wanted| {
+            own.next()
+                .is_some_and(|it| it == wanted || wanted == "*" && !it.is_empty())
+        })
+    })
+}
+
+fn short(text: String) -> String {
+    if text.len() <= LONGEST_STRING {
+        return text;
+    }
+    let digest = String::from_iter(
+        Sha256::digest(&text)[..8]
+            .iter()
+            .map(|byte| format!("{byte:02x}")),
+    );
+    format!("{text:.60}... ({} bytes, SHA-256 {digest})", text.len())
+}
+
+impl DumpRules<'_> {
+    /// Reads a node's output. The keys of other rounds are left out.
+    pub(crate) fn read(self, mut output: Json, round: usize) -> Dump {
+        if let Json::String(text) = &output {
+            let mut lines = BTreeMap::<&str, Vec<&str>>::new();
+            for line in text.lines() {
+                let first = line.trim().split([' ', '\t', ':', '=']).next();
+                let label = first.filter(|it| it.len() < line.trim().len());
+                lines
+                    .entry(keys_in(line).next().or(label).unwrap_or("text"))
+                    .or_default()
+                    .push(line);
+            }
+            output = json!(lines);
+        }
+        let mut dump = Dump::default();
+        dump.add(String::new(), self.clean("", output).unwrap_or_default());
+        (dump.entries).retain(|path, _| Owner::of(path).is_none_or(|it| it.round == round));
+        dump
+    }
+
+    fn clean(self, path: &str, json: Json) -> Option<Json> {
+        Some(match json {
+            _ if is_listed(self.ignore, path) => return None,
+            Json::Object(fields) => {
+                let clean = |(name, value): (String, Json)| {
+                    let name = short(name).replace('/', "~1");
+                    self.clean(&format!("{path}/{name}"), value)
+                        .map(|value| (name, value))
+                };
+                Json::Object(fields.into_iter().filter_map(clean).collect())
+            }
+            Json::Array(items) => {
+                let clean = |(index, item): (usize, Json)| self.clean(&format!("{path}/{index}"), item);
+                let mut items = Vec::from_iter(
+                    items
+                        .into_iter()
+                        .enumerate()
+                        .map(clean)
+                        .map(Option::unwrap_or_default),
+                );
+                if is_listed(self.unordered, if path.is_empty() { "/" } else { path }) {
+                    items.sort_by_cached_key(Json::to_string);
+                }
+                Json::Array(items)
+            }
+            Json::String(text) => {
+                let text = short(text);
+                let decoded = STANDARD
+                    .decode(&text)
+                    .ok()
+                    .and_then(|it| String::from_utf8(it).ok());
+                Json::String(decoded.filter(|it| Owner::of(it).is_some()).unwrap_or(text))
+            }
+            other => other,
+        })
+    }
+}
+
+impl Dump {
+    /// An item of a list that mentions a key is filed under that key, so that it does not shift the others.
+    fn add(&mut self, path: String, json: Json) {
+        match json {
+            _ if Owner::of(&path).is_some() => {
+                let mut names = (1..).map(|n: usize| {
+                    if n == 1 {
+                        path.clone()
+                    } else {
+                        format!("{path}#{n}")
+                    }
+                });
+                let free = names.find(|it| !self.entries.contains_key(it));
+                self.entries.insert(free.expect("they are endless"), json);
+            }
+            Json::Object(fields) => fields
+                .into_iter()
+                .for_each(|(name, it)| self.add(format!("{path}/{name}"), it)),
+            Json::Array(items) => {
+                let mut index = 0;
+                for item in items {
+                    let text = item.to_string();
+                    let is_alone = |key: &&str| keys_in(&text).all(|it| Owner::of(it) == Owner::of(key));
+                    let key = keys_in(&text).next().filter(is_alone);
+                    self.add(format!("{path}/{}", key.unwrap_or(&index.to_string())), item);
+                    index += usize::from(key.is_none());
+                }
+            }
+            _ => _ = self.entries.insert(path, json),
+        }
+    }
+
+    /// The fields that `other` has different values for.
+    pub(crate) fn changes(&self, other: &Self) -> Vec<Change> {
+        let mut changes = Vec::new();
+        for path in BTreeSet::from_iter(self.entries.keys().chain(other.entries.keys())) {
+            compare(
+                path,
+                self.entries.get(path),
+                other.entries.get(path),
+                &mut changes,
+            );
+        }
+        changes
+    }
+
+    /// What a history holds of it, if the dump before it was `previous`.
+    pub(crate) fn since(&self, previous: &Self) -> Json {
+        let changed = self
+            .entries
+            .iter()
+            .filter(|(path, it)| previous.entries.get(*path) != Some(*it));
+        let removed = previous
+            .entries
+            .keys()
+            .filter(|path| !self.entries.contains_key(*path));
+        json!({"position": self.position, "changed": BTreeMap::from_iter(changed), "removed": Vec::from_iter(removed)})
+    }
+
+    /// The inverse of [`Self::since`].
+    pub(crate) fn advance(&mut self, recorded: &Json) {
+        self.position = recorded["position"].clone();
+        for path in recorded["removed"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(Json::as_str)
+        {
+            self.entries.remove(path);
+        }
+        self.entries
+            .extend(recorded["changed"].as_object().map_or_else(Map::new, Map::clone));
+    }
+}
+
+fn compare(path: &str, from: Option<&Json>, to: Option<&Json>, changes: &mut Vec<Change>) {
+    let shown = |json: Option<&Json>| json.map_or("missing".to_owned(), |it| short(it.to_string()));
+    let sorted = |items: &[Json]| BTreeSet::from_iter(items.iter().map(Json::to_string));
+    match (from, to) {
+        _ if from == to => {}
+        (Some(Json::Object(from)), Some(Json::Object(to))) => {
+            for name in BTreeSet::from_iter(from.keys().chain(to.keys())) {
+                compare(&format!("{path}/{name}"), from.get(name), to.get(name), changes);
+            }
+        }
+        (Some(Json::Array(from)), Some(Json::Array(to)))
+            if from.len() == to.len() && sorted(from) != sorted(to) =>
+        {
+            for (index, (from, to)) in from.iter().zip(to).enumerate() {
+                compare(&format!("{path}/{index}"), Some(from), Some(to), changes);
+            }
+        }
+        _ => changes.push(Change {
+            path: path.to_owned(),
+            from: shown(from),
+            to: shown(to),
+        }),
+    }
+}

@@ -1,0 +1,316 @@
+//! Compares the dumps of a run, and groups the differences into findings.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use checker::history::{Nanos, Outcome};
+use nemesis::FaultSpec;
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
+
+use super::dump::{Change, Dump};
+use super::keys::{Owner, without_keys};
+use super::script::{Case, Purpose, Request, Round, Script};
+
+/// An event of a history besides requests and dumps.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "step", rename_all = "kebab-case")]
+pub(crate) enum Mark {
+    /// Round 0 has no requests. The sequences from the number `sequences` on are markers, one for each value of `after`.
+    Round {
+        purpose: Purpose,
+        faults: Vec<FaultSpec>,
+        sequences: usize,
+    },
+    /// The latest dumps have settled.
+    Compare(Comparison),
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Comparison {
+    /// The node that got the requests.
+    pub(crate) writer: String,
+    /// How many of the round's faults are over.
+    pub(crate) after: usize,
+    /// Whether requests were just sent. The writer's dump is then the one that all must equal until the next requests.
+    pub(crate) follows_requests: bool,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Difference {
+    pub(crate) round: usize,
+    /// `None` for the fields that name no key.
+    pub(crate) sequence: Option<usize>,
+    pub(crate) comparison: Comparison,
+    pub(crate) node: String,
+    /// Not empty.
+    pub(crate) changes: Vec<Change>,
+    /// The start of its round, and the time of the comparison.
+    pub(crate) between: (Nanos, Nanos),
+}
+
+impl Difference {
+    pub(crate) fn field(&self) -> String {
+        self.changes[0].field()
+    }
+
+    pub(crate) fn has(&self, field: &str) -> bool {
+        self.changes.iter().any(|it| it.field() == field)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Ledger {
+    pub(crate) rounds: Vec<Round>,
+    pub(crate) differences: Vec<Difference>,
+    /// The changes that controls have shown, by their fields.
+    pub(crate) unstable: BTreeMap<String, Change>,
+    /// The labels of the faults across which the effect of some request was compared. `None` stands for no fault.
+    pub(crate) compared: BTreeSet<Option<String>>,
+    /// See [`Script::marker`].
+    pub(crate) marker: Vec<Request>,
+    marker_owner: Option<Owner>,
+    started: Nanos,
+    latest: BTreeMap<String, Dump>,
+    expected: Dump,
+    /// The entries of the store before any request, without keys.
+    empty: BTreeMap<String, String>,
+    /// The sequences of this round that are no longer compared.
+    excluded: BTreeSet<Option<usize>>,
+    /// Whether a request of this round may still take effect.
+    has_pending: bool,
+}
+
+impl Ledger {
+    pub(crate) fn request(&mut self, owner: Owner, mut request: Request, outcome: Outcome) {
+        request.is_accepted = outcome == Outcome::Ok;
+        if outcome == Outcome::Info {
+            self.has_pending = true;
+            self.excluded.extend([Some(owner.sequence), None]);
+        }
+        match self
+            .rounds
+            .last_mut()
+            .and_then(|it| it.sequences.get_mut(owner.sequence))
+        {
+            Some(sequence) => sequence.push(request),
+            None if self.marker_owner.replace(owner) == Some(owner) => self.marker.push(request),
+            None => self.marker = vec![request],
+        }
+    }
+
+    /// Returns a change since the node's last dump.
+    pub(crate) fn dump(&mut self, node: &str, dump: Dump) -> Option<Change> {
+        let earlier = self.latest.insert(node.to_owned(), dump)?;
+        earlier.changes(&self.latest[node]).into_iter().next()
+    }
+
+    pub(crate) fn mark(&mut self, mark: &Mark, at: Nanos) {
+        match mark {
+            Mark::Round {
+                purpose,
+                faults,
+                sequences,
+            } => {
+                self.rounds.push(Round {
+                    purpose: *purpose,
+                    faults: faults.clone(),
+                    sequences: vec![Vec::new(); (*sequences).min(1 << 20)],
+                });
+                self.started = at;
+                self.excluded = BTreeSet::from_iter(std::mem::take(&mut self.has_pending).then_some(None));
+            }
+            Mark::Compare(comparison) if !self.rounds.is_empty() => self.compare(comparison, at),
+            Mark::Compare(_) => {}
+        }
+    }
+
+    fn compare(&mut self, comparison: &Comparison, at: Nanos) {
+        let (round, (found, _)) = (self.rounds.len() - 1, self.assess(comparison));
+        if comparison.follows_requests {
+            self.expected = self.latest.get(&comparison.writer).cloned().unwrap_or_default();
+        }
+        if round == 0 {
+            let entries = self.expected.entries.iter();
+            self.empty = entries
+                .map(|(path, it)| (without_keys(path), without_keys(&it.to_string())))
+                .collect();
+        }
+        if self
+            .affected(&self.expected)
+            .any(|it| !self.excluded.contains(&it))
+        {
+            let fault = self.rounds[round].faults.get(comparison.after.wrapping_sub(1));
+            self.compared.insert(
+                fault
+                    .filter(|_| !comparison.follows_requests)
+                    .map(FaultSpec::label),
+            );
+        }
+        for mut difference in found {
+            self.excluded.insert(difference.sequence);
+            difference.between.1 = at;
+            if self.rounds[round].purpose != Purpose::Control {
+                self.differences.push(difference);
+            } else if round == 0 || !comparison.follows_requests {
+                // Without keys, the data of earlier rounds is still there, and each fault may damage it again.
+                let is_spared = |it: &Change| {
+                    round == 0 || difference.sequence.is_some() || self.empty.contains_key(&it.path)
+                };
+                let changes = Vec::from_iter(difference.changes.iter().filter(|it| is_spared(it)));
+                self.unstable
+                    .extend(changes.into_iter().map(|it| (it.field(), it.clone())));
+            }
+        }
+    }
+
+    /// The sequence of each entry that shows the effect of a request.
+    fn affected<'a>(&'a self, dump: &'a Dump) -> impl Iterator<Item = Option<usize>> + 'a {
+        let is_new = move |(path, json): &(&String, &Json)| {
+            (self.empty.get(&without_keys(path))).is_none_or(|it| *it != without_keys(&json.to_string()))
+        };
+        dump.entries
+            .iter()
+            .filter(is_new)
+            .map(|(path, _)| Owner::of(path).map(|it| it.sequence))
+    }
+
+    /// The accepted requests of a short sequence of this round that shows in the last dump of `node`.
+    pub(crate) fn visible_sequence(&self, node: &str) -> Option<Vec<Request>> {
+        let sequences = &self.rounds.last()?.sequences;
+        let visible = self
+            .affected(self.latest.get(node)?)
+            .filter_map(|it| sequences.get(it?));
+        Some(
+            visible
+                .min_by_key(|it| it.len())?
+                .iter()
+                .filter(|it| it.is_accepted)
+                .cloned()
+                .collect(),
+        )
+    }
+
+    /// The differences among the latest dumps, and a node that differs but may only be behind.
+    pub(crate) fn assess(&self, comparison: &Comparison) -> (Vec<Difference>, Option<(String, Change)>) {
+        let (round, writer) = (self.rounds.len() - 1, &comparison.writer);
+        let Some(own) = self.latest.get(writer) else {
+            return (Vec::new(), None);
+        };
+        let expected = if comparison.follows_requests {
+            own
+        } else {
+            &self.expected
+        };
+        let marker = self
+            .marker_owner
+            .filter(|it| it.round == round)
+            .map(|it| it.sequence);
+        let has_caught_up = |node: &String, dump: &Dump| match own.position {
+            Json::Null => {
+                round == 0 || node == writer || marker.is_some() && self.affected(dump).any(|it| it == marker)
+            }
+            _ => self.latest.values().all(|it| it.position == own.position),
+        };
+        let (mut found, mut behind) = (BTreeMap::<_, Difference>::new(), None);
+        let others = self.latest.iter().filter(|(node, _)| *node != writer);
+        for (node, dump) in [(writer, own)].into_iter().chain(others) {
+            let mut is_level = None;
+            for change in expected.changes(dump) {
+                let sequence = Owner::of(&change.path).map(|it| it.sequence);
+                let is_marker = sequence >= Some(self.rounds[round].sequences.len());
+                if is_marker
+                    || self.excluded.contains(&sequence)
+                    || found.get(&sequence).is_some_and(|it| it.node != *node)
+                {
+                    continue;
+                }
+                if !*is_level.get_or_insert_with(|| has_caught_up(node, dump)) {
+                    behind.get_or_insert((node.clone(), change));
+                    continue;
+                }
+                let difference = found.entry(sequence).or_insert_with(|| Difference {
+                    round,
+                    sequence,
+                    comparison: comparison.clone(),
+                    node: node.clone(),
+                    changes: Vec::new(),
+                    between: (self.started, self.started),
+                });
+                difference.changes.push(change);
+            }
+        }
+        // A count or a digest of all keys differs as soon as one key does.
+        if found
+            .values()
+            .chain(&self.differences)
+            .any(|it| it.sequence.is_some())
+        {
+            found.remove(&None);
+        }
+        (found.into_values().collect(), behind)
+    }
+
+    /// What led to a difference of a sequence.
+    pub(crate) fn case(&self, difference: &Difference) -> Option<Case> {
+        let (round, comparison) = (&self.rounds[difference.round], &difference.comparison);
+        let end = comparison.after + usize::from(comparison.follows_requests);
+        let requests = round.sequences[difference.sequence?]
+            .iter()
+            .filter(|it| it.after < end);
+        Some(Case {
+            faults: round.faults.iter().take(comparison.after).cloned().collect(),
+            requests: requests.cloned().collect(),
+        })
+    }
+
+    /// The name of the last request that a difference needs, if it is shrunk.
+    pub(crate) fn culprit(&self, difference: &Difference) -> Option<String> {
+        (self.rounds[difference.round].purpose == Purpose::Shrunk).then_some(())?;
+        Some(self.case(difference)?.requests.pop()?.name)
+    }
+
+    /// The simplest difference of each kind. A shrunk one stands for all that have its field and its last request, and
+    /// any other for all that have its field.
+    pub(crate) fn findings(&self) -> Vec<Difference> {
+        let mut all = self.differences.clone();
+        all.retain_mut(|it| {
+            it.changes
+                .retain(|change| !self.unstable.contains_key(&change.field()));
+            !it.changes.is_empty()
+        });
+        all.sort_by_cached_key(|it| (self.culprit(it).is_none(), self.case(it).map(|case| case.size())));
+        let mut kinds = Vec::<(String, Option<String>)>::new();
+        all.retain(|difference| {
+            let (case, own) = (self.case(difference), self.culprit(difference));
+            let has = |name: &String| match &own {
+                Some(own) => own == name,
+                None => case.iter().flat_map(|it| &it.requests).any(|it| it.name == *name),
+            };
+            let is_new = !kinds
+                .iter()
+                .any(|(field, name)| name.iter().all(has) && difference.has(field));
+            kinds.extend(is_new.then(|| (difference.field(), own.clone())));
+            is_new
+        });
+        all
+    }
+
+    /// The script that repeats a difference, or else the whole run.
+    pub(crate) fn script(&self, difference: Option<&Difference>) -> Script {
+        let last = difference.map_or(self.rounds.len().saturating_sub(1), |it| it.round);
+        let rounds = match difference.and_then(|it| self.case(it)) {
+            Some(case) if self.rounds[last].purpose != Purpose::Search => {
+                vec![case.into_round(self.rounds[last].purpose)]
+            }
+            _ => self
+                .rounds
+                .iter()
+                .take(last + 1)
+                .filter(|it| it.purpose != Purpose::Control)
+                .cloned()
+                .collect(),
+        };
+        let marker = self.marker.clone();
+        Script { rounds, marker }
+    }
+}

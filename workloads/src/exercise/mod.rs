@@ -1,0 +1,33 @@
+//! The workload `exercise`, without I/O. Whatever a request means, its effect must be the same on a replica and after a
+//! restart.
+//!
+//! Invariants:
+//! - Each sequence of each round has its own keys, so the key in a field's path identifies the requests behind it.
+//! - A run and the analysis of its history feed a [`Ledger`] with the same events, and so reach the same differences.
+//! - A sequence is not compared after a request with an unknown outcome, nor after its first difference.
+
+mod dump;
+mod generate;
+mod keys;
+mod ledger;
+mod pattern;
+mod script;
+mod shrink;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use dump::{Change, Dump, DumpRules, LARGEST_DUMP};
+pub(crate) use generate::Sequences;
+pub(crate) use keys::{KEYS, Owner, round_prefix};
+pub(crate) use ledger::{Comparison, Difference, Ledger, Mark};
+pub(crate) use pattern::{Pattern, ValueSets, render};
+pub(crate) use script::{Case, Purpose, REDUCED_SCRIPT, Request, Round, Script, script_file};
+pub(crate) use shrink::{Shrinker, minimize};
+
+/// The name of the workload, and of the model in its histories.
+pub(crate) const EXERCISE: &str = "exercise";
+/// The functions of its operations.
+pub(crate) const REQUEST: &str = "request";
+pub(crate) const DUMP: &str = "dump";
+/// The time between two dumps of an idle store, in which a field that counts seconds changes.
+pub(crate) const IDLE: std::time::Duration = std::time::Duration::from_millis(1100);
