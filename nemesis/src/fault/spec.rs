@@ -143,6 +143,12 @@ mod tests {
                 Ability::PowerFailure,
             ),
             (
+                r#"{"fault":"pause","target":"trigger","when":{"event":"exchange","node":"worker","with":"db","nth":2}}"#,
+                "pause trigger after an exchange of worker with db, occurrence 2",
+                "pause-at-exchange",
+                Ability::Pause,
+            ),
+            (
                 r#"{"fault":"action","name":"compact","target":"others","when":{"event":"rejoin"}}"#,
                 "compact others after a node rejoins",
                 "compact-at-rejoin",
@@ -188,6 +194,8 @@ mod tests {
             (r#"{"event":"fsync","pattern":"x"}"#, "`fsync` has no `pattern`"),
             (r#"{"event":"fsync","nth":0}"#, "counts from 1"),
             (r#"{"event":"fsync","delay":"1s"}"#, "takes no `delay`"),
+            (r#"{"event":"exchange","delay":"1s"}"#, "takes no `delay`"),
+            (r#"{"event":"rejoin","with":"db"}"#, "`rejoin` has no `with`"),
             (r#"{"event":"rejoin","within":"0s"}"#, "cannot fire"),
             (r#"{"event":"rejoin","count":2}"#, "unknown field `count`"),
         ] {

@@ -42,6 +42,11 @@ pub enum Event {
         /// The old or new names that count; all of them by default.
         files: Option<FilePattern>,
     },
+    /// Another node has replied to a node's request. The reply waits for the fault.
+    Exchange {
+        /// The nodes whose replies count.
+        with: Target,
+    },
 }
 
 /// Whether a trapped disk call waits for the fault before or after the disk performs it. In both cases the call has not
@@ -66,7 +71,7 @@ pub struct Trigger {
     pub event: Event,
     /// The nodes whose events count.
     pub node: Target,
-    /// Which occurrence fires the trigger, from 1. Disk calls are counted for each node.
+    /// Which occurrence fires the trigger, from 1. Disk calls and exchanges are counted for each node.
     pub nth: u32,
     /// The longest wait; by default until the plan ends.
     pub within: Option<Span>,
@@ -115,6 +120,7 @@ impl Event {
             Event::Rejoin => "rejoin",
             Event::Fsync { .. } => "fsync",
             Event::Rename { .. } => "rename",
+            Event::Exchange { .. } => "exchange",
         }
     }
 
@@ -160,7 +166,7 @@ impl Trigger {
         let target = match self.event {
             Event::LeaderChange => Target::Leader,
             Event::Rejoin | Event::Log { .. } => Target::One,
-            Event::Fsync { .. } | Event::Rename { .. } => return None,
+            Event::Fsync { .. } | Event::Rename { .. } | Event::Exchange { .. } => return None,
         };
         Some(FaultKind::Kill { target })
     }
@@ -176,6 +182,8 @@ impl Trigger {
             "`within` is zero, so the trigger cannot fire; omit it to wait until the plan ends"
         } else if self.event.disk_call().is_some() && !self.delay.0.is_zero() {
             "a disk call waits for its fault, so it takes no `delay`; use `side` or `nth`"
+        } else if matches!(self.event, Event::Exchange { .. }) && !self.delay.0.is_zero() {
+            "a reply waits for its fault, so an exchange takes no `delay`; use `nth`"
         } else if matches!(&self.event, Event::Log { pattern } if pattern.is_empty()) {
             "`pattern` is empty; use \".\" for any line"
         } else {
@@ -198,6 +206,8 @@ impl fmt::Display for Trigger {
             Event::Log { pattern } => write!(f, "after {node} logs /{pattern}/")?,
             Event::LeaderChange => write!(f, "after {node} becomes the leader")?,
             Event::Rejoin => write!(f, "after {node} rejoins")?,
+            Event::Exchange { with: Target::All } => write!(f, "after an exchange of {node}")?,
+            Event::Exchange { with } => write!(f, "after an exchange of {node} with {with}")?,
             Event::Fsync { side, files } | Event::Rename { side, files } => {
                 let call = if self.event.name() == "fsync" {
                     "syncs"
@@ -238,6 +248,8 @@ pub(super) struct Fields {
     #[serde(skip_serializing_if = "Option::is_none")]
     node: Option<Target>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    with: Option<Target>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     nth: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     within: Option<Span>,
@@ -265,9 +277,12 @@ impl Fields {
                 let (side, files) = call();
                 Event::Rename { side, files }
             }
+            "exchange" => Event::Exchange {
+                with: self.with.take().unwrap_or(Target::All),
+            },
             other => {
                 return Err(format!(
-                    "unknown event `{other}`: use log, leader-change, rejoin, fsync or rename"
+                    "unknown event `{other}`: use log, leader-change, rejoin, fsync, rename or exchange"
                 ));
             }
         };
@@ -275,6 +290,7 @@ impl Fields {
             ("pattern", self.pattern.is_some()),
             ("side", self.side.is_some()),
             ("files", self.files.is_some()),
+            ("with", self.with.is_some()),
         ];
         if let Some((field, _)) = unused.iter().find(|(_, is_given)| *is_given) {
             return Err(format!("event `{}` has no `{field}`; remove it", self.event));
@@ -307,6 +323,10 @@ impl From<Trigger> for Fields {
             event: trigger.event.name().to_owned(),
             side: call.map(|(side, _)| side),
             files: call.and_then(|(_, files)| files.cloned()),
+            with: match &trigger.event {
+                Event::Exchange { with } if *with != Target::All => Some(with.clone()),
+                _ => None,
+            },
             pattern: match trigger.event {
                 Event::Log { pattern } => Some(pattern),
                 _ => None,

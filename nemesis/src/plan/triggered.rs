@@ -8,7 +8,16 @@ use crate::fault::{Event, FaultKind, FaultSpec, Side, Trigger};
 /// The values of `FAULT` in the names `FAULT-at-EVENT`.
 const FAULTS: [&str; 5] = ["kill", "pause", "partition", "power-failure", "torn-write"];
 /// The values of `EVENT`.
-const EVENTS: [&str; 5] = ["fsync", "rename", "rejoin", "leader-change", "snapshot"];
+const EVENTS: [&str; 6] = [
+    "fsync",
+    "rename",
+    "rejoin",
+    "leader-change",
+    "snapshot",
+    "exchange",
+];
+/// A named fault follows each of this many exchanges in turn.
+const EXCHANGES: u32 = 8;
 /// Matches the lines that databases commonly log when they receive a snapshot from another node.
 const SNAPSHOT: &str = r"(?i)\b(install|appl[yi]|receiv)\w*[ _-](\w+[ _-]){0,2}snapshot";
 /// How long a named fault waits for its event.
@@ -43,9 +52,11 @@ pub(super) fn named(name: &str) -> Option<Vec<FaultSpec>> {
         _ => return None,
     };
     let sides = [Side::Before, Side::After];
+    let last = if event == "exchange" { EXCHANGES } else { 1 };
     let events = match event {
         "fsync" => sides.map(|side| Event::Fsync { side, files: None }).into(),
         "rename" => sides.map(|side| Event::Rename { side, files: None }).into(),
+        "exchange" => vec![Event::Exchange { with: Target::All }],
         "rejoin" => vec![Event::Rejoin],
         "leader-change" => vec![Event::LeaderChange],
         "snapshot" => vec![Event::Log {
@@ -55,9 +66,12 @@ pub(super) fn named(name: &str) -> Option<Vec<FaultSpec>> {
             pattern: event.strip_prefix("log:")?.to_owned(),
         }],
     };
-    let triggers = events.into_iter().map(|event| Trigger {
-        within: Some(WITHIN),
-        ..Trigger::new(event)
+    let triggers = events.into_iter().flat_map(|event| {
+        (1..=last).map(move |nth| Trigger {
+            nth,
+            within: Some(WITHIN),
+            ..Trigger::new(event.clone())
+        })
     });
     let each = |trigger: Trigger| {
         faults

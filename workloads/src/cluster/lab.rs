@@ -233,11 +233,15 @@ fn processes(
     lab::internal::spare_files(&mut extras, Vec::from_iter(defaults.spare.clone()));
     for part in parts(plan, deployment, place, bound) {
         let mut env = part.env(plan);
+        let user = part
+            .role
+            .and_then(|role| role.user.as_ref())
+            .or(deployment.user.as_ref());
+        let launch =
+            |program, args, env| lab::internal::as_user(Launch::new(program, args, env), user.cloned());
         if let Some(script) = part.before_start {
             let args = vec!["-ec".into(), script.fill_shell(&part.bound).into()];
-            extras
-                .prepare
-                .push(Launch::new(shell::SH.into(), args, env.clone()));
+            extras.prepare.push(launch(shell::SH.into(), args, env.clone()));
         }
         let mut words = part
             .command
@@ -246,7 +250,7 @@ fn processes(
         if let Some(program) = words.next() {
             let program = binary::find(Path::new(&program), plan.start.system.here.as_deref())?;
             assertion_output::request(&mut env, dir, extras.processes.len() + 1);
-            extras.processes.push(Launch::new(program, words.collect(), env));
+            extras.processes.push(launch(program, words.collect(), env));
         }
     }
     ensure!(
@@ -283,7 +287,7 @@ pub(super) fn spec(
         let versions = [vec![later.processes], later.upgrades].concat();
         lab::internal::set_rejoin_commands(&mut extras, later.prepare, versions);
     }
-    let main = extras.processes.remove(0);
+    let main = lab::internal::take_main_process(&mut extras);
     let forward = vec![Forwarding {
         port: port(plan, deployment, place),
         host_port: plan.host_port.map_or(0, |first| first + place as u16),

@@ -2,6 +2,7 @@
 
 use anyhow::{Result, bail};
 use nemesis::fault::Event;
+use nemesis::lab::Net;
 use nemesis::{FaultKind, FaultSpec, NodeId};
 use regex_lite::Regex;
 
@@ -64,6 +65,12 @@ pub(crate) fn unsupported(config: &Settings, fault: &FaultSpec) -> Option<String
             let error = Regex::new(pattern).err()?;
             Some(format!("`pattern` is not a regular expression: {error}"))
         }
+        Event::Exchange { .. } if !in_lab || config.net == Net::Iptables => {
+            Some("only the lab's switch sees exchanges; run the cluster there, with --net switch".to_owned())
+        }
+        Event::Exchange { .. } if config.nodes < 2 || config.system.driver == DriverKind::StdinJson => {
+            Some("an exchange needs TCP between two nodes; give each role its own `nodes`".to_owned())
+        }
         event => event.disk_call().and_then(|_| no_disk(config, in_lab)),
     }
 }
@@ -123,6 +130,7 @@ mod tests {
             ),
             ("--cluster docker", kill(log), "only in the lab"),
             ("--cluster docker", kill(fsync), "only the lab has one"),
+            ("--net iptables", kill(r#"{"event":"exchange"}"#), "--net switch"),
             ("--nodes 1", kill(log), "the cluster has one node"),
             (piped, kill(r#"{"event":"leader-change"}"#), "add [leader]"),
             (piped, hold.to_owned(), "stdin-json nodes have none"),

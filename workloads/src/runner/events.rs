@@ -8,7 +8,8 @@ use anyhow::{Context, Result, bail};
 use nemesis::backend::DiskTrap;
 use nemesis::effect::Effect;
 use nemesis::fault::{Event, Trigger};
-use nemesis::{Nemesis, NodeId};
+use nemesis::lab::internal::{ExchangeTrap, Replies, replies};
+use nemesis::{FaultPlan, Nemesis, NodeId, Target};
 use parking_lot::Mutex;
 use regex_lite::Regex;
 use tokio::sync::{Notify, broadcast};
@@ -21,7 +22,7 @@ use super::sides::returning;
 use crate::client::Client;
 use crate::cluster::{Cluster, LeaderProber, Member};
 use crate::record::recorder::Recorder;
-use crate::system::System;
+use crate::system::{Deployment, System, SystemSpec};
 
 /// How often logs are read.
 const READ_EVERY: Duration = Duration::from_millis(2);
@@ -31,6 +32,26 @@ const ASK_EVERY: Duration = Duration::from_millis(15);
 const ROLE_TIMEOUT: Duration = Duration::from_millis(400);
 /// How many characters of a log line are recorded.
 const QUOTED: usize = 200;
+
+/// Checks a plan as if the first node fired every trigger.
+pub(super) fn check_plan(plan: &FaultPlan, nemesis: &Nemesis, deployment: &Deployment) -> Result<()> {
+    let (mut plain, nodes) = (plan.clone(), nemesis.nodes());
+    for (number, step) in (1..).zip(&mut plain.steps) {
+        let Some(trigger) = &step.fault.trigger else {
+            continue;
+        };
+        let mut targets = vec![("node", &trigger.node)];
+        if let Event::Exchange { with } = &trigger.event {
+            targets.push(("with", with));
+        }
+        for (field, target) in targets.into_iter().filter(|(_, it)| !it.needs_leader()) {
+            let watched = nemesis.select(&deployment.expand_roles(target, nodes.len()));
+            watched.with_context(|| format!("step {number} of the plan, `{field}` of its trigger"))?;
+        }
+        step.fault = step.fault.caused_by(&nodes[0], nodes);
+    }
+    Ok(nemesis.check_plan(&plain)?)
+}
 
 /// The event that fired a trigger.
 #[derive(Debug, Clone)]
@@ -42,12 +63,13 @@ pub(super) struct Fired {
     pub(super) detail: String,
 }
 
-/// Waits for one trigger's event. A disk call that fired the trigger stays blocked until the watcher is dropped or its
+/// Waits for one trigger's event. A disk call or reply that fired it stays blocked until the watcher is dropped or its
 /// traps are removed.
 pub(super) struct Watcher {
     tally: Arc<Tally>,
     tasks: JoinSet<()>,
     traps: Vec<DiskTrap>,
+    exchanges: Vec<Arc<ExchangeTrap>>,
 }
 
 impl Watcher {
@@ -57,6 +79,7 @@ impl Watcher {
 
     pub(super) fn remove_traps(&mut self) {
         self.traps.clear();
+        self.exchanges.clear();
     }
 }
 
@@ -90,6 +113,9 @@ pub(super) struct Events {
     members: Vec<Member>,
     /// For each node that serves clients, the system with its readiness probe.
     ready_probes: Vec<System>,
+    deployment: Deployment,
+    /// The switch's filter, and the nodes in the order of its ports.
+    switch: Option<(Arc<Replies>, Vec<NodeId>)>,
     client: Client,
     leaders: Option<LeaderProber>,
     nemesis: Arc<Mutex<Nemesis>>,
@@ -105,7 +131,7 @@ pub(super) struct Events {
 impl Events {
     pub(super) fn new(
         cluster: &Cluster,
-        system: &System,
+        system: &SystemSpec,
         client: &Client,
         observer: Arc<Observer>,
         recorder: Arc<Recorder>,
@@ -114,6 +140,10 @@ impl Events {
         Arc::new(Self {
             members: cluster.members.clone(),
             ready_probes: cluster.serving().iter().map(ready_probe).collect(),
+            deployment: system.deployment.clone(),
+            switch: cluster
+                .lab()
+                .and_then(|lab| Some((replies(&lab)?, lab.nodes().to_vec()))),
             client: client.clone(),
             leaders: cluster.leader_prober(system, client),
             nemesis: cluster.nemesis.clone(),
@@ -140,21 +170,27 @@ impl Events {
         }
     }
 
-    /// Starts to watch for the event of `trigger`. `turn` seeds the choice of its nodes.
-    pub(super) async fn watch(self: &Arc<Self>, trigger: &Trigger, turn: u64) -> Result<Watcher> {
-        let (nemesis, target) = (self.nemesis.clone(), trigger.node.clone());
+    async fn select(&self, target: &Target, turn: u64) -> Result<Vec<NodeId>> {
+        let nemesis = self.nemesis.clone();
+        let target = self.deployment.expand_roles(target, self.members.len());
         let select = move || {
             let mut nemesis = nemesis.lock();
             nemesis.set_turn(turn);
             nemesis.select(&target)
         };
-        let nodes = spawn_blocking(select).await??;
+        Ok(spawn_blocking(select).await??)
+    }
+
+    /// Starts to watch for the event of `trigger`. `turn` seeds the choice of its nodes.
+    pub(super) async fn watch(self: &Arc<Self>, trigger: &Trigger, turn: u64) -> Result<Watcher> {
+        let nodes = self.select(&trigger.node, turn).await?;
         let places = (0..self.members.len()).filter(|place| nodes.contains(&self.members[*place].id));
         let places: Vec<usize> = places.collect();
         let is_disk_call = trigger.event.disk_call().is_some();
+        let is_trapped = is_disk_call || matches!(trigger.event, Event::Exchange { .. });
         let tally = Arc::new(Tally {
-            // Each disk counts its own calls and reports only the nth, so the first report fires the trigger.
-            nth: if is_disk_call { 1 } else { trigger.nth },
+            // Each trap counts its node's events and reports only the nth, so the first report fires the trigger.
+            nth: if is_trapped { 1 } else { trigger.nth },
             count: AtomicU32::new(0),
             fired: OnceLock::new(),
             recorder: self.recorder.clone(),
@@ -164,6 +200,7 @@ impl Events {
             tally: tally.clone(),
             tasks: JoinSet::new(),
             traps: Vec::new(),
+            exchanges: Vec::new(),
         };
         match &trigger.event {
             Event::Log { pattern } => self.follow_logs(&places, Regex::new(pattern)?, &tally)?,
@@ -179,10 +216,39 @@ impl Events {
                     (watcher.tasks).spawn(self.clone().watch_rejoins(place, returning, tally.clone()));
                 }
             }
+            Event::Exchange { with } => {
+                let servers = self.select(with, turn).await?;
+                watcher.exchanges = self.trap_exchanges(&nodes, &servers, trigger.nth, &tally)?;
+            }
             _ if is_disk_call => watcher.traps = self.set_traps(nodes, trigger.clone(), tally).await?,
             event => bail!("the runner cannot observe the event {}", event.name()),
         }
         Ok(watcher)
+    }
+
+    fn trap_exchanges(
+        &self,
+        clients: &[NodeId],
+        servers: &[NodeId],
+        nth: u32,
+        tally: &Arc<Tally>,
+    ) -> Result<Vec<Arc<ExchangeTrap>>> {
+        let (switch, nodes) = self
+            .switch
+            .as_ref()
+            .context("the lab has no switch; see `nemesis doctor`")?;
+        let ports =
+            |of: &[NodeId]| Vec::from_iter((0..nodes.len()).filter(|port| of.contains(&nodes[*port])));
+        let trap = |client: usize| {
+            let (tally, nodes) = (tally.clone(), nodes.clone());
+            let report = move |server: usize, command: Option<String>| {
+                let request = command.as_deref().unwrap_or("a request");
+                let what = format!("was about to receive {}'s reply to {request}", nodes[server]);
+                tally.occurred(&nodes[client], &what)
+            };
+            switch.set_trap(ExchangeTrap::new(client, ports(servers), nth, Box::new(report)))
+        };
+        Ok(ports(clients).into_iter().map(trap).collect())
     }
 
     async fn set_traps(

@@ -265,28 +265,12 @@ struct Run<'a> {
 fn plan_faults(config: &Settings, cluster: &Cluster, dir: &RunDir) -> Result<Schedule> {
     let schedule = Schedule::of(config)?;
     let plan = schedule.plan(config.time_limit);
-    check_plan(&plan, &cluster.nemesis.lock())?;
+    events::check_plan(&plan, &cluster.nemesis.lock(), &config.system.deployment)?;
     write_whole(&dir.join("plan.json"), plan.to_json().as_bytes())?;
     for note in schedule.skipped(config) {
         nemesis::say!("  {note}");
     }
     Ok(schedule)
-}
-
-/// Checks a plan as if the first node fired every trigger.
-fn check_plan(plan: &nemesis::FaultPlan, nemesis: &nemesis::Nemesis) -> Result<()> {
-    let (mut plain, nodes) = (plan.clone(), nemesis.nodes());
-    for (number, step) in (1..).zip(&mut plain.steps) {
-        let Some(trigger) = &step.fault.trigger else {
-            continue;
-        };
-        if !trigger.node.needs_leader() {
-            let watched = nemesis.select(&trigger.node);
-            watched.with_context(|| format!("step {number} of the plan, `node` of its trigger"))?;
-        }
-        step.fault = step.fault.caused_by(&nodes[0], nodes);
-    }
-    Ok(nemesis.check_plan(&plain)?)
 }
 
 /// The history being written, and everything that may end the load early.

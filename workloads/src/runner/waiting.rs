@@ -46,7 +46,7 @@ impl Waiting {
         (self.deadline).get_or_insert(now + self.trigger.within.unwrap_or_default().0);
     }
 
-    /// Unblocks the disk call that fired the trigger, if any.
+    /// Unblocks the disk call or reply that fired the trigger, if any.
     pub(super) fn release(&mut self) {
         self.watcher.iter_mut().for_each(Watcher::remove_traps);
     }

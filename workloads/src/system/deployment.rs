@@ -1,6 +1,6 @@
 //! What a system file says about its deployment beyond one command a node: roles, shell commands and its own faults.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use nemesis::fault::ClientFault;
 use nemesis::grudge::{Direction, Shape};
@@ -23,11 +23,12 @@ pub(crate) struct Dependency {
     pub(crate) is_default: bool,
 }
 
-/// `before_start`, `after_start`, `upgrades` and `rejoin` of `[node]`, `[role.*]`, `[fault.*]` and `[membership.*]`.
+/// `before_start`, `after_start`, `user`, `upgrades` and `rejoin` of `[node]`, `[role.*]`, `[fault.*]` and `[membership.*]`.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Deployment {
     pub(crate) before_start: Option<Template>,
     pub(crate) after_start: Option<Template>,
+    pub(crate) user: Option<String>,
     pub(crate) upgrades: Vec<Template>,
     pub(crate) rejoin: Option<Rejoin>,
     pub(crate) membership: BTreeMap<MemberCall, MemberRequest>,
@@ -59,6 +60,39 @@ impl Deployment {
             (!members.is_empty()).then(|| format!("{name} on {}", members.join(", ")))
         }));
         (!roles.is_empty()).then(|| roles.join("; "))
+    }
+
+    /// `target`, with each role that it names replaced by that role's nodes.
+    pub(crate) fn expand_roles(&self, target: &Target, nodes: usize) -> Target {
+        let expand = |name: &NodeId| {
+            self.members(name.as_str(), nodes)
+                .unwrap_or_else(|| vec![name.clone()])
+        };
+        match target {
+            Target::Named(names) => {
+                Target::Named(Vec::from_iter(BTreeSet::from_iter(names.iter().flat_map(expand))))
+            }
+            other => other.clone(),
+        }
+    }
+
+    /// The nodes of each role that is likely to send requests to another: it runs the user's own code, or is given
+    /// another role's address. Workers come first.
+    pub(crate) fn callers(&self, nodes: usize) -> Vec<Vec<NodeId>> {
+        let own = self.own_nodes(nodes);
+        let mut roles = Vec::from_iter(&self.roles);
+        roles.sort_by_key(|(_, role)| role.clients || role.port.is_some());
+        let of_caller = |(name, role): (&String, &Role)| {
+            let members = self
+                .members(name, nodes)
+                .filter(|it| (1..nodes).contains(&it.len()))?;
+            let others = self.roles.keys().filter(|other| *other != name);
+            let mut addresses =
+                others.flat_map(|other| [format!("{other}.first"), format!("{other}.members")]);
+            let is_given = addresses.any(|address| role.templates().any(|it| it.names(&address)));
+            (is_given || own.contains(&members[0].to_string())).then_some(members)
+        };
+        roles.into_iter().filter_map(of_caller).collect()
     }
 
     /// The roles whose nodes all have no clients, in a cluster of `nodes` nodes.

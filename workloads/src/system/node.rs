@@ -62,6 +62,8 @@ pub(super) struct RawNode {
     /// The values of `{program}` after each upgrade, oldest first.
     #[serde(default)]
     pub(super) upgrades: Vec<Template>,
+    /// The user of the node's commands and `before_start`.
+    pub(super) user: Option<String>,
     pub(super) rejoin: Option<Rejoin>,
 }
 

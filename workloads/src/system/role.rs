@@ -21,6 +21,8 @@ pub(crate) struct Role {
     /// Added to the node's environment.
     #[serde(default)]
     pub(crate) env: BTreeMap<String, Template>,
+    /// The user of its command and `before_start`. Default: that of `[node]`.
+    pub(crate) user: Option<String>,
     /// Its `{port}`. A node is not ready until this port accepts connections.
     pub(crate) port: Option<u16>,
     /// The format of one member in `{ROLE.members}`.

@@ -11,6 +11,7 @@ use super::disk::Disk;
 pub use super::disk::caller::calling_thread;
 use super::error_hook::ErrorHook;
 pub use super::error_hook::PendingCall;
+pub use super::exchanges::{ExchangeTrap, OnExchange};
 pub use super::replies::Replies;
 use super::{Lab, Launch, Network, NodeExtras};
 use crate::disk::internal::AtomicWrite;
@@ -41,7 +42,19 @@ pub fn set_rejoin_commands(extras: &mut NodeExtras, prepare: Vec<Launch>, versio
     extras.rejoin = Some(super::launch::Commands { prepare, versions });
 }
 
-/// The filter of the lab's switch that loses replies between nodes; `None` on a kernel bridge.
+/// Makes a program run as this user, if one is given.
+pub fn as_user(launch: Launch, user: Option<String>) -> Launch {
+    Launch { user, ..launch }
+}
+
+/// Removes the first of a node's processes, to become the program of its `NodeSpec`. It keeps its user.
+pub fn take_main_process(extras: &mut NodeExtras) -> Launch {
+    let main = extras.processes.remove(0);
+    extras.user.clone_from(&main.user);
+    main
+}
+
+/// The filter of the lab's switch that loses or withholds replies between nodes; `None` on a kernel bridge.
 pub fn replies(lab: &Lab) -> Option<Arc<Replies>> {
     match &lab.inner.network {
         Network::Switch { switch, .. } => Some(Arc::clone(&switch.replies)),

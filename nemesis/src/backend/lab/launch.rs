@@ -19,12 +19,19 @@ pub struct Launch {
     pub args: Vec<OsString>,
     /// Environment variables besides the inherited ones.
     pub env: Vec<(OsString, OsString)>,
+    /// The user that it runs as, if not the lab's own.
+    pub(super) user: Option<String>,
 }
 
 impl Launch {
     /// A program with its arguments and additional environment.
     pub fn new(program: PathBuf, args: Vec<OsString>, env: Vec<(OsString, OsString)>) -> Launch {
-        Launch { program, args, env }
+        Launch {
+            program,
+            args,
+            env,
+            user: None,
+        }
     }
 }
 
@@ -60,6 +67,8 @@ pub struct NodeExtras {
     pub(super) errors: Option<super::error_hook::ErrorHook>,
     /// What it runs instead once its data was wiped.
     pub(super) rejoin: Option<Commands>,
+    /// The user of the node's program.
+    pub(super) user: Option<String>,
 }
 
 /// Everything that a node runs.
@@ -84,6 +93,7 @@ impl Default for NodeExtras {
             spared: Vec::new(),
             errors: None,
             rejoin: None,
+            user: None,
         }
     }
 }

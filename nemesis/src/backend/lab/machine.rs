@@ -137,7 +137,8 @@ impl Machine {
         disk: Option<Disk>,
         clock: Option<Clock>,
     ) -> Arc<Machine> {
-        let main = Launch::new(spec.program.clone(), spec.args.clone(), spec.env.clone());
+        let mut main = Launch::new(spec.program.clone(), spec.args.clone(), spec.env.clone());
+        main.user = extras.user;
         let first = std::iter::once(main).chain(extras.processes).collect();
         Arc::new(Machine {
             spec,
@@ -311,6 +312,9 @@ impl Machine {
         // SAFETY: between fork and exec only system calls are made, no memory is
         // allocated and no lock is taken.
         unsafe { command.pre_exec(move || prepare(&namespace, runner)) };
+        if let Some(user) = &launch.user {
+            super::user::run_as(&mut command, user)?;
+        }
         Ok(command)
     }
 

@@ -34,6 +34,7 @@ mod clock;
 mod disk;
 mod enter;
 mod error_hook;
+mod exchanges;
 mod forward;
 #[doc(hidden)]
 pub mod internal;
@@ -43,6 +44,7 @@ mod net;
 mod recording;
 pub(crate) mod replies;
 mod switch;
+mod user;
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};

@@ -1,10 +1,13 @@
-//! Loses replies between nodes: the switch replaces a TCP segment from a server by a reset.
+//! The replies between nodes. The switch loses one by replacing it with a TCP reset, and shows them to traps.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+
+use super::exchanges::{ExchangeTrap, Segment};
 
 /// The shortest time between two lost replies of one node.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -18,6 +21,7 @@ const SYN_ACK: u8 = 0x12;
 #[derive(Debug, Default)]
 pub struct Replies {
     is_active: AtomicBool,
+    has_traps: AtomicBool,
     state: Mutex<State>,
 }
 
@@ -28,6 +32,7 @@ struct State {
     /// The targets of the fault, each with the earliest time at which its next reply is lost.
     due: BTreeMap<usize, Instant>,
     lost: BTreeMap<usize, u64>,
+    traps: Vec<Weak<ExchangeTrap>>,
 }
 
 impl Replies {
@@ -47,17 +52,51 @@ impl Replies {
         self.state.lock().lost.get(&node).copied().unwrap_or(0)
     }
 
+    /// Sets a trap until the result is dropped.
+    pub fn set_trap(&self, trap: ExchangeTrap) -> Arc<ExchangeTrap> {
+        let (trap, mut state) = (Arc::new(trap), self.state.lock());
+        state.traps.push(Arc::downgrade(&trap));
+        self.has_traps.store(true, Ordering::Relaxed);
+        trap
+    }
+
+    /// Shows an IPv4 packet to the traps, and returns whether one of them withholds it.
+    pub(super) fn withholds(&self, from: usize, to: usize, packet: &[u8]) -> bool {
+        let watched = self.has_traps.load(Ordering::Relaxed).then_some(packet);
+        let Some((header, data @ [_, ..])) = watched.and_then(split_tcp) else {
+            return false;
+        };
+        let (source, destination) = ([header[0], header[1]], [header[2], header[3]]);
+        let mut state = self.state.lock();
+        let is_reply = state.servers.contains(&(from, source));
+        let (client, server, client_port) = if is_reply {
+            (to, from, destination)
+        } else {
+            (from, to, source)
+        };
+        let reply_to = is_reply.then_some([header[8], header[9], header[10], header[11]]);
+        let segment = Segment {
+            client,
+            server,
+            client_port,
+            reply_to,
+            data,
+        };
+        state.traps.retain(|trap| trap.strong_count() > 0);
+        self.has_traps.store(!state.traps.is_empty(), Ordering::Relaxed);
+        let traps = state.traps.iter().filter_map(Weak::upgrade);
+        // Every trap must count the segment.
+        traps.filter(|trap| trap.withholds(segment)).count() > 0
+    }
+
     /// Examines an IPv4 packet that the node `from` sends to another node. Returns the reset that replaces it, if any.
     pub(super) fn intercept(&self, from: usize, packet: &[u8]) -> Option<[u8; 2 * HEADER]> {
-        let segment = packet.get(usize::from(packet[0] & 0xf) * 4..)?;
-        if packet[9] != TCP || segment.len() < HEADER {
-            return None;
-        }
+        let (segment, data) = split_tcp(packet)?;
         let server = (from, [segment[0], segment[1]]);
         if segment[13] & SYN_ACK == SYN_ACK {
             self.state.lock().servers.insert(server);
         }
-        if !self.is_active.load(Ordering::Relaxed) || segment.len() <= usize::from(segment[12] >> 4) * 4 {
+        if !self.is_active.load(Ordering::Relaxed) || data.is_empty() {
             return None;
         }
         let (state, now) = (&mut *self.state.lock(), Instant::now());
@@ -68,6 +107,14 @@ impl Replies {
             reset(packet, segment)
         })
     }
+}
+
+/// The TCP header and the data of an IPv4 packet.
+fn split_tcp(packet: &[u8]) -> Option<(&[u8], &[u8])> {
+    let segment = packet
+        .get(usize::from(packet[0] & 0xf) * 4..)
+        .filter(|_| packet[9] == TCP)?;
+    segment.split_at_checked((usize::from(*segment.get(12)? >> 4) * 4).max(HEADER))
 }
 
 /// A reset with the addresses, ports and sequence number of `segment`. The receiver then resets the sender in turn.
@@ -105,6 +152,18 @@ mod tests {
             0, port, 9, 9, 1, 2, 3, 4, 0, 0, 0, 0, 0x50, flags, 0, 0, 0, 0, 0, 0,
         ];
         [&ip[..], &tcp, payload].concat()
+    }
+
+    #[test]
+    fn trap_withholds_only_replies_until_it_is_dropped() {
+        let (replies, reply) = (Replies::default(), packet(80, 0x18, b"ok"));
+        replies.intercept(0, &packet(80, SYN_ACK, b""));
+        let trap = replies.set_trap(ExchangeTrap::new(1, vec![0], 1, Box::new(|_, _| true)));
+        assert!(!replies.withholds(0, 1, &packet(81, 0x18, b"get")), "a request");
+        assert!(!replies.withholds(0, 1, &packet(80, 0x10, b"")), "no data");
+        assert!(replies.withholds(0, 1, &reply));
+        drop(trap);
+        assert!(!replies.withholds(0, 1, &reply));
     }
 
     #[test]

@@ -226,6 +226,9 @@ impl Works {
         let Some(link) = rules.link(from, to) else {
             return self.write(from, to, packet);
         };
+        if !link.cut && self.replies.withholds(from, to, packet) {
+            return;
+        }
         let mut reset = (!link.cut)
             .then(|| self.replies.intercept(from, packet))
             .flatten();

@@ -10,6 +10,10 @@ use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::{Before, Driver, LEADERLESS, Turn, Waiting};
 
+/// How long a trapped call waits for its action to reach the node. It cannot wait for the action's end, which may need
+/// the disk.
+const HEAD_START: Duration = Duration::from_millis(150);
+
 /// An action that has started.
 pub(super) struct Running {
     task: JoinHandle<PendingAction>,
@@ -108,7 +112,10 @@ impl Driver<'_> {
         self.pacing.recovery.is_owed |= waiting.provoked;
         self.actions
             .extend(prepared.map(|it| Running::new(it, waiting.turn.clone(), waiting.step, Some(event))));
-        waiting.release();
+        tokio::spawn(async move {
+            tokio::time::sleep(HEAD_START).await;
+            waiting.release();
+        });
     }
 
     /// Waits for the action at `place`, and records its result.

@@ -47,6 +47,13 @@ pub(super) fn check(
     for template in deployment.before_start.iter().chain(&deployment.after_start) {
         on_a_node("node", template)?;
     }
+    if deployment.user.is_some() && system.driver == DriverKind::StdinJson {
+        return Err(Problem::new(
+            "node",
+            "user",
+            "a stdin-json node runs as you: remove `user`",
+        ));
+    }
     if let Some(member) = &system.node.member {
         known("node", member, &[MEMBER_PLACEHOLDERS, params])?;
     }

@@ -300,6 +300,7 @@ impl From<RawSystem> for SystemSpec {
             grpc: raw.grpc,
             deployment: Deployment {
                 before_start: raw.node.before_start.clone(),
+                user: raw.node.user.clone(),
                 after_start: raw.node.after_start.clone(),
                 upgrades: raw.node.upgrades.clone(),
                 rejoin: raw.node.rejoin.clone(),
