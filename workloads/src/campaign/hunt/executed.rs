@@ -5,6 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use nemesis::FaultSpec;
 use nemesis::plan::{FaultPlan, FaultStep};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -21,6 +22,8 @@ pub(super) struct Executed {
     pub(super) fired: BTreeSet<String>,
     /// The names of the events that a trigger waited for in vain.
     pub(super) unfired: BTreeSet<String>,
+    /// The faults that waited for an event, with their outcomes.
+    pub(super) points: Vec<FaultSpec>,
     /// `None` unless the run is invalid, and a fault preceded the violation.
     pub(super) suspect: Option<Suspect>,
     /// Whether the checker found the history valid. The run may still be inconclusive.
@@ -75,6 +78,7 @@ impl Executed {
                 } else {
                     &mut course.unfired
                 };
+                course.points.push(step.fault.clone());
                 events.insert(trigger.event.name().to_owned());
             }
             if let Some(at) = injected.filter(|at| results["valid"] == false && (latest..=until).contains(at))

@@ -28,6 +28,8 @@ pub(super) enum Scenario {
     Survey,
     /// The members of one role stall, stop and crash, while no other node restarts: lost jobs, and failed reconnections.
     Role,
+    /// A role is killed or paused after each of its requests to another: steps that should have been atomic.
+    Exchanges,
     /// The leader is isolated until another has taken over: stale reads and unreplicated writes.
     Failover,
     /// All nodes crash or lose power: writes that were acknowledged before they were durable.
@@ -40,6 +42,8 @@ pub(super) enum Scenario {
     Jitter,
     /// A node falls behind and returns: catching up, and snapshots.
     Lagging,
+    /// One action or crash at each step of a snapshot transfer.
+    Catchup,
     /// Several nodes fall behind, and return in another order while leaders change: repairs between unequal logs.
     Stragglers,
     /// Each minority fails as the last one returns: quorums that count a node which lacks the data.
@@ -84,7 +88,10 @@ impl Scenario {
     /// Whether it has a run to itself, with the load of `workloads run`. A role may never recover from the restart of
     /// another, and any later fault that restarts it would hide that.
     pub(super) fn is_alone(self) -> bool {
-        matches!(self, Self::Default | Self::Role | Self::Timeouts | Self::Exercise)
+        matches!(
+            self,
+            Self::Default | Self::Role | Self::Exchanges | Self::Catchup | Self::Timeouts | Self::Exercise
+        )
     }
 }
 

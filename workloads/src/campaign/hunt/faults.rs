@@ -65,7 +65,7 @@ impl FaultSet {
             all.extend(further(config, &spec, &names, &all));
         }
         let side = Side::Before;
-        let events = [
+        let mut events = vec![
             Event::LeaderChange,
             Event::Rejoin,
             Event::Log {
@@ -74,6 +74,9 @@ impl FaultSet {
             Event::Fsync { side, files: None },
             Event::Rename { side, files: None },
         ];
+        if !config.system.deployment.callers(config.nodes).is_empty() {
+            events.push(Event::Exchange { with: Target::All });
+        }
         let is_observed = |event: &&Event| {
             let fault = FaultSpec::from(FaultKind::Pause { target: Target::All })
                 .when(Trigger::new((*event).clone()));
@@ -206,10 +209,11 @@ impl FaultSet {
         let mut kept: Vec<FaultStep> = Vec::new();
         for step in steps {
             let is_down = |it: &FaultStep| killed(&it.fault).is_some() && it.at.0 + it.lasting.0 >= step.at.0;
+            // A walk names the node of its trigger, and leaves time for the fault.
+            let is_timed = step.fault.trigger.iter().all(|it| it.node != Target::All);
             if self.permits(&step.fault)
                 && !(damages && matches!(step.fault.kind, FaultKind::Membership { .. }))
-                && (may_overlap(&plain(&step.fault))
-                    || step.fault.trigger.is_none() && !kept.iter().any(is_down))
+                && (may_overlap(&plain(&step.fault)) || is_timed && !kept.iter().any(is_down))
             {
                 kept.push(step);
             }

@@ -31,11 +31,11 @@ impl Goal {
     pub(super) fn of(scenario: Scenario) -> Self {
         match scenario {
             Scenario::Quiet => Self::Overlap,
-            Scenario::Role | Scenario::Crashes => Self::Recovery,
+            Scenario::Role | Scenario::Exchanges | Scenario::Crashes => Self::Recovery,
             Scenario::Failover | Scenario::Elections | Scenario::Relay | Scenario::Stragglers => {
                 Self::Failover
             }
-            Scenario::Lagging | Scenario::Absence => Self::SnapshotTransfer,
+            Scenario::Lagging | Scenario::Catchup | Scenario::Absence => Self::SnapshotTransfer,
             Scenario::Outage | Scenario::Tears => Self::UnsyncedDataLost,
             Scenario::Timeouts => Self::Timeout,
             _ => Self::Faults,

@@ -30,6 +30,7 @@ mod timeline;
 mod timeouts;
 mod triggered;
 mod vary;
+mod walks;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -246,7 +247,7 @@ impl Hunt {
             ),
             None => ("time-limit", experiment.length.0),
         };
-        if !experiment.later.is_empty() {
+        if !experiment.later.is_empty() || experiment.scenario == Scenario::Catchup {
             flags.insert(
                 "check-gap".to_owned(),
                 nemesis::Span(chain::CHECK_GAP).to_string(),

@@ -12,7 +12,7 @@ use super::experiment::{Faults, Random, Scenario};
 use super::faults::{FaultSet, aimed, at_node, is_damage, killed, named};
 use super::pace::{Failover, Pace};
 use super::timeline::{Timeline, log_uniform, whole_millis};
-use super::{storm, timeouts, triggered};
+use super::{storm, timeouts, triggered, walks};
 use crate::config::schedule::changes_version;
 use crate::config::triggers::holds_fsyncs;
 
@@ -51,6 +51,8 @@ pub(super) fn draw(scenario: Scenario, mut timeline: Timeline<'_>) -> Option<(Fa
             _ => return failover(faults, pace, length, round),
         },
         Scenario::Survey => survey(plan),
+        Scenario::Exchanges => walks::exchanges(plan),
+        Scenario::Catchup => walks::catch_up(plan),
         Scenario::Role => role(plan, round),
         Scenario::Stragglers => stragglers(plan, round),
         Scenario::Interruptions => triggered::interruptions(plan),

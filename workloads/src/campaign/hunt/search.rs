@@ -29,6 +29,7 @@ use crate::campaign::Verdict;
 /// The scenarios in the order of the sweep, each with its share of the time after it.
 const SCENARIOS: &[(Scenario, f64)] = &[
     (Scenario::Role, 2.0),
+    (Scenario::Exchanges, 4.0),
     (Scenario::Quiet, 2.0),
     (Scenario::Survey, 0.5),
     (Scenario::Failover, 2.0),
@@ -36,6 +37,7 @@ const SCENARIOS: &[(Scenario, f64)] = &[
     (Scenario::Membership, 2.0),
     (Scenario::Stragglers, 2.0),
     (Scenario::Lagging, 1.5),
+    (Scenario::Catchup, 4.0),
     (Scenario::Relay, 2.0),
     (Scenario::Elections, 3.0),
     (Scenario::Clocks, 1.0),
@@ -55,7 +57,7 @@ const SCENARIOS: &[(Scenario, f64)] = &[
     (Scenario::Exercise, 4.0),
 ];
 /// The sweep starts with this many scenarios, and then alternates the others with the distinct workloads.
-const OPENING: usize = 5;
+const OPENING: usize = 6;
 /// The share of quiet runs is this much larger for transactions, whose anomalies need many interleavings and no fault.
 const TRANSACTIONS: f64 = 4.0;
 /// The share of long pauses is this much larger if leases are likely, since a pause may miss their holder.
@@ -326,7 +328,7 @@ impl<'a> Search<'a> {
         let mut distinct = distinct.map(|workload| (scenario_for(workload), *workload, usual));
         let mut sweep: Vec<Choice<'a>> = Vec::new();
         for (place, (scenario, _)) in SCENARIOS.iter().copied().enumerate() {
-            if place >= OPENING {
+            if place >= OPENING && scenario != Scenario::Catchup {
                 sweep.extend(distinct.next());
             }
             match scenario {
@@ -368,6 +370,10 @@ impl<'a> Search<'a> {
             let turns = self.runs(|it| it.includes(*scenario)).count();
             match scenario {
                 Scenario::Role => turns < set.roles.len(),
+                Scenario::Exchanges => {
+                    turns < self.space.config.system.deployment.callers(set.names.len()).len()
+                }
+                Scenario::Catchup => turns == 0 && self.space.config.system.snapshot_log.is_some(),
                 Scenario::Timeouts => turns < self.lease_runs().max(1),
                 // A scenario that its run did not reach gets one more chance.
                 _ => self.runs(same).count() < 2 && !self.runs(same).any(|entry| entry.reached(*scenario)),

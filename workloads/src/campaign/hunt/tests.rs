@@ -519,6 +519,55 @@ fn second_run_has_each_family_that_the_default_run_missed_and_a_stop() {
     assert!(!second("--system etcd --except kill").contains("stop"));
 }
 
+/// The steps of each turn of a walk, in a system where each event occurs `occurrences` times.
+fn walked(flags: &str, scenario: Scenario, occurrences: u32) -> Vec<Vec<FaultStep>> {
+    let past = simulate(&hunt(flags).expect(flags), 70, |entry| {
+        entry
+            .observation
+            .situations
+            .insert("snapshot-transfer".parse().expect("a name"), 1);
+        for mut step in entry.experiment.plan().into_iter().flat_map(|plan| plan.steps) {
+            if let (Some(trigger), Some(executed)) = (&mut step.fault.trigger, &mut entry.executed) {
+                trigger.outcome.get_or_insert_default().fired = trigger.nth <= occurrences;
+                executed.points.push(step.fault);
+            }
+        }
+    });
+    turns(&past, scenario)
+}
+
+#[test]
+fn catchup_restarts_the_receiver_after_each_point_and_resumes_its_walk() {
+    let turns = walked(
+        "--system etcd --nodes 3 --workload mix",
+        Scenario::Catchup,
+        u32::MAX,
+    );
+    for episode in turns[0].chunks(4) {
+        let shown = [0, 1, 3].map(|step| episode[step].fault.to_string());
+        assert_eq!(shown, ["partition one n3", "kill n1,n2", "kill n3"]);
+        assert_eq!(target(&episode[2].fault), target(&episode[3].fault));
+    }
+    let points = turns.iter().flatten().filter(|step| step.fault.trigger.is_some());
+    let points = Vec::from_iter(points.map(|step| step.fault.to_string()));
+    assert!(
+        turns.len() > 1 && points.iter().any(|it| it.starts_with("defragment")),
+        "{points:?}"
+    );
+    assert_eq!(BTreeSet::from_iter(&points).len(), points.len(), "{points:?}");
+}
+
+#[test]
+fn exchanges_are_walked_in_order_and_not_beyond_their_end() {
+    let flags = "--system templates/jobs/system.toml --except kill-all,pause";
+    let nths = |steps: &Vec<FaultStep>| {
+        Vec::from_iter(steps.iter().filter_map(|it| Some(it.fault.trigger.as_ref()?.nth)))
+    };
+    let turns = Vec::from_iter(walked(flags, Scenario::Exchanges, 6).iter().map(nths));
+    assert!(turns[0].starts_with(&[1, 2, 3, 4, 5, 6, 7]), "{turns:?}");
+    assert_eq!([turns[1][0], turns[2][0]], [7, 1], "{turns:?}");
+}
+
 #[test]
 fn each_role_has_an_early_run_in_which_no_other_node_restarts() {
     let folder = tempfile::tempdir().expect("a folder");

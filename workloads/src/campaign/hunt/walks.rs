@@ -1,0 +1,219 @@
+//! Scenarios that inject one fault at each successive event of a snapshot transfer, or of a job.
+//!
+//! A point is a fault with its trigger. A walk is longer than a run, so each turn takes the points that were tried least.
+
+use std::time::Duration;
+
+use nemesis::fault::{Event, Side, Trigger};
+use nemesis::{FaultSpec, NodeId, Span, Target};
+
+use super::chain::CHECK_GAP;
+use super::experiment::Scenario;
+use super::faults::{aimed, at_node, killed, target};
+use super::timeline::{Timeline, whole_millis};
+use crate::config::promises_recovery;
+use crate::record::situation::Situation;
+
+/// No point starts later than this in a run.
+const TURN: Duration = Duration::from_secs(24);
+/// The last occurrence of an event that a walk tries.
+const DEPTH: u32 = 40;
+/// How long a killed node stays down.
+const DOWN: Duration = Duration::from_millis(200);
+/// Matches what a node logs while it receives a snapshot, but not while it takes its own.
+const TRANSFER: &str =
+    r#"(?i)(install|appl[yi]|receiv|restor|load|incoming)[^"]{0,40}snapshot|\b(re)?sync\b"#;
+/// The writes that a node misses before the others restart.
+const MISSED_OPERATIONS: u32 = 500;
+/// How long a role is paused so that it has jobs to do. The exchanges of an idle one are empty polls.
+const BACKLOG: Duration = Duration::from_millis(300);
+/// How long a trigger waits for its exchange at first.
+const EXCHANGE_WITHIN: Duration = Duration::from_millis(1200);
+
+/// The plan of `Scenario::Catchup`.
+pub(super) fn catch_up(plan: &mut Timeline<'_>) -> Option<()> {
+    let (system, names) = (&plan.config.system, plan.faults.names.clone());
+    let has_snapshots =
+        system.snapshot_log.is_some() || plan.past.iter().any(|it| it.observation.logs_snapshots);
+    // The first node is often the primary.
+    let place = (1..names.len()).rfind(|place| has_snapshots && system.deployment.serves_clients(*place))?;
+    let receiver = &names[place];
+    let restart = at_node(&plan.named(&["kill-one"])?[0], receiver);
+    // Nodes that have restarted keep no log from before their last snapshot, so a short absence is enough.
+    let outage = plan
+        .named(&["kill-all"])
+        .filter(|all| promises_recovery(system, &all[0]));
+    let outage = outage.map(|all| aimed(&all[0], all_but(&names, &names[place..=place])));
+    // A node that starts has events of its own, so prefer a partition.
+    let cut = plan.named(&["partition-one"]).filter(|_| outage.is_some());
+    let away = cut.map_or(restart.clone(), |cut| at_node(&cut[0], receiver));
+    let transfer = plan.pace.restart + DOWN * 2;
+    for point in transfer_points(plan, receiver) {
+        if plan.now > TURN {
+            break;
+        }
+        let mut absence = match outage {
+            Some(_) => plan
+                .pace
+                .time_for(MISSED_OPERATIONS, TURN / 8)
+                .max(plan.millis(700..900)),
+            None => plan.lag(),
+        };
+        // Only at first is the receiver likely to be the leader.
+        if plan.count() == 0 {
+            absence += plan.pace.takeover();
+        }
+        absence *= plan.misses.max(1).min(1 + plan.round as u32);
+        let absence = plan.start(away.clone(), absence);
+        plan.now += absence - DOWN / 2;
+        let down = outage.clone().map_or(DOWN, |outage| plan.start(outage, DOWN));
+        let lasting = plan.start(armed(point, receiver, down + transfer + CHECK_GAP), DOWN);
+        plan.now += down + transfer + lasting;
+        // Damage to the files shows only after a restart. The gap lets the run read every key through every node,
+        // before the next snapshot repairs the receiver.
+        let down = plan.start(restart.clone(), DOWN / 4);
+        plan.now += down + (CHECK_GAP + DOWN).max(plan.pace.least_rest);
+    }
+    Some(())
+}
+
+fn transfer_points(plan: &Timeline<'_>, receiver: &NodeId) -> Vec<FaultSpec> {
+    let mut faults = Vec::new();
+    for mut fault in plan.matching(|it| it.kind.action().is_some()).unwrap_or_default() {
+        // An action for the leader or for named nodes keeps its target.
+        if let Some(target @ (Target::One | Target::Minority | Target::Followers)) = fault.kind.target_mut() {
+            *target = Target::Named(vec![receiver.clone()]);
+        }
+        faults.push((fault, 1));
+    }
+    // A finding ends the run, so the faults that assume less of the disk lead.
+    for (name, cost) in [("kill-one", 1), ("power-failure", 3)] {
+        let of_one = plan
+            .faults
+            .named(&[name])
+            .into_iter()
+            .filter(|it| target(it) == Some(Target::One));
+        faults.extend(of_one.map(|fault| (at_node(&fault, receiver), cost)));
+    }
+    let pattern = match &plan.config.system.snapshot_log {
+        Some(text) => format!("{TRANSFER}|{}", regex_lite::escape(text)),
+        None => TRANSFER.to_owned(),
+    };
+    let rename = |side| Event::Rename { side, files: None };
+    let side = Side::Before;
+    // Renames are few, and each commits a stage of the transfer.
+    let events = [
+        (Event::Log { pattern }, 3),
+        (Event::Fsync { side, files: None }, 3),
+        (rename(Side::After), 1),
+        (rename(side), 4),
+    ];
+    walk(plan, &faults, &events, &tried(plan, Scenario::Catchup))
+}
+
+/// The plan of `Scenario::Exchanges`. Each round takes another role.
+pub(super) fn exchanges(plan: &mut Timeline<'_>) -> Option<()> {
+    let roles = plan.config.system.deployment.callers(plan.faults.names.len());
+    let members = &roles[plan.round.checked_rem(roles.len())?];
+    let allowed = |name: &str| {
+        let is_allowed =
+            |fault: &FaultSpec| members.iter().all(|it| plan.faults.permits(&at_node(fault, it)));
+        plan.faults.named(&[name]).into_iter().find(is_allowed)
+    };
+    let (kill, pause) = (allowed("kill-one"), allowed("pause-one"));
+    let faults = Vec::from_iter(
+        kill.map(|it| (it, 1))
+            .into_iter()
+            .chain(pause.clone().map(|it| (it, DEPTH / 2))),
+    );
+    let with = all_but(&plan.faults.names, members);
+    let tried = tried(plan, Scenario::Exchanges);
+    let points = walk(plan, &faults, &[(Event::Exchange { with }, 1)], &tried);
+    let unfired = tried.iter().filter(|point| !has_fired(point)).count() as u32;
+    let within = EXCHANGE_WITHIN * (1 + unfired / 2).min(5);
+    let stall = plan.config.system.defaults.beyond_timeouts().unwrap_or(within);
+    // The members take turns, so that each has time to start.
+    for (mut point, member) in points.into_iter().zip(members.iter().cycle()) {
+        if plan.now > TURN {
+            break;
+        }
+        let backlog = pause
+            .as_ref()
+            .map(|pause| aimed(pause, Target::Named(members.clone())));
+        let backlog = backlog.map_or(Duration::ZERO, |pause| plan.start(pause, BACKLOG));
+        *point.kind.target_mut()? = Target::Named(vec![member.clone()]);
+        let lasting = if killed(&point).is_some() { DOWN } else { stall };
+        let lasting = plan.start(armed(point, member, backlog + within), lasting);
+        plan.now += backlog + within + lasting + plan.pace.least_rest;
+    }
+    Some(())
+}
+
+fn all_but(nodes: &[NodeId], except: &[NodeId]) -> Target {
+    Target::Named(nodes.iter().filter(|it| !except.contains(it)).cloned().collect())
+}
+
+/// The point, waiting for an event of `node`.
+fn armed(mut point: FaultSpec, node: &NodeId, within: Duration) -> FaultSpec {
+    if let Some(trigger) = &mut point.trigger {
+        trigger.node = Target::Named(vec![node.clone()]);
+        trigger.within = Some(Span(whole_millis(within)));
+    }
+    point
+}
+
+/// The points of earlier turns, with their outcomes. A run that missed its snapshot has tried nothing.
+fn tried<'a>(plan: &Timeline<'a>, scenario: Scenario) -> Vec<&'a FaultSpec> {
+    let needs_snapshot = scenario == Scenario::Catchup && plan.config.system.snapshot_log.is_some();
+    let runs = plan.past.iter().filter(|run| {
+        let has_snapshot = run
+            .observation
+            .situations
+            .contains_key(&Situation::SnapshotTransfer);
+        run.experiment.scenario == scenario && (has_snapshot || !needs_snapshot)
+    });
+    runs.flat_map(|run| &run.executed)
+        .flat_map(|it| &it.points)
+        .collect()
+}
+
+fn has_fired(point: &FaultSpec) -> bool {
+    point.trigger.iter().flat_map(|it| &it.outcome).any(|it| it.fired)
+}
+
+/// Each fault at each occurrence of each event, the most urgent first. The walk advances through a fault or an event
+/// more slowly by its cost.
+fn walk(
+    plan: &Timeline<'_>,
+    faults: &[(FaultSpec, u32)],
+    events: &[(Event, u32)],
+    tried: &[&FaultSpec],
+) -> Vec<FaultSpec> {
+    let mut points = Vec::new();
+    for (event, event_cost) in events.iter().filter(|(event, _)| plan.faults.observes(event)) {
+        let tried = Vec::from_iter(tried.iter().filter_map(|point| {
+            let trigger = point.trigger.as_ref().filter(|it| it.event == *event)?;
+            Some((trigger.nth, point.label(), has_fired(point)))
+        }));
+        let count = |nth: u32| tried.iter().filter(|it| it.0 == nth).count();
+        let last = tried.iter().filter(|it| it.2).map(|it| it.0).max().unwrap_or(0);
+        // An occurrence that was awaited twice in vain probably does not exist.
+        let end = (last + 1..=DEPTH)
+            .find(|nth| count(*nth) >= 2)
+            .unwrap_or(u32::MAX);
+        for nth in 1..=DEPTH {
+            for (fault, cost) in faults {
+                let mut trigger = Trigger::new(event.clone());
+                trigger.nth = nth;
+                let point = fault.clone().when(trigger);
+                let own = tried.iter().filter(|it| it.0 == nth && it.1 == point.label());
+                // A point that did not fire gets a second chance.
+                let turns = own.map(|it| 1 + usize::from(it.2)).sum::<usize>() / 2;
+                points.push(((nth >= end, turns, nth * cost * event_cost), point));
+            }
+        }
+    }
+    points.retain(|(_, point)| plan.faults.permits(point));
+    points.sort_by_key(|(urgency, _)| *urgency);
+    points.into_iter().map(|(_, point)| point).collect()
+}
