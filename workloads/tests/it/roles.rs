@@ -125,3 +125,44 @@ fn etcd_member_returns_as_a_new_one_after_a_wipe() {
     assert!(out.contains("healed wipe n1"), "{out}");
     assert!(read(dir, "history.jsonl").contains("replaced: members are n1, n2, n3"));
 }
+
+#[test]
+#[ignore = "needs redis"]
+fn role_runs_as_its_user_and_dies_before_it_sees_the_trapped_reply() {
+    let dir = folder();
+    let dir = dir.path();
+    let roles = r#"[role.caller]
+nodes = "3"
+user = "nobody"
+command = ["python3", "-u", "{here}/caller.py", "{redis.first}"]
+restart = "on-failure"
+ready.log = "nobody got"
+
+[role.worker]
+nodes = "2""#;
+    let system = template(dir, "jobs", "[role.worker]\nnodes = \"2-\"", roles);
+    let script = "import itertools, os, pwd, socket, sys, time
+redis = socket.create_connection((sys.argv[1], 6379))
+for command in itertools.cycle(['PING', 'TIME']):
+    redis.sendall(command.encode() + b'\\r\\n')
+    redis.recv(999)
+    print(pwd.getpwuid(os.getuid()).pw_name, 'got', command)
+    time.sleep(0.02)";
+    fs::write(dir.join("jobs/caller.py"), script).unwrap();
+    let plan = r#"{"seed": 1, "length": "6s", "steps": [{"at": "500ms", "lasting": "100ms", "recovery": "0s", "fault":
+        {"fault": "kill", "target": "trigger", "when": {"event": "exchange", "node": "caller", "with": "redis", "nth": 3}}}]}"#;
+    let path = dir.join("exchange.json");
+    fs::write(&path, plan).unwrap();
+    let out = expect(dir, &format!("run {system} --plan {}", path.display()), 0);
+    let (_, trapped) = out
+        .split_once("n3 was about to receive n1's reply to ")
+        .expect(&out);
+    let log = read(dir, "n3/node.log");
+    let (killed, _) = log.rsplit_once(nemesis::internal::RESTART_LINE).expect(&log);
+    let previous = if trapped.starts_with("PING") {
+        "TIME"
+    } else {
+        "PING"
+    };
+    assert!(killed.trim_end().ends_with(previous), "{out}\n{killed}");
+}
