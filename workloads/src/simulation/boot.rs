@@ -208,7 +208,7 @@ impl Guest<'_> {
                 }
                 text.drain(..=end);
             }
-            if shown.elapsed() > 3 * PROGRESS_EVERY {
+            if self.options.stop.is_none() && shown.elapsed() > 3 * PROGRESS_EVERY {
                 nemesis::say!(
                     "  the guest has simulated {:.1} s since it booted",
                     COPY_EVERY.as_secs_f64() * beats as f64

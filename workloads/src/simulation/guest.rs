@@ -129,7 +129,8 @@ pub(crate) fn thaw() {
 
 /// Ends the guest after its stop.
 pub(crate) fn end_stop(outcome: Result<()>) {
-    power_off(outcome.map(|()| STOPPED));
+    let outcome = outcome.inspect_err(|error| nemesis::complain!("workloads: {error:#}"));
+    power_off(Ok(outcome.map_or(255, |()| STOPPED)));
 }
 
 /// Ends the guest with the run's exit code, or with a failure of its own.
@@ -138,6 +139,8 @@ pub(super) fn power_off(outcome: Result<i32>) {
     if let Err(error) = outcome.and_then(report) {
         let log = File::options().write(true).open("/dev/kmsg");
         let _ = log.and_then(|mut log| log.write_all(format!("<0>ordeal: {error:#}\n").as_bytes()));
+        // The kernel prints its log only in a panic, which the exit of init causes.
+        std::process::exit(255);
     }
     request(Request::PowerOff, 0, 0);
 }

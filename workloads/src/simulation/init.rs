@@ -30,6 +30,8 @@ pub(super) const STORE: &str = "/run/ordeal/store";
 const PRELOAD: &str = "/run/ordeal/preload.so";
 /// How often the heartbeat grows, and the history and the logs are copied out, in simulated time.
 pub(super) const COPY_EVERY: Duration = Duration::from_millis(250);
+/// A larger temporary file of the host stays read-only, to spare the guest's memory.
+const LARGEST_COPY: u64 = 64 << 20;
 /// The files of /etc that differ between machines with the same software.
 const ETC: [(&str, &str); 13] = [
     (
@@ -128,19 +130,28 @@ fn set_up(order: &Order) -> Result<()> {
         attach("tmpfs", folder, "size=1t,nr_inodes=1g")?;
     }
     attach("hostfs", OUT, &passed(OUT_FD))?;
-    for (source, target) in (MOUNTS_FD..).map(passed).zip(&order.mounts) {
+    for (fd, target) in (MOUNTS_FD..).zip(&order.mounts) {
+        let source = passed(fd);
+        let file = fs::metadata(&source)?;
+        // A node may write to a temporary path, whether or not the host happens to have it.
+        let is_temporary = !target.starts_with("/run/ordeal");
         fs::create_dir_all(target.with_file_name(""))?;
-        match Path::new(&source).is_dir() {
-            true => fs::create_dir(target)?,
-            false => fs::write(target, "")?,
+        if is_temporary && file.is_dir() {
+            let [upper, work] = ["upper", "work"].map(|name| format!("/run/ordeal/{name}/{fd}"));
+            [&upper, &work].into_iter().try_for_each(fs::create_dir_all)?;
+            fs::set_permissions(&upper, file.permissions())?;
+            let layers = format!("lowerdir={source},upperdir={upper},workdir={work}");
+            attach("overlay", &target.to_string_lossy(), &layers)?;
+        } else if is_temporary && file.len() <= LARGEST_COPY {
+            fs::copy(&source, target)?;
+        } else {
+            match file.is_dir() {
+                true => fs::create_dir(target)?,
+                false => fs::write(target, "")?,
+            }
+            let none = None::<&str>;
+            mount(Some(&*source), target, none, MsFlags::MS_BIND, none)?;
         }
-        mount(
-            Some(&*source),
-            target,
-            None::<&str>,
-            MsFlags::MS_BIND,
-            None::<&str>,
-        )?;
     }
     fs::write(PLAN, order.plan.as_deref().unwrap_or_default())?;
     fs::write(PRELOAD, guest::preload()?)?;

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -23,9 +23,20 @@ fn with_store(fsync: &str) -> tempfile::TempDir {
     )
     .unwrap();
     let step = |at, kind| json!({"at": at, "fault": {"fault": kind, "target": "all"}, "lasting": "300ms", "recovery": "0s"});
-    let plan =
-        json!({"seed": 1, "length": "5s", "steps": [step("500ms", "pause"), step("3s", "power-failure")]});
+    let plan = json!({"seed": 1, "length": "3s", "steps": [step("200ms", "pause"), step("1500ms", "power-failure")]});
     fs::write(dir.path().join("plan.json"), plan.to_string()).unwrap();
+    dir
+}
+
+/// A store whose node first runs `script`, which ends with a shell operator.
+fn with_script(script: &str) -> tempfile::TempDir {
+    let dir = folder();
+    let start = format!(r#""sh", "-c", '{script} exec "$@"', "sh", "{{program}}","#);
+    fs::write(
+        dir.path().join("system.toml"),
+        REDIS.replace("\"{program}\",", &start),
+    )
+    .unwrap();
     dir
 }
 
@@ -96,15 +107,41 @@ fn seeds_decide_the_run_and_the_folder_does_not() {
 #[test]
 #[ignore = "needs the guest kernel and etcd"]
 fn default_load_finds_a_stale_replica_without_faults() {
-    let line = "run --simulate --system etcd:serializable --nodes 3 --workload register --nemesis none --seed 1 --time-limit 8s";
-    expect(folder().path(), line, 1);
+    let (dir, programs) = (
+        folder(),
+        Path::new(env!("CARGO_BIN_EXE_workloads")).with_file_name(""),
+    );
+    let example = Command::new(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/examples/simulated/record-and-replay"
+    ))
+    .env(
+        "PATH",
+        format!("{}:{}", programs.display(), std::env::var("PATH").unwrap()),
+    )
+    .env("ORDEAL_STORE", dir.path().join("store"))
+    .current_dir(&dir)
+    .output();
+    let (code, out, errors) = said(&example.unwrap());
+    assert!(
+        code == Some(0) && out.contains("exact: every event"),
+        "{out}{errors}"
+    );
 }
 
 #[test]
 #[ignore = "needs the guest kernel and redis"]
 fn doctor_examines_a_system_in_a_guest() {
     let (dir, line) = (with_store("always"), "doctor --simulate system.toml");
-    assert!(expect(dir.path(), line, 0).contains("next: workloads run --system system.toml --simulate"));
+    let out = expect(dir.path(), line, 0);
+    assert!(
+        out.contains("next: workloads run --system system.toml --simulate"),
+        "{out}"
+    );
+    assert!(
+        out.contains("\nsystem.toml: no problems") && !out.contains("/run/ordeal"),
+        "{out}"
+    );
     fs::write(
         dir.path().join("system.toml"),
         REDIS.replace("\"GET\"", "\"GOT\""),
@@ -165,7 +202,7 @@ fn replay_is_exact_and_counts_runs_after_a_fix() {
 #[ignore = "needs the guest kernel and redis"]
 fn reduce_finds_the_interval_with_the_decisive_fault() {
     let dir = finding();
-    let out = expect(dir.path(), "reduce --tries 2", 1);
+    let out = expect(dir.path(), "reduce --tries 2 --reduce-budget 1h", 1);
     let results: Value = serde_json::from_str(&read(dir.path(), "results.json")).unwrap();
     let fault = results["conduct"]["faults"][1]["from_ns"]
         .as_u64()
@@ -173,7 +210,7 @@ fn reduce_finds_the_interval_with_the_decisive_fault() {
     let [from, to] = ["from_ns", "to_ns"].map(|end| record(dir.path())["onset"][end].as_u64().expect(&out));
     // The injection begins a moment before it is recorded.
     assert!(
-        (from..to + 20_000_000).contains(&fault) && to - from < 500_000_000,
+        (from..to + 20_000_000).contains(&fault) && to - from < 250_000_000,
         "{fault}: {out}"
     );
     assert!(read(dir.path(), "report.html").contains("goes wrong here"));
@@ -198,7 +235,7 @@ fn replay_at_copies_the_data_and_runs_a_command_in_the_node() {
         );
         fs::read(copy.join("n1/data/appendonlydir/appendonly.aof.1.incr.aof")).unwrap()
     };
-    let (early, late) = (logged_at("1500ms"), logged_at("2500ms"));
+    let (early, late) = (logged_at("700ms"), logged_at("1300ms"));
     assert!(!early.is_empty() && early.len() < late.len() && late.starts_with(&early));
     assert!(expect(dir.path(), "replay --at 1h", 255).contains("ended before"));
 }
@@ -222,26 +259,72 @@ fn normal_finding_is_found_again_in_a_guest() {
 fn guest_that_hangs_or_runs_out_of_memory_is_unknown() {
     for (script, flag, reason) in [
         (
-            "cat /dev/zero >/tmp/all",
+            // The guest never takes this folder from the host.
+            "cat /dev/zero >/dev/shm/all",
             "--guest-memory=400",
             "ran out of memory",
         ),
         (
             "i=0; while :; do i=$((i+1)); done",
-            "--guest-timeout=5s",
+            "--guest-timeout=15s",
             "`sh` on n1 loops without a system call",
         ),
     ] {
-        let dir = folder();
-        let start = format!(r#""sh", "-c", '(sleep 1; {script}) & exec "$@"', "sh", "{{program}}","#);
-        fs::write(
-            dir.path().join("system.toml"),
-            REDIS.replace("\"{program}\",", &start),
-        )
-        .unwrap();
+        let dir = with_script(&format!("(sleep 1; {script}) &"));
         let out = expect(dir.path(), &format!("{RUN} --nemesis none {flag}"), 2);
         assert!(out.contains(reason), "{out}");
     }
+}
+
+#[test]
+#[ignore = "needs the guest kernel and redis"]
+fn node_writes_to_its_own_copy_of_the_hosts_temporary_files() {
+    let file = tempfile::NamedTempFile::new_in("/tmp").unwrap();
+    let parent = tempfile::tempdir_in("/tmp").unwrap();
+    let paths = [file.path().to_owned(), parent.path().join("log")];
+    let mut script = String::new();
+    for path in &paths {
+        fs::write(path, "host ").unwrap();
+        script += &format!("echo guest >>{0}; cat {0};", path.display());
+    }
+    let dir = with_script(&script);
+    expect(dir.path(), &format!("{RUN} --nemesis none --time-limit 2s"), 0);
+    let log = read(dir.path(), "n1/node.log");
+    assert!(log.contains("host guest\nhost guest\n"), "{log}");
+    assert_eq!(paths.map(|path| fs::read_to_string(path).unwrap()), ["host "; 2]);
+}
+
+#[test]
+#[ignore = "needs the guest kernel and redis"]
+fn long_wait_ends_and_progress_follows_real_time() {
+    let dir = folder();
+    let rule = "
+from ordeal_workload import *
+class Rule(Workload):
+    functions, reads = ['set', 'get'], ['get']
+    def generate(self, random): return (('set', 'session', str(n)) for n in range(1000))
+    def final(self, keys): return [('get', key, None) for key in keys]
+    def invariants(self, history): return [('not expired', [op]) for op in history if op.final and op.result]
+serve(Rule())";
+    fs::write(dir.path().join("rule.py"), rule).unwrap();
+    let system = REDIS
+        .replace(
+            r#""SET", "{key}", "{value}""#,
+            r#""SETEX", "{key}", "1000", "{value}""#,
+        )
+        .replace(r#""--save","#, r#""--hz", "1", "--save","#)
+        + "[workload.expiry]\ncommand = ['python3', '{here}/rule.py']\nsettle = '20m'";
+    fs::write(dir.path().join("system.toml"), system).unwrap();
+    let started = std::time::Instant::now();
+    let line = "run --simulate --system system.toml --workload expiry --nemesis none --time-limit 5s --rate 5 --concurrency 1 --seed 1";
+    let out = expect(dir.path(), line, 0);
+    assert!(
+        out.matches(" op/s ").count() as u64 <= started.elapsed().as_secs() / 5,
+        "{out}"
+    );
+    let history = read(dir.path(), "history.jsonl");
+    let last: Value = serde_json::from_str(history.lines().last().unwrap()).unwrap();
+    assert!(last["time"].as_u64() > Some(1_000_000_000_000), "{last}");
 }
 
 #[test]
