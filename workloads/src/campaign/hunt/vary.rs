@@ -44,6 +44,10 @@ pub(super) fn draw(space: &Space, workload: &Supported, varied: bool, experiment
             .unwrap_or(config.rate);
         let most = MOST_BYTES / size / experiment.length.0.as_secs_f64();
         load.insert("rate".to_owned(), rate.min(most.ceil()).to_string());
+        if config.system.replica.is_some() {
+            // Few keys, so that all of them fit into one response.
+            load.insert("ops-per-key".to_owned(), "1000".to_owned());
+        }
     }
     load.extend(assignments(&params).map(|params| ("param".to_owned(), params)));
 }
