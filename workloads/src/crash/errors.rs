@@ -239,19 +239,22 @@ impl<'a> ErrorExplorer<'a> {
         }
         let loses_power = !found.cause.state.is_empty();
         let mut repeat = |injected| match self.run(tester, site, injected, None)? {
-            Some(run) => self.check(tester, &run, (error, loses_power), Attempt::Fresh),
+            Some(run) => self
+                .check(tester, &run, (error, loses_power), Attempt::Fresh)
+                .map(Some),
             None => Ok(None),
         };
-        if let Some(control) = repeat(None)? {
+        let control = repeat(None)?;
+        if let Some(Some(control)) = &control {
             if !loses_power {
                 explored.doubt = Some(format!(
-                    "even without a disk error, {}; run `crash` without --errors first",
+                    "when the load is repeated without a disk error, {}; run `crash` without --errors first",
                     control.violation.text
                 ));
             }
             return Ok(());
         }
-        let Some(mut group) = repeat(Some(error))? else {
+        let Some(mut group) = control.and(repeat(Some(error))?.flatten()) else {
             explored.is_disturbed |= self.plan.jobs > 1 && found.violation.check.is_some();
             explored.unconfirmed.push(found.violation);
             return Ok(());

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use super::barrier::Barrier;
 use super::injection::Injection;
 use super::recording::{LIMIT, Load, Recording};
-use super::store::{CLIENTS, Store, Unusable};
+use super::store::{CLIENTS, REFUSED, Store, Unusable};
 use super::subject::Rerun;
 use super::timeline::Timeline;
 use super::workload::{Observed, Past, Step};
@@ -160,6 +160,10 @@ pub(super) fn record_with(
             remaining: sent - earlier.batches.iter().map(ExactSizeIterator::len).sum::<usize>(),
             deadline: None,
         };
+        if recorder.store.exerciser.is_some() {
+            // Only the first recording has the dump that follows a request which now fails.
+            recorder.load.results.clone_from(&earlier.results);
+        }
         match recorder.create() {
             Ok(()) => recorder.run_until(injection)?,
             Err(error) => recorder.load.failure = error.to_string().lines().next().map(str::to_owned),
@@ -212,6 +216,9 @@ impl Recorder<'_, '_> {
     fn write_despite(&mut self, injection: &Injection, write: Invocation) -> Result<()> {
         let sent = Instant::now();
         let mut outcome = self.store.write(&write);
+        if self.store.exerciser.is_some() && outcome == REFUSED && injection.hit().is_some() {
+            outcome = Outcome::fail("the store refused it".to_owned());
+        }
         if let (Outcome::Fail { error } | Outcome::Info { error }, Some(_)) =
             (outcome.clone(), injection.hit())
         {

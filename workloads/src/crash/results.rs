@@ -411,6 +411,8 @@ fn doubt(context: &Context<'_>, explored: &Explored) -> Option<String> {
         format!("the load ended early: {failure}")
     } else if let Some(doubt) = explored.doubt.clone().or(context.doubt.clone()) {
         doubt
+    } else if let (Some(_), [first, ..]) = (&explored.injected, &explored.unconfirmed[..]) {
+        format!("once, but not again after the same disk error, {}", first.text)
     } else if let Some(violation) = unconfirmed.find(|violation| violation.symptom != Symptom::DoesNotOpen) {
         format!("once, but not again on the same state, {}", violation.text)
     } else if context.plan.interrupted.load(Relaxed) {
@@ -531,7 +533,7 @@ fn notes(plan: Plan<'_>, explored: &Explored, verdict: Verdict) -> Vec<String> {
     notes.extend(excluded.map(|fault| format!("[scope] excludes the states of a {fault}")));
     if let [first, ..] = &explored.unconfirmed[..] {
         notes.push(format!(
-            "{} failures did not recur on the same state; in the first, {}",
+            "{} failures did not recur; in the first, {}",
             explored.unconfirmed.len(),
             first.text
         ));

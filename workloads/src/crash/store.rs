@@ -28,6 +28,12 @@ pub(super) const CLIENTS: usize = 4;
 /// The longest that a client waits for its cue. The store may never sync.
 const CUE_TIMEOUT: Duration = Duration::from_millis(100);
 
+/// The outcome of a request of `[exercise]` that the store refuses.
+pub(super) const REFUSED: Outcome = Outcome::Ok {
+    value: None,
+    rev: None,
+};
+
 /// Why a store could not be used.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Unusable {
@@ -318,7 +324,7 @@ impl<'a> Store<'a> {
             (Some((exerciser, _)), Some(text)) => {
                 match exerciser.send(client, member.client, &operation.key, text).await {
                     // A refused request may have changed the state too.
-                    Outcome::Fail { .. } => Outcome::told(Value::Nil),
+                    Outcome::Fail { .. } => REFUSED,
                     outcome => outcome,
                 }
             }

@@ -154,10 +154,6 @@ impl SystemSubject {
                     system.name
                 );
                 ensure!(
-                    !args.errors,
-                    "--errors does not work with the exercise workload: choose another with --workload"
-                );
-                ensure!(
                     nodes == 1,
                     "`crash` exercises a single node: add --nodes 1, or use `workloads run`"
                 );

@@ -182,7 +182,7 @@ fn unsafe_repair_is_found_by_a_second_power_failure() {
     let system = journal(dir.path(), "unsafe-repair", "");
     expect(
         dir.path(),
-        &format!("crash --system {system} --writes 2 --budget 10m"),
+        &format!("crash --system {system} --writes 2 --skip-creation --budget 10m"),
         1,
     );
     let finding = &results(dir.path())["findings"][0];
@@ -521,7 +521,11 @@ fn ignored_disk_error_is_found_and_a_reported_one_is_valid() {
         );
         command(dir, &run, IS_WHOLE, &errors, 1);
         assert_eq!(new_signatures(dir), [signature.as_str()]);
-        expect(dir, "crash --replay store/latest/findings/1", 1);
+        expect(
+            dir,
+            &format!("crash --replay {}/store/latest/findings/1", dir.display()),
+            1,
+        );
         command(
             dir,
             &run,
@@ -535,7 +539,10 @@ fn ignored_disk_error_is_found_and_a_reported_one_is_valid() {
 #[test]
 #[ignore = "needs FUSE"]
 fn store_is_blamed_for_a_short_write_only_if_it_passes_without_it() {
-    for (bug, code, expected) in [("none", 1, "a short write to `log`"), ("buffered", 2, "the load")] {
+    for (bug, code, expected) in [
+        ("none", 1, "a short write to `log`"),
+        ("buffered", 2, "without a disk error"),
+    ] {
         let dir = folder();
         let system = journal(dir.path(), bug, "scope.except = ['disk-error']");
         let out = expect(
