@@ -225,6 +225,17 @@ impl Entry {
         self.is_finding() || self.has_passed()
     }
 
+    /// Whether a user's rule was left undecided under the usual load, in a run that is otherwise conclusive. The rule
+    /// may be broken, as opposed to waiting for a backlog.
+    pub(super) fn leaves_rule_open(&self) -> bool {
+        self.experiment.scenario.is_alone()
+            && self.experiment.scenario != Scenario::Exercise
+            && crate::workload::Workload::named(&self.experiment.workload).is_none()
+            && !self.is_finding()
+            && self.executed.as_ref().is_some_and(|it| !it.is_history_valid)
+            && self.trial.verdict == Verdict::Unknown(vec![self.trial.sentence.clone()])
+    }
+
     /// How long its load lasted.
     pub(super) fn load(&self) -> Duration {
         (self.observation.load_ms).map_or(self.experiment.length.0, Duration::from_millis)

@@ -83,6 +83,13 @@ pub(super) fn goals(search: &Search<'_>, space: &Space, past: &[Entry], more: &s
             "wait longer, as with --fault-duration 1s..2m, or add `failover = false` to [scope]"
         }
         _ if goal.attempts(past) == 0 => more,
+        Goal::UnsyncedDataLost
+            if !past
+                .iter()
+                .any(|it| it.is_conclusive() && it.reached(Scenario::Outage)) =>
+        {
+            more
+        }
         Goal::Overlap => "use more clients, a higher rate or fewer keys",
         Goal::SnapshotTransfer => "configure the system to keep a shorter log",
         Goal::UnsyncedDataLost => {

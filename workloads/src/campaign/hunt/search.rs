@@ -62,6 +62,8 @@ const OPENING: usize = 6;
 const TRANSACTIONS: f64 = 4.0;
 /// The share of long pauses is this much larger if leases are likely, since a pause may miss their holder.
 const LEASES: f64 = 10.0;
+/// In a smaller budget, long pauses for a lease that may not exist would displace most other scenarios.
+const LEASE_BUDGET: Duration = Duration::from_secs(180);
 /// The sweep spends at most this many further runs on a goal that it has missed.
 const PURSUITS: u32 = 2;
 /// With `--keep-going`, a scenario is dropped after this many findings.
@@ -259,8 +261,8 @@ impl<'a> Search<'a> {
         let holders = timeouts::holders(&self.space.sizes[0]).len();
         match (config.system.defaults.longest_timeout, &config.own) {
             (Some(_), _) => holders + 2,
-            (None, Some(_)) => holders.max(1),
-            (None, None) => 0,
+            (None, Some(_)) if self.args.budget >= LEASE_BUDGET => holders.max(1),
+            (None, _) => 0,
         }
     }
 
@@ -339,8 +341,8 @@ impl<'a> Search<'a> {
                 }
                 // An absence is the longest scenario. Skip it here if the sweep runs it with the `long-watch` workload.
                 Scenario::Absence if has(LONG_WATCH).is_some() => {}
-                Scenario::Survey if self.lease_runs() > 0 => {
-                    sweep.extend([scenario, Scenario::Timeouts].map(|it| (it, main, usual)));
+                Scenario::Quiet if self.lease_runs() > 0 => {
+                    sweep.extend([Scenario::Timeouts, scenario].map(|it| (it, main, usual)));
                 }
                 // They take long, so they wait for the distinct workloads.
                 Scenario::Timeouts | Scenario::Exercise => {}

@@ -339,6 +339,12 @@ pub(super) fn verdict(past: &[Entry], has_faults: bool, end: End) -> (Outcome, S
             number + 1,
             past[number].trial.again
         ))
+    } else if let Some(number) = past.iter().position(Entry::leaves_rule_open) {
+        unknown(&format!(
+            "run {} may have broken the rule. {}",
+            number + 1,
+            past[number].trial.sentence
+        ))
     } else if known == past.len() {
         unknown("every run met a known bug; leave out its fault or workload with --except")
     } else if valid().count() * VALID_OF < others().count() {

@@ -1031,3 +1031,13 @@ fn runs_draw_the_settings_that_the_user_has_not_fixed() {
     let error = hunt("--param log_keep=7").expect_err("not listed").to_string();
     assert!(error.contains("add it to [vary]"), "{error}");
 }
+
+#[test]
+fn undecided_rule_under_the_usual_load_prevents_a_pass() {
+    let mut past = runs("", 5);
+    past[0].trial.verdict = Verdict::Unknown(vec![past[0].trial.sentence.clone()]);
+    past[0].executed.as_mut().expect("it ran").is_history_valid = false;
+    assert_eq!(verdict(&past, true, End::Finished).0, Outcome::Valid);
+    past[0].experiment.workload = "jobs".to_owned();
+    assert_eq!(verdict(&past, true, End::Finished).0, Outcome::Unknown);
+}
