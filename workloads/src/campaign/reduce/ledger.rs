@@ -231,6 +231,7 @@ impl Ledger {
         let calm = self
             .runs
             .iter()
+            .filter(|(recipe, _)| self.best().params.keys().all(|it| recipe.params.contains_key(it)))
             .filter(|(recipe, _)| recipe.plan.steps.is_empty());
         let calm = Rate::of(calm.map(|(_, outcome)| outcome));
         if self.failing().any(|recipe| recipe.plan.steps.is_empty()) {
