@@ -13,19 +13,18 @@ from typing import Any
 UNUSABLE = {"migrate", "restore", "restore-asking", "pfdebug"}
 # Values by a word of the argument's name or token. Nothing may expire during a run, or block for long.
 VALUES = {
-    "unix": "{4102444800000|4102444900000|1}",
-    "seconds milliseconds": "{90000000|80000000|0}",
+    "seconds milliseconds": "{90000000|90000000|80000000|0}",
     "timeout": "0.001",
     "block db": "1",
     "group": "g",
     "idle": "0",
     "encoding": "{u8|i5}",
     "longitude latitude": "{1|2.5|-30}",
-    "min max start stop end": "{0|1|-1|2|{-inf|+inf|-|+|[b}}",
+    "min max start stop end": "{0|1|-1|2}",
     "field member consumer": "{word}",
 }
-STREAM_ID = "{0|1-1|2-1|3-0|9-9}"
-STREAM_IDS = {"xadd": "{1-*|2-*|3-*|*}", "xreadgroup": "{>|>|0}", "xgroup": "{0|$|1-1|2-1|9-9}"}
+STREAM_ID = "{1-0|1-0|1-1|2-0|0}"
+STREAM_IDS = {"xadd": "{1-*|1-*|2-*}", "xreadgroup": "{>|>|0}", "xgroup": "{0|0|1-0|9-0}"}
 TYPES = {"key": "{key}", "integer": "{1|2|0|{number}}", "double": "{1|0.1|{number}|{-0|1e17|inf}}", "pattern": "nosort"}
 READS = {"string": "GET", "list": "LRANGE 0 -1", "set": "SMEMBERS", "zset": "ZRANGE 0 -1 WITHSCORES", "hash": "HGETALL"}
 
@@ -54,16 +53,22 @@ def send(*commands: list[str]) -> list[Any]:
 def value(command: str, argument: dict[str, Any]) -> str:
     kind, words = argument["type"], f"{argument['name']}-{argument.get('display_text')}".lower().split("-")
     if kind == "oneof":
-        return "{" + "|".join(template(command, [it]) for it in argument["arguments"]) + "}"
+        options = [template(command, [it]) for it in argument["arguments"]]
+        # Other requests could not name an id that the server has chosen.
+        return "{" + "|".join(it for it in options for _ in range(4 if it != "*" and "*" in options else 1)) + "}"
     if kind == "block":
         return template(command, argument["arguments"])
     if kind in ("pure-token", "key"):
         return TYPES.get(kind, "")
     if command[0] == "x" and kind == "string" and {"id", "start", "lastid", "threshold"} & set(words):
         return "{1|2|0}" if "threshold" in words else STREAM_IDS.get(command.split("|")[0], STREAM_ID)
+    if "lex" in command:
+        return "{-|+|[b}"
+    if "unix" in words:
+        return "{{4102444800|4102444900}" + "000" * ("milliseconds" in words) + "|1}"
     words = ["block"] if argument.get("token") == "BLOCK" else words
     named = (values for names, values in VALUES.items() if set(names.split()) & set(words))
-    return next(named, TYPES.get(kind, "{1|{word}|{number}|{blob}}"))
+    return next(named, TYPES.get(kind, "{1|1|{number}|{word}|{{word}|{blob}}}"))
 
 
 def template(command: str, arguments: list[dict[str, Any]], times: int = 0) -> str:
@@ -77,9 +82,9 @@ def template(command: str, arguments: list[dict[str, Any]], times: int = 0) -> s
         text = value(command, argument)
         if "multiple" in flags:
             again = f" {token} {text}" if "multiple_token" in flags else f" {text}"
-            text += again * (times - 1) if times else "{||" + again + "}"
+            text += again * (times - 1) if times else "{|||" + again + "}"
         text = f"{token} {text}".strip()
-        parts.append("{||" + text + "}" if "optional" in flags else text)
+        parts.append("{|||" + text + "}" if "optional" in flags else text)
     return " ".join(parts).strip()
 
 

@@ -16,6 +16,7 @@ mod deployment;
 mod docs;
 mod drivers;
 mod endpoints;
+mod exercise;
 mod faults;
 mod findings;
 mod guided;

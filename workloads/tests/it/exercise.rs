@@ -1,0 +1,62 @@
+//! The workload `exercise` on SQLite, where a temporary table stands for data that a restart loses.
+
+use std::fs;
+use std::path::Path;
+
+use crate::program::{folder, said, workloads};
+use crate::schema;
+
+const RUN: &str = "run --system s.toml --nemesis kill-all --ops 1 --timeout 50s --seed 1";
+
+/// Writes a system whose dump is the `column` of each table, of which some are of this `kind`.
+fn system(dir: &Path, kind: &str, column: &str) {
+    let client = include_str!("../../../systems/sqlite_client.py").replace(
+        r#"return dump(request["key"])"#,
+        &format!(r#"return dict(db.execute("select name, {column} from (select * from sqlite_master union select * from sqlite_temp_master)"))"#),
+    );
+    let file = format!(
+        r#"name = "s"
+        driver = "embedded"
+        client = {{ command = ["python3", "c.py", "{{data}}/db", "synchronous = off"], operations = ["request", "dump"] }}
+        exercise = {{ sequences = 8, requests = ["CREATE {kind} TABLE {{key}} (a)", "SELECT {{number}}", "NONSENSE {{key}}"] }}"#
+    );
+    fs::write(dir.join("c.py"), client).expect("written");
+    fs::write(dir.join("s.toml"), file).expect("written");
+}
+
+fn exits(dir: &Path, line: &str, code: i32) -> String {
+    let output = workloads(dir).current_dir(dir).args(line.split(' ')).output();
+    let (exit, out, errors) = said(&output.expect("starts"));
+    assert_eq!(exit, Some(code), "{out}{errors}");
+    out
+}
+
+#[test]
+fn lost_table_is_shrunk_and_its_script_repeats_it() {
+    let dir = folder();
+    let (dir, signature) = (dir.path(), "Signature: state-differs needs kill at CREATE-TEMP-TABLE");
+    system(dir, "TEMP", "type");
+    for line in [RUN, "analyze store/latest"] {
+        let out = exits(dir, line, 1);
+        assert!(out.contains(signature) && out.matches("CREATE TEMP").count() == 1, "{out}");
+    }
+    assert_eq!(schema::history(&dir.join("store/latest/history.jsonl")), Ok(()));
+    assert_eq!(schema::results(&dir.join("store/latest/results.json")), Ok(()));
+    fs::copy(dir.join("store/latest/script-1.json"), dir.join("script.json")).expect("a script");
+    let out = exits(dir, &format!("{RUN} --script script.json --known-bug state-differs=temporary"), 0);
+    assert!(out.contains(signature), "{out}");
+}
+
+#[test]
+fn pass_requires_a_stable_dump_that_changes() {
+    for (kind, column, code, expected) in [
+        ("", "type", 0, "Always refused (1 of 3 requests): NONSENSE"),
+        ("NO", "type", 2, "the dump never changed"),
+        ("", "random()", 2, "two dumps of the idle store differ"),
+    ] {
+        let dir = folder();
+        system(dir.path(), kind, column);
+        let out = exits(dir.path(), RUN, code);
+        assert!(out.contains(expected), "{out}");
+    }
+}
