@@ -85,7 +85,7 @@ def template(command: str, arguments: list[dict[str, Any]], times: int = 0) -> s
             text += again * (times - 1) if times else "{|||" + again + "}"
         text = f"{token} {text}".strip()
         parts.append("{|||" + text + "}" if "optional" in flags else text)
-    return " ".join(parts).strip()
+    return " ".join(it.strip() for it in parts).replace(" {|||", "{||| ")
 
 
 def requests() -> None:

@@ -81,6 +81,9 @@ impl super::Settings {
             (None, None) => Vec::from_iter(self.families.iter().filter_map(|it| representative(it))),
         };
         self.families.clear();
+        // Each family needs only one of its faults.
+        self.left_out
+            .retain(|it| !it.fault().is_some_and(|name| name.ends_with(" leader")));
         for fault in faults {
             let is_step = ["kill", "restart", "stop", "power-failure", "upgrade", "action"]
                 .contains(&fault.kind.name());

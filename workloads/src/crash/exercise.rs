@@ -11,7 +11,7 @@ use crate::generator::Invocation;
 use crate::system::Durability;
 
 /// The number of the only round, and how many sequences it has.
-pub(super) const ROUND: (usize, usize) = (1, 20);
+pub(super) const ROUND: (usize, usize) = (1, 30);
 /// The writes before each of the two restarts. The others are the growth.
 const STRETCH: usize = 25;
 

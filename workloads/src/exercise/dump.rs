@@ -40,9 +40,7 @@ pub(crate) struct Change {
 impl Change {
     /// The path with `*` for keys, indexes and drawn values, as `ignore` accepts it.
     pub(crate) fn field(&self) -> String {
-        let is_data =
-            |it: &str| it.len() == 1 || it.len() > 40 || it.contains(|it: char| it.is_ascii_digit());
-        Vec::from_iter(self.path.split('/').map(|it| if is_data(it) { "*" } else { it })).join("/")
+        field_of(&self.path)
     }
 
     /// What to tell the user if no request has caused it.
@@ -235,4 +233,31 @@ fn compare(path: &str, from: Option<&Json>, to: Option<&Json>, changes: &mut Vec
             to: shown(to),
         }),
     }
+}
+
+fn field_of(path: &str) -> String {
+    let is_data = |it: &str| it.len() == 1 || it.len() > 40 || it.contains(|it: char| it.is_ascii_digit());
+    Vec::from_iter(path.split('/').map(|it| if is_data(it) { "*" } else { it })).join("/")
+}
+
+/// The kind of a key's state: its fields, the signs of its numbers, and which of its lists have several items.
+pub(crate) type Features = BTreeSet<String>;
+
+pub(super) fn add_features(path: &str, json: &Json, features: &mut Features) {
+    let kind = match json {
+        Json::Object(fields) => {
+            return fields
+                .iter()
+                .for_each(|(name, it)| add_features(&format!("{path}/{name}"), it, features));
+        }
+        Json::Array(items) => {
+            items
+                .iter()
+                .for_each(|it| add_features(&format!("{path}/*"), it, features));
+            items.len().min(2) as i64
+        }
+        Json::Bool(it) => i64::from(*it),
+        other => other.as_i64().map_or(i64::from(!other.is_null()), i64::signum),
+    };
+    features.insert(format!("{} {kind}", field_of(path)));
 }

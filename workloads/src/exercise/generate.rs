@@ -1,24 +1,28 @@
 //! Draws sequences of requests.
 //!
 //! Most requests do something only after certain others. So a sequence uses a few templates that are neighbours in the
-//! list, and often starts with the requests that once led to some response to one of them.
+//! list, and often starts with the requests that once led to some kind of state.
 
 use std::collections::BTreeMap;
 
 use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 
+use super::dump::Features;
 use super::keys::KEYS;
 use super::pattern::Pattern;
 use super::script::Request;
 
-const LONGEST_OPENING: usize = 14;
+const LONGEST_OPENING: usize = 24;
+const MOST_OPENINGS: usize = 1000;
 
 pub(crate) struct Sequences {
     start: Vec<Pattern>,
     templates: Vec<(String, Pattern)>,
-    /// By the name of a template and the shape of a response, accepted requests that ended with that.
-    openings: BTreeMap<String, BTreeMap<String, Vec<Request>>>,
+    /// The fewest requests that have led to each kind of state.
+    openings: BTreeMap<Features, Vec<Request>>,
+    /// One for each opening.
+    weights: Vec<f64>,
     random: ChaCha12Rng,
 }
 
@@ -43,6 +47,7 @@ impl Sequences {
             start,
             templates,
             openings: BTreeMap::new(),
+            weights: Vec::new(),
             random: ChaCha12Rng::seed_from_u64(seed),
         })
     }
@@ -57,69 +62,84 @@ impl Sequences {
     }
 
     pub(crate) fn draw(&mut self) -> Vec<Request> {
-        let all = self.templates.len();
-        let keys = Vec::from_iter(1..=[1, 1, 2, KEYS][self.below(4)]);
-        let (first, width, size) = (
-            self.below(all),
-            [8, 16, 16, all][self.below(4)],
-            3 + self.below(8),
-        );
-        let mut subset = Vec::from_iter((0..size).map(|_| (first + self.below(width)) % all));
-        subset.push(self.below(all));
-        let random = &mut self.random;
+        let (all, mut keys) = (self.templates.len(), [1, 1, 1, 1, 2, KEYS][self.below(6)]);
+        let (mut requests, mut centre) = (self.opening().unwrap_or_default(), self.below(all));
         let request = |name: String, text: String| Request {
             name,
             text: text.trim().to_owned(),
             ..Request::default()
         };
-        let mut requests = Vec::new();
-        if let Some(known) = self.openings.get(&self.templates[subset[0]].0)
-            && random.random_bool(0.7)
-        {
-            requests.extend(
-                known
-                    .values()
-                    .nth(random.random_range(0..known.len()))
-                    .into_iter()
-                    .flatten()
-                    .cloned(),
-            );
-        } else {
+        let longest = if self.below(8) == 0 { 20 } else { 6 };
+        let mut length = 1 + self.below(longest);
+        if requests.is_empty() {
+            length += 2;
             for pattern in &self.start {
-                for key in keys.iter().filter(|key| **key == 1 || pattern.has_key()) {
-                    requests.push(request(pattern.name(0), pattern.draw(&[*key], random)));
+                for key in (1..=keys).filter(|key| *key == 1 || pattern.has_key()) {
+                    requests.push(request(pattern.name(0), pattern.draw(&[key], &mut self.random)));
                 }
             }
+        } else {
+            let any = self.below(requests.len());
+            centre = self
+                .templates
+                .iter()
+                .position(|it| it.0 == requests[any].name)
+                .unwrap_or(centre);
+            let is_used = |key: &usize| {
+                requests
+                    .iter()
+                    .any(|it| it.text.contains(&format!("{{prefix}}{key}")))
+            };
+            keys = (keys..=KEYS).rfind(is_used).unwrap_or(keys);
+            // This lets openings lose the requests that they do not need.
+            if requests.len() > 2 && any >= self.start.len() && self.below(4) == 0 {
+                requests.remove(any);
+            }
         }
-        for _ in 0..random.random_range(3..20) {
-            let (name, pattern) = &self.templates[subset[random.random_range(0..subset.len())]];
-            requests.push(request(name.clone(), pattern.draw(&keys, random)));
+        let (reach, size) = ([4, 8, 8, all][self.below(4)].min(all), 3 + self.below(8));
+        let subset =
+            Vec::from_iter((0..size).map(|_| (centre + all - reach + self.below(2 * reach + 1)) % all));
+        for _ in 0..length {
+            let chosen = subset[self.below(size)];
+            let (name, pattern) = &self.templates[chosen];
+            requests.push(request(
+                name.clone(),
+                pattern.draw(&Vec::from_iter(1..=keys), &mut self.random),
+            ));
         }
         requests
     }
 
-    /// Learns from the accepted requests of a sequence, each with its response.
-    pub(crate) fn learn(&mut self, accepted: &[(Request, String)]) {
-        for (place, (request, response)) in accepted.iter().enumerate().take(LONGEST_OPENING) {
-            let known = self.openings.entry(request.name.clone()).or_default();
-            let opening = known.entry(shape(response)).or_default();
-            // Some longer ones are taken too, so that the openings keep changing.
-            if opening.is_empty() || place < opening.len() || self.random.random_bool(0.1) {
-                *opening = accepted[..=place].iter().map(|(it, _)| it.clone()).collect();
-            }
-        }
+    /// Mostly, the requests that led to some state. States with a rare feature are preferred.
+    fn opening(&mut self) -> Option<Vec<Request>> {
+        (self.below(5) > 0).then_some(())?;
+        let mut left = self.random.random::<f64>() * self.weights.iter().sum::<f64>();
+        let chosen = self.weights.iter().position(|weight| {
+            left -= weight;
+            left <= 0.0
+        })?;
+        self.openings.values().nth(chosen).cloned()
     }
-}
 
-/// The start of a response without its data. It keeps apart nothing, zero, negative numbers and other results.
-fn shape(response: &str) -> String {
-    let mut shape = String::new();
-    for letter in response.chars() {
-        if !letter.is_alphanumeric() || letter == '0' && !shape.ends_with('x') {
-            shape.push(letter);
-        } else if !shape.ends_with('x') {
-            shape.push('x');
+    /// Takes the states that a round has reached, each with the accepted requests that led to it.
+    pub(crate) fn learn(&mut self, reached: Vec<(Features, Vec<Request>)>) {
+        for (state, requests) in reached {
+            let is_better = match self.openings.get(&state) {
+                Some(known) => requests.len() <= known.len(),
+                None => self.openings.len() < MOST_OPENINGS && requests.len() <= LONGEST_OPENING,
+            };
+            self.openings.extend(is_better.then_some((state, requests)));
         }
+        let mut counts = BTreeMap::<&String, u32>::new();
+        self.openings
+            .keys()
+            .flatten()
+            .for_each(|it| *counts.entry(it).or_default() += 1);
+        let rarest = |state: &Features| state.iter().map(|it| counts[&it]).min().unwrap_or(1);
+        self.weights = self
+            .openings
+            .keys()
+            .map(|it| 1.0 / f64::from(rarest(it)))
+            .collect();
     }
-    shape.chars().take(12).collect()
 }

@@ -7,7 +7,7 @@ use nemesis::FaultSpec;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-use super::dump::{Change, Dump};
+use super::dump::{Change, Dump, Features, add_features};
 use super::keys::{Owner, without_keys};
 use super::script::{Case, Purpose, Request, Round, Script};
 
@@ -188,6 +188,33 @@ impl Ledger {
                 .cloned()
                 .collect(),
         )
+    }
+
+    /// The state of each key of this round that has no difference, with the accepted requests of its sequence. If the
+    /// dump names no key, the last request stands for the state.
+    pub(crate) fn reached(&self) -> Vec<(Features, Vec<Request>)> {
+        let sequences = self.rounds.last().map_or(&[][..], |it| &it.sequences[..]);
+        let accepted = |sequence: usize| {
+            let requests = sequences
+                .get(sequence)
+                .filter(|_| !self.excluded.contains(&Some(sequence)))?;
+            Some(Vec::from_iter(requests.iter().filter(|it| it.is_accepted).map(
+                |it| Request {
+                    after: 0,
+                    ..it.clone()
+                },
+            )))
+        };
+        let mut states = Vec::from_iter(self.expected.entries.iter().filter_map(|(path, json)| {
+            let mut features = Features::new();
+            add_features(path, json, &mut features);
+            Some((features, accepted(Owner::of(path)?.sequence)?))
+        }));
+        if states.is_empty() {
+            let all = (0..sequences.len()).filter_map(accepted);
+            states.extend(all.filter_map(|it| Some((Features::from([it.last()?.name.clone()]), it))));
+        }
+        states
     }
 
     /// The differences among the latest dumps, and a node that differs but may only be behind.

@@ -17,7 +17,7 @@ pub(crate) type ValueSets = BTreeMap<String, Vec<String>>;
 
 /// The first values are the most frequent, so that requests meet.
 const BUILT_IN: [(&str, &str); 3] = [
-    ("word", "{a|a|a|b|b|c}"),
+    ("word", "{a|a|a|a|a|b|b|c}"),
     ("number", "{1|1|2|0|-1|3|{10|1000|9223372036854775807}}"),
     (
         "blob",
@@ -158,7 +158,7 @@ impl Pattern {
         let mut texts = self.0.iter().filter_map(|part| match part {
             Part::Text(text) => Some(
                 text.split(|it: char| !it.is_alphanumeric())
-                    .filter(|it| is_name(it)),
+                    .filter(|it| it.len() > 1 && is_name(it)),
             ),
             _ => None,
         });

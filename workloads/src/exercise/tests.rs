@@ -11,7 +11,12 @@ use serde_json::{Value as Json, json};
 use super::*;
 
 fn request(name: &str) -> Request {
-    Request { name: name.to_owned(), text: name.to_owned(), after: 0, is_accepted: true }
+    Request {
+        name: name.to_owned(),
+        text: name.to_owned(),
+        after: 0,
+        is_accepted: true,
+    }
 }
 
 fn kill() -> FaultSpec {
@@ -23,34 +28,80 @@ fn templates_draw_each_choice_and_keep_json() {
     let drawn = |text: &str| {
         let pattern = Pattern::parse(text, &ValueSets::new()).expect(text);
         let mut random = ChaCha12Rng::seed_from_u64(1);
-        Vec::from_iter(BTreeSet::from_iter((0..99).map(|_| render(&pattern.draw(&[1], &mut random), "r1s2k"))))
+        Vec::from_iter(BTreeSet::from_iter(
+            (0..99).map(|_| render(&pattern.draw(&[1], &mut random), "r1s2k")),
+        ))
     };
-    assert_eq!(drawn("X {key}{| {0|9}}"), ["X r1s2k1", "X r1s2k1 0", "X r1s2k1 9"]);
-    assert_eq!(drawn(r#"{"k":"{key|base64}","o":{}}"#), [r#"{"k":"cjFzMmsx","o":{}}"#]);
+    assert_eq!(
+        drawn("X {key}{| {0|9}}"),
+        ["X r1s2k1", "X r1s2k1 0", "X r1s2k1 9"]
+    );
+    assert_eq!(
+        drawn(r#"{"k":"{key|base64}","o":{}}"#),
+        [r#"{"k":"cjFzMmsx","o":{}}"#]
+    );
     assert_eq!(drawn(r#"{{"id":{id}}} a || b \{"#), [r#"{"id":100002} a || b {"#]);
     assert_eq!(drawn("{blob:5000}")[0].len(), 5000);
 }
 
 #[test]
 fn malformed_templates_are_refused() {
-    let values = ValueSets::from([("own".to_owned(), vec!["{own}".to_owned()]), ("none".to_owned(), Vec::new())]);
-    for (text, why) in [("{key", "never closed"), ("a}", "never opened"), ("{kye}", "unknown placeholder"), ("{own}", "itself"), ("{none}", "empty")] {
-        assert!(Pattern::parse(text, &values).expect_err(text).contains(why), "{text}");
+    let values = ValueSets::from([
+        ("own".to_owned(), vec!["{own}".to_owned()]),
+        ("none".to_owned(), Vec::new()),
+    ]);
+    for (text, why) in [
+        ("{key", "never closed"),
+        ("a}", "never opened"),
+        ("{kye}", "unknown placeholder"),
+        ("{own}", "itself"),
+        ("{none}", "empty"),
+    ] {
+        assert!(
+            Pattern::parse(text, &values).expect_err(text).contains(why),
+            "{text}"
+        );
     }
 }
 
 #[test]
 fn changes_name_their_key_and_field() {
-    let rules = DumpRules { ignore: &["age".to_owned()], unordered: &["/*/tags".to_owned()] };
+    let rules = DumpRules {
+        ignore: &["age".to_owned()],
+        unordered: &["/*/tags".to_owned()],
+    };
     for (from, to, paths) in [
-        (json!({"r1s0k1": {"age": 1, "tags": [1, 2]}, "r0s0k1": 1}), json!({"r1s0k1": {"age": 2, "tags": [2, 1]}}), ""),
-        (json!({"r1s0k1": {"list": [1, 2]}}), json!({"r1s0k1": {"list": [2, 1]}}), "/r1s0k1/list"),
-        (json!([{"k": "r1s0k1"}, {"k": "cjFzMmsx", "v": 1}]), json!([{"k": "cjFzMmsx", "v": 2}]), "/r1s0k1 /r1s2k1/v"),
-        (json!("age: 1\nrow r1s0k1 a"), json!("age: 2\nrow r1s0k1 b"), "/r1s0k1/0"),
-        (json!({"v": "x".repeat(999) + "a"}), json!({"v": "x".repeat(999) + "b"}), "/v"),
+        (
+            json!({"r1s0k1": {"age": 1, "tags": [1, 2]}, "r0s0k1": 1}),
+            json!({"r1s0k1": {"age": 2, "tags": [2, 1]}}),
+            "",
+        ),
+        (
+            json!({"r1s0k1": {"list": [1, 2]}}),
+            json!({"r1s0k1": {"list": [2, 1]}}),
+            "/r1s0k1/list",
+        ),
+        (
+            json!([{"k": "r1s0k1"}, {"k": "cjFzMmsx", "v": 1}]),
+            json!([{"k": "cjFzMmsx", "v": 2}]),
+            "/r1s0k1 /r1s2k1/v",
+        ),
+        (
+            json!("age: 1\nrow r1s0k1 a"),
+            json!("age: 2\nrow r1s0k1 b"),
+            "/r1s0k1/0",
+        ),
+        (
+            json!({"v": "x".repeat(999) + "a"}),
+            json!({"v": "x".repeat(999) + "b"}),
+            "/v",
+        ),
     ] {
         let (mut from, to) = (rules.read(from, 1), rules.read(to, 1));
-        assert_eq!(Vec::from_iter(from.changes(&to).into_iter().map(|it| it.path)).join(" "), paths);
+        assert_eq!(
+            Vec::from_iter(from.changes(&to).into_iter().map(|it| it.path)).join(" "),
+            paths
+        );
         from.advance(&to.since(&from));
         assert_eq!(from, to);
     }
@@ -59,14 +110,31 @@ fn changes_name_their_key_and_field() {
 /// Plays a round of one request and a marker, after which n1 and n2 have these dumps. Returns whether n2 may be behind.
 fn play(ledger: &mut Ledger, purpose: Purpose, (name, outcome): (&str, Outcome), dumps: [Json; 2]) -> bool {
     let round = ledger.rounds.len();
-    ledger.mark(&Mark::Round { purpose, faults: Vec::new(), sequences: 1 }, Nanos(0));
+    ledger.mark(
+        &Mark::Round {
+            purpose,
+            faults: Vec::new(),
+            sequences: 1,
+        },
+        Nanos(0),
+    );
     ledger.request(Owner { round, sequence: 0 }, request(name), outcome);
     ledger.request(Owner { round, sequence: 1 }, request("MARK"), Outcome::Ok);
     for (node, mut output) in ["n1", "n2"].into_iter().zip(dumps) {
         let position = output["at"].take();
-        ledger.dump(node, Dump { position, ..DumpRules::default().read(output, round) });
+        ledger.dump(
+            node,
+            Dump {
+                position,
+                ..DumpRules::default().read(output, round)
+            },
+        );
     }
-    let comparison = Comparison { writer: "n1".to_owned(), after: 0, follows_requests: true };
+    let comparison = Comparison {
+        writer: "n1".to_owned(),
+        after: 0,
+        follows_requests: true,
+    };
     let is_behind = ledger.assess(&comparison).1.is_some();
     ledger.mark(&Mark::Compare(comparison), Nanos(0));
     is_behind
@@ -109,7 +177,12 @@ fn field_that_differs_without_requests_is_unstable() {
 fn dump_that_only_echoes_keys_compares_nothing() {
     for (value, count) in [(Json::Null, 0), (json!(1), 1)] {
         let mut ledger = started([json!({"r0s0k1": null}), json!({"r0s0k1": null})]);
-        play(&mut ledger, Purpose::Search, SET, [json!({"r1s0k1": value}), json!({"r1s0k1": value})]);
+        play(
+            &mut ledger,
+            Purpose::Search,
+            SET,
+            [json!({"r1s0k1": value}), json!({"r1s0k1": value})],
+        );
         assert_eq!(ledger.compared.len(), count);
     }
 }
@@ -117,16 +190,32 @@ fn dump_that_only_echoes_keys_compares_nothing() {
 #[test]
 fn shrunk_finding_stands_only_for_its_request_and_field() {
     let mut ledger = started([json!({}), json!({})]);
-    for (purpose, name, field) in [(Purpose::Search, "A", "ttl"), (Purpose::Search, "B", "ttl"), (Purpose::Search, "A", "size"), (Purpose::Shrunk, "A", "ttl")] {
+    for (purpose, name, field) in [
+        (Purpose::Search, "A", "ttl"),
+        (Purpose::Search, "B", "ttl"),
+        (Purpose::Search, "A", "size"),
+        (Purpose::Shrunk, "A", "ttl"),
+    ] {
         let key = format!("r{}s0k1", ledger.rounds.len());
-        play(&mut ledger, purpose, (name, Outcome::Ok), [1, 2].map(|it| json!({"at": 1, key.as_str(): {field: it}})));
+        play(
+            &mut ledger,
+            purpose,
+            (name, Outcome::Ok),
+            [1, 2].map(|it| json!({"at": 1, key.as_str(): {field: it}})),
+        );
     }
-    assert_eq!(Vec::from_iter(ledger.findings().iter().map(|it| it.round)), [4, 2, 3]);
+    assert_eq!(
+        Vec::from_iter(ledger.findings().iter().map(|it| it.round)),
+        [4, 2, 3]
+    );
 }
 
 #[test]
 fn shrinking_keeps_only_what_is_needed() {
-    let case = |names: &str, faults| Case { faults, requests: names.split(' ').map(request).collect() };
+    let case = |names: &str, faults| Case {
+        faults,
+        requests: names.split(' ').map(request).collect(),
+    };
     let fails = |faults: &[FaultSpec], requests: &[Request]| {
         let mut rest = requests.iter();
         !faults.is_empty() && ["a", "b", "c"].iter().all(|name| rest.any(|it| it.name == *name))
@@ -136,13 +225,44 @@ fn shrinking_keeps_only_what_is_needed() {
     let mut shrinker = Shrinker::new(String::new(), long.clone());
     while !shrinker.is_done {
         let candidates = shrinker.candidates(Some(&kill())).into_iter();
-        shrinker.advance(candidates.map(|it| fails(&it.faults, &it.requests).then_some(it)).collect());
+        shrinker.advance(
+            candidates
+                .map(|it| fails(&it.faults, &it.requests).then_some(it))
+                .collect(),
+        );
     }
     assert_eq!(shrinker.best, case("a b c", vec![kill()]));
 
     let rounds = [long, case("x y", vec![kill()])].map(|it| it.into_round(Purpose::Search));
-    let mut script = Script { rounds: rounds.into(), marker: Vec::new() };
-    let any = |script: &Script| script.rounds.iter().any(|it| fails(&it.faults, &it.sequences.concat()));
+    let mut script = Script {
+        rounds: rounds.into(),
+        marker: Vec::new(),
+    };
+    let any = |script: &Script| {
+        script
+            .rounds
+            .iter()
+            .any(|it| fails(&it.faults, &it.sequences.concat()))
+    };
     assert_eq!(minimize(&mut script, |it| Ok::<_, ()>(Some(any(it)))), Ok(true));
-    assert_eq!(script.rounds, [case("a b c", vec![stop]).into_round(Purpose::Search)]);
+    assert_eq!(
+        script.rounds,
+        [case("a b c", vec![stop]).into_round(Purpose::Search)]
+    );
+}
+
+#[test]
+fn sequences_reuse_what_led_to_a_state() {
+    let mut ledger = started([json!({}), json!({})]);
+    play(
+        &mut ledger,
+        Purpose::Search,
+        SET,
+        [json!({"r1s0k1": 1}), json!({"r1s0k1": 1})],
+    );
+    let all = ["GET {key}", "DEL {key}"].map(|it| Pattern::parse(it, &ValueSets::new()).expect(it));
+    let mut sequences = Sequences::new(Vec::new(), &all, &["DEL".to_owned()], 1).expect("one is left");
+    sequences.learn(ledger.reached());
+    let first = BTreeSet::from_iter((0..99).map(|_| sequences.draw().remove(0).name));
+    assert_eq!(Vec::from_iter(first), ["GET", "SET"]);
 }

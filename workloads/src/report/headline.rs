@@ -226,7 +226,10 @@ impl Brief {
             text,
         };
         self.facts = (1..).zip(incident.facts).map(fact).collect();
-        self.context(input, details, &moments, &incident.stuck);
+        // A script has its own faults, and the others are unrelated.
+        if incident.signature.is_none() {
+            self.context(input, details, &moments, &incident.stuck);
+        }
     }
 
     fn nothing_found(&mut self, input: &ReportInput<'_>) {

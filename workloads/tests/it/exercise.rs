@@ -34,16 +34,26 @@ fn exits(dir: &Path, line: &str, code: i32) -> String {
 #[test]
 fn lost_table_is_shrunk_and_its_script_repeats_it() {
     let dir = folder();
-    let (dir, signature) = (dir.path(), "Signature: state-differs needs kill at CREATE-TEMP-TABLE");
+    let (dir, signature) = (
+        dir.path(),
+        "Signature: state-differs needs kill at CREATE-TEMP-TABLE",
+    );
     system(dir, "TEMP", "type");
     for line in [RUN, "analyze store/latest"] {
         let out = exits(dir, line, 1);
-        assert!(out.contains(signature) && out.matches("CREATE TEMP").count() == 1, "{out}");
+        assert!(
+            out.contains(signature) && out.matches("CREATE TEMP").count() == 1,
+            "{out}"
+        );
     }
     assert_eq!(schema::history(&dir.join("store/latest/history.jsonl")), Ok(()));
     assert_eq!(schema::results(&dir.join("store/latest/results.json")), Ok(()));
     fs::copy(dir.join("store/latest/script-1.json"), dir.join("script.json")).expect("a script");
-    let out = exits(dir, &format!("{RUN} --script script.json --known-bug state-differs=temporary"), 0);
+    let out = exits(
+        dir,
+        &format!("{RUN} --script script.json --known-bug state-differs=temporary"),
+        0,
+    );
     assert!(out.contains(signature), "{out}");
 }
 

@@ -63,7 +63,8 @@ impl<'a> Observations<'a> {
                 .first()
                 .is_some_and(|it| it.kind == IncidentKind::StateDiffers.name()) =>
             {
-                (Other, self.proof_scope())
+                // Its script shows which faults it needs.
+                (Other, Scope::of_nodes(self.timeline, None, Nanos(0), Nanos(0)))
             }
             (AppliedTwice | FailedButApplied | Garbage, _) => (named, self.proof_scope()),
             // Writes that a fault erased also look like races, gaps and divergence.

@@ -145,12 +145,12 @@ impl Session<'_> {
                     .push(if is_newest { stop.clone() } else { fault.clone() });
                 round.faults.extend(fault.kind.action().and(restart).cloned());
             }
-            let responses = self.play(&round, Duration::ZERO).await?;
-            responses.iter().for_each(|accepted| generator.learn(accepted));
+            self.play(&round, Duration::ZERO).await?;
+            generator.learn(self.ledger.reached());
             // A difference that belongs to no key would show in all later rounds too.
             if self.ledger.differences.iter().any(|it| it.sequence.is_none()) {
                 round.faults.retain(|it| !is_upgrade(it));
-                return self.play(&control(round.faults), IDLE).await.map(drop);
+                return self.play(&control(round.faults), IDLE).await;
             }
         }
         Ok(())

@@ -30,9 +30,6 @@ const SETTLE: Duration = Duration::from_secs(3);
 const CATCH_UP: Duration = Duration::from_secs(30);
 const POLL: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
 
-/// The accepted requests of a sequence, with their responses.
-type Accepted = Vec<(Request, String)>;
-
 pub(super) struct Session<'a> {
     pub(super) config: &'a Settings,
     pub(super) exerciser: Arc<Exerciser>,
@@ -82,9 +79,9 @@ impl<'a> Session<'a> {
         self.ledger.mark(mark, at);
     }
 
-    /// Plays a round, and compares once more after `wait` unless that is zero. Returns what was accepted before any fault.
-    pub(super) async fn play(&mut self, round: &Round, wait: Duration) -> Result<Vec<Accepted>> {
-        let (sequences, mut accepted) = (round.sequences.len(), None);
+    /// Plays a round, and compares once more after `wait` unless that is zero.
+    pub(super) async fn play(&mut self, round: &Round, wait: Duration) -> Result<()> {
+        let sequences = round.sequences.len();
         self.keys = (self.ledger.rounds.len(), sequences + round.faults.len() + 1);
         self.mark(&Mark::Round {
             purpose: round.purpose,
@@ -96,7 +93,7 @@ impl<'a> Session<'a> {
             let due = Vec::from_iter(round.sequences.iter().map(due));
             if after == 0 || due.iter().any(|it| !it.is_empty()) {
                 self.find_writer().await?;
-                accepted.get_or_insert(self.send(0, &due).await);
+                self.send(0, &due).await;
                 if self.marker.is_empty() && self.keys.0 > 0 && self.dump(self.writer).await.is_ok() {
                     self.marker = self
                         .ledger
@@ -127,7 +124,7 @@ impl<'a> Session<'a> {
                 .query(&self.workers.client, self.writer.client, template, self.keys)
                 .await;
         }
-        Ok(accepted.unwrap_or_default())
+        Ok(())
     }
 
     async fn find_writer(&mut self) -> Result<()> {
@@ -145,7 +142,7 @@ impl<'a> Session<'a> {
     }
 
     /// Sends the sequences, which are numbered from `first`. Each ends at a request with an unknown outcome.
-    async fn send(&mut self, first: usize, sequences: &[Vec<Request>]) -> Vec<Accepted> {
+    async fn send(&mut self, first: usize, sequences: &[Vec<Request>]) {
         let (mut tasks, clients, round) = (JoinSet::new(), self.processes.len(), self.keys.0);
         for (worker, mut process) in self.processes.iter().copied().enumerate() {
             let own = Vec::from_iter(
@@ -169,10 +166,10 @@ impl<'a> Session<'a> {
                         let mut outcome = exerciser
                             .send(&client, address, &invocation.key, &request.text)
                             .await;
-                        let (kind, response) = abridge(&mut outcome);
+                        let kind = abridge(&mut outcome);
                         let to = recorder.complete(ProcessId(process), &node, &invocation, &outcome);
                         tally.add(&outcome, Duration::from_nanos(to.0 - from.0));
-                        done.push((owner, request, kind, response));
+                        done.push((owner, request, kind));
                         if kind == history::Outcome::Info {
                             process += clients as u64;
                             break;
@@ -182,15 +179,12 @@ impl<'a> Session<'a> {
                 (worker, process, done)
             });
         }
-        let mut accepted = vec![Accepted::new(); sequences.len()];
         for (worker, process, done) in tasks.join_all().await {
             self.processes[worker] = process;
-            for (owner, request, kind, response) in done {
-                accepted[owner.sequence - first].extend(response.map(|it| (request.clone(), it)));
+            for (owner, request, kind) in done {
                 self.ledger.request(owner, request, kind);
             }
         }
-        accepted
     }
 
     /// Injects a fault, undoes it and waits for the nodes. Returns false if it could not be injected.
@@ -319,15 +313,15 @@ impl<'a> Session<'a> {
     }
 }
 
-/// Cuts a response to what the history keeps of it. Returns the kind of the outcome, and that text.
-fn abridge(outcome: &mut Outcome) -> (history::Outcome, Option<String>) {
+/// Cuts a response to what the history keeps of it. Returns the kind of the outcome.
+fn abridge(outcome: &mut Outcome) -> history::Outcome {
     match outcome {
         Outcome::Ok { value, .. } => {
             let text = format!("{:.80}", value.take().unwrap_or_default().to_json().to_string());
             *value = Some(Value::List(vec![Value::from(text.as_str())]));
-            (history::Outcome::Ok, Some(text))
+            history::Outcome::Ok
         }
-        Outcome::Info { .. } => (history::Outcome::Info, None),
-        Outcome::Fail { .. } | Outcome::Mismatch { .. } => (history::Outcome::Fail, None),
+        Outcome::Info { .. } => history::Outcome::Info,
+        Outcome::Fail { .. } | Outcome::Mismatch { .. } => history::Outcome::Fail,
     }
 }
