@@ -19,9 +19,8 @@ use crate::system::{
     Template, call_of,
 };
 
-/// The error of a dump that exceeds [`LARGEST_DUMP`].
-pub(crate) const TOO_LARGE: &str = "it is larger than 4 MiB. Dump only the keys that start with {prefix}, print \
-                                    digests of large values, or lower `sequences`";
+/// The error of a dump that exceeds [`LARGEST_DUMP`]. The HTTP transport has the same limit and error.
+pub(crate) const TOO_LARGE: &str = "the response is larger than 4 MiB";
 /// The timeout of a shell command.
 const SHELL_LIMIT: Duration = Duration::from_secs(20);
 

@@ -28,6 +28,7 @@ use super::experiment::{Baseline, LiveRunner, Recipe, Subject, edition, fingerpr
 use super::{Attempts, Executor, Journal, Results, STOPPED, forget};
 use crate::absence::{Outcome, Rate, listed};
 use crate::config::{RunConfig, RunOptions, Settings, command_on, duration, is_in_scope, latest};
+use crate::exercise::Script;
 use crate::finding::{EXPLAINED, Finding};
 use crate::record::folder::write_whole;
 use crate::record::origin::{Consent, confirm_programs};
@@ -208,7 +209,7 @@ pub(crate) fn reduce_with(
     if let Some(path) = &subject.options.script {
         return script::reduce(
             &subject,
-            crate::exercise::Script::read(path)?,
+            Script::read(path)?,
             config,
             executor,
             &out,
@@ -437,12 +438,18 @@ impl Reduced {
             || to.keys < from.keys
             || to.clients < from.clients
             || to.time_limit_s < from.time_limit_s;
-        let gain = match (failed, is_smaller) {
-            (0, _) => format!("not reduced: it did not fail again in {runs} runs"),
-            (_, false) => format!(
+        let script = Script::read(&self.plan.with_file_name("script.json"));
+        let gain = match (failed, is_smaller, script) {
+            (0, ..) => format!("not reduced: it did not fail again in {runs} runs"),
+            (.., Ok(script)) => format!(
+                "reduced to a script (requests: {}, faults: {}): failed {failed} of {tries} times",
+                script.requests(),
+                to.faults
+            ),
+            (_, false, _) => format!(
                 "not reduced: {runs} runs found nothing smaller. With {to}, it failed {failed} of {tries} times"
             ),
-            (_, true) => format!("reduced from {from} to {to}: failed {failed} of {tries} times"),
+            (_, true, _) => format!("reduced from {from} to {to}: failed {failed} of {tries} times"),
         };
         gain + if self.complete {
             ""

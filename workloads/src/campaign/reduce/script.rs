@@ -43,10 +43,10 @@ pub(super) fn reduce(
         );
         label.extend(assignments(&recipe.params).map(|it| format!(", with {it}")));
         let mut live = LiveRunner::new(executor, &trial, subject.finding.all_symptoms());
-        runs += 1;
         anyhow::Ok(
             live.run(&label, recipe, &Required::default())?
                 .map(|(run, folder)| {
+                    runs += 1;
                     folder.iter().for_each(|it| forget(executor.store, it));
                     if run.outcome.is_failure() {
                         reached = run.reached;
@@ -55,8 +55,10 @@ pub(super) fn reduce(
                 }),
         )
     };
-    let mut complete = false;
+    let (mut complete, mut rate) = (false, Rate::default());
     if fails(&script, &recipe)? == Some(true) {
+        // Each script that is kept has failed once.
+        rate = Rate { failed: 1, runs: 1 };
         complete = minimize(&mut script, |it| fails(it, &recipe))?;
         for name in subject.executed.params.keys() {
             let mut plain = recipe.clone();
@@ -66,9 +68,8 @@ pub(super) fn reduce(
                 other => complete &= other.is_some(),
             }
         }
-        write_whole(&result, &serde_json::to_vec_pretty(&script)?)?;
     }
-    let mut rate = Rate { failed: 0, runs: 0 };
+    write_whole(&result, &serde_json::to_vec_pretty(&script)?)?;
     while rate.runs < tries
         && let Some(has_failed) = fails(&script, &recipe)?
     {

@@ -274,7 +274,11 @@ impl<'a> Session<'a> {
             for member in cluster.serving() {
                 match self.dump(member).await {
                     Err(error) if error == TOO_LARGE => {
-                        bail!("the dump of {} is refused: {error}", member.id)
+                        bail!(
+                            "the dump of {} is refused: {error}. Dump only the keys that start with {{prefix}}, print \
+                         digests of large values, or lower `sequences`",
+                            member.id
+                        )
                     }
                     Err(error) => obstacle = Some(format!("the dump of {} fails: {error}", member.id)),
                     Ok(Some(change)) if stable_since.is_some() => {
