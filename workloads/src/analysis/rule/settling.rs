@@ -16,6 +16,7 @@ use super::edited::ops_of;
 use super::violations_of;
 use crate::generator::Invocation;
 use crate::record::notation::IS_FINAL;
+use crate::simulation::guest;
 use crate::system::ProgramCommand;
 use crate::workload::OwnWorkload;
 
@@ -90,20 +91,19 @@ impl Settling {
     /// After a round, which is in the file `history`: the pause before the next, or `None` if the wait is over. An
     /// error ends the wait, and is left to the final check.
     pub(crate) fn pause(&mut self, history: &Path) -> Option<Duration> {
-        // Reads that fail do not count as quiet, so there is a limit in any case.
-        let longest = self
-            .command
-            .settle
-            .map_or(self.least + LONG_LIMIT + LONG_QUIET, |limit| {
-                limit.0.max(self.least)
-            });
-        let left = longest.checked_sub(self.began.elapsed())?;
         let history = History::open(history, &Default::default()).ok()?;
+        let rounds = Rounds::of(&history)?;
+        // Delayed jobs keep finishing for as long as they were submitted. A guest can afford to wait for the last.
+        let start =
+            self.least + Duration::from_nanos(if guest::is_inside() { 2 * rounds.first.0 } else { 0 });
+        // Reads that fail do not count as quiet, so there is a limit in any case.
+        let longest =
+            (self.command.settle).map_or(start + LONG_LIMIT + LONG_QUIET, |limit| limit.0.max(self.least));
+        let left = longest.checked_sub(self.began.elapsed())?;
         let program = match &mut self.program {
             Some(program) => program,
             none => none.insert(self.command.start_silently().ok()?),
         };
-        let rounds = Rounds::of(&history)?;
         let may_give_up = self.command.settle.is_none();
         match rounds.standing(program, &history)? {
             Standing::Holds => return None,
@@ -111,7 +111,7 @@ impl Settling {
             Standing::Broken if may_give_up && self.began.elapsed() >= self.least => {
                 let next = self
                     .wait
-                    .after(self.began.elapsed() - self.least, rounds.quiet())?;
+                    .after(self.began.elapsed().saturating_sub(start), rounds.quiet())?;
                 if std::mem::replace(&mut self.wait, next) != next {
                     nemesis::say!(
                         "  the rule does not hold, and nothing has changed for {QUIET:?}. Waiting another {:?} for late \
