@@ -1,11 +1,15 @@
 //! Tries every order of a few parts of a history of scans.
 //!
-//! The other parts can only help: a read may also find its state if one of them could have left it just before.
+//! The other parts can only help: a read may also find its state if one of them could have left it just before. What the
+//! key held is then gone, so later reads need such help too.
 
 use rustc_hash::FxHashSet;
 
 use crate::model::scan::{KeyState, ScanHistory};
 use crate::verdict::Evidence;
+
+/// The state of a key that an outside part has overwritten.
+const GONE: u32 = u32::MAX;
 
 /// A read and its part.
 pub(crate) type PartRead = (u32, KeyState);
@@ -72,17 +76,22 @@ pub(crate) fn has_order(
             return Some(true);
         }
         *effort = effort.checked_sub(1 + states.len() / 16)?;
+        let is_there = |key: usize, read: KeyState| states[key] != GONE && read.accepts(states[key]);
         let finds = |&(key, read, hiding): &(usize, KeyState, Option<u128>)| {
-            read.accepts(states[key]) || hiding.is_some_and(|writers| writers & done == 0)
+            is_there(key, read) || hiding.is_some_and(|writers| writers & done == 0)
         };
         let is_ready = |&at: &usize| {
             (done >> at) & 1 == 0 && moves[at].after & !done == 0 && moves[at].reads.iter().all(finds)
         };
         let ready: Vec<usize> = (0..moves.len()).rev().filter(is_ready).collect();
-        // A part that writes nothing gains nothing by waiting.
-        let reader = ready.iter().find(|&&at| moves[at].writes.is_empty());
+        // A part that changes nothing gains nothing by waiting.
+        let helped = |at: usize| moves[at].reads.iter().filter(|it| !is_there(it.0, it.1));
+        let reader = ready
+            .iter()
+            .find(|&&at| moves[at].writes.is_empty() && helped(at).all(|it| states[it.0] == GONE));
         for &at in reader.map_or(&ready[..], std::slice::from_ref) {
             let mut next = (done | (1 << at), states.clone());
+            helped(at).for_each(|it| next.1[it.0] = GONE);
             moves[at]
                 .writes
                 .iter()

@@ -20,6 +20,8 @@ struct Builder<'a> {
     discarded: FxHashMap<u32, OpId>,
     /// By key, the last operation that touched it, the state in which it left it, and whether it wrote that.
     touched: Vec<(OpId, KeyState, bool)>,
+    /// By key, the last operation that scanned it.
+    scanned: Vec<OpId>,
     /// The current operation, its reads, and the keys that it has written.
     op: OpId,
     reads: Vec<KeyState>,
@@ -126,6 +128,7 @@ impl<'a> Builder<'a> {
             ranges: FxHashMap::default(),
             discarded: FxHashMap::default(),
             touched: vec![(OpId(NEVER), KeyState::missing(0), false); keys.len()],
+            scanned: vec![OpId(NEVER); keys.len()],
             op: OpId(0),
             reads: Vec::new(),
             written: Vec::new(),
@@ -173,12 +176,17 @@ impl<'a> Builder<'a> {
     }
 
     fn read(&mut self, found: KeyState, by_scan: bool) {
+        if by_scan {
+            self.scanned[found.key as usize] = self.op;
+        }
         let (op, before, is_own) = self.touched[found.key as usize];
         if op == self.op && found.accepts(before.state) {
             return;
         }
         if op == self.op && !before.accepts(found.state) {
-            let is_phantom = by_scan && !is_own && (before.is_missing() || found.is_missing());
+            let is_phantom = self.scanned[found.key as usize] == op
+                && !is_own
+                && (before.is_missing() || found.is_missing());
             let like = if is_own || is_phantom {
                 AnomalyKind::Internal
             } else {

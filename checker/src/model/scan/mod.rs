@@ -8,7 +8,6 @@ mod steps;
 
 use std::ops::Range;
 
-use super::CheckError;
 use crate::history::{History, NEVER, OpId, Value, is_scan};
 use crate::verdict::{Anomaly, AnomalyKind, ConsistencyModel, Evidence};
 
@@ -52,9 +51,9 @@ pub(crate) struct OrderKind {
 
 impl OrderKind {
     /// The weakest kind that satisfies `models` and the header's promise.
-    pub(crate) fn of(history: &History, models: &[ConsistencyModel]) -> Result<OrderKind, CheckError> {
+    pub(crate) fn of(history: &History, models: &[ConsistencyModel]) -> Result<OrderKind, String> {
         let file = history.file().unwrap_or("the history");
-        let refuse = |problem: &str| CheckError::NoMeasure(format!("{file}: {problem}"));
+        let refuse = |problem: &str| format!("{file}: {problem}");
         let header = &history.header().other;
         let per_key = match header.get(SCANS).map(serde_json::Value::as_str) {
             None | Some(Some("snapshot")) => false,

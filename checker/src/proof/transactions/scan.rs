@@ -19,7 +19,10 @@ pub(super) fn verify(
     history: &History,
     models: &[ConsistencyModel],
 ) -> Result<Proof, CheckError> {
-    let (kind, memory) = (OrderKind::of(history, models)?, available().unwrap_or(u64::MAX));
+    let (kind, memory) = (
+        OrderKind::of(history, models).map_err(CheckError::NoMeasure)?,
+        available().unwrap_or(u64::MAX),
+    );
     let proof = match (
         ScanHistory::of(history, kind, &mut |bytes| bytes < memory)?,
         verdict,

@@ -154,8 +154,16 @@ impl Core<'_> {
     fn name(&self) -> (Anomaly, &'static str) {
         let in_txn = |read: &PartRead| self.operation(read.0).f() == "txn";
         let is_race = self.respects == Evidence::Data && self.reads.iter().any(in_txn);
-        if let Some(last @ &(_, read)) = self.reads.last().filter(|_| self.key().is_some() && !is_race) {
-            let deletes = |&part: &u32| self.scans.writes(part).contains(&KeyState::missing(read.key));
+        let deletes = |part: u32, key| self.scans.writes(part).contains(&KeyState::missing(key));
+        let is_deleted = |key| self.parts.iter().any(|&part| deletes(part, key));
+        let vanished = self
+            .reads
+            .iter()
+            .rfind(|it| it.1.is_missing() && !is_deleted(it.1.key));
+        if let Some(last @ &(_, read)) = vanished
+            .or(self.reads.last())
+            .filter(|_| self.key().is_some() && !is_race)
+        {
             let is_later = |&source: &u32| self.scans.precedes(last.0, source, self.respects);
             return match self.function(last) {
                 Some(Function::Delete) => (
@@ -168,7 +176,7 @@ impl Core<'_> {
                     Anomaly::ReadFromTheFuture,
                     "a key was found before it was written",
                 ),
-                _ if self.parts.iter().any(deletes) => (Anomaly::ResurrectedKey, "a deleted key was found"),
+                _ if is_deleted(read.key) => (Anomaly::ResurrectedKey, "a deleted key was found"),
                 _ => (Anomaly::StaleRead, "an overwritten value was found"),
             };
         }
@@ -248,7 +256,7 @@ impl Core<'_> {
             .all(|it| self.parts.contains(it))
         {
             true => "",
-            false => ". That also rests on the other writes and deletes, which came too early or too late",
+            false => ". That also rests on the other writes and deletes, none of which can explain it",
         };
         format!("{}. No order{how} explains this{rest}", each.join("; "))
     }

@@ -19,7 +19,7 @@ const SMALL: usize = 12;
 
 pub(crate) fn check(history: &History, options: &TransactionOptions) -> Result<Analysis, CheckError> {
     let (models, mut budget) = (&options.consistency_models, options.budget());
-    let kind = OrderKind::of(history, models)?;
+    let kind = OrderKind::of(history, models).map_err(CheckError::NoMeasure)?;
     let mut verdict = decide(history, kind, models, &mut budget)?;
     // Scans are blamed for mixing states only if each key alone is right.
     let may_be_simpler = verdict
@@ -64,7 +64,7 @@ fn decide(
     models: &[ConsistencyModel],
     budget: &mut WorkBudget,
 ) -> Result<Option<Verdict>, CheckError> {
-    let Some(scans) = ScanHistory::of(history, kind, &mut |bytes| {
+    let Some(mut scans) = ScanHistory::of(history, kind, &mut |bytes| {
         budget.goes_on(16) && budget.holds(bytes)
     })?
     else {
@@ -92,7 +92,8 @@ fn decide(
     if scans.wrong.is_empty() {
         found = orders(&scans, Evidence::Realtime, false, budget);
         if found.is_err() && kind.respects != Evidence::Realtime {
-            found = orders(&scans, kind.respects, false, budget);
+            found = with_stale_reads(&mut scans, budget)
+                .or_else(|_| orders(&scans, kind.respects, false, budget));
         }
     }
     let mut core = match found {
@@ -120,6 +121,22 @@ fn decide(
         core = Some(other);
     }
     Ok(core.map(|core| describe::refutation(history, &scans, &core)))
+}
+
+/// Searches for an order in which only the parts that write nothing go back in time.
+fn with_stale_reads(scans: &mut ScanHistory, budget: &mut WorkBudget) -> Result<Vec<Vec<u32>>, Unordered> {
+    let recorded = scans.parts.clone();
+    for at in 0..recorded.len() {
+        if scans.writes(at as u32).is_empty() {
+            scans.parts[at].invoked = 0;
+        }
+        if scans.kind.respects == Evidence::Data {
+            scans.parts[at].process = scans.parts[at].op.0.into();
+        }
+    }
+    let found = orders(scans, Evidence::Realtime, false, budget);
+    scans.parts = recorded;
+    found
 }
 
 /// The verdict under models that allow histories without an order.

@@ -12,6 +12,7 @@ use rustc_hash::FxHashMap;
 use super::sequence::{Miss, NONE, Sequence};
 use crate::history::NEVER;
 use crate::model::scan::ScanHistory;
+use crate::reference::scan::{has_order, reads_of};
 use crate::transactions::budget::WorkBudget;
 use crate::transactions::order::clauses::{Clauses, Literal};
 use crate::verdict::Evidence;
@@ -144,13 +145,28 @@ impl Search<'_> {
                 Err(mut support) => {
                     let count = self.history.parts.len() as u32;
                     let dead_ends = support.split_off(support.partition_point(|&part| part < count));
-                    if !self.widen(&dead_ends, true) && !self.widen(&dead_ends, false) {
+                    if !self.widen(&dead_ends, true)
+                        && (self.is_beyond_help(&support) || !self.widen(&dead_ends, false))
+                    {
                         return Err(Unordered::Refuted(support));
                     }
                     self.forget();
                 }
             }
         }
+    }
+
+    /// Whether a few parts evidently have no order, whichever other sources they get.
+    fn is_beyond_help(&mut self, parts: &[u32]) -> bool {
+        self.sequence.steps += STEPS_PER_PART;
+        parts.len() <= NEARBY
+            && has_order(
+                self.history,
+                parts,
+                &reads_of(self.history, parts),
+                self.respects,
+                &mut 1024,
+            ) == Some(false)
     }
 
     fn forget(&mut self) {

@@ -376,6 +376,16 @@ fn anomalies_are_named_with_few_operations() {
             "wrong-delete",
             3,
         ),
+        (
+            r#"["w",1,1]; ~["scan",{},[]],["delete",1,true]"#.to_owned(),
+            "phantom",
+            1,
+        ),
+        (
+            r#"~["delete",1,null];"#.repeat(3) + r#"["w",1,1]; ["scan",{},[]]; ["r",1,1]"#,
+            "missing-key",
+            3,
+        ),
         (TORN.to_owned(), "torn-scan", 3),
         (
             r#"["w",1,1]; ~["scan",{},[]],["scan",{},[1]]"#.to_owned(),
