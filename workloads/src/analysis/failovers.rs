@@ -10,11 +10,17 @@ use super::operations::mutates;
 use super::timeline::Injection;
 use crate::system::is_elsewhere;
 
+/// A claim to lead that is withdrawn within this time is no promotion: a replica may make one while it starts.
+const BRIEF_NS: u64 = 1_000_000_000;
+/// How far from its recorded time an operator action may move a key.
+const ACTION_NS: u64 = 1_000_000_000;
+
 pub(super) struct Ownership<'a> {
     /// Whether the system had several leaders before its first fault, or nodes that each wrote only their own keys.
     pub(super) is_sharded: bool,
     standings: &'a [(Nanos, Standing)],
-    /// Where keys have owners: when a node first wrote the key of another, the old owner and the new one.
+    /// Where keys have owners: when a node first wrote the key of another, the old owner and the new one. Keys
+    /// that an operator action may have moved are left out.
     handovers: Vec<(Nanos, &'a str, &'a str)>,
 }
 
@@ -28,11 +34,15 @@ impl<'a> Ownership<'a> {
             .take_while(is_calm)
             .filter_map(Operation::error);
         let redirects = writers.len() > 1 && errors.any(is_elsewhere);
+        let actions = Vec::from_iter(history.nemesis_events().iter().filter(|it| it.f == "action"));
         let mut owners = HashMap::new();
         let handovers = writes().take_while(|_| redirects).filter_map(|write| {
-            let new = write.node()?;
-            let old = owners.insert(write.key()?, new).filter(|old| *old != new)?;
-            Some((write.completed_at()?, old, new))
+            let (new, at) = (write.node()?, write.completed_at()?);
+            let (old, since) = owners
+                .insert(write.key()?, (new, at))
+                .filter(|(old, _)| *old != new)?;
+            let between = since.0.saturating_sub(ACTION_NS)..at.0 + ACTION_NS;
+            (!actions.iter().any(|it| between.contains(&it.time.0))).then_some((at, old, new))
         });
         let mut handovers = Vec::from_iter(handovers);
         let has_owners = redirects && handovers.iter().all(|(at, ..)| *at >= first_fault);
@@ -50,9 +60,18 @@ impl<'a> Ownership<'a> {
         let leaders = leaders(self.standings, Nanos(from));
         let is_hit = |node: &str| fault.nodes.contains(node);
         let hits_leader = leaders.keys().any(|node| is_hit(node));
-        let promotions = self.standings.iter().filter(|(_, it)| {
+        let promotions = self.standings.iter().filter(|(at, it)| {
+            let withdraws = |(time, later): &(Nanos, Standing)| {
+                later.node == it.node
+                    && later.role == Role::Follower
+                    && (at.0..at.0 + BRIEF_NS).contains(&time.0)
+            };
             let is_new = leaders.get(it.node.as_str()) != Some(&it.term);
-            hits_leader && it.role == Role::Leader && is_new && !is_hit(&it.node)
+            hits_leader
+                && it.role == Role::Leader
+                && is_new
+                && !is_hit(&it.node)
+                && !self.standings.iter().any(withdraws)
         });
         let handovers = (self.handovers.iter()).filter(|(_, old, new)| is_hit(old) && !is_hit(new));
         let times = (promotions.map(|(at, _)| at.0)).chain(handovers.map(|(at, ..)| at.0));

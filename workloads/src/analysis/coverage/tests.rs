@@ -115,6 +115,7 @@ fn shard_fails_over_only_when_a_new_leader_appears() {
     assert_eq!(times(run.clone().role(1500, "n3", "leader", 2), "failover"), 1);
     let coverage = Coverage::of(&run.role(600, "n3", "leader", 2).history());
     assert_eq!((coverage.failover_ms, coverage.doubt()), (Some(500), None));
+    assert_eq!(times(run.role(700, "n3", "follower", 2), "failover"), 0);
 }
 
 #[test]
@@ -124,6 +125,9 @@ fn shard_without_a_leader_fails_over_only_when_its_key_moves() {
     run.events.last_mut().expect("a completion").1["error"] = "sent to another node: MOVED".into();
     assert_eq!(times(&mut run, "failover"), 0);
     assert_eq!(times(run.set(600, "n3", "a", 3), "failover"), 1);
+    run.note(50, json!({"event": "begin"}));
+    run.events.last_mut().expect("a note").1["f"] = "action".into();
+    assert_eq!(times(&mut run, "failover"), 0);
 }
 
 #[test]
