@@ -383,7 +383,8 @@ impl Check {
                 check_convergence(history, options, promise).map(|found| CheckResult::Visibility {
                     analysis: found.analysis,
                     consistency_models: vec![promise.to_string()],
-                    notes: Vec::from_iter(found.note),
+                    notes: Vec::new(),
+                    converged: found.note,
                 })
             }
             Asked::Visibility(rules, _) if self.all => {
@@ -405,6 +406,7 @@ impl Check {
                             .map(|rule| rule.as_str().to_owned())
                             .collect(),
                         notes,
+                        converged: None,
                     }
                 })
             }
@@ -439,7 +441,15 @@ impl Check {
         }
         match checked {
             _ if self.quiet => checked.limits().iter().for_each(|note| warn(file, note)),
-            CheckResult::Visibility { analysis, notes, .. } => {
+            CheckResult::Visibility {
+                analysis,
+                notes,
+                converged,
+                ..
+            } => {
+                converged
+                    .iter()
+                    .for_each(|time| explain(format_args!("{}: {time}", file.display())));
                 notes.iter().for_each(|note| warn(file, note));
                 explain_analysis(file, analysis);
             }
@@ -550,6 +560,9 @@ enum CheckResult {
         consistency_models: Vec<String>,
         #[serde(skip_serializing_if = "Vec::is_empty")]
         notes: Vec<String>,
+        /// Under eventual consistency, how long the replicas took to agree.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        converged: Option<String>,
     },
     Broker(BrokerAnalysis),
     Set(Explained<SetFull>),

@@ -162,7 +162,8 @@ fn random(rng: &mut ChaCha8Rng, is_set: bool) -> Vec<Op> {
 #[test]
 fn verdicts_agree_with_brute_force_and_their_proofs_hold() {
     let mut counts = [0; 2];
-    for seed in 0..2000_u64 {
+    let cases = crate::scaled(2000).max(200);
+    for seed in 0..cases {
         let is_set = seed % 3 == 0;
         let ops = random(&mut ChaCha8Rng::seed_from_u64(seed), is_set);
         let analysis = checked(&ops).analysis;
@@ -175,7 +176,7 @@ fn verdicts_agree_with_brute_force_and_their_proofs_hold() {
         assert_eq!(verified(&ops, &json!(analysis)), 0, "seed {seed}: {ops:?}");
         counts[usize::from(is_valid)] += 1;
     }
-    assert!(counts.iter().all(|count| *count > 200), "{counts:?}");
+    assert!(counts.iter().all(|count| *count > cases / 10), "{counts:?}");
 }
 
 #[test]

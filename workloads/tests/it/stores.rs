@@ -507,3 +507,34 @@ fn a_store_that_is_not_installed_is_named_with_its_package() {
         "{errors}"
     );
 }
+
+#[test]
+fn replicas_that_never_get_a_write_do_not_converge() {
+    let dir = folder();
+    let unreplicated = r#"
+def answer(handler, path):
+    _, f, key, *value = path.split("/")
+    if f == "set":
+        state[key] = value[0]
+        return 200, b"done"
+    return (200, b'{"value": %s}' % state[key].encode()) if key in state else (404, b"no such key")
+"#;
+    let flags = "run --nodes 2 --nemesis none --consistency eventual:1s --ops 60 --concurrency 2 --timeout 20s --seed 1 --system";
+    let system = python(dir.path(), "true", unreplicated);
+    let output = workloads(dir.path()).args(flags.split(' ')).arg(system).output();
+    let (code, out, errors) = said(&output.expect("starts"));
+    assert_eq!(code, Some(1), "{out}{errors}");
+    assert!(out.contains("Replicas did not converge"), "{out}");
+}
+
+#[test]
+#[ignore = "needs redis"]
+fn doctor_follows_keys_and_accepts_a_leader_for_each_shard() {
+    let dir = folder();
+    let output = workloads(dir.path())
+        .args("doctor redis:cluster --nodes 3 --timeout 4s".split(' '))
+        .output();
+    let (code, out, errors) = said(&output.expect("starts"));
+    assert_eq!(code, Some(0), "{out}{errors}");
+    assert!(out.contains("clients follow each key to its node"), "{out}");
+}
