@@ -848,9 +848,11 @@ fn a_trigger_needs_a_sign_that_it_can_fire() {
     let waiting = |event| past.chunks(1).filter(|run| events(run).contains(event)).count();
     assert_eq!([waiting("log"), waiting("rename")], [0, 2]);
     assert!(waiting("fsync") > 2);
+    // No run depends on its triggers alone. A catch-up has three timed faults for each.
+    let has_more = |run: &Experiment| !run.later.is_empty() || run.scenario == Scenario::Catchup;
     assert!(
         past.chunks(1)
-            .all(|run| events(run).is_empty() || !run[0].experiment.later.is_empty())
+            .all(|run| events(run).is_empty() || has_more(&run[0].experiment))
     );
     assert!(untested(&hunt, &past).contains("triggers on log, rename"));
 }
