@@ -143,8 +143,8 @@ mod tests {
                 Ability::PowerFailure,
             ),
             (
-                r#"{"fault":"pause","target":"trigger","when":{"event":"exchange","node":"worker","with":"db","nth":2}}"#,
-                "pause trigger after an exchange of worker with db, occurrence 2",
+                r#"{"fault":"pause","target":"trigger","when":{"event":"exchange","node":"worker","with":"db","command":"LPOP","nth":2}}"#,
+                "pause trigger after an exchange of worker with db for LPOP, occurrence 2",
                 "pause-at-exchange",
                 Ability::Pause,
             ),
@@ -196,6 +196,7 @@ mod tests {
             (r#"{"event":"fsync","delay":"1s"}"#, "takes no `delay`"),
             (r#"{"event":"exchange","delay":"1s"}"#, "takes no `delay`"),
             (r#"{"event":"rejoin","with":"db"}"#, "`rejoin` has no `with`"),
+            (r#"{"event":"exchange","command":"lpop q"}"#, "one word"),
             (r#"{"event":"rejoin","within":"0s"}"#, "cannot fire"),
             (r#"{"event":"rejoin","count":2}"#, "unknown field `count`"),
         ] {

@@ -46,6 +46,8 @@ pub enum Event {
     Exchange {
         /// The nodes whose replies count.
         with: Target,
+        /// The first word of the requests that count, such as `LPOP`; all of them by default.
+        command: Option<String>,
     },
 }
 
@@ -184,6 +186,12 @@ impl Trigger {
             "a disk call waits for its fault, so it takes no `delay`; use `side` or `nth`"
         } else if matches!(self.event, Event::Exchange { .. }) && !self.delay.0.is_zero() {
             "a reply waits for its fault, so an exchange takes no `delay`; use `nth`"
+        } else if let Event::Exchange {
+            command: Some(word), ..
+        } = &self.event
+            && (word.len() < 3 || !word.bytes().all(|byte| byte.is_ascii_uppercase()))
+        {
+            "`command` must be one word of three or more capitals, such as \"LPOP\""
         } else if matches!(&self.event, Event::Log { pattern } if pattern.is_empty()) {
             "`pattern` is empty; use \".\" for any line"
         } else {
@@ -206,8 +214,15 @@ impl fmt::Display for Trigger {
             Event::Log { pattern } => write!(f, "after {node} logs /{pattern}/")?,
             Event::LeaderChange => write!(f, "after {node} becomes the leader")?,
             Event::Rejoin => write!(f, "after {node} rejoins")?,
-            Event::Exchange { with: Target::All } => write!(f, "after an exchange of {node}")?,
-            Event::Exchange { with } => write!(f, "after an exchange of {node} with {with}")?,
+            Event::Exchange { with, command } => {
+                write!(f, "after an exchange of {node}")?;
+                if *with != Target::All {
+                    write!(f, " with {with}")?;
+                }
+                command
+                    .iter()
+                    .try_for_each(|command| write!(f, " for {command}"))?;
+            }
             Event::Fsync { side, files } | Event::Rename { side, files } => {
                 let call = if self.event.name() == "fsync" {
                     "syncs"
@@ -250,6 +265,8 @@ pub(super) struct Fields {
     #[serde(skip_serializing_if = "Option::is_none")]
     with: Option<Target>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    command: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     nth: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     within: Option<Span>,
@@ -279,6 +296,7 @@ impl Fields {
             }
             "exchange" => Event::Exchange {
                 with: self.with.take().unwrap_or(Target::All),
+                command: self.command.take(),
             },
             other => {
                 return Err(format!(
@@ -291,6 +309,7 @@ impl Fields {
             ("side", self.side.is_some()),
             ("files", self.files.is_some()),
             ("with", self.with.is_some()),
+            ("command", self.command.is_some()),
         ];
         if let Some((field, _)) = unused.iter().find(|(_, is_given)| *is_given) {
             return Err(format!("event `{}` has no `{field}`; remove it", self.event));
@@ -324,7 +343,11 @@ impl From<Trigger> for Fields {
             side: call.map(|(side, _)| side),
             files: call.and_then(|(_, files)| files.cloned()),
             with: match &trigger.event {
-                Event::Exchange { with } if *with != Target::All => Some(with.clone()),
+                Event::Exchange { with, .. } if *with != Target::All => Some(with.clone()),
+                _ => None,
+            },
+            command: match &trigger.event {
+                Event::Exchange { command, .. } => command.clone(),
                 _ => None,
             },
             pattern: match trigger.event {

@@ -56,7 +56,10 @@ pub(super) fn named(name: &str) -> Option<Vec<FaultSpec>> {
     let events = match event {
         "fsync" => sides.map(|side| Event::Fsync { side, files: None }).into(),
         "rename" => sides.map(|side| Event::Rename { side, files: None }).into(),
-        "exchange" => vec![Event::Exchange { with: Target::All }],
+        "exchange" => vec![Event::Exchange {
+            with: Target::All,
+            command: None,
+        }],
         "rejoin" => vec![Event::Rejoin],
         "leader-change" => vec![Event::LeaderChange],
         "snapshot" => vec![Event::Log {

@@ -41,7 +41,7 @@ pub(super) fn check_plan(plan: &FaultPlan, nemesis: &Nemesis, deployment: &Deplo
             continue;
         };
         let mut targets = vec![("node", &trigger.node)];
-        if let Event::Exchange { with } = &trigger.event {
+        if let Event::Exchange { with, .. } = &trigger.event {
             targets.push(("with", with));
         }
         for (field, target) in targets.into_iter().filter(|(_, it)| !it.needs_leader()) {
@@ -116,6 +116,8 @@ pub(super) struct Events {
     deployment: Deployment,
     /// The switch's filter, and the nodes in the order of its ports.
     switch: Option<(Arc<Replies>, Vec<NodeId>)>,
+    /// For each node that calls another role, a trap that only counts its commands.
+    counters: Vec<(NodeId, Arc<ExchangeTrap>)>,
     client: Client,
     leaders: Option<LeaderProber>,
     nemesis: Arc<Mutex<Nemesis>>,
@@ -137,13 +139,23 @@ impl Events {
         recorder: Arc<Recorder>,
     ) -> Arc<Self> {
         let ready_probe = |member: &Member| cluster.with_ready_port(system, &member.id).into_owned();
+        let switch = cluster
+            .lab()
+            .and_then(|lab| Some((replies(&lab)?, lab.nodes().to_vec())));
+        let counter = |node: NodeId| {
+            let (switch, nodes) = switch.as_ref()?;
+            let port = nodes.iter().position(|it| *it == node)?;
+            let trap = ExchangeTrap::new(port, Vec::from_iter(0..nodes.len()), 1, Box::new(|_, _| false));
+            Some((node, switch.set_trap(trap)))
+        };
+        let callers = system.deployment.callers(cluster.members.len()).concat();
+        let counters = callers.into_iter().filter_map(counter).collect();
         Arc::new(Self {
             members: cluster.members.clone(),
             ready_probes: cluster.serving().iter().map(ready_probe).collect(),
             deployment: system.deployment.clone(),
-            switch: cluster
-                .lab()
-                .and_then(|lab| Some((replies(&lab)?, lab.nodes().to_vec()))),
+            switch,
+            counters,
             client: client.clone(),
             leaders: cluster.leader_prober(system, client),
             nemesis: cluster.nemesis.clone(),
@@ -153,6 +165,20 @@ impl Events {
             returned: Returned::default(),
             wake: Arc::default(),
         })
+    }
+
+    /// Writes beside each caller's log how often it sent each command.
+    pub(super) fn save_commands(&self) {
+        for (node, counter) in &self.counters {
+            let member = self.members.iter().find(|it| it.id == *node);
+            if let Some(log) = member.and_then(|it| it.log.as_ref()) {
+                // Without the file, a hunt counts the exchanges of all commands together.
+                let _ = std::fs::write(
+                    log.with_file_name("exchanges.json"),
+                    serde_json::json!(counter.commands()).to_string(),
+                );
+            }
+        }
     }
 
     /// Returns when a trigger may have fired.
@@ -216,9 +242,10 @@ impl Events {
                     (watcher.tasks).spawn(self.clone().watch_rejoins(place, returning, tally.clone()));
                 }
             }
-            Event::Exchange { with } => {
+            Event::Exchange { with, command } => {
                 let servers = self.select(with, turn).await?;
-                watcher.exchanges = self.trap_exchanges(&nodes, &servers, trigger.nth, &tally)?;
+                watcher.exchanges =
+                    self.trap_exchanges(&nodes, &servers, (command.as_ref(), trigger.nth), &tally)?;
             }
             _ if is_disk_call => watcher.traps = self.set_traps(nodes, trigger.clone(), tally).await?,
             event => bail!("the runner cannot observe the event {}", event.name()),
@@ -230,7 +257,7 @@ impl Events {
         &self,
         clients: &[NodeId],
         servers: &[NodeId],
-        nth: u32,
+        (command, nth): (Option<&String>, u32),
         tally: &Arc<Tally>,
     ) -> Result<Vec<Arc<ExchangeTrap>>> {
         let (switch, nodes) = self
@@ -246,7 +273,9 @@ impl Events {
                 let what = format!("was about to receive {}'s reply to {request}", nodes[server]);
                 tally.occurred(&nodes[client], &what)
             };
-            switch.set_trap(ExchangeTrap::new(client, ports(servers), nth, Box::new(report)))
+            switch.set_trap(
+                ExchangeTrap::new(client, ports(servers), nth, Box::new(report)).only(command.cloned()),
+            )
         };
         Ok(ports(clients).into_iter().map(trap).collect())
     }

@@ -157,6 +157,7 @@ for command in itertools.cycle(['PING', 'TIME']):
     let (_, trapped) = out
         .split_once("n3 was about to receive n1's reply to ")
         .expect(&out);
+    assert!(read(dir, "n3/exchanges.json").contains("\"TIME\""));
     let log = read(dir, "n3/node.log");
     let (killed, _) = log.rsplit_once(nemesis::internal::RESTART_LINE).expect(&log);
     let previous = if trapped.starts_with("PING") {

@@ -10,6 +10,8 @@ use parking_lot::Mutex;
 
 /// How many bytes of a request are searched for its command.
 const COMMAND_WITHIN: usize = 48;
+/// The most commands that a trap tells apart.
+const MOST_COMMANDS: usize = 64;
 
 /// A TCP segment with data, between a client's node and a server's. Nodes are numbered from 0.
 #[derive(Clone, Copy)]
@@ -29,6 +31,8 @@ pub type OnExchange = Box<dyn FnOnce(usize, Option<String>) -> bool + Send>;
 pub struct ExchangeTrap {
     client: usize,
     servers: Vec<usize>,
+    /// If set, only requests with this command count.
+    command: Option<String>,
     state: Mutex<State>,
 }
 
@@ -39,6 +43,7 @@ struct State {
     connections: BTreeMap<(usize, [u8; 2]), Connection>,
     on_exchange: Option<OnExchange>,
     is_withholding: bool,
+    commands: BTreeMap<String, u64>,
 }
 
 #[derive(Default)]
@@ -62,12 +67,25 @@ impl ExchangeTrap {
             connections: BTreeMap::new(),
             on_exchange: Some(on_exchange),
             is_withholding: false,
+            commands: BTreeMap::new(),
         });
         Self {
             client,
             servers,
+            command: None,
             state,
         }
+    }
+
+    /// Counts only the requests with this command, if one is given.
+    #[must_use]
+    pub fn only(self, command: Option<String>) -> Self {
+        Self { command, ..self }
+    }
+
+    /// How many exchanges it has seen of each command.
+    pub fn commands(&self) -> BTreeMap<String, u64> {
+        self.state.lock().commands.clone()
     }
 
     /// Counts a segment, and returns whether to drop it.
@@ -89,10 +107,16 @@ impl ExchangeTrap {
             return false;
         };
         if connection.replied_to.replace(acknowledged) != Some(acknowledged) {
-            let request = std::mem::take(&mut connection.request);
-            state.remaining = state.remaining.saturating_sub(1);
+            let command = command(&std::mem::take(&mut connection.request));
+            if let Some(name) = &command
+                && (state.commands.len() < MOST_COMMANDS || state.commands.contains_key(name))
+            {
+                *state.commands.entry(name.clone()).or_default() += 1;
+            }
+            let counts = self.command.is_none() || self.command == command;
+            state.remaining = state.remaining.saturating_sub(u32::from(counts));
             if let Some(on_exchange) = state.on_exchange.take_if(|_| state.remaining == 0) {
-                state.is_withholding = on_exchange(segment.server, command(&request));
+                state.is_withholding = on_exchange(segment.server, command);
             }
         }
         state.is_withholding
@@ -125,6 +149,7 @@ mod tests {
         let (sender, fired) = std::sync::mpsc::channel();
         let report = move |server, command| sender.send((server, command)).is_ok();
         let trap = ExchangeTrap::new(1, vec![0], 2, Box::new(report));
+        let aimed = ExchangeTrap::new(1, vec![0], 1, Box::new(|_, _| true)).only(Some("LPOP".to_owned()));
         for (client, server, reply_to, data, is_withheld) in [
             (1, 0, None, "PING", false),
             (1, 0, Some(4), "the first reply", false),
@@ -144,7 +169,9 @@ mod tests {
                 data: data.as_bytes(),
             };
             assert_eq!(trap.withholds(segment), is_withheld, "{data}");
+            assert_eq!(aimed.withholds(segment), is_withheld, "{data}");
         }
+        assert_eq!(Vec::from_iter(aimed.commands().into_keys()), ["LPOP", "PING"]);
         assert_eq!(Vec::from_iter(fired.try_iter()), [(0, Some("LPOP".to_owned()))]);
     }
 

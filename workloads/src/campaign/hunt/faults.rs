@@ -75,7 +75,10 @@ impl FaultSet {
             Event::Rename { side, files: None },
         ];
         if !config.system.deployment.callers(config.nodes).is_empty() {
-            events.push(Event::Exchange { with: Target::All });
+            events.push(Event::Exchange {
+                with: Target::All,
+                command: None,
+            });
         }
         let is_observed = |event: &&Event| {
             let fault = FaultSpec::from(FaultKind::Pause { target: Target::All })

@@ -113,6 +113,8 @@ pub(super) struct Observation {
     pub(super) unrecovered: bool,
     /// Whether a node's log mentions a snapshot.
     pub(super) logs_snapshots: bool,
+    /// How often each node sent each command to another.
+    pub(super) commands: BTreeMap<String, BTreeMap<String, u64>>,
     /// Those reasons for an unknown verdict that are due only to faults that had no effect. Empty if no fault took
     /// effect.
     pub(super) missing_faults: Vec<String>,
@@ -152,6 +154,10 @@ impl Observation {
         let faults = observation.read_events(&history);
         observation.read_errors(&history, &faults);
         for node in &history.header().nodes {
+            let commands = std::fs::read(folder.join(node).join("exchanges.json")).unwrap_or_default();
+            if let Ok(commands) = serde_json::from_slice(&commands) {
+                observation.commands.insert(node.clone(), commands);
+            }
             if let Ok(log) = File::open(folder.join(node).join("node.log")) {
                 observation.read_log(log);
             }

@@ -569,6 +569,24 @@ fn exchanges_are_walked_in_order_and_not_beyond_their_end() {
 }
 
 #[test]
+fn exchanges_aim_at_each_regular_command_of_the_role_first() {
+    let hunt = hunt("--system templates/jobs/system.toml").expect("valid");
+    let sent = r#"{"n1": {"SYNC": 99}, "n3": {"LPOP": 900, "PING": 3, "RPUSH": 40}}"#;
+    let past = simulate(&hunt, 5, |it| {
+        it.observation.commands = serde_json::from_str(sent).expect("JSON")
+    });
+    let steps = turns(&past, Scenario::Exchanges).remove(0);
+    assert_eq!(
+        [1, 3, 5].map(|step| steps[step].fault.to_string()),
+        [
+            "kill n2 after an exchange of n2 with n1 for LPOP",
+            "kill n3 after an exchange of n3 with n1 for RPUSH",
+            "kill n2 after an exchange of n2 with n1"
+        ]
+    );
+}
+
+#[test]
 fn each_role_has_an_early_run_in_which_no_other_node_restarts() {
     let folder = tempfile::tempdir().expect("a folder");
     let (path, plan) = (folder.path().join("jobs.toml"), folder.path().join("plan"));

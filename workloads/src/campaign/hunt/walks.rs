@@ -2,6 +2,7 @@
 //!
 //! A point is a fault with its trigger. A walk is longer than a run, so each turn takes the points that were tried least.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use nemesis::fault::{Event, Side, Trigger};
@@ -25,8 +26,10 @@ const TRANSFER: &str =
     r#"(?i)(install|appl[yi]|receiv|restor|load|incoming)[^"]{0,40}snapshot|\b(re)?sync\b"#;
 /// The writes that a node misses before the others restart.
 const MISSED_OPERATIONS: u32 = 500;
-/// How long a role is paused so that it has jobs to do. The exchanges of an idle one are empty polls.
-const BACKLOG: Duration = Duration::from_millis(300);
+/// A role is paused for this many operations for each member. The exchanges of an idle one are empty polls.
+const BACKLOG: f64 = 4.0;
+/// A command that a node sent less often in every run belongs to its start, and not to a job.
+const REGULAR: u64 = 15;
 /// How long a trigger waits for its exchange at first.
 const EXCHANGE_WITHIN: Duration = Duration::from_millis(1200);
 
@@ -126,12 +129,12 @@ pub(super) fn exchanges(plan: &mut Timeline<'_>) -> Option<()> {
             .into_iter()
             .chain(pause.clone().map(|it| (it, DEPTH / 2))),
     );
-    let with = all_but(&plan.faults.names, members);
     let tried = tried(plan, Scenario::Exchanges);
-    let points = walk(plan, &faults, &[(Event::Exchange { with }, 1)], &tried);
+    let points = walk(plan, &faults, &exchange_events(plan, members), &tried);
     let unfired = tried.iter().filter(|point| !has_fired(point)).count() as u32;
     let within = EXCHANGE_WITHIN * (1 + unfired / 2).min(5);
     let stall = plan.config.system.defaults.beyond_timeouts().unwrap_or(within);
+    let idle = Duration::from_secs_f64((BACKLOG * members.len() as f64 / plan.config.rate).clamp(0.3, 2.0));
     // The members take turns, so that each has time to start.
     for (mut point, member) in points.into_iter().zip(members.iter().cycle()) {
         if plan.now > TURN {
@@ -140,13 +143,31 @@ pub(super) fn exchanges(plan: &mut Timeline<'_>) -> Option<()> {
         let backlog = pause
             .as_ref()
             .map(|pause| aimed(pause, Target::Named(members.clone())));
-        let backlog = backlog.map_or(Duration::ZERO, |pause| plan.start(pause, BACKLOG));
+        let backlog = backlog.map_or(Duration::ZERO, |pause| plan.start(pause, idle));
         *point.kind.target_mut()? = Target::Named(vec![member.clone()]);
         let lasting = if killed(&point).is_some() { DOWN } else { stall };
         let lasting = plan.start(armed(point, member, backlog + within), lasting);
-        plan.now += backlog + within + lasting + plan.pace.least_rest;
+        plan.now += backlog + lasting + within.max(plan.pace.least_rest);
     }
     Some(())
+}
+
+/// An event for each command that the role is known to send, and one for any request. A count starts anywhere in a job,
+/// so counts alone may miss a request again and again.
+fn exchange_events(plan: &Timeline<'_>, members: &[NodeId]) -> Vec<(Event, u32)> {
+    let nodes = plan.past.iter().flat_map(|run| &run.observation.commands);
+    let sent = nodes
+        .filter(|(node, _)| members.iter().any(|it| it.as_str() == node.as_str()))
+        .flat_map(|(_, commands)| commands);
+    let commands = BTreeSet::from_iter(
+        sent.filter(|(_, count)| **count >= REGULAR)
+            .map(|(name, _)| name.clone()),
+    );
+    let event = |command| {
+        let with = all_but(&plan.faults.names, members);
+        (Event::Exchange { with, command }, 1)
+    };
+    commands.into_iter().map(Some).chain([None]).map(event).collect()
 }
 
 fn all_but(nodes: &[NodeId], except: &[NodeId]) -> Target {

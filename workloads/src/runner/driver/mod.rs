@@ -188,6 +188,7 @@ impl<'a> Driver<'a> {
     /// required faults that did not run are recorded as skipped.
     pub(super) fn finish(&mut self, cut_short: bool, rate: f64) -> FaultPlan {
         let now = self.observe();
+        self.run.events.save_commands();
         for ended in self.pacing.end_all(now) {
             self.record_end(&ended);
         }
