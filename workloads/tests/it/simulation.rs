@@ -259,8 +259,8 @@ fn normal_finding_is_found_again_in_a_guest() {
 fn guest_that_hangs_or_runs_out_of_memory_is_unknown() {
     for (script, flag, reason) in [
         (
-            // The guest never takes this folder from the host.
-            "cat /dev/zero >/dev/shm/all",
+            // The host may have something at a fixed path, and the guest would then see that.
+            "cat /dev/zero >$(mktemp)",
             "--guest-memory=400",
             "ran out of memory",
         ),
