@@ -36,7 +36,7 @@ pub(super) struct Supported {
 
 impl Supported {
     pub(super) fn is_exercise(&self) -> bool {
-        self.workload.name() == "exercise" && !matches!(self.workload, AnyWorkload::Own(_))
+        self.workload == AnyWorkload::Exercise
     }
 
     pub(super) fn is_transactional(&self) -> bool {
@@ -249,6 +249,8 @@ fn workloads(flags: &Flags, main: &Settings, except: &[String]) -> Vec<Supported
     let runs = |workload: &AnyWorkload| {
         !flags.contains_key("workload")
             && *workload != main.workload
+            // It checks no consistency model, so it is not what a user who names one asks for.
+            && !(*workload == AnyWorkload::Exercise && flags.contains_key("consistency"))
             // Membership workloads are not needed: the search adds membership changes to every workload.
             && !workload.is_about_members()
             && !except.iter().any(|name| name == workload.name())

@@ -172,7 +172,7 @@ impl<'a> Summary<'a> {
             _ if verdict == Outcome::Error => "run `workloads doctor`".to_owned(),
             _ if end != End::Finished => "let the hunt finish".to_owned(),
             _ if args.runs.is_some_and(|runs| past.len() >= runs as usize) => "increase --runs".to_owned(),
-            Some(needed) => format!("use --budget {}m", (needed / 60.0).ceil()),
+            Some(needed) => format!("use --budget {}m", advised_minutes(needed)),
             None => "increase --budget".to_owned(),
         };
         let mut reach = reach::goals(&search, space, past, &more);
@@ -224,7 +224,7 @@ impl<'a> Summary<'a> {
         let needed = self.needed_s.filter(|needed| *needed > self.budget_s)?;
         Some(format!(
             "too short to try every scenario and feature once in this system; that needs about --budget {}m",
-            (needed / 60.0).ceil()
+            advised_minutes(needed)
         ))
     }
 
@@ -379,6 +379,11 @@ pub(super) fn verdict(past: &[Entry], has_faults: bool, end: End) -> (Outcome, S
         }
         (Outcome::Valid, sentence)
     }
+}
+
+/// A budget for a sweep that is expected to take `seconds`. It has a margin, since a larger budget has longer runs.
+fn advised_minutes(seconds: f64) -> f64 {
+    (seconds * 1.15 / 60.0).ceil()
 }
 
 /// The families of the faults that took effect in these runs.
