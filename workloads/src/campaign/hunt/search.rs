@@ -553,8 +553,9 @@ impl<'a> Search<'a> {
             let load = (style, rate, pace.throughput);
             experiment.load = load::draw(self.space, workload, load, set.nodes, varied, random);
         }
-        // The first run shows that the system works with its defaults.
-        if !self.past.is_empty() {
+        // The first run shows that the system works with its defaults. The first catch-up keeps them too, since
+        // another setting may prevent its snapshots.
+        if !self.past.is_empty() && (varied || scenario != Scenario::Catchup) {
             super::vary::draw(self.space, workload, varied, &mut experiment);
         }
         Some(experiment)

@@ -17,6 +17,8 @@ use crate::record::situation::Situation;
 
 /// No point starts later than this in a run.
 const TURN: Duration = Duration::from_secs(24);
+/// A catch-up in a slow system takes up to twice as long for this many points.
+const FEWEST_POINTS: usize = 6;
 /// The last occurrence of an event that a walk tries.
 const DEPTH: u32 = 40;
 /// How long a killed node stays down.
@@ -50,27 +52,34 @@ pub(super) fn catch_up(plan: &mut Timeline<'_>) -> Option<()> {
     // A node that starts has events of its own, so prefer a partition.
     let cut = plan.named(&["partition-one"]).filter(|_| outage.is_some());
     let away = cut.map_or(restart.clone(), |cut| at_node(&cut[0], receiver));
+    // Each turn in which most triggers did not fire makes the later ones more patient.
+    let turns = plan
+        .past
+        .iter()
+        .filter(|run| run.experiment.scenario == Scenario::Catchup)
+        .flat_map(|run| &run.executed);
+    let misses =
+        turns.filter(|run| run.points.iter().filter(|it| has_fired(it)).count() * 2 < run.points.len());
+    let lag = match outage {
+        Some(_) => plan
+            .pace
+            .time_for(MISSED_OPERATIONS, TURN / 8)
+            .max(plan.millis(900..1100)),
+        None => plan.lag(),
+    };
+    let lag = lag * (1_u32 << misses.count().min(3));
     let transfer = plan.pace.restart + DOWN * 2;
-    for point in transfer_points(plan, receiver) {
-        if plan.now > TURN {
+    for (number, point) in transfer_points(plan, receiver).into_iter().enumerate() {
+        if plan.now > TURN && (number >= FEWEST_POINTS || plan.now > TURN * 2) {
             break;
         }
-        let mut absence = match outage {
-            Some(_) => plan
-                .pace
-                .time_for(MISSED_OPERATIONS, TURN / 8)
-                .max(plan.millis(700..900)),
-            None => plan.lag(),
-        };
         // Only at first is the receiver likely to be the leader.
-        if plan.count() == 0 {
-            absence += plan.pace.takeover();
-        }
-        absence *= plan.misses.max(1).min(1 + plan.round as u32);
+        let absence = lag + plan.pace.takeover() * u32::from(number == 0);
         let absence = plan.start(away.clone(), absence);
         plan.now += absence - DOWN / 2;
         let down = outage.clone().map_or(DOWN, |outage| plan.start(outage, DOWN));
-        let lasting = plan.start(armed(point, receiver, down + transfer + CHECK_GAP), DOWN);
+        // The wait ends just before the next one begins.
+        let lasting = plan.start(armed(point, receiver, down + transfer + CHECK_GAP + lag), DOWN);
         plan.now += down + transfer + lasting;
         // Damage to the files shows only after a restart. The gap lets the run read every key through every node,
         // before the next snapshot repairs the receiver.

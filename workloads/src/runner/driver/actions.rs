@@ -23,6 +23,8 @@ pub(super) struct Running {
     before: Before,
     /// The event that triggered it.
     event: Option<String>,
+    /// Whether its trigger interrupted a wait for recovery, which the next step must still sit out.
+    is_in_recovery: bool,
     /// The nodes that were hit since it started, and by what.
     interruptions: Vec<(NodeId, String)>,
 }
@@ -41,6 +43,7 @@ impl Running {
             step,
             before,
             event,
+            is_in_recovery: false,
             interruptions: Vec::new(),
         }
     }
@@ -65,7 +68,8 @@ pub(super) fn runs_in_background(fault: &FaultSpec) -> bool {
 }
 
 impl Driver<'_> {
-    /// Whether the next fault must wait for a running action. A step of a plan waits only if it is the same action.
+    /// Whether the next fault must wait for a running action. A step of a plan waits only if it is the same action,
+    /// or was already waiting for the nodes to recover.
     pub(super) fn awaits_action(&self) -> bool {
         let next = self
             .pacing
@@ -73,9 +77,9 @@ impl Driver<'_> {
             .turns
             .front()
             .and_then(|turn| turn.fault.kind.action());
-        self.actions
-            .iter()
-            .any(|running| self.pacing.is_paced() || running.turn.fault.kind.action() == next)
+        self.actions.iter().any(|running| {
+            self.pacing.is_paced() || running.is_in_recovery || running.turn.fault.kind.action() == next
+        })
     }
 
     pub(super) async fn start_action(&mut self, turn: Turn) {
@@ -110,8 +114,10 @@ impl Driver<'_> {
             .await;
         self.pacing.fired(&waiting.turn, self.now());
         self.pacing.recovery.is_owed |= waiting.provoked;
-        self.actions
-            .extend(prepared.map(|it| Running::new(it, waiting.turn.clone(), waiting.step, Some(event))));
+        self.actions.extend(prepared.map(|it| Running {
+            is_in_recovery: self.pacing.recovery.is_owed,
+            ..Running::new(it, waiting.turn.clone(), waiting.step, Some(event))
+        }));
         tokio::spawn(async move {
             tokio::time::sleep(HEAD_START).await;
             waiting.release();
