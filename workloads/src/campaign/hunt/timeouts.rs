@@ -11,6 +11,8 @@ use super::timeline::Timeline;
 const ASSUMED: Duration = Duration::from_secs(30);
 /// The load before and after each fault, in which leases are taken and their old holders act.
 const AROUND: Duration = Duration::from_secs(3);
+/// How long both halves of a role are paused.
+const HANDOVER: Duration = Duration::from_millis(500);
 
 /// The plan of `Scenario::Timeouts`. Each round takes other targets: the holders, then one node, then all nodes.
 pub(super) fn scenario(plan: &mut Timeline<'_>) -> Option<()> {
@@ -25,14 +27,23 @@ pub(super) fn scenario(plan: &mut Timeline<'_>) -> Option<()> {
             .chain(outage)
             .map(|faults| vec![vec![faults[0].clone()]]),
     );
-    for together in &rounds[plan.round.checked_rem(rounds.len())?] {
-        plan.now += AROUND;
-        let (last, others) = together.split_last()?;
-        for fault in others {
-            plan.start(fault.clone(), lasting);
-        }
-        plan.inject_for(last.clone(), lasting);
+    let turns = &rounds[plan.round.checked_rem(rounds.len())?];
+    for (turn, together) in turns.iter().enumerate() {
+        // One half of a role stops before the other resumes. It has had no rival, so it most likely holds the lock.
+        let takes_over = turn > 0 && *together != turns[0];
+        plan.now = if takes_over {
+            plan.now - HANDOVER
+        } else {
+            plan.now + AROUND
+        };
+        let lasted = together
+            .iter()
+            .map(|fault| plan.start(fault.clone(), lasting))
+            .fold(lasting, Duration::max);
+        plan.now += lasted;
     }
+    let recovery = plan.recovery(&turns[0][0]);
+    plan.now += recovery;
     plan.now += AROUND.max(lasting / 6);
     Some(())
 }
