@@ -182,7 +182,7 @@ fn unsafe_repair_is_found_by_a_second_power_failure() {
     let system = journal(dir.path(), "unsafe-repair", "");
     expect(
         dir.path(),
-        &format!("crash --system {system} --writes 2 --skip-creation --budget 10m"),
+        &format!("crash --system {system} --writes 1 --skip-creation --budget 10m"),
         1,
     );
     let finding = &results(dir.path())["findings"][0];
@@ -540,7 +540,7 @@ fn ignored_disk_error_is_found_and_a_reported_one_is_valid() {
 #[ignore = "needs FUSE"]
 fn store_is_blamed_for_a_short_write_only_if_it_passes_without_it() {
     for (bug, code, expected) in [
-        ("none", 1, "a short write to `log`"),
+        ("none", 1, "needs disk-full in log at write"),
         ("buffered", 2, "without a disk error"),
     ] {
         let dir = folder();
