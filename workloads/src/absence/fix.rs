@@ -149,6 +149,8 @@ pub(crate) enum Decision {
     NotReproducedHere,
     /// The system has failed with the same files.
     Unchanged,
+    /// The system's rule or consistency model now accepts the finding's history.
+    WeakerCheck,
     /// The bug has never come back, so its rate is not known.
     Unmeasured,
     /// The budget ended before this many passes.

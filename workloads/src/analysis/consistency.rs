@@ -147,6 +147,32 @@ impl Consistency {
     }
 }
 
+/// Whether a history that was invalid satisfies this consistency model or `program`, which may have changed since.
+pub(crate) fn accepts_now(
+    history: &History,
+    name: Option<&str>,
+    program: Option<&ProgramCommand>,
+    limit: std::time::Duration,
+) -> bool {
+    let mut header = history.header().clone();
+    match (name, Consistency::named(name)) {
+        (_, Ok(Consistency::Queue(promise))) => header
+            .other
+            .insert(QueuePromise::HEADER_FIELD.to_owned(), promise.to_string().into()),
+        (Some(name), _) => header.other.insert(HEADER_FIELD.to_owned(), name.into()),
+        (None, _) => None,
+    };
+    let options = CheckOptions {
+        time_limit: Some(limit),
+        ..CheckOptions::default()
+    };
+    let is_valid = |it: History| {
+        check(&it, &options, program).is_ok_and(|it| matches!(it.verdict, checker::Verdict::Linearizable(_)))
+    };
+    (program.is_some() || header.other != history.header().other)
+        && History::from_events(header, history.events()).is_ok_and(is_valid)
+}
+
 /// Checks a run's history against the model in its header, or with the `program` of a user's own workload.
 pub(crate) fn check(
     history: &History,

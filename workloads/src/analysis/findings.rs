@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Instant;
 
-use checker::history::{Event, History, Nanos, Operation, Outcome};
+use checker::history::{Event, History, Nanos, Operation, Outcome, Value};
+use checker::program::internal::violations;
 use checker::{Analysis, Anomaly, CheckOptions, CoreOperation, Counterexample, ModelName, Verdict};
 
 use super::consistency::{self, Consistency};
@@ -16,7 +17,10 @@ use super::summary::Conduct;
 use super::wrong_reads::{Wrong, wrong_reads};
 use crate::finding::{ANY, Circumstances, Death, Finding, KnownBug, Signature, fault_kind, file_pattern};
 use crate::record::results;
+use crate::system::ProgramCommand;
 
+/// A rule's messages may all differ, so only this many new ones are listed.
+const MOST_NEW_RULES: usize = 10;
 const UNCHECKED: &str = "the check ended at a known bug, so it says nothing about the rest of the history";
 const OVERWRITTEN: &str =
     "whether a missed write that was soon overwritten was a `stale-read` or a `lost-write`";
@@ -32,6 +36,8 @@ pub(crate) struct CheckedRun<'a> {
     pub(crate) diagnosis: &'a Diagnosis,
     pub(crate) known: &'a [KnownBug],
     pub(crate) options: CheckOptions,
+    /// The program of a user's own workload.
+    pub(crate) program: Option<&'a ProgramCommand>,
 }
 
 impl CheckedRun<'_> {
@@ -112,7 +118,13 @@ impl Search<'_> {
     fn add_violation(&mut self, found: &Counterexample, diagnosis: &Diagnosis, alike: &[&str]) -> bool {
         let mut finding = Finding::from(diagnosis.signature.clone());
         if found.anomaly == Anomaly::Invariant {
-            finding = with_message(finding.signature, &rule(found));
+            finding = with_message(finding.signature, &rule(&found.sentence, found.key.as_ref()));
+        } else if self.run.program.is_some()
+            && let Some((_, reasons)) = found.sentence.split_once(" is impossible: ")
+        {
+            finding
+                .messages
+                .extend(reasons.split("; given ").next().map(str::to_owned));
         }
         let mut times = times(&found.operations);
         // A lost write can break the history at once, although only a read after a later fault shows that.
@@ -152,6 +164,9 @@ impl Search<'_> {
             true => Finding::from(run.diagnosis.signature.clone()),
             false => Signature::new(&anomaly_name(anomaly)).into(),
         };
+        if first.anomaly == Anomaly::Invariant {
+            self.add_invariants(first)?;
+        }
         if model == ModelName::Program
             || matches!(consistency, Consistency::Sessions(_) | Consistency::Eventual(_))
         {
@@ -175,6 +190,31 @@ impl Search<'_> {
         } else {
             self.add_by_key(consistency == Consistency::Linearizable)
         }
+    }
+
+    /// Adds every violation that a user's invariants report. There may be more, since an `assert` ends at the first.
+    fn add_invariants(&mut self, first: &Counterexample) -> Option<()> {
+        let (history, mut program) = (self.run.history, self.run.program?.start_silently().ok()?);
+        for found in violations(&mut program, history).ok()?.iter().skip(1) {
+            let named = || found.operations.iter().map(|id| history.operation(*id));
+            let key = named().next().and_then(|it| it.key());
+            let key = key.filter(|key| named().all(|it| it.key().as_ref() == Some(key)));
+            let ends = named().flat_map(|it| [Some(it.invoked_at()), it.completed_at()]);
+            // As for the first violation, the rule may rest on later operations than it names.
+            let times = Vec::from_iter(
+                ends.flatten()
+                    .chain([first.prefix.last_time, self.run.diagnosis.failure.1]),
+            );
+            let finding = with_message(
+                self.run.diagnosis.signature.clone(),
+                &rule(&found.message, key.as_ref()),
+            );
+            self.add(self.placed(finding, &times));
+            if self.found.iter().filter(|it| it.known.is_none()).count() >= MOST_NEW_RULES {
+                break;
+            }
+        }
+        Some(())
     }
 
     /// Adds the wrong reads, and then what the checker finds in each key without them.
@@ -359,13 +399,12 @@ fn of_incident(anomaly: &results::Finding, crash: Option<&Event>) -> Finding {
 }
 
 /// The message of a user's invariant, without its key and the number of violations.
-fn rule(found: &Counterexample) -> String {
-    let counted = found
-        .sentence
+fn rule(sentence: &str, key: Option<&Value>) -> String {
+    let counted = sentence
         .strip_suffix(" violations in all)")
         .and_then(|it| it.rsplit_once(" ("));
-    let key = found.key.as_ref().and_then(|key| key.as_str());
+    let key = key.and_then(|key| key.as_str());
     let is_key = |word: &str| Some(word.trim_matches(|c: char| c.is_ascii_punctuation())) == key;
-    let words = counted.map_or(&*found.sentence, |it| it.0).split_whitespace();
+    let words = counted.map_or(sentence, |it| it.0).split_whitespace();
     Vec::from_iter(words.map(|word| if is_key(word) { ANY } else { word })).join(" ")
 }

@@ -145,7 +145,24 @@ impl Finding {
 
     /// Whether this known bug may have kept its run from showing one of these symptoms.
     pub(crate) fn may_hide(&self, symptoms: &[Signature]) -> bool {
-        self.hides.contains(ANY) || symptoms.iter().any(|it| self.hides.contains(&it.what))
+        // These show whatever the stored values are.
+        let evident = [
+            IncidentKind::Assertion,
+            IncidentKind::Crash,
+            IncidentKind::NoRecovery,
+        ]
+        .map(IncidentKind::name);
+        symptoms.iter().any(|it| {
+            self.hides.contains(&it.what) || self.hides.contains(ANY) && !evident.contains(&&*it.what)
+        })
+    }
+
+    /// What it leaves unchecked, if it is a known bug.
+    pub(crate) fn blind_spots(&self) -> Vec<String> {
+        match (&self.known, &self.not_checked[..]) {
+            (Some(_), []) => vec![format!("other bugs that show as `{}`", self.signature)],
+            _ => self.not_checked.clone(),
+        }
     }
 
     /// Its signature, and where the history shows it.

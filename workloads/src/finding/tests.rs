@@ -187,3 +187,16 @@ fn every_anomaly_of_the_checker_can_be_a_known_bug() {
             .expect("it belongs in ANOMALIES");
     }
 }
+
+#[test]
+fn damaged_keys_hide_anomalies_of_the_history_but_no_crash() {
+    let mut finding = Finding::from(Signature::new("lost-write"));
+    assert!(finding.blind_spots().is_empty());
+    finding.known = Some("reported".to_owned());
+    finding.hides.insert(ANY.to_owned());
+    assert_eq!(
+        ["no-order", "crash"].map(|it| finding.may_hide(&[Signature::new(it)])),
+        [true, false]
+    );
+    assert_eq!(finding.blind_spots(), ["other bugs that show as `lost-write`"]);
+}

@@ -56,6 +56,11 @@ impl Situation {
         }
     }
 
+    /// Whether it is the result of an operation that the system served.
+    pub(crate) fn is_success(&self) -> bool {
+        matches!(self, Self::Result { kind, .. } if ![Self::FAILED, Self::INDETERMINATE].contains(&&**kind))
+    }
+
     /// Whether a longer fault makes it more likely.
     pub(crate) fn needs_long_fault(&self) -> bool {
         matches!(self, Self::Failover | Self::SnapshotTransfer)

@@ -266,6 +266,7 @@ fn assess(
             anomalies: &anomalies,
             diagnosis,
             known,
+            program: program.filter(|_| interrupted.is_none()),
             options: options(if interrupted.is_some() {
                 GLANCE
             } else {

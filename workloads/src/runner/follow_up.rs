@@ -52,6 +52,11 @@ pub(super) fn of(dir: &Path, findings: &[Finding], known: &[KnownBug], doubts: &
             ..FollowUp::default()
         };
     };
+    if principal.known.is_none() {
+        // The check ends at a new finding.
+        let missing = notes.iter_mut().filter(|it| it.starts_with("Known bug not seen"));
+        missing.for_each(|it| it.push_str(". The new finding may hide it"));
+    }
     for (place, other) in findings
         .iter()
         .enumerate()

@@ -156,7 +156,7 @@ fn known_bug_is_shown_and_hides_neither_another_bug_nor_an_early_end() {
             &["phantom-value needs kill"],
             None,
             1,
-            "not seen",
+            "not seen: phantom-value needs kill (reported). The new finding may hide it",
         ),
         (&[phantom, right], &[unwritten], Some("n1 died"), 2, "Not a pass"),
         (

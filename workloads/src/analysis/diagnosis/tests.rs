@@ -100,6 +100,7 @@ fn write_that_a_later_fault_lost_is_not_said_to_need_no_fault() {
         anomalies: &[],
         diagnosis: &diagnosis,
         known: &[],
+        program: None,
         options: CheckOptions::default(),
     };
     let finding = checked.findings().0.remove(0);

@@ -347,3 +347,43 @@ fn model_rejects_a_lost_repeated_or_reordered_effect() {
         }
     }
 }
+
+#[test]
+fn known_bug_accepts_only_the_violations_with_its_words() {
+    use crate::analysis::{Conduct, Coverage, diagnose, findings::CheckedRun};
+    let invariants =
+        "def invariants(self, h): return [(it, h[:1]) for it in ['ran twice', 'ran twice', 'lost']]";
+    let model = "def step(self, state, op): raise Reject('ran twice')";
+    for (methods, expected) in [(invariants, &[true, false][..]), (model, &[true])] {
+        let (command, history) = (rule(methods), history(&json!([["w", 1, null], "over"])));
+        let (analysis, conduct) = (check(&command, &history), Conduct::of(&history));
+        let run = CheckedRun {
+            history: &history,
+            analysis: &analysis,
+            conduct: &conduct,
+            coverage: &Coverage::of(&history),
+            anomalies: &[],
+            diagnosis: &diagnose(&history, &analysis, &conduct, &[], &[]).expect("an invalid run"),
+            known: &["invariant|no-order: ran twice=reported"
+                .parse()
+                .expect("a known bug")],
+            options: CheckOptions::default(),
+            program: Some(&command),
+        };
+        let found = run.findings().0;
+        assert_eq!(
+            Vec::from_iter(found.iter().map(|it| it.known.is_some())),
+            expected,
+            "{found:?}"
+        );
+    }
+}
+
+#[test]
+fn weakened_rule_accepts_the_history_of_a_finding() {
+    let history = history(&five_writes(&json!(true), &json!([])));
+    let accepts = |methods: &str| {
+        crate::analysis::consistency::accepts_now(&history, None, Some(&rule(methods)), LIMIT)
+    };
+    assert!(!accepts(OVERSOLD) && accepts(&OVERSOLD.replace("> 3", "> 9")));
+}

@@ -1,5 +1,6 @@
 //! Runs recipes on real clusters.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -11,7 +12,7 @@ use super::pressure::Pressure;
 use crate::absence::{Observation, Outcome, Required};
 use crate::campaign::{Executor, Job, Ran, Results, Verdict, bound, fits, forget};
 use crate::config::{ClusterKind, Settings};
-use crate::finding::{ANY, KnownBug, Signature};
+use crate::finding::{ANY, Finding, KnownBug, Signature};
 use crate::generator::Arrivals;
 use crate::record::folder::write_whole;
 use crate::system::DurationRange;
@@ -36,6 +37,10 @@ pub(crate) struct LiveRunner<'a> {
     pub(crate) recovery_limit: Option<Duration>,
     /// Whether a user's rule gets only the short wait for missing work.
     pub(crate) short_wait: bool,
+    /// What the passes have left open, such as what a known bug may have hidden.
+    pub(crate) not_checked: BTreeSet<String>,
+    /// The most operations that succeeded in one pass.
+    pub(crate) most_successes: u64,
     pressure: Pressure,
     /// What each run with a verdict took in addition to its load.
     overtimes: Vec<Duration>,
@@ -49,6 +54,8 @@ impl<'a> LiveRunner<'a> {
             symptoms,
             recovery_limit: None,
             short_wait: false,
+            not_checked: BTreeSet::new(),
+            most_successes: 0,
             pressure: Pressure::default(),
             overtimes: Vec::new(),
         }
@@ -147,6 +154,16 @@ impl<'a> LiveRunner<'a> {
             self.overtimes.push(ran.took.saturating_sub(longer.length()));
         }
         let outcome = required.judge(&run);
+        if let Some(results) = ran.results.as_ref().filter(|_| outcome.is_pass()) {
+            self.not_checked
+                .extend(results.findings.iter().flat_map(Finding::blind_spots));
+            let successes = results
+                .situations
+                .iter()
+                .flatten()
+                .filter(|(it, _)| it.is_success());
+            self.most_successes = self.most_successes.max(successes.map(|(_, count)| *count).sum());
+        }
         let held = if longer.plan.steps == recipe.plan.steps {
             ""
         } else {

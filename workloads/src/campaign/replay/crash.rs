@@ -1,6 +1,6 @@
 //! Repeats a finding of `crash` by exploring again. Its saved disk would not show a fix of the code that wrote it.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -31,6 +31,8 @@ pub(crate) struct CrashReplay {
     finding: FindingResult,
     known: Vec<KnownBug>,
     passes: Cell<usize>,
+    /// What known bugs may have hidden in the passes.
+    pub(super) not_checked: RefCell<BTreeSet<String>>,
 }
 
 impl CrashReplay {
@@ -72,6 +74,7 @@ impl CrashReplay {
             finding,
             known: args.known_bug.clone(),
             passes: Cell::new(0),
+            not_checked: RefCell::default(),
         }))
     }
 
@@ -153,6 +156,7 @@ impl CrashReplay {
             return Ok((!left().is_zero()).then(|| (Outcome::Broken(ran.last_words).into(), ran.folder)));
         };
         let mut found = ran.folder.as_deref().map(findings).unwrap_or_default();
+        let blind_spots = Vec::from_iter(found.iter().flat_map(Finding::blind_spots));
         found.retain(|it| it.known.is_none() || is_back(&self.bug, it));
         let outcome = Outcome::of(
             &found,
@@ -160,6 +164,9 @@ impl CrashReplay {
             &[],
             now.inconclusive.map_or(Ok(()), Err),
         );
+        if outcome.is_pass() {
+            self.not_checked.borrow_mut().extend(blind_spots);
+        }
         self.passes.update(|count| count + usize::from(outcome.is_pass()));
         Ok(Some((
             Observation {

@@ -1,9 +1,11 @@
 //! `workloads replay`: repeats a finding until it comes back, or [`decide`] calls it gone.
 
 mod conclusion;
+mod confirm;
 mod crash;
 mod simulated;
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,7 +20,7 @@ use super::experiment::{
 };
 use super::{Attempts, Executor};
 use crate::absence::{
-    Decision, Evidence, Observation, Outcome, Required, Side, Terms, Waiver, decide, measure,
+    Decision, Evidence, Observation, Outcome, Rate, Required, Side, Terms, Waiver, decide, measure,
 };
 use crate::config::{Settings, duration, latest};
 use crate::finding::{KnownBug, Signature, principal};
@@ -224,13 +226,15 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Counts runs, prints the conclusion, and returns the exit code.
+    /// Counts runs, prints the conclusion, and returns the exit code. `confirm` has the last word on a fix, and also
+    /// returns what was not checked.
     fn count(
         &self,
         evidence: &mut Evidence,
         mut target: Side<'_>,
         original: Option<Result<Side<'_>>>,
         is_untouched: bool,
+        confirm: impl FnOnce() -> Result<(Decision, BTreeSet<String>)>,
     ) -> Result<u8> {
         let complain = |why: &anyhow::Error| nemesis::say!("cannot run the original: {why:#}");
         let (args, original) = (self.args, original.and_then(|it| it.inspect_err(complain).ok()));
@@ -244,7 +248,13 @@ impl<'a> Session<'a> {
             is_untouched,
             has_spare_time: &|| !args.quick && (args.budget.is_some() || self.started.elapsed() < SPARE_TIME),
         };
-        let (decision, before, now) = decide(evidence, &mut target, original, &terms)?;
+        let (mut decision, before, mut now) = decide(evidence, &mut target, original, &terms)?;
+        let mut not_checked = BTreeSet::new();
+        if decision == Decision::Gone && !self.attempts.interrupted() {
+            (decision, not_checked) = confirm()?;
+            let failed = usize::from(decision == Decision::Back);
+            now = now.plus(Rate { failed, runs: failed });
+        }
         match before.failed {
             0 => nemesis::say!("\nBefore: not measured. Now: {now}."),
             _ => nemesis::say!("\nBefore: {before} runs. Now: {now}."),
@@ -255,6 +265,9 @@ impl<'a> Session<'a> {
             return Ok(if args.bisect { 130 } else { 2 });
         }
         let (code, sentence) = conclusion(&decision, before, now, &args.waive);
+        for what in not_checked.iter().filter(|_| code == 0) {
+            nemesis::say!("Not checked: {}", nemesis::out::one_line(what));
+        }
         nemesis::say!("{}", nemesis::out::one_line(&sentence));
         Ok(code)
     }
@@ -288,6 +301,7 @@ fn replay_crash(finding: &CrashReplay, args: &ReplayArgs) -> Result<u8> {
         side("run", args.system.clone())?,
         original,
         false,
+        || Ok((Decision::Gone, finding.not_checked.take())),
     )?;
     baseline.write(&finding.folder)?;
     Ok(code)
@@ -322,7 +336,9 @@ impl RunReplay {
             let run = move |label: &str, required: &Required| live.run(label, recipe, required);
             anyhow::Ok(session.side(name, fingerprint(config)?, run))
         };
-        let (mut target, evidence) = (side("run", &self.target)?, &mut self.baseline.evidence);
+        let (live, evidence) = (RefCell::new(runner(&self.target)), &mut self.baseline.evidence);
+        let run = |label: &str, required: &Required| live.borrow_mut().run(label, recipe, required);
+        let mut target = session.side("run", fingerprint(&self.target)?, run);
         if args.simulate {
             return simulated::bring_in(runner(&self.target), recipe);
         }
@@ -357,6 +373,11 @@ impl RunReplay {
             target,
             original.map(|it| side(ORIGINAL, it)),
             is_untouched,
+            || {
+                let mut live = live.borrow_mut();
+                let decision = confirm::confirm(&self.subject, &mut live, recipe)?;
+                Ok((decision, live.not_checked.clone()))
+            },
         )?;
         self.baseline.write(folder)?;
         Ok(code)

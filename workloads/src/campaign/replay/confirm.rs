@@ -1,0 +1,112 @@
+//! The last step before GONE. Passes can also come from a weaker check, a reduced run or a slower system.
+
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use checker::history::{self, History};
+
+use crate::absence::{Decision, Outcome, Required};
+use crate::analysis::consistency::accepts_now;
+use crate::campaign::Results;
+use crate::campaign::experiment::{LiveRunner, Recipe, Subject, findings_of};
+
+const LABEL: &str = "the finding's own run";
+/// The time for this step if the passes have used up the budget.
+const EXTRA_TIME: Duration = Duration::from_secs(120);
+/// The most load that is added for a slow system.
+const MOST_ADDED: Duration = Duration::from_secs(60);
+
+/// The decision, after enough runs of the recipe `passed` have passed. Adds what remains open to `live.not_checked`.
+pub(super) fn confirm(subject: &Subject, live: &mut LiveRunner<'_>, passed: &Recipe) -> Result<Decision> {
+    let (config, finding) = (live.config, &subject.finding);
+    // A campaign may have deleted the history to save space.
+    let history = History::open(subject.folder.join("history.jsonl"), &Default::default()).ok();
+    let is_incident =
+        (Results::read(&subject.folder)?.anomalies.iter()).any(|it| it.kind == finding.signature.what);
+    let (promise, rule) = (
+        config.consistency.as_deref(),
+        config.own.as_ref().map(|it| &it.command),
+    );
+    if !is_incident
+        && history
+            .iter()
+            .any(|it| accepts_now(it, promise, rule, config.check_limit))
+    {
+        return Ok(Decision::WeakerCheck);
+    }
+    let end = subject.proof()[1].as_secs_f64();
+    let needed = (history.iter().flat_map(|it| it.operations()))
+        .filter(|it| it.outcome() == history::Outcome::Ok && it.invoked_at().as_seconds() <= end)
+        .count() as u64;
+    let own = subject.recipe();
+    if config.script.is_some() || own == *passed && live.most_successes >= needed {
+        return Ok(Decision::Gone);
+    }
+    let recipe = with_time_for(
+        needed,
+        own,
+        passed.length().div_f64(live.most_successes.max(1) as f64),
+    );
+    live.executor.deadline = live
+        .executor
+        .deadline
+        .map(|it| it.max(Instant::now() + EXTRA_TIME));
+    let Some((run, folder)) = live.run(&format!("{LABEL} ({recipe})"), &recipe, &Required::default())? else {
+        live.not_checked
+            .insert(format!("{LABEL}, which needs a larger --budget"));
+        return Ok(Decision::Gone);
+    };
+    if let Some(folder) = folder.filter(|_| !matches!(run.outcome, Outcome::Broken(_))) {
+        nemesis::say!("    report: {}", folder.join("report.html").display());
+        // A known bug that the finding itself fits does not excuse it.
+        let mut excuses = config.known_bugs();
+        excuses.retain(|bug| !finding.fits(&bug.signature));
+        let mut again = findings_of(&folder)?
+            .into_iter()
+            .filter(|it| it.shows(&finding.all_symptoms()));
+        if again.any(|it| !excuses.iter().any(|bug| it.fits(&bug.signature))) {
+            return Ok(Decision::Back);
+        }
+    }
+    if !run.outcome.others().is_empty() {
+        return Ok(Decision::AnotherBug(run.outcome.others().to_vec()));
+    }
+    if !run.outcome.is_pass() {
+        live.not_checked.insert(format!("{LABEL} ({})", run.outcome));
+    } else if live.most_successes < needed {
+        let most = live.most_successes;
+        live.not_checked.insert(format!(
+            "runs of over {most} successful operations; the finding took {needed}"
+        ));
+    }
+    Ok(Decision::Gone)
+}
+
+/// The recipe with enough load before its faults for so many `operations`, and a quarter more, if each takes `pace`.
+fn with_time_for(operations: u64, mut recipe: Recipe, pace: Duration) -> Recipe {
+    let lacking = pace
+        .mul_f64(1.25 * operations as f64)
+        .saturating_sub(recipe.length());
+    let added = Duration::from_secs_f64(lacking.min(MOST_ADDED).as_secs_f64().ceil());
+    recipe.plan.steps.iter_mut().for_each(|step| step.at.0 += added);
+    recipe.plan.length.0 += added;
+    recipe
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slow_system_gets_more_load_before_the_faults() {
+        let recipe = Recipe::example(&["kill", "pause"]);
+        for (millis, seconds) in [(100, 0), (200, 10), (9000, 60)] {
+            let longer = with_time_for(100, recipe.clone(), Duration::from_millis(millis));
+            let added = [
+                longer.length() - recipe.length(),
+                longer.plan.steps[0].at.0 - recipe.plan.steps[0].at.0,
+            ];
+            assert_eq!(added, [Duration::from_secs(seconds); 2]);
+        }
+    }
+}
