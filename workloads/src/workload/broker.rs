@@ -7,7 +7,7 @@ use rand::RngExt;
 use rand::SeedableRng;
 use rand::rngs::ChaCha12Rng;
 
-use super::interactive::scalar;
+use super::scalar;
 use super::{Load, LoadOptions, Say, Workload};
 use crate::generator::{Context, Generator, Invocation, Next, Places, at_once};
 use crate::system::Outcome;

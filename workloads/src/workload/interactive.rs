@@ -1,13 +1,12 @@
 //! Interactive transactions: a client program that lists a workload's name runs each of its operations whole.
 
 use checker::history::Value;
-use serde_json::Value as Json;
 
 use super::random_steps::{Transactions, Write};
 use super::scan::{self, Groups, SCAN_TXN};
-use super::{Load, LoadOptions, Say, Workload, bank, in_vain};
+use super::{Load, LoadOptions, Say, Workload, bank, in_vain, scalar};
 use crate::generator::Invocation;
-use crate::system::{Encoding, Outcome, System};
+use crate::system::{Outcome, System};
 
 /// How a program's error starts if a healthy system rolled the transaction back.
 const ABORTED: &str = "aborted";
@@ -82,14 +81,6 @@ fn numbered(step: &Value) -> Option<Value> {
     Some(Value::List(vec![f.clone(), Value::Int(number), value.clone()]))
 }
 
-/// A system that stores strings may return `"17"` for 17.
-pub(super) fn scalar(value: &Value) -> Value {
-    match value.as_str() {
-        Some(text) => Encoding::String.decode(&Json::from(text)),
-        None => value.clone(),
-    }
-}
-
 /// `steps` with the values that `response` has for their reads; none if it holds other steps.
 fn filled(steps: &[Value], response: &Value, lists: bool) -> Option<Value> {
     let returned = response
@@ -137,7 +128,7 @@ fn balances(response: &Value) -> Option<Value> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value as Json, json};
 
     use super::*;
 

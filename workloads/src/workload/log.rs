@@ -8,7 +8,7 @@ use checker::history::Value;
 use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 
-use super::interactive::scalar;
+use super::scalar;
 use super::{Load, LoadOptions, Say, Workload};
 use crate::generator::{Context, Generator, Invocation, Next, Window, at_once, is_to_be};
 use crate::system::Outcome;

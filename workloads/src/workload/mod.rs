@@ -290,6 +290,14 @@ fn plainly(invocation: &Invocation, answers: &[Outcome]) -> Say {
     }
 }
 
+/// A system that stores strings may return `"17"` for 17.
+fn scalar(value: &Value) -> Value {
+    match value.as_str() {
+        Some(text) => crate::system::Encoding::String.decode(&text.into()),
+        None => value.clone(),
+    }
+}
+
 /// A read of a key.
 fn get(key: impl Into<String>) -> Invocation {
     Invocation::new("get", key, Value::Nil)

@@ -2,7 +2,7 @@
 
 use checker::history::Value;
 
-use super::interactive::scalar;
+use super::scalar;
 use super::{Say, Workload, in_vain};
 use crate::generator::Invocation;
 use crate::system::{Outcome, System};

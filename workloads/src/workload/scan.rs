@@ -5,7 +5,7 @@ use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value as Json, json};
 
-use super::interactive::scalar;
+use super::scalar;
 use super::{Load, LoadOptions, READING_TXN, Say, WRITING_TXN, Workload, plainly};
 use crate::generator::{Context, Generator, Invocation, Next, Window, at_once};
 use crate::system::{Outcome, System};

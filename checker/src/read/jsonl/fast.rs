@@ -553,7 +553,7 @@ mod tests {
         assert_eq!(
             short,
             [
-                true, true, true, true, false, true, false, false, true, true, false
+                true, true, true, true, false, true, true, true, false, false, true, true, false
             ]
         );
     }

@@ -249,14 +249,15 @@ impl Core<'_> {
             Evidence::Process => " that keeps each process's own",
             Evidence::Realtime => " that respects real time",
         };
-        let rest = match self
-            .reads
-            .iter()
-            .flat_map(|it| scans.sources(it.1))
-            .all(|it| self.parts.contains(it))
-        {
+        // A delete that found nothing is no source, but only its result says so.
+        let may_help = |part: u32, read: KeyState| {
+            scans.sources(read).binary_search(&part).is_ok()
+                || read.is_missing() && scans.reads(part).contains(&read)
+        };
+        let mut others = (0..scans.parts.len() as u32).filter(|part| self.parts.binary_search(part).is_err());
+        let rest = match others.all(|part| !self.reads.iter().any(|it| may_help(part, it.1))) {
             true => "",
-            false => ". That also rests on the other writes and deletes, none of which can explain it",
+            false => ". That also rests on the other operations, none of which can explain it",
         };
         format!("{}. No order{how} explains this{rest}", each.join("; "))
     }
