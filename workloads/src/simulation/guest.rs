@@ -12,8 +12,8 @@ use nemesis::lab::internal::set_link_latency;
 use nix::time::{ClockId, clock_gettime};
 
 use super::AFTER_EXEC;
-use super::idle::Writes;
 use super::options::Stop;
+use super::writes::Writes;
 
 /// The variable that is set in a guest.
 pub(super) const MARK: &str = "ORDEAL_GUEST";

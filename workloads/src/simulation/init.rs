@@ -14,7 +14,7 @@ use nix::sys::resource::{Resource, setrlimit};
 use serde::{Deserialize, Serialize};
 
 use super::guest::{self, Extent, HEARTBEAT, OUT, STDERR, STDOUT};
-use super::idle::Writes;
+use super::writes::Writes;
 
 /// The descriptors that the kernel inherits. The first is also named in `nemesis/kernel/host_user.c`.
 pub(super) const INPUTS_FD: i32 = 100;

@@ -17,6 +17,7 @@ mod inputs;
 mod options;
 mod record;
 mod spin;
+mod writes;
 
 pub(crate) use boot::{Guest, kernel};
 pub(crate) use inputs::Inputs;
