@@ -129,9 +129,8 @@ impl Attempts {
         self.stop_at.send_replace(deadline);
     }
 
-    /// Prints the last line of a long run now and then, unless a terminal shows it beside a spinner.
-    pub(super) fn with_heartbeat(self) -> Self {
-        let has_heartbeat = !super::execute::is_terminal();
+    /// Prints the last line of a long run now and then, for output that has no spinner.
+    pub(super) fn with_heartbeat(self, has_heartbeat: bool) -> Self {
         Self {
             has_heartbeat,
             ..self

@@ -110,7 +110,10 @@ impl Hunt {
             return pods.run(self);
         }
         let (out, journal) = self.open()?;
-        let (attempts, store) = (Attempts::new()?.with_heartbeat(), out.join("runs"));
+        let (attempts, store) = (
+            Attempts::new()?.with_heartbeat(!super::execute::is_terminal()),
+            out.join("runs"),
+        );
         let mut session = Session::new(self, &out, journal);
         session.announce();
         if let Some(arguments) = self
