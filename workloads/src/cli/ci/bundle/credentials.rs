@@ -9,6 +9,8 @@ use std::sync::LazyLock;
 
 use regex_lite::{Captures, Regex};
 
+use crate::report::{Escaped, markdown};
+
 pub(super) const STAND_IN: &str = "REDACTED";
 
 /// How the name of a credential ends.
@@ -135,12 +137,24 @@ pub(super) fn is_credential(path: &Path, text: &str) -> bool {
     FILES.is_match(&path.to_string_lossy()) || text.lines().any(starts_key)
 }
 
+/// A text as it is, and as JSON, HTML and Markdown have it.
+fn spellings(text: &str) -> [String; 4] {
+    let json = serde_json::Value::from(text).to_string();
+    [
+        text.to_owned(),
+        json[1..json.len() - 1].to_owned(),
+        Escaped(text).to_string(),
+        markdown(text),
+    ]
+}
+
 /// The credentials that were seen so far.
 #[derive(Debug, Default)]
 pub(super) struct Credentials {
     values: BTreeSet<String>,
-    /// Text of the run's output such as `://app:secret`, with its replacement. The value alone may be an ordinary word.
-    phrases: BTreeMap<String, String>,
+    /// Text of the run's output such as `://app:secret`, with the replacement of each spelling. The value alone may be
+    /// an ordinary word.
+    phrases: BTreeMap<String, BTreeMap<String, String>>,
 }
 
 impl Credentials {
@@ -149,7 +163,9 @@ impl Credentials {
         let is_plain =
             value.bytes().all(|c| c.is_ascii_lowercase()) || value.bytes().all(|c| c.is_ascii_digit());
         if value.len() >= if is_plain { 11 } else { 6 } {
-            self.values.insert(value.to_owned());
+            // A report may quote a line that is itself JSON.
+            self.values
+                .extend(spellings(value).iter().flat_map(|it| spellings(it)));
         }
     }
 
@@ -225,8 +241,9 @@ impl Credentials {
                     && !REFERENCE.is_match(value)
                     && self.phrases.len() < MOST_PHRASES
                 {
+                    let [old, new] = [value, STAND_IN].map(|it| spellings(&format!("{before}{it}")));
                     self.phrases
-                        .insert(format!("{before}{value}"), format!("{before}{STAND_IN}"));
+                        .insert(old[0].clone(), old.into_iter().zip(new).collect());
                     if looks_random(value) {
                         self.add(value);
                     }
@@ -252,7 +269,8 @@ impl Credentials {
     /// Replaces the remembered values and phrases in the run's output.
     pub(super) fn scrub_output(&self, text: &str) -> String {
         self.phrases
-            .iter()
+            .values()
+            .flatten()
             .rfold(self.scrub_source(text), |text, (old, new)| text.replace(old, new))
     }
 
@@ -270,6 +288,21 @@ impl Credentials {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn escaped_credentials_are_replaced() {
+        let mut credentials = Credentials::default();
+        credentials.add("a_b&\"c1");
+        credentials.add_output("pg://me:word@db");
+        for text in [r#"a_b&\"c1"#, "a_b&amp;&quot;c1", r#"a\_b&amp;"c1"#] {
+            assert_eq!(credentials.scrub_output(text), STAND_IN);
+        }
+        assert!(
+            !credentials
+                .scrub_output(&markdown("pg://me:word@db"))
+                .contains("word")
+        );
+    }
 
     #[test]
     fn credentials_are_replaced_in_place_and_then_in_logs() {
