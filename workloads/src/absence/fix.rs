@@ -15,6 +15,8 @@ use crate::record::situation::Situation;
 const FAILURES: usize = 3;
 /// Once the bug is back, its rate is measured in at most this many runs.
 const MOST_MEASURED: usize = 10;
+/// Precedes the fingerprint of a system that has failed and then only passed, perhaps after a fix in another file.
+const SET_ASIDE: char = '?';
 
 /// What earlier runs have shown about a bug.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -44,6 +46,21 @@ impl Evidence {
     pub(crate) fn add_rate(&mut self, system: &str, more: Rate) {
         let rate = self.rates.entry(format!("{system}{}", self.place)).or_default();
         *rate = rate.plus(more);
+    }
+
+    fn has_failed(&self, system: &str) -> bool {
+        self.affected().any(|((it, _), _)| it == system)
+    }
+
+    /// Counts the passes that were set aside, except those of one system.
+    fn count_set_aside(&mut self, except: Option<&str>) {
+        for (key, more) in std::mem::take(&mut self.rates) {
+            let counted = key
+                .strip_prefix(SET_ASIDE)
+                .filter(|it| it.split('@').next() != except);
+            let rate = self.rates.entry(counted.unwrap_or(&key).to_owned()).or_default();
+            *rate = rate.plus(more);
+        }
     }
 
     /// Passes are recorded too. They count once that system fails.
@@ -165,6 +182,7 @@ pub(crate) fn decide(
     mut original: Option<Side<'_>>,
     terms: &Terms<'_>,
 ) -> Result<(Decision, Rate, Rate)> {
+    evidence.count_set_aside(Some(&target.fingerprint));
     while let Some(run) = target.run_once(&terms.required(evidence))?
         && !run.outcome.is_failure()
     {
@@ -192,10 +210,15 @@ pub(crate) fn decide(
         }
     }
     let (before, decision) = (evidence.rate(), conclude(evidence, target, terms));
+    let mut system = target.fingerprint.clone();
+    if decision != Decision::Back && evidence.has_failed(&system) {
+        system.insert(0, SET_ASIDE);
+    }
     for run in &target.runs {
-        evidence.add(&target.fingerprint, run);
+        evidence.add(&system, run);
     }
     if decision == Decision::Back {
+        evidence.count_set_aside(None);
         measure(evidence, target)?;
     }
     Ok((decision, before, target.rate(&terms.required(evidence))))
@@ -214,7 +237,7 @@ fn conclude(evidence: &Evidence, target: &Side<'_>, terms: &Terms<'_>) -> Decisi
     if let Some(outcome) = (target.obstacle(&required)).or(last.map(|it| required.judge(it))) {
         return Decision::Untested(outcome);
     }
-    let has_failed = terms.is_untouched || evidence.affected().any(|((it, _), _)| it == target.fingerprint);
+    let has_failed = terms.is_untouched || evidence.has_failed(&target.fingerprint);
     match evidence.rate().passes_for_fix() {
         None if evidence.place.is_empty() => Decision::Unmeasured,
         None => Decision::NotReproducedHere,

@@ -81,6 +81,22 @@ fn gone(before: f64, now: f64, terms: &Terms<'_>, seeds: u64) -> f64 {
 }
 
 #[test]
+fn passes_with_unchanged_files_lower_the_rate_only_for_another_system() {
+    let mut evidence = measured(3, 3);
+    let waived = Terms {
+        waived: &[Waiver::ChangedFiles],
+        ..HURRIED
+    };
+    assert_eq!(
+        replay(&mut evidence, sound("old"), &HURRIED),
+        (Decision::Unchanged, 10)
+    );
+    assert_eq!(replay(&mut evidence, sound("old"), &waived), (Decision::Gone, 10));
+    replay(&mut evidence, sound("new"), &HURRIED);
+    assert_eq!(evidence.rate().runs, 23);
+}
+
+#[test]
 fn unchanged_rate_is_gone_in_under_one_percent_even_without_spare_time() {
     for rate in [0.05, 0.1, 0.2, 0.3, 0.5, 0.9] {
         assert!(gone(rate, rate, &HURRIED, SEEDS) < 0.01);
