@@ -195,6 +195,12 @@ impl Restartable {
             .for_each(|(_, extras)| extras.prepare.clear());
         for ((spec, _), dir) in self.specs.iter().zip(dirs) {
             dir.save(&spec.dir)?;
+            // A saved link must not redirect what is written or emptied next.
+            let own = [spec.data.clone(), spec.log.clone(), spec.dir.join(FORKS)];
+            let written = own.iter().chain(self.pinned.iter().map(|(path, _)| path));
+            written
+                .filter(|path| path.is_symlink())
+                .try_for_each(std::fs::remove_file)?;
             if forks {
                 std::fs::write(spec.dir.join(FORKS), "")?;
             }

@@ -242,8 +242,10 @@ fn refuse_links(run: &Path, folder: &Path) -> Result<()> {
             continue;
         }
         if let Ok(target) = path.read_link() {
+            // Links among the inputs are not checked, so no other folder may lead to them.
+            let is_above_inputs = folder == run || name.starts_with("findings") && name.iter().count() <= 3;
             ensure!(
-                stays_inside(folder, &target),
+                stays_inside(folder, &target) && !(is_above_inputs && path.is_dir()),
                 "{} is a link to {}, and results would be written through it; remove the link",
                 path.display(),
                 target.display()
@@ -281,6 +283,14 @@ fn require_consent(folder: &Path, programs: &str, consent: Consent) -> Result<()
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn link_into_the_unchecked_inputs_is_refused() {
+        let run = tempfile::tempdir().expect("a folder");
+        fs::create_dir(run.path().join("system")).expect("made");
+        symlink("system", run.path().join("n1")).expect("linked");
+        assert!(refuse_links(run.path(), run.path()).is_err());
+    }
 
     #[test]
     fn folder_is_local_after_a_rename_but_not_after_a_copy() {
