@@ -148,7 +148,7 @@ impl Subject for CommandSubject {
         if has_failed {
             let Some(how) = check(after)? else { return Ok(None) };
             bail!(
-                "without any crash, --check now {}\nIt passed on the same files before: make it independent of its earlier runs",
+                "without any crash, --check now {}\n  It passed on the same files before: make it independent of its earlier runs",
                 shell.quote(how)
             );
         }
@@ -296,7 +296,7 @@ impl Shell<'_> {
             .find(|(signs, _)| signs.split('|').any(|sign| text.contains(sign)));
         self.quote(how)
             + &advice
-                .map(|(_, advice)| format!("\n{advice}"))
+                .map(|(_, advice)| format!("\n  {advice}"))
                 .unwrap_or_default()
     }
 
@@ -319,7 +319,7 @@ impl Shell<'_> {
         );
         Ok(match self.run_apart(&both, limit)?.load.failure {
             Some(_) => self.explain(how),
-            None => format!("{}\n{ONLY_ON_A_COPY}", self.quote(how)),
+            None => format!("{}\n  {ONLY_ON_A_COPY}", self.quote(how)),
         })
     }
 
@@ -447,7 +447,7 @@ impl Tester for Shell<'_> {
         let mut recording = self.run(&self.subject.commands.run, limit)?;
         let (trace, load) = (&recording.traces[0], &mut recording.load);
         if let Some(how) = &load.failure {
-            let refused = String::from_iter(trace.unmodelled().flat_map(|it| ["\nnote: ", it]));
+            let refused = String::from_iter(trace.unmodelled().flat_map(|it| ["\n  note: ", it]));
             bail!("without any crash, --run {how}{refused}");
         }
         ensure!(
@@ -462,7 +462,7 @@ impl Tester for Shell<'_> {
                 let why = match calls {
                     0 => {
                         self.quote(how)
-                            + "\nA crash can leave that state too: require only what --run has printed"
+                            + "\n  A crash can leave that state too: require only what --run has printed"
                     }
                     _ => self.explain_check(how, limit)?,
                 };

@@ -48,7 +48,7 @@ use sha2::{Digest, Sha256};
 use crate::cluster;
 use crate::record::folder::{RunDir, write_whole};
 use crate::record::origin::{self, Consent};
-use crate::record::system_files::with_packed_scripts;
+use crate::record::system_files::{missing_paths, with_packed_scripts};
 use crate::runner::signals::TerminationSignals;
 use crate::runner::{closing_line, last_line};
 pub(crate) use args::CrashArgs;
@@ -381,6 +381,16 @@ impl Crash {
         let tested = on_thread(test);
         dir.release()?;
         let (violation, logs) = tested?;
+        if violation.is_some()
+            && let Some(commands) = &saved.source.commands
+        {
+            let check = with_packed_scripts(folder, &commands.check);
+            let before = std::fs::read_to_string(folder.join("store.log")).unwrap_or_default();
+            if let Some(path) = missing_paths(&check).find(|it| logs.contains(it) && !before.contains(it)) {
+                nemesis::say!("{logs}unknown: the check needs {path}, which is missing");
+                return Ok(2);
+            }
+        }
         match &violation {
             Some(violation) => nemesis::say!("{logs}invalid: {}", violation.text),
             None => nemesis::say!("{logs}valid: in this state, {}", self.profile.promise),

@@ -168,6 +168,13 @@ pub(crate) fn with_packed_scripts(folder: &Path, command: &str) -> String {
         })
 }
 
+/// The absolute paths in a shell command at which there is nothing.
+pub(crate) fn missing_paths(command: &str) -> impl Iterator<Item = &str> {
+    command
+        .split(is_separator)
+        .filter(|word| word.starts_with('/') && !Path::new(word).exists())
+}
+
 /// Replaces `word` wherever it is a whole word.
 pub(crate) fn replace_word(text: &str, word: &str, new: &str) -> String {
     let (mut changed, mut copied) = (String::new(), 0);

@@ -284,6 +284,28 @@ fn command_is_checked_against_what_it_had_printed() {
 
 #[test]
 #[ignore = "needs FUSE"]
+fn replay_without_the_script_of_the_check_is_unknown() {
+    let dir = folder();
+    let script = dir.path().join("check.sh");
+    fs::write(&script, IS_WHOLE).expect("writable");
+    command(
+        dir.path(),
+        "echo new >f",
+        &format!("sh {}", script.display()),
+        &[],
+        1,
+    );
+    fs::remove_file(script).expect("it exists");
+    let out = expect(
+        dir.path(),
+        &format!("crash --replay {}/store/latest/findings/1", dir.path().display()),
+        2,
+    );
+    assert!(out.contains("check.sh, which is missing"), "{out}");
+}
+
+#[test]
+#[ignore = "needs FUSE"]
 fn finding_names_the_file_that_remains_and_quotes_a_panic() {
     let dir = folder();
     let run = "t=$(mktemp -p .); echo new >$t; ln $t object; rm $t; ln -sf object f";
