@@ -98,7 +98,11 @@ impl Replay {
             return Ok(Self::Crash(Box::new(crash)));
         }
         let mut subject = Subject::open(&folder)?;
-        origin::confirm_programs(&folder, &subject.args.system, Consent::Flag(args.run_program))?;
+        origin::confirm_programs(
+            &subject.folder,
+            &subject.args.system,
+            Consent::Flag(args.run_program),
+        )?;
         ensure!(
             args.at.is_none() || subject.options.simulate,
             "--at requires a simulated finding; `workloads replay --simulate` makes one of this finding"

@@ -15,7 +15,7 @@ use crate::finding::Finding;
 use crate::record::folder::folders;
 use crate::record::origin::{self, Attributes, Origin};
 use crate::record::program_copy;
-use crate::record::system_files::{SystemFiles, files_in, is_separator, normalized};
+use crate::record::system_files::{SystemFiles, files_in, is_separator, missing_paths, normalized};
 use crate::report::markdown;
 use crate::system::quoted;
 
@@ -68,12 +68,13 @@ pub(super) struct Contents {
 }
 
 impl Contents {
-    pub(super) fn of(run: &Found) -> Result<Self> {
+    /// `outermost` is the folder of the run, or of the run whose control it is.
+    pub(super) fn of(run: &Found, outermost: &Path) -> Result<Self> {
         let mut contents = Self {
             place: run
                 .path
                 .iter()
-                .skip(run.path.iter().count().saturating_sub(2).max(1))
+                .skip(outermost.iter().count().saturating_sub(2).max(1))
                 .collect(),
             ..Self::default()
         };
@@ -201,7 +202,7 @@ impl Contents {
                 "report.html" | "over-time.svg" => Kind::Report,
                 "history.jsonl" | "calls.txt" => Kind::History,
                 origin::FILE | "cluster.json" | "reduced/candidate.json" => continue,
-                _ if name.ends_with(".log") => Kind::Log,
+                _ if name.ends_with(".log") || name.ends_with("/log-sizes.txt") => Kind::Log,
                 _ if name.ends_with(".json") && !name.trim_start_matches("reduced/").contains('/') => {
                     Kind::Results
                 }
@@ -239,6 +240,12 @@ impl Contents {
 
     /// Adds the files that the commands of `crash --run` name. Returns the name of each one's copy.
     fn add_scripts(&mut self, run: &Found, directory: &Path) -> Result<BTreeMap<String, PathBuf>> {
+        let missing = run
+            .commands()
+            .flat_map(missing_paths)
+            .filter(|it| Path::new(it).starts_with(directory));
+        self.notes
+            .extend(missing.map(|it| format!("{it} does not exist, but a replay may need it")));
         let commands = run.commands();
         // They run in the simulated folder, so only an absolute path can name a file of the user's.
         let words = commands.flat_map(|it| it.split(is_separator).chain(it.split(['"', '\''])));
@@ -332,6 +339,9 @@ impl Contents {
     fn tree(&mut self, run: &Path, path: &Path) -> Result<Group> {
         let (name, kind) = (path.strip_prefix(run)?, path.symlink_metadata()?.file_type());
         let mut group = Group::new();
+        if name.starts_with("findings") && name.iter().nth(2).is_some_and(|it| it == "replays") {
+            return Ok(group);
+        }
         if kind.is_dir() {
             for entry in fs::read_dir(path)? {
                 group.extend(self.tree(run, &entry?.path())?);

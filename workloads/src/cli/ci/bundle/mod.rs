@@ -18,8 +18,9 @@ use clap::Args;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
-use super::{Severity, runs};
+use super::{Found, Severity, runs};
 use crate::config::latest;
+use crate::finding::Control;
 use contents::{Contents, Kind, ORDER, Source};
 use credentials::Credentials;
 
@@ -57,7 +58,7 @@ struct Tally {
 /// # Errors
 /// When there is no run, the output directory is not empty, or a file cannot be copied.
 pub fn bundle(args: &BundleArgs) -> Result<()> {
-    let runs = runs(&args.paths)?;
+    let given = runs(&args.paths)?;
     let out = &args.out;
     if fs::read_dir(out).is_ok_and(|mut entries| entries.next().is_some()) {
         bail!(
@@ -68,7 +69,16 @@ pub fn bundle(args: &BundleArgs) -> Result<()> {
     fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
     let mut left = args.cap.saturating_sub(LIST_ROOM);
     let mut tally = Tally::default();
-    let contents = runs.iter().map(Contents::of).collect::<Result<Vec<_>>>()?;
+    let (mut runs, mut contents) = (Vec::new(), Vec::new());
+    for run in given {
+        // The evidence of a control's finding is in the control's own folder.
+        let folder = run.path.clone();
+        let control = Control::failed_run(&folder).map(Found::at).transpose()?;
+        for run in control.into_iter().chain([run]) {
+            contents.push(Contents::of(&run, &folder)?);
+            runs.push(run);
+        }
+    }
     let mut groups = Vec::new();
     for (run, contents) in runs.iter().zip(&contents) {
         tally.notes.extend(contents.notes.iter().cloned());
@@ -434,6 +444,31 @@ mod tests {
             text_of(run.join("../../bundle.txt"))
                 .contains("schema.sql is left out, but a replay may need it")
         );
+    }
+
+    #[test]
+    fn failed_control_and_log_sizes_are_packed_but_not_replays() {
+        let root = tempfile::tempdir().expect("a folder");
+        run(&root.path().join("store/t/1/control"), "2", "false");
+        let control = Control::Failed {
+            finding: Box::new(crate::finding::Signature::new("crash").into()),
+            folder: "control/t/2".into(),
+        };
+        let control = serde_json::to_string(&control).expect("JSON");
+        let files = [
+            ("store/t/1/control.json", control.as_str()),
+            ("store/t/1/control/t/2/history.jsonl", ""),
+            ("store/t/1/n1/log-sizes.txt", "0 0"),
+            ("store/t/1/findings/1/replays/1/report.html", ""),
+        ];
+        let run = bundled_project(root.path(), "true", &files);
+        assert!(
+            Control::failed_run(&run)
+                .expect("packed")
+                .join("history.jsonl.gz")
+                .exists()
+        );
+        assert!(run.join("n1/log-sizes.txt.gz").exists() && !run.join("findings/1/replays").exists());
     }
 
     #[test]
