@@ -40,7 +40,8 @@ if __name__ == "__main__":
     monitor = socket.create_connection((host, 8222), timeout=5)
     monitor.sendall(b"GET /jsz?consumers=true&config=true HTTP/1.0\r\n\r\n")
     accounts = json.loads(monitor.makefile().read().split("\n\n", 1)[1]).get("account_details", [])
-    server, inbox = socket.create_connection((host, 4222), timeout=2).makefile("rwb"), f"_INBOX.{monitor.getsockname()[1]}"
+    server = socket.create_connection((host, 4222), timeout=2).makefile("rwb")
+    inbox = f"_INBOX.{monitor.getsockname()[1]}"
     server.write(f'CONNECT {{"verbose":false}}\r\nSUB {inbox} 1\r\n'.encode())
     streams = (stream for account in accounts for stream in account.get("stream_detail", []))
     print(json.dumps({it["name"]: describe(it) for it in streams if it["name"].startswith(prefix)}))

@@ -125,7 +125,7 @@ def dump(prefix: str) -> None:
     if "1" in (info["aof_rewrite_in_progress"], info["aof_rewrite_scheduled"]):
         sys.exit("the log is being rewritten")
     state = {f"db{number}": database(number, prefix) for number in "01"}
-    print(json.dumps({"position": [info["master_replid"], info["master_repl_offset"]], **state}))
+    print(json.dumps({"position": info["master_repl_offset"], **state}))
 
 
 if __name__ == "__main__":

@@ -71,6 +71,8 @@ pub(crate) struct Ledger {
     marker_owner: Option<Owner>,
     started: Nanos,
     latest: BTreeMap<String, Dump>,
+    /// The first position at which each node has had its latest dump, since the last mark.
+    since: BTreeMap<String, Json>,
     expected: Dump,
     /// The entries of the store before any request, without keys.
     empty: BTreeMap<String, String>,
@@ -100,8 +102,26 @@ impl Ledger {
 
     /// Returns a change since the node's last dump.
     pub(crate) fn dump(&mut self, node: &str, dump: Dump) -> Option<Change> {
-        let earlier = self.latest.insert(node.to_owned(), dump)?;
-        earlier.changes(&self.latest[node]).into_iter().next()
+        let change = self
+            .latest
+            .get(node)
+            .and_then(|earlier| earlier.changes(&dump).into_iter().next());
+        if change.is_some() || !self.since.contains_key(node) {
+            self.since.insert(node.to_owned(), dump.position.clone());
+        }
+        self.latest.insert(node.to_owned(), dump);
+        change
+    }
+
+    /// Whether the nodes have had their latest dumps at one position. Heartbeats may advance those of an idle store.
+    fn is_level(&self) -> bool {
+        let number = |it: &Json| it.as_u64().or_else(|| it.as_str()?.parse().ok());
+        let positions = || self.latest.values().map(|it| &it.position);
+        let (from, to) = (
+            self.since.values().map(number).max(),
+            positions().map(number).min(),
+        );
+        positions().all(|it| Some(it) == positions().next()) || from.flatten().is_some() && from <= to
     }
 
     pub(crate) fn mark(&mut self, mark: &Mark, at: Nanos) {
@@ -122,6 +142,7 @@ impl Ledger {
             Mark::Compare(comparison) if !self.rounds.is_empty() => self.compare(comparison, at),
             Mark::Compare(_) => {}
         }
+        self.since.clear();
     }
 
     fn compare(&mut self, comparison: &Comparison, at: Nanos) {
@@ -236,7 +257,7 @@ impl Ledger {
             Json::Null => {
                 round == 0 || node == writer || marker.is_some() && self.affected(dump).any(|it| it == marker)
             }
-            _ => self.latest.values().all(|it| it.position == own.position),
+            _ => self.is_level(),
         };
         let (mut found, mut behind) = (BTreeMap::<_, Difference>::new(), None);
         let others = self.latest.iter().filter(|(node, _)| *node != writer);

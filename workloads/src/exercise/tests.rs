@@ -266,3 +266,31 @@ fn sequences_reuse_what_led_to_a_state() {
     let first = BTreeSet::from_iter((0..99).map(|_| sequences.draw().remove(0).name));
     assert_eq!(Vec::from_iter(first), ["GET", "SET"]);
 }
+
+#[test]
+fn heartbeats_do_not_keep_a_replica_behind() {
+    let mut ledger = started([json!({}), json!({})]);
+    play(&mut ledger, Purpose::Search, SET, [json!({}), json!({})]);
+    let comparison = Comparison {
+        writer: "n1".to_owned(),
+        after: 0,
+        follows_requests: true,
+    };
+    for (node, at, differences) in [
+        ("n1", 5, 0),
+        ("n2", 3, 0),
+        ("n1", 7, 0),
+        ("n2", 4, 0),
+        ("n2", 8, 1),
+    ] {
+        let dump = DumpRules::default().read(json!({"r1s0k1": node}), 1);
+        ledger.dump(
+            node,
+            Dump {
+                position: json!(at),
+                ..dump
+            },
+        );
+        assert_eq!(ledger.assess(&comparison).0.len(), differences, "{node} at {at}");
+    }
+}
