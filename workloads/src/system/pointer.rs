@@ -153,7 +153,11 @@ impl Pointer {
                 found.next()?
             }
         };
-        answer.pointer(list)?.as_array()?.iter().map(of_element).collect()
+        match answer.pointer(list)? {
+            // Go encodes an empty slice as null.
+            Json::Null => Some(Json::Array(Vec::new())),
+            elements => elements.as_array()?.iter().map(of_element).collect(),
+        }
     }
 
     /// Whether it points to a header.
@@ -207,6 +211,8 @@ mod tests {
             Some(r#"[["a","1"],["b","2"]]"#)
         );
         assert_eq!(find("/kvs/*/n", &body), None);
+        assert_eq!(find("/kvs/*/k", &json!({"kvs": null})).as_deref(), Some("[]"));
+        assert_eq!(find("/kvs/*/k", &json!({})), None);
         let listing = "<KeyCount>2</KeyCount><Key>a</Key><Key>b</Key>";
         assert_eq!(find("xml:Key", &listing.into()).as_deref(), Some(r#"["a","b"]"#));
         assert_eq!(find("xml:Key", &"<Key>a</Key><Key>b".into()), None);
