@@ -115,8 +115,12 @@ impl Timing {
         let least = self
             .differed
             .map_or("at most".to_owned(), |at| format!("{:.2} to", at.as_seconds()));
+        let unseen = match self.agreed.as_seconds() > promise.within.as_secs_f64() {
+            true => "; no read shows whether they had agreed by the limit",
+            false => "",
+        };
         format!(
-            "{} replicas converged {least} {:.2} s after the last write and fault (limit: {:?})",
+            "{} replicas converged {least} {:.2} s after the last write and fault (limit: {:?}){unseen}",
             self.replicas,
             self.agreed.as_seconds(),
             promise.within
@@ -200,6 +204,9 @@ fn explanation(breach: &Breach<'_>, is_set: bool, promise: Eventual) -> String {
         Anomaly::ReadFromTheFuture => format!("{read} before any client wrote {value}"),
         Anomaly::Divergence => format!("the replicas did not converge: {late}, and {}", returned(other)),
         _ if is_set => format!("an add is lost: {late}, although {node} had acknowledged it"),
+        _ if other.op.f() == "delete" => format!(
+            "a write is lost: {late}, although {node} had seen {value} and then acknowledged a delete"
+        ),
         _ => format!(
             "a write is lost: {late}, although {node} had seen {value} and then acknowledged a write of {wrote}"
         ),

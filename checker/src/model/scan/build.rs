@@ -120,6 +120,7 @@ impl<'a> Builder<'a> {
                 parts: Vec::new(),
                 groups: Vec::new(),
                 wrong: Vec::new(),
+                blind_deletes: Vec::new(),
                 accesses: Vec::new(),
                 sources: Vec::new(),
                 first_source: Vec::new(),
@@ -149,6 +150,14 @@ impl<'a> Builder<'a> {
             Step::Exists(true) => KeyState::existing(numbers[&key]),
             _ => KeyState::missing(numbers[&key]),
         };
+        if self.built.kind.snapshots && matches!(step, Step::Delete) {
+            let (op, before, _) = self.touched[found.key as usize];
+            if op != self.op {
+                self.built.blind_deletes.push((self.op, found.key));
+            } else if before.is_missing() {
+                return Ok(());
+            }
+        }
         if matches!(step, Step::Read(_) | Step::Exists(_)) {
             self.read(found, false);
         } else {
@@ -224,6 +233,8 @@ impl<'a> Builder<'a> {
                 result,
             )
         })?;
+        // A map promises no order, so its limit may have cut off any keys.
+        let shows_gaps = result.elements().is_some() || entries.len() < range.limit;
         let mut next = range.start;
         for (at, &(key, value)) in entries.iter().enumerate() {
             let skipped = self.keys[next..range.end].iter().position(|&known| known == key);
@@ -246,7 +257,9 @@ impl<'a> Builder<'a> {
                 self.report(anomaly, AnomalyKind::GarbageRead, key, &did, None);
                 return Ok(());
             };
-            (next..next + skipped).for_each(|key| self.read(KeyState::missing(key as u32), true));
+            if shows_gaps {
+                (next..next + skipped).for_each(|key| self.read(KeyState::missing(key as u32), true));
+            }
             next += skipped + 1;
             let (key, value) = (next as u32 - 1, value.filter(|value| !value.is_nil()));
             let found = value.map_or(KeyState::existing(key), |value| self.state(key, value));

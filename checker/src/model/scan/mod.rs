@@ -167,6 +167,8 @@ pub(crate) struct ScanHistory {
     pub(crate) groups: Vec<(Option<Value>, Range<u32>)>,
     /// The first of each kind.
     pub(crate) wrong: Vec<WrongResult>,
+    /// The deletes whose snapshot may have lacked their key. They count as writes, although SQL would write nothing.
+    pub(crate) blind_deletes: Vec<(OpId, u32)>,
     accesses: Vec<KeyState>,
     /// The parts that leave each state, and by state where they start.
     sources: Vec<u32>,

@@ -6,7 +6,7 @@ use crate::model::Function;
 use crate::model::scan::{KeyState, ScanHistory};
 use crate::reference::scan::{PartRead, has_order, reads_of};
 use crate::transactions::transaction::describe_transaction;
-use crate::verdict::{Anomaly, AnomalyKind, Evidence, Verdict};
+use crate::verdict::{Anomaly, AnomalyKind, Evidence, Limit, Verdict};
 
 /// The states that the whole reduction may visit, and one attempt.
 const EFFORT: usize = 1 << 20;
@@ -107,6 +107,19 @@ pub(super) fn refutation(history: &History, scans: &ScanHistory, core: &[u32]) -
         keys,
         respects,
     };
+    if let Some(&(op, key)) = scans
+        .blind_deletes
+        .iter()
+        .find(|it| core.rests_on_delete(it.0, it.1))
+    {
+        let why = format!(
+            "the history is invalid if the delete of key {} in line {} was a write, but its snapshot may have lacked \
+             the key; record what deletes return (--delete-results), and make each its transaction's only write",
+            scans.keys[key as usize],
+            history.operation(op).line()
+        );
+        return Verdict::Unknown(Limit::NoEvidence { why });
+    }
     let (anomaly, meaning) = core.name();
     illegal(
         history,
@@ -130,6 +143,26 @@ struct Core<'a> {
 impl Core<'_> {
     fn operation(&self, part: u32) -> Operation<'_> {
         self.history.operation(self.scans.part(part).op)
+    }
+
+    /// Whether it matters that a delete was a write. It does only if another write of its key may be concurrent.
+    fn rests_on_delete(&self, op: OpId, key: u32) -> bool {
+        let scans = self.scans;
+        let Some(&commit) = self.parts.iter().rfind(|&&part| scans.part(part).op == op) else {
+            return false;
+        };
+        let precedes = |one: u32, other: u32| scans.precedes(one, other, scans.kind.respects);
+        // With only the delete and its mark, writing nothing is the same as not committing.
+        let is_optional = scans.part(commit).completed == NEVER && scans.writes(commit).len() == 2;
+        !is_optional
+            && self.keys.contains(&key)
+            && scans.writes(commit).contains(&KeyState::missing(key))
+            && self.parts.iter().any(|&other| {
+                other != commit
+                    && scans.writes(other).iter().any(|write| write.key == key)
+                    && !precedes(other, commit)
+                    && !precedes(commit, other)
+            })
     }
 
     fn key(&self) -> Option<Value> {

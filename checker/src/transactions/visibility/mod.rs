@@ -10,18 +10,21 @@ mod describe;
 mod graph;
 mod sort;
 
+use rustc_hash::FxHashSet;
+
 use super::analysis::{Frame, TransactionAnalysis};
 use super::budget::WorkBudget;
 use super::finding::{Cases, Findings, MAX_EXAMPLES};
 use super::list_append::Lists;
 use super::prefilled::Prefilled;
 use super::rw_register::Registers;
-use super::transaction::{Form, Transactions, describe_transaction};
+use super::transaction::{Form, Step, Transactions, describe_transaction};
 use crate::explain::{describe_operation, reported};
-use crate::history::{History, OpId, Operation};
+use crate::history::{Elements, History, OpId, Operation};
 use crate::model::{CheckError, as_transactions, choose_init, model_of, registers};
 use crate::verdict::{
-    Analysis, CheckOptions, Counterexample, Criteria, Linearization, ModelName, Verdict, Visibility, Witness,
+    Analysis, AnomalyKind, CheckOptions, Counterexample, Criteria, Limit, Linearization, ModelName, Verdict,
+    Visibility, Witness,
 };
 pub(super) use accesses::Accesses;
 use graph::Graph;
@@ -57,6 +60,24 @@ pub(super) fn commit_order(
     }))
 }
 
+/// Whether two reads show neighbouring appends of other transactions in opposite orders, which no merge explains.
+fn has_swapped_appends(transactions: &Transactions<'_>) -> bool {
+    let mut pairs = FxHashSet::<(u32, u32)>::default();
+    for by in transactions.ids() {
+        for step in transactions.steps(by) {
+            let Step::Read { key, seen } = step else { continue };
+            let elements = seen.elements().unwrap_or(Elements::NONE).iter();
+            let writes = elements.filter_map(|element| transactions.writer(key, element));
+            for two in Vec::from_iter(writes.filter(|&write| transactions.write(write).by != by)).windows(2) {
+                if pairs.insert((two[0].0, two[1].0)) && pairs.contains(&(two[1].0, two[0].0)) {
+                    return true;
+                }
+            }
+        }
+    }
+    false
+}
+
 /// Checks registers or transactions against each of `rules`. The witness has one commit order for each. Also returns
 /// notes on what the check assumed.
 ///
@@ -77,7 +98,7 @@ pub fn check_visibility(
         Form::RwRegister
     };
     let (mut findings, mut budget) = (Findings::default(), settings.budget());
-    let (mut decided, mut notes) = (None, Vec::new());
+    let (mut decided, mut notes, mut may_merge) = (None, Vec::new(), false);
     if let Some(transactions) = Transactions::of(&steps, form, &mut budget)? {
         let prefilled = Prefilled::of(&transactions, &settings.registers);
         let accesses = Accesses::of(&transactions, &prefilled, model.is_register());
@@ -90,7 +111,14 @@ pub fn check_visibility(
             }
         }
         notes = prefilled.notes();
-        if budget.stopped().is_none() && !findings.kinds().into_iter().any(|kind| criteria.forbids(kind)) {
+        let forbidden = Vec::from_iter(
+            findings
+                .kinds()
+                .into_iter()
+                .filter(|&kind| criteria.forbids(kind)),
+        );
+        may_merge = forbidden == [AnomalyKind::IncompatibleOrder] && !has_swapped_appends(&transactions);
+        if budget.stopped().is_none() && forbidden.is_empty() {
             let orders = rules
                 .iter()
                 .map(|&rule| commit_order(&accesses, rule, &mut budget));
@@ -107,6 +135,14 @@ pub fn check_visibility(
         .into_analysis(history, init.clone());
     analysis.consistency_models.clear();
     analysis.init_guessed = choose_init(history, options, model).guessed;
+    if may_merge && let Verdict::Illegal(found) = &analysis.verdict {
+        let why = format!(
+            "{}. This model lets replicas merge concurrent appends, but such lists cannot be checked; use rw-register, \
+             or check read-committed if lists must grow only at their ends",
+            found.sentence
+        );
+        analysis.verdict = Verdict::Unknown(Limit::NoEvidence { why });
+    }
     match (decided, &mut analysis.verdict) {
         (Some(Err((rule, mut found))), verdict) => {
             let (case, (anomaly, _)) = (found.examples.swap_remove(0), rule.violation());

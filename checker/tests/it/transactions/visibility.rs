@@ -423,3 +423,12 @@ fn commands_take_session_models_and_refuse_what_they_cannot_check() {
         );
     }
 }
+
+#[test]
+fn merged_appends_are_no_violation_but_swapped_ones_are() {
+    for (seen, valid) in [("2", json!("unknown")), ("2 1", json!(false))] {
+        let text = format!("0-1 p0 append 0 1\n0-1 p1 append 0 2\n2-3 p1 r 0 [{seen}]\n4-5 p1 r 0 [1 2]\n");
+        let history = script::history("list-append", &text);
+        assert_eq!(proven(&history, "causal", &text)["valid"], valid);
+    }
+}
