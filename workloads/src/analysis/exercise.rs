@@ -185,12 +185,34 @@ impl<'a> Exercised<'a> {
 
     /// The script that repeats a finding.
     pub(crate) fn script(&self, finding: &Finding) -> Script {
+        self.ledger.script(self.difference(finding))
+    }
+
+    /// The script of the sequences that showed a finding before it was shrunk.
+    pub(crate) fn originals(&self, finding: &Finding) -> Option<Script> {
+        self.ledger.originals(self.difference(finding)?)
+    }
+
+    pub(crate) fn difference(&self, finding: &Finding) -> Option<&Difference> {
         let symptom = finding.signature.symptom();
-        self.ledger.script(
-            self.findings
-                .iter()
-                .find(|it| self.signature(it).symptom() == symptom),
-        )
+        self.findings
+            .iter()
+            .find(|it| self.signature(it).symptom() == symptom)
+    }
+
+    /// The names of the requests that were sent at least three times, and never had a known outcome.
+    fn unanswered(&self) -> Vec<String> {
+        let mut outcomes = BTreeMap::<String, Vec<Outcome>>::new();
+        for operation in self.history.operations() {
+            if let Some((_, request)) = request_of(operation) {
+                outcomes
+                    .entry(request.name)
+                    .or_default()
+                    .push(operation.outcome());
+            }
+        }
+        outcomes.retain(|_, all| all.len() >= 3 && all.iter().all(|it| *it == Outcome::Info));
+        outcomes.into_keys().collect()
     }
 
     /// Why a pass would mean nothing.
@@ -203,6 +225,12 @@ impl<'a> Exercised<'a> {
         } = &self.ledger;
         let mut doubts = Vec::from_iter(unstable.values().take(5).map(Change::advice));
         doubts.extend(Note::incomplete_faults(self.history));
+        doubts.extend(self.unanswered().iter().map(|name| {
+            format!(
+                "every `{name}` was indeterminate, so its effect was never compared. Read the node's log, increase \
+                 --timeout, or list it in `except` of [exercise]"
+            )
+        }));
         if !doubts.is_empty() {
             return doubts;
         }
@@ -229,7 +257,10 @@ impl<'a> Exercised<'a> {
         for request in self.ledger.rounds.iter().flat_map(|it| &it.sequences).flatten() {
             *accepted.entry(request.name.as_str()).or_default() |= request.is_accepted;
         }
-        let refused = Vec::from_iter(accepted.iter().filter(|(_, it)| !**it).map(|(name, _)| *name));
+        let mut refused = Vec::from_iter(accepted.iter().filter(|(_, it)| !**it).map(|(name, _)| *name));
+        for name in self.unanswered() {
+            refused.retain(|it| *it != name);
+        }
         let mut notes = Vec::from_iter((!refused.is_empty()).then(|| {
             format!(
                 "Always refused ({} of {} requests): {}",

@@ -105,11 +105,16 @@ impl Workload for Exercise {
             let texts = past.writes.iter().filter(is_related);
             let texts =
                 Vec::from_iter(texts.filter_map(|it| Some(it.value.as_str()?.replace("{prefix}", &it.key))));
+            let unowned = Owner::of(&change.path).is_none().then(|| change.field());
             let mut violation = violation(symptom, what, change);
             violation.text += &format!(
                 ". Its last requests: {}",
                 texts[texts.len().saturating_sub(4)..].join("; ")
             );
+            if let Some(field) = unowned.filter(|_| !dumps.contains(found)) {
+                violation.text +=
+                    &format!(". If a restart may change \"{field}\", add it to `ignore` of [exercise]");
+            }
             violation
         }))
     }

@@ -46,10 +46,22 @@ impl Change {
     /// What to tell the user if no request has caused it.
     pub(crate) fn advice(&self) -> String {
         let (Self { path, from, to }, field) = (self, self.field());
+        // Ignoring whole keys would leave nothing to compare.
+        let remedy = if to == "missing" && path.rsplit('/').next().and_then(Owner::of).is_some() {
+            String::new()
+        } else {
+            format!("Add \"{field}\" to `ignore` of [exercise], or its list to `unordered`. ")
+        };
         format!(
-            "two dumps of the idle store differ: {path} is {from} in one and {to} in the other. Add \"{field}\" to \
-             `ignore` of [exercise], or its list to `unordered`. Keys must not expire during a run"
+            "two dumps of the idle store differ: {path} is {from} in one and {to} in the other. {remedy}Keys must not \
+             expire during a run"
         )
+    }
+
+    /// Whether `ignore` lists its field, or one that contains it.
+    pub(crate) fn is_ignored(&self, ignore: &[String]) -> bool {
+        std::iter::successors(Some(self.path.as_str()), |it| Some(it.rsplit_once('/')?.0))
+            .any(|it| is_listed(ignore, it))
     }
 }
 

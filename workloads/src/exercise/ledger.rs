@@ -11,6 +11,9 @@ use super::dump::{Change, Dump, Features, add_features};
 use super::keys::{Owner, without_keys};
 use super::script::{Case, Purpose, Request, Round, Script};
 
+/// The most sequences that confirm a fix.
+const MOST_ORIGINALS: usize = 20;
+
 /// An event of a history besides requests and dumps.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "step", rename_all = "kebab-case")]
@@ -359,6 +362,31 @@ impl Ledger {
                 .collect(),
         };
         let marker = self.marker.clone();
-        Script { rounds, marker }
+        Script {
+            rounds,
+            marker,
+            shrink: false,
+        }
+    }
+
+    /// The sequences of the search that a shrunk difference stands for.
+    pub(crate) fn originals(&self, shrunk: &Difference) -> Option<Script> {
+        let (name, mut rounds) = (self.culprit(shrunk)?, Vec::<Round>::new());
+        let cases = (self.differences.iter())
+            .filter(|it| self.rounds[it.round].purpose == Purpose::Search && it.has(&shrunk.field()))
+            .filter_map(|it| self.case(it))
+            .filter(|case| case.requests.iter().any(|it| it.name == name));
+        for case in cases.take(MOST_ORIGINALS) {
+            match rounds.iter_mut().find(|it| it.faults == case.faults) {
+                Some(round) => round.sequences.push(case.requests),
+                None => rounds.push(case.into_round(Purpose::Search)),
+            }
+        }
+        let marker = self.marker.clone();
+        (!rounds.is_empty()).then_some(Script {
+            rounds,
+            marker,
+            shrink: true,
+        })
     }
 }

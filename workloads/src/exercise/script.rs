@@ -63,6 +63,9 @@ pub(crate) struct Script {
     /// Requests that show in a dump. They are sent last, so a replica that has their keys has caught up.
     #[serde(default)]
     pub(crate) marker: Vec<Request>,
+    /// Whether its differences are then shrunk, so that their signatures name a request.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) shrink: bool,
 }
 
 impl Case {

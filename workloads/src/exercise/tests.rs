@@ -208,6 +208,28 @@ fn shrunk_finding_stands_only_for_its_request_and_field() {
         Vec::from_iter(ledger.findings().iter().map(|it| it.round)),
         [4, 2, 3]
     );
+    let originals = ledger.originals(&ledger.findings()[0]).expect("it is shrunk");
+    assert_eq!(originals.rounds, ledger.rounds[1..2]);
+}
+
+#[test]
+fn ignore_covers_inner_fields_and_is_not_advised_for_keys() {
+    let gone = |path: &str| Change {
+        path: path.to_owned(),
+        from: "1".to_owned(),
+        to: "missing".to_owned(),
+    };
+    for (pattern, expected) in [("ttl", true), ("/*/meta", true), ("size", false)] {
+        assert_eq!(
+            gone("/r1s0k1/meta/ttl").is_ignored(&[pattern.to_owned()]),
+            expected,
+            "{pattern}"
+        );
+    }
+    assert_eq!(
+        ["/r1s0k1/ttl", "/r1s0k1"].map(|it| gone(it).advice().contains("`ignore`")),
+        [true, false]
+    );
 }
 
 #[test]
@@ -236,7 +258,7 @@ fn shrinking_keeps_only_what_is_needed() {
     let rounds = [long, case("x y", vec![kill()])].map(|it| it.into_round(Purpose::Search));
     let mut script = Script {
         rounds: rounds.into(),
-        marker: Vec::new(),
+        ..Script::default()
     };
     let any = |script: &Script| {
         script

@@ -70,3 +70,14 @@ fn pass_requires_a_stable_dump_that_changes() {
         assert!(out.contains(expected), "{out}");
     }
 }
+
+#[test]
+fn request_that_is_always_indeterminate_prevents_a_pass() {
+    let dir = folder();
+    system(dir.path(), "", "type");
+    let path = dir.path().join("c.py");
+    let client = fs::read_to_string(&path).expect("read");
+    fs::write(path, client.replace("raise Fail(", "raise RuntimeError(")).expect("written");
+    let out = exits(dir.path(), RUN, 2);
+    assert!(out.contains("every `NONSENSE` was indeterminate"), "{out}");
+}

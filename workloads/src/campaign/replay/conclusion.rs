@@ -27,7 +27,7 @@ pub(super) fn conclusion(decision: &Decision, before: Rate, now: Rate, waived: &
         Decision::Unchanged => "the bug did not show, but the same programs and files have failed before. If the fix \
             is in a file that no command names, such as a library, add --waive changed-files"
             .to_owned(),
-        Decision::WeakerCheck => "the rule or the consistency model has changed, and now accepts the finding's own \
+        Decision::WeakerCheck => "`ignore`, the rule or the consistency model has changed, and now accepts the finding's own \
             history. If the old one was mistaken, there was no bug; otherwise restore it"
             .to_owned(),
         Decision::Unmeasured => "the finding has never come back, so passes show nothing. Increase --budget, give \

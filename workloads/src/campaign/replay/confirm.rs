@@ -7,8 +7,10 @@ use checker::history::{self, History};
 
 use crate::absence::{Decision, Outcome, Required};
 use crate::analysis::consistency::accepts_now;
+use crate::analysis::exercise::Exercised;
 use crate::campaign::Results;
 use crate::campaign::experiment::{LiveRunner, Recipe, Subject, findings_of};
+use crate::record::folder::write_whole;
 
 const LABEL: &str = "the finding's own run";
 /// The time for this step if the passes have used up the budget.
@@ -34,6 +36,9 @@ pub(super) fn confirm(subject: &Subject, live: &mut LiveRunner<'_>, passed: &Rec
     {
         return Ok(Decision::WeakerCheck);
     }
+    if let Some(exercised) = history.as_ref().and_then(Exercised::of) {
+        return confirm_script(subject, live, &exercised);
+    }
     let end = subject.proof()[1].as_secs_f64();
     let needed = (history.iter().flat_map(|it| it.operations()))
         .filter(|it| it.outcome() == history::Outcome::Ok && it.invoked_at().as_seconds() <= end)
@@ -47,11 +52,53 @@ pub(super) fn confirm(subject: &Subject, live: &mut LiveRunner<'_>, passed: &Rec
         own,
         passed.length().div_f64(live.most_successes.max(1) as f64),
     );
+    run_own(subject, live, &format!("{LABEL} ({recipe})"), &recipe, needed)
+}
+
+/// A fix may cover only the values of a shrunk script, so the sequences that it came from are run too.
+fn confirm_script(
+    subject: &Subject,
+    live: &mut LiveRunner<'_>,
+    exercised: &Exercised<'_>,
+) -> Result<Decision> {
+    if let Some(difference) = exercised.difference(&subject.finding)
+        && let Some(table) = &live.config.system.exercise
+        && difference.changes[0].is_ignored(&table.ignore)
+    {
+        return Ok(Decision::WeakerCheck);
+    }
+    let Some(script) = exercised.originals(&subject.finding) else {
+        return Ok(Decision::Gone);
+    };
+    let (path, mut config) = (live.executor.store.join("originals.json"), live.config.clone());
+    write_whole(&path, &serde_json::to_vec(&script)?)?;
+    config.script = Some(path);
+    let mut own = LiveRunner::new(live.executor, &config, subject.finding.all_symptoms());
+    let decision = run_own(
+        subject,
+        &mut own,
+        "the sequences before shrinking",
+        &subject.recipe(),
+        0,
+    )?;
+    live.not_checked.append(&mut own.not_checked);
+    Ok(decision)
+}
+
+/// The decision after one more run, in which `needed` operations should succeed.
+fn run_own(
+    subject: &Subject,
+    live: &mut LiveRunner<'_>,
+    label: &str,
+    recipe: &Recipe,
+    needed: u64,
+) -> Result<Decision> {
+    let (config, finding) = (live.config, &subject.finding);
     live.executor.deadline = live
         .executor
         .deadline
         .map(|it| it.max(Instant::now() + EXTRA_TIME));
-    let Some((run, folder)) = live.run(&format!("{LABEL} ({recipe})"), &recipe, &Required::default())? else {
+    let Some((run, folder)) = live.run(label, recipe, &Required::default())? else {
         live.not_checked
             .insert(format!("{LABEL}, which needs a larger --budget"));
         return Ok(Decision::Gone);

@@ -38,9 +38,12 @@ impl Run<'_> {
                 for round in &script.rounds {
                     session.play(round, Duration::ZERO).await?;
                 }
-                return anyhow::Ok(());
+                if !script.shrink {
+                    return anyhow::Ok(());
+                }
+            } else {
+                session.search(&mut sequences).await?;
             }
-            session.search(&mut sequences).await?;
             session.shrink(|line| recording.live.say(line)).await
         };
         let result = tokio::select! {

@@ -94,7 +94,9 @@ impl<'a> Session<'a> {
             if after == 0 || due.iter().any(|it| !it.is_empty()) {
                 self.find_writer().await?;
                 self.send(0, &due).await;
-                if self.marker.is_empty() && self.keys.0 > 0 && self.dump(self.writer).await.is_ok() {
+                // One node needs no marker, whose sync would also save a request that lacks its own.
+                let needs_marker = self.marker.is_empty() && self.cluster.serving().len() > 1;
+                if needs_marker && self.keys.0 > 0 && self.dump(self.writer).await.is_ok() {
                     self.marker = self
                         .ledger
                         .visible_sequence(self.writer.id.as_str())
