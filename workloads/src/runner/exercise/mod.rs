@@ -138,6 +138,10 @@ impl Session<'_> {
                 requests[cut..]
                     .iter_mut()
                     .for_each(|it| it.after = round.faults.len());
+                // One request for the whole store, such as a checkpoint, can hide the differences of all sequences.
+                if count > 1 && (pass + turn) % 2 == 1 {
+                    requests.retain(|it| it.text.contains("{prefix}") || it.text.contains("{id}"));
+                }
                 sent += requests.len() as u64;
                 round.sequences.push(requests);
             }
