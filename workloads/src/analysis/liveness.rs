@@ -22,6 +22,10 @@ const NEEDS_REPAIR: [&str; 5] = ["damage", "wipe", "bit-flip", "disk-full", "dis
 const SHORTEST_STALL_MS: u64 = 10_000;
 /// Such a stall must also last at least this multiple of the slowest recovery.
 const STALL_FACTOR: u64 = 3;
+/// A key is unserved if this many of its last requests were.
+const UNSERVED: usize = 5;
+/// The stall of a shard lasts until the end if one of its requests is among this many last ones.
+const LAST_REQUESTS: usize = 50;
 
 /// What a run shows about recovery.
 pub(crate) enum Liveness {
@@ -102,6 +106,8 @@ impl Liveness {
             }
             None => run
                 .doubt(excuse)
+                .or_else(|| run.stalled_shard(true))
+                .or_else(|| run.stalled_shard(false))
                 .map_or(Self::Unremarkable, |why| Self::Doubtful {
                     why,
                     is_excused: excuse.is_some(),
@@ -148,6 +154,14 @@ fn is_served(operation: Operation<'_>) -> bool {
             )
     };
     operation.outcome() == Outcome::Ok || operation.error().is_some_and(is_answer)
+}
+
+/// Whether nodes redirect writes, and take turns to acknowledge them far more often than a leader changes.
+fn is_sharded(history: &History) -> bool {
+    let writes = || history.operations().filter(|it| is_write(*it));
+    let owners = Vec::from_iter(writes().filter(|it| it.outcome() == Outcome::Ok).map(node_of));
+    let turns = |few: &[&str]| few.windows(2).filter(|pair| pair[0] != pair[1]).count();
+    owners.chunks(30).any(|few| turns(few) >= 10) && writes().any(|it| it.error().is_some_and(is_elsewhere))
 }
 
 impl<'a> Healed<'a> {
@@ -293,14 +307,57 @@ impl<'a> Healed<'a> {
             .max(self.measured.startup_ms)
     }
 
+    /// The shortest stall that makes a run inconclusive.
+    fn doubtful_ms(&self) -> u64 {
+        SHORTEST_STALL_MS
+            .max(self.slowest_ms() * STALL_FACTOR)
+            .min(self.measured.recovery_limit_ms)
+    }
+
+    /// The doubt, if no node serves the `writes`, or else the reads, of some keys. Other shards hide that from the rules
+    /// for the cluster, and redirects from those for a node.
+    fn stalled_shard(&self, writes: bool) -> Option<String> {
+        let history = Some(self.history).filter(|it| is_sharded(it))?;
+        let is_wanted = |it: &Operation<'a>| is_write(*it) == writes && it.invoked_at() > self.at;
+        let requests = Vec::from_iter(history.operations().filter(is_wanted));
+        let mut by_key: BTreeMap<String, Vec<Operation<'a>>> = BTreeMap::new();
+        for (key, request) in requests.iter().filter_map(|it| Some((it.key()?, *it))) {
+            let unserved = by_key.entry(key.to_string()).or_default();
+            // Any other failure may be the right answer, as for a lock that is taken.
+            let is_refused = request.outcome() == Outcome::Info
+                || request.f() == "set"
+                || request.error().is_some_and(is_elsewhere);
+            if is_refused && !is_served(request) {
+                unserved.push(request);
+            } else if request.error() != Some("mismatch") {
+                unserved.clear();
+            }
+        }
+        let unserved = by_key.values().filter(|it| it.len() >= UNSERVED);
+        let mut stalls = Vec::from_iter(unserved.map(|it| (it[0].invoked_at(), it[it.len() - 1])));
+        stalls.sort_by_key(|(_, last)| last.invoked_at());
+        let (mut since, last) = stalls.pop()?;
+        // Keys are replaced, so join the stalls that overlap.
+        while let Some((start, _)) = stalls.pop().filter(|(_, end)| end.invoked_at() >= since) {
+            since = since.min(start);
+        }
+        let lasted_ms = (last.invoked_at().0 - since.0) / 1_000_000;
+        let end = requests[requests.len().saturating_sub(LAST_REQUESTS)].invoked_at();
+        (last.invoked_at() >= end && lasted_ms >= self.doubtful_ms()).then_some(format!(
+            "a shard seems stuck: no {} of some keys succeeded in the last {}, with every fault healed; a {} of {} at {} failed: {}",
+            if writes { "write" } else { "read" },
+            seconds(lasted_ms),
+            last.f(),
+            last.key()?,
+            node_of(last),
+            last.error().unwrap_or("no response"),
+        ))
+    }
+
     fn doubt(&self, excuse: Option<&str>) -> Option<String> {
         let (stall, limit_ms) = (self.stalled_writes()?, self.measured.recovery_limit_ms);
         let lasted_ms = (stall.last.invoked_at().0 - stall.since.0) / 1_000_000;
-        if lasted_ms
-            < SHORTEST_STALL_MS
-                .max(self.slowest_ms() * STALL_FACTOR)
-                .min(limit_ms)
-        {
+        if lasted_ms < self.doubtful_ms() {
             return None;
         }
         let why = match excuse {
@@ -355,7 +412,7 @@ mod tests {
         ];
         events.extend(notes.iter().map(|(at, note)| nemesis(*at, note)));
         for (process, &(at, node, f, error)) in operations.iter().enumerate() {
-            let fields = json!({"process": process, "f": f, "key": "k", "value": 1, "node": node});
+            let fields = json!({"process": process, "f": f, "key": node, "value": 1, "node": node});
             let end = error.map_or(
                 json!({"type": "ok"}),
                 |error| json!({"type": "fail", "error": error}),
@@ -418,6 +475,24 @@ mod tests {
         let starved = |at| [(at, json!({"event": "starved", "lasted_ms": 20_000}))];
         assert_eq!(after_kill(&starved(40), &late), "doubt");
         assert_eq!(after_kill(&starved(2), &late), NO_RECOVERY);
+    }
+
+    #[test]
+    fn a_stuck_shard_is_no_pass() {
+        let redirect = Some("sent to another node: 307");
+        for (f, error, owners, until, expected) in [
+            ("set", Some("503 read-only"), ["n1", "n2"], 30, "doubt"),
+            ("get", redirect, ["n1", "n2"], 30, "doubt"),
+            ("set", redirect, ["n1", "n2"], 25, ""),
+            ("set", redirect, ["n1", "n1"], 30, ""),
+        ] {
+            let mut all: Vec<Did> = vec![(1, "n1", "set", redirect)];
+            all.extend((0..20).map(|turn| (1, owners[turn % 2], "set", None)));
+            for at in 4..30 {
+                all.extend([(at, "n1", f, None), (at, "n2", f, error.filter(|_| at < until))]);
+            }
+            assert_eq!(after_kill(&[], &all), expected, "{f} {owners:?} {until}");
+        }
     }
 
     #[test]
