@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use nemesis::FaultSpec;
+use nemesis::{FaultKind, FaultSpec, Target};
 use serde::Serialize;
 
 use super::avoid;
 use super::experiment::{Entry, Experiment, Scenario};
+use super::faults::target;
 use super::goal::Goal;
 use super::search::Search;
 use super::space::Space;
@@ -82,6 +83,7 @@ pub(super) fn goals(search: &Search<'_>, space: &Space, past: &[Entry], more: &s
         Goal::Failover if past.iter().any(|entry| entry.observation.stalled_ms.is_some()) => {
             "wait longer, as with --fault-duration 1s..2m, or add `failover = false` to [scope]"
         }
+        Goal::Timeout if space.length().is_some() => "remove --time-limit, or increase it and --budget",
         _ if goal.attempts(past) == 0 => more,
         Goal::UnsyncedDataLost
             if !past
@@ -122,8 +124,19 @@ pub(super) fn lists(space: &Space, past: &[Entry], rest: &[Experiment], more: &s
     let workloads = space.workloads.iter().map(|it| it.workload.name().to_owned());
     let sizes = space.sizes.iter().map(|set| set.nodes.to_string());
     let faults = set.all().iter().chain(&set.stops).map(FaultSpec::label);
-    let events = set.events().iter().map(|event| (*event).to_owned());
     let has_fired = |event: &str| any(&|it| it.executed.iter().any(|run| run.fired.contains(event)));
+    let can_wait = |event: &str| {
+        set.all().iter().any(|fault| match fault.kind {
+            _ if !matches!(target(fault), Some(Target::One | Target::All)) => false,
+            FaultKind::PowerFailure { .. } => true,
+            FaultKind::Kill { .. } | FaultKind::Pause { .. } => !matches!(event, "fsync" | "rename"),
+            _ => false,
+        })
+    };
+    let events = set.events().iter().copied();
+    let events = events
+        .filter(|&it| can_wait(it) || has_fired(it))
+        .map(str::to_owned);
     let unfired = if any(&|it| it.reached(Scenario::Triggered)) {
         "the hunt did not provoke this; try a --plan"
     } else {

@@ -587,6 +587,31 @@ fn exchanges_aim_at_each_regular_command_of_the_role_first() {
 }
 
 #[test]
+fn a_stated_lease_expires_at_an_exchange_in_the_second_turn() {
+    let mut hunt = hunt("--system templates/jobs/system.toml").expect("valid");
+    hunt.space.config.system.defaults.longest_timeout = Some(nemesis::Span::from_secs(4));
+    let steps = turns(&simulate(&hunt, 60, |_| {}), Scenario::Exchanges).remove(1);
+    assert!(
+        steps
+            .iter()
+            .any(|it| it.fault.trigger.is_some() && it.lasting.0.as_secs() == 7)
+    );
+}
+
+#[test]
+fn triggers_that_no_fault_can_use_are_not_missed() {
+    let hunt = hunt("--nemesis none").expect("valid");
+    assert!(!untested(&hunt, &simulate(&hunt, 2, |_| {})).contains("triggers"));
+}
+
+#[test]
+fn a_time_limit_that_prevents_long_faults_is_named() {
+    let hunt = hunt("--time-limit 5s").expect("valid");
+    let past = simulate(&hunt, 2, |entry| reach_all_but(None, entry));
+    assert!(untested(&hunt, &past).contains("timeout (remove --time-limit"));
+}
+
+#[test]
 fn each_role_has_an_early_run_in_which_no_other_node_restarts() {
     let folder = tempfile::tempdir().expect("a folder");
     let (path, plan) = (folder.path().join("jobs.toml"), folder.path().join("plan"));

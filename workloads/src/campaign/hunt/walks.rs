@@ -133,6 +133,11 @@ pub(super) fn exchanges(plan: &mut Timeline<'_>) -> Option<()> {
         plan.faults.named(&[name]).into_iter().find(is_allowed)
     };
     let (kill, pause) = (allowed("kill-one"), allowed("pause-one"));
+    // A pause between two requests is what breaks a lease, so pauses get every second turn if one can expire in it.
+    let expiry = plan.config.system.defaults.beyond_timeouts();
+    let tests_lease =
+        pause.is_some() && expiry.is_some_and(|it| it <= TURN) && (plan.round / roles.len()) % 2 == 1;
+    let kill = kill.filter(|_| !tests_lease);
     let faults = Vec::from_iter(
         kill.map(|it| (it, 1))
             .into_iter()
@@ -142,7 +147,7 @@ pub(super) fn exchanges(plan: &mut Timeline<'_>) -> Option<()> {
     let points = walk(plan, &faults, &exchange_events(plan, members), &tried);
     let unfired = tried.iter().filter(|point| !has_fired(point)).count() as u32;
     let within = EXCHANGE_WITHIN * (1 + unfired / 2).min(5);
-    let stall = plan.config.system.defaults.beyond_timeouts().unwrap_or(within);
+    let stall = expiry.unwrap_or(within);
     let idle = Duration::from_secs_f64((BACKLOG * members.len() as f64 / plan.config.rate).clamp(0.3, 2.0));
     // The members take turns, so that each has time to start.
     for (mut point, member) in points.into_iter().zip(members.iter().cycle()) {
