@@ -197,7 +197,7 @@ impl Search<'_> {
         let (history, mut program) = (self.run.history, self.run.program?.start_silently().ok()?);
         for found in violations(&mut program, history).ok()?.iter().skip(1) {
             let named = || found.operations.iter().map(|id| history.operation(*id));
-            let key = named().next().and_then(|it| it.key());
+            let key = named().next().and_then(Operation::key);
             let key = key.filter(|key| named().all(|it| it.key().as_ref() == Some(key)));
             let ends = named().flat_map(|it| [Some(it.invoked_at()), it.completed_at()]);
             // As for the first violation, the rule may rest on later operations than it names.

@@ -37,7 +37,7 @@ pub(crate) enum Liveness {
         /// Whether the system is allowed to stay stalled, as opposed to having had too little time.
         is_excused: bool,
     },
-    Violated(Incident),
+    Violated(Box<Incident>),
 }
 
 /// A time without progress that lasts until the history ends.
@@ -75,7 +75,7 @@ impl Liveness {
                 .then_some("`no_recovery` of [scope] covers one of the faults")
         };
         match (unresponsive(history), excuse) {
-            (Some(incident), None) => return Self::Violated(incident),
+            (Some(incident), None) => return Self::Violated(incident.into()),
             (Some(incident), Some(excuse)) => {
                 let why = format!(
                     "{}; that is no finding, because {excuse}",
@@ -102,7 +102,11 @@ impl Liveness {
                     .iter()
                     .filter_map(|what| what.trim_start_matches("node ").split(' ').next());
                 let nodes = &history.header().nodes;
-                Self::Violated(incident.with_stuck(unready.filter(|name| nodes.iter().any(|it| it == name))))
+                Self::Violated(
+                    incident
+                        .with_stuck(unready.filter(|name| nodes.iter().any(|it| it == name)))
+                        .into(),
+                )
             }
             None => run
                 .doubt(excuse)

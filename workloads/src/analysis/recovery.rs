@@ -29,7 +29,7 @@ pub(crate) fn incidents(
     let diverged = divergences(&conduct.replicas).into_iter();
     let diverged = diverged.map(|(index, hashes)| divergence(Nanos(conduct.end_ns), index, &hashes));
     let (stall, doubt) = match Liveness::of(history, conduct, coverage) {
-        Liveness::Violated(incident) => (Some(incident), None),
+        Liveness::Violated(incident) => (Some(*incident), None),
         Liveness::Doubtful { why, .. } => (None, Some(why)),
         Liveness::Unremarkable => (None, None),
     };

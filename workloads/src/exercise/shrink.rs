@@ -118,7 +118,7 @@ const FILTERS: [Filter; 4] = [
         script
             .rounds
             .iter_mut()
-            .for_each(|it| it.sequences.retain(|_| keep()))
+            .for_each(|it| it.sequences.retain(|_| keep()));
     },
     |script, keep| {
         for round in &mut script.rounds {

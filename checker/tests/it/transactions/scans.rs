@@ -465,7 +465,7 @@ fn altered_proofs_are_wrong() {
     for (results, history) in [
         (
             altered(&invalid, "/counterexample/operations", |list| {
-                drop(list.remove(1))
+                list.remove(1);
             }),
             &snapshot,
         ),

@@ -69,7 +69,7 @@ impl CrashStage {
         let limit = budget.saturating_add(GRACE).min(bound(LIMITS.1, LIMITS.1));
         let spinner = crate::campaign::execute::spinner("  crash states");
         let ran = attempts.run(arguments, &out.join(FOLDER), limit, |line| {
-            spinner.set_message(line.to_owned())
+            spinner.set_message(line.to_owned());
         })?;
         spinner.finish_and_clear();
         let outcome = Self::read(out).map_or(ran.last_words, |stage| stage.line());

@@ -250,7 +250,7 @@ fn workloads(flags: &Flags, main: &Settings, except: &[String]) -> Vec<Supported
         !flags.contains_key("workload")
             && *workload != main.workload
             // It checks no consistency model, so it is not what a user who names one asks for.
-            && !(*workload == AnyWorkload::Exercise && flags.contains_key("consistency"))
+            && (*workload != AnyWorkload::Exercise || !flags.contains_key("consistency"))
             // Membership workloads are not needed: the search adds membership changes to every workload.
             && !workload.is_about_members()
             && !except.iter().any(|name| name == workload.name())

@@ -573,7 +573,7 @@ fn exchanges_aim_at_each_regular_command_of_the_role_first() {
     let hunt = hunt("--system templates/jobs/system.toml").expect("valid");
     let sent = r#"{"n1": {"SYNC": 99}, "n3": {"LPOP": 900, "PING": 3, "RPUSH": 40}}"#;
     let past = simulate(&hunt, 5, |it| {
-        it.observation.commands = serde_json::from_str(sent).expect("JSON")
+        it.observation.commands = serde_json::from_str(sent).expect("JSON");
     });
     let steps = turns(&past, Scenario::Exchanges).remove(0);
     assert_eq!(
@@ -1008,7 +1008,7 @@ fn missed_goal_is_pursued_twice_with_more_effort_and_then_has_a_remedy() {
     assert!(!untested(&hunt, &past).contains("snapshot-transfer"));
 
     let past = simulate(&hunt, 30, |entry| {
-        reach_all_but(Some(goal::Goal::SnapshotTransfer), entry)
+        reach_all_but(Some(goal::Goal::SnapshotTransfer), entry);
     });
     let [first, second] = &pursuits(&past)[..] else {
         panic!("{:?}", pursuits(&past));

@@ -40,7 +40,7 @@ pub(super) fn confirm(subject: &Subject, live: &mut LiveRunner<'_>, passed: &Rec
         return confirm_script(subject, live, &exercised);
     }
     let end = subject.proof()[1].as_secs_f64();
-    let needed = (history.iter().flat_map(|it| it.operations()))
+    let needed = (history.iter().flat_map(History::operations))
         .filter(|it| it.outcome() == history::Outcome::Ok && it.invoked_at().as_seconds() <= end)
         .count() as u64;
     let own = subject.recipe();

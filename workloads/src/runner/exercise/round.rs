@@ -195,7 +195,7 @@ impl<'a> Session<'a> {
         let replica = self.cluster.serving().iter().rfind(|it| it.id != self.writer.id);
         match fault.kind.target_mut() {
             Some(target) if rebuilds(planned) => {
-                *target = Target::Named(vec![replica.context("there is no replica")?.id.clone()])
+                *target = Target::Named(vec![replica.context("there is no replica")?.id.clone()]);
             }
             Some(target @ Target::One) => *target = Target::Named(vec![self.writer.id.clone()]),
             _ => {}
