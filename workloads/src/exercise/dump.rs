@@ -11,6 +11,8 @@ use super::keys::{Owner, keys_in};
 
 /// The largest dump, in bytes.
 pub(crate) const LARGEST_DUMP: usize = 4 << 20;
+/// How a [`Change`] shows a field that one dump lacks. No JSON value reads the same.
+pub(super) const MISSING: &str = "missing";
 /// A longer string is replaced by its start and its digest.
 const LONGEST_STRING: usize = 240;
 
@@ -223,7 +225,7 @@ impl Dump {
 }
 
 fn compare(path: &str, from: Option<&Json>, to: Option<&Json>, changes: &mut Vec<Change>) {
-    let shown = |json: Option<&Json>| json.map_or("missing".to_owned(), |it| short(it.to_string()));
+    let shown = |json: Option<&Json>| json.map_or(MISSING.to_owned(), |it| short(it.to_string()));
     let sorted = |items: &[Json]| BTreeSet::from_iter(items.iter().map(Json::to_string));
     match (from, to) {
         _ if from == to => {}

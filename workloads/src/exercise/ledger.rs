@@ -7,7 +7,7 @@ use nemesis::FaultSpec;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-use super::dump::{Change, Dump, Features, add_features};
+use super::dump::{Change, Dump, Features, MISSING, add_features};
 use super::keys::{Owner, without_keys};
 use super::script::{Case, Purpose, Request, Round, Script};
 
@@ -262,6 +262,8 @@ impl Ledger {
             }
             _ => self.is_level(),
         };
+        let fault = self.rounds[round].faults.get(comparison.after.wrapping_sub(1));
+        let is_upgrade = !comparison.follows_requests && fault.is_some_and(|it| it.kind.name() == "upgrade");
         let (mut found, mut behind) = (BTreeMap::<_, Difference>::new(), None);
         let others = self.latest.iter().filter(|(node, _)| *node != writer);
         for (node, dump) in [(writer, own)].into_iter().chain(others) {
@@ -269,7 +271,10 @@ impl Ledger {
             for change in expected.changes(dump) {
                 let sequence = Owner::of(&change.path).map(|it| it.sequence);
                 let is_marker = sequence >= Some(self.rounds[round].sequences.len());
+                // A new version may report more fields, but no more keys.
+                let is_key = sequence.is_some() && dump.entries.contains_key(&change.path);
                 if is_marker
+                    || is_upgrade && change.from == MISSING && !is_key
                     || self.excluded.contains(&sequence)
                     || found.get(&sequence).is_some_and(|it| it.node != *node)
                 {

@@ -316,3 +316,38 @@ fn heartbeats_do_not_keep_a_replica_behind() {
         assert_eq!(ledger.assess(&comparison).0.len(), differences, "{node} at {at}");
     }
 }
+
+#[test]
+fn upgrade_may_add_fields_but_not_keys() {
+    let upgrade = FaultSpec::from(FaultKind::Upgrade { target: Target::All });
+    let wider = json!({"r1s0k1": {"old": 1, "new": 2}});
+    for (fault, later, count) in [
+        (upgrade.clone(), wider.clone(), 0),
+        (kill(), wider, 1),
+        (upgrade, json!({"r1s0k1": {"old": 1}, "r1s0k2": 1}), 1),
+    ] {
+        let mut ledger = started([json!({}), json!({})]);
+        ledger.mark(
+            &Mark::Round {
+                purpose: Purpose::Search,
+                faults: vec![fault],
+                sequences: 1,
+            },
+            Nanos(0),
+        );
+        for (after, output) in [json!({"r1s0k1": {"old": 1}}), later].into_iter().enumerate() {
+            for node in ["n1", "n2"] {
+                ledger.dump(node, DumpRules::default().read(output.clone(), 1));
+            }
+            ledger.mark(
+                &Mark::Compare(Comparison {
+                    writer: "n1".to_owned(),
+                    after,
+                    follows_requests: after == 0,
+                }),
+                Nanos(0),
+            );
+        }
+        assert_eq!(ledger.differences.len(), count);
+    }
+}
