@@ -489,6 +489,28 @@ impl Recorder<'_, '_> {
         Ok(())
     }
 
+    /// A field such as a boot counter would make every recovered dump a finding.
+    fn require_stable_restart(&mut self, state: &Observed) -> Result<()> {
+        let (Some(_), [(_, before)]) = (&self.store.exerciser, &state[..]) else {
+            return Ok(());
+        };
+        self.store.cluster.kill()?;
+        self.store.cluster.start()?;
+        if let Ok(after) = self.dump()
+            && let Some(change) = super::exercise::change(before, &after)
+            && crate::exercise::Owner::of(&change.path).is_none()
+        {
+            bail!(
+                "{} changes from {} to {} in a restart without requests. If it may, add \"{}\" to `ignore` of [exercise]",
+                change.path,
+                change.from,
+                change.to,
+                change.field()
+            );
+        }
+        Ok(())
+    }
+
     /// Stops the store and starts it again. Later writes can be checked only if it has kept all earlier ones.
     fn restart(&mut self, is_graceful: bool) -> Result<bool> {
         if is_graceful {
@@ -511,6 +533,7 @@ impl Recorder<'_, '_> {
             return Ok(true);
         }
         if let Some(text) = self.objection(&state, promise)? {
+            self.require_stable_restart(&state)?;
             self.load.failure = Some(format!("after a restart, {text}"));
         } else if self.load.restarts.is_empty()
             && workload

@@ -81,3 +81,21 @@ fn request_that_is_always_indeterminate_prevents_a_pass() {
     let out = exits(dir.path(), RUN, 2);
     assert!(out.contains("every `NONSENSE` was indeterminate"), "{out}");
 }
+
+#[test]
+#[ignore = "needs FUSE"]
+fn crash_names_a_field_that_every_start_changes() {
+    let dir = folder();
+    system(dir.path(), "", "type");
+    let path = dir.path().join("c.py");
+    let client = fs::read_to_string(&path).expect("read");
+    let boot = r#"return {"boot": globals().setdefault("BOOT", __import__("uuid").uuid4().hex)} | dict(db"#;
+    fs::write(path, client.replace("return dict(db", boot)).expect("written");
+    let mut command = workloads(dir.path());
+    command
+        .current_dir(&dir)
+        .args(["crash", "--system=s.toml", "--seed=1"]);
+    let (code, out, errors) = said(&command.output().expect("starts"));
+    assert_eq!(code, Some(255), "{out}{errors}");
+    assert!(errors.contains("add \"boot\" to `ignore`"), "{errors}");
+}

@@ -11,6 +11,7 @@ use super::faults::target;
 use super::goal::Goal;
 use super::search::Search;
 use super::space::Space;
+use super::vary;
 use crate::analysis::count;
 
 /// The most names in a row; `hunt.json` has them all.
@@ -111,6 +112,21 @@ pub(super) fn goals(search: &Search<'_>, space: &Space, past: &[Entry], more: &s
     Goal::ALL.into_iter().filter(is_shown).map(row).collect()
 }
 
+/// The row of the values in `[vary]`, other than the defaults.
+fn settings(space: &Space, past: &[Entry], more: &str) -> Option<Row> {
+    let system = vary::applies(space).then_some(&space.config.system)?;
+    let mut all = BTreeSet::new();
+    for name in system.vary.values.keys() {
+        let default = system.params.get(name).map_or("0", String::as_str);
+        let others = system.vary.of(name).into_iter().filter(|value| value != default);
+        all.extend(others.map(|value| format!("{name}={value}")));
+    }
+    let drawn =
+        (past.iter().filter(|it| it.is_conclusive())).filter_map(|it| it.experiment.load.get("param"));
+    let drawn = BTreeSet::from_iter(drawn.flat_map(|params| params.split(';')));
+    Row::of_list("settings", all, |setting| drawn.contains(setting), more)
+}
+
 /// The rows of the search space. `rest` is what remains of the sweep.
 pub(super) fn lists(space: &Space, past: &[Entry], rest: &[Experiment], more: &str) -> Vec<Row> {
     let any = |wanted: &dyn Fn(&Entry) -> bool| past.iter().any(|it| it.is_conclusive() && wanted(it));
@@ -170,6 +186,7 @@ pub(super) fn lists(space: &Space, past: &[Entry], rest: &[Experiment], more: &s
             |label| any(&|it| it.observation.faults.contains_key(label)),
             more,
         ),
+        settings(space, past, more),
         Row::of_list("triggers on", events.collect(), has_fired, unfired),
         Row::of_list(
             "other bugs under",

@@ -1086,3 +1086,11 @@ fn undecided_rule_under_the_usual_load_prevents_a_pass() {
     past[0].experiment.workload = "jobs".to_owned();
     assert_eq!(verdict(&past, true, End::Finished).0, Outcome::Unknown);
 }
+
+#[test]
+fn table_lists_the_settings_that_no_run_drew() {
+    let hunt = hunt("--workload mix").expect("valid");
+    let past = simulate(&hunt, 25, |_| ());
+    assert!(untested(&hunt, &past[..1]).contains("log_keep=20"));
+    assert!(!untested(&hunt, &past).contains("log_keep=20"));
+}

@@ -13,14 +13,16 @@ const SIZES: [&str; 4] = ["0", "0", "1024", "16384"];
 /// A run's operations times its value size stay below this, since disks are in memory. It fills a log of 64 MB.
 const MOST_BYTES: f64 = 256e6;
 
+/// Whether runs draw their settings. Only the lab starts its nodes from the system file.
+pub(super) fn applies(space: &Space) -> bool {
+    let config = &space.config;
+    let is_fixed = config.system.vary.values.is_empty() || space.pins.contains_key("param");
+    !is_fixed && config.cluster == ClusterKind::Lab && !config.placement.is_own()
+}
+
 pub(super) fn draw(space: &Space, workload: &Supported, varied: bool, experiment: &mut Experiment) {
     let (config, vary) = (&space.config, &space.config.system.vary);
-    // Only the lab starts its nodes from the system file.
-    if vary.values.is_empty()
-        || space.pins.contains_key("param")
-        || config.cluster != ClusterKind::Lab
-        || config.placement.is_own()
-    {
+    if !applies(space) {
         return;
     }
     let mut random = Random::seed_from_u64(experiment.seed);
