@@ -182,7 +182,7 @@ fn unsafe_repair_is_found_by_a_second_power_failure() {
     let system = journal(dir.path(), "unsafe-repair", "");
     expect(
         dir.path(),
-        &format!("crash --system {system} --writes 1 --skip-creation --budget 10m"),
+        &format!("crash --system {system} --writes 2 --budget 10m"),
         1,
     );
     let finding = &results(dir.path())["findings"][0];
