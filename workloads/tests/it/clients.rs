@@ -38,9 +38,12 @@ fn faulty(dir: &Path, how: &str, when: &str, within_s: u8) -> PathBuf {
 
 fn sqlite(dir: &Path) -> PathBuf {
     let client = r#"command = ["python3", "{mocks}/sqlite_client.py", "{here}/db"]
-        operations = ["get", "set", "cas", "delete", "append", "txn", "watch", "grant", "lock", "revoke", "setup", "leader"]
+        operations = ["get", "set", "cas", "delete", "append", "scan", "txn", "watch", "grant", "lock", "revoke", "setup", "leader"]
         idempotent = true"#;
-    system(dir, 60, client)
+    let path = system(dir, 60, client);
+    let text = fs::read_to_string(&path).expect("read");
+    fs::write(&path, format!("scans = \"snapshot\"\n{text}")).expect("written");
+    path
 }
 
 /// A short run without faults that leaves no process behind. Returns its exit code, standard output and standard error.
@@ -94,6 +97,8 @@ fn every_workload_runs_through_a_program() {
         .skip_while(|line| !line.starts_with("workloads,"))
         .skip(1);
     let names = section.map_while(|line| line.split_whitespace().next());
+    // It has no fixed operations. `exercise.rs` runs it through a program.
+    let names = names.filter(|name| *name != "exercise");
     let mut all: Vec<_> = names.map(|name| Workload::named(name).expect(name)).collect();
     assert!(all.len() >= 21, "{list}");
     // Membership changes do not go through clients.

@@ -72,8 +72,12 @@ class Sqlite(Client):
         query = "select rev, key, value from log where rev > ? and key like ? order by rev"
         return db.execute(query, [after, prefix + "%"]).fetchall()
 
-    def other(self, request: Message) -> None:
-        """Leases, which end only when they are revoked."""
+    def other(self, request: Message) -> list[tuple[str, Value]] | None:
+        """Scans, and leases, which end only when they are revoked."""
+        if request["f"] == "scan":
+            latest = "select max(rev) from log where key >= :from and key < :to group by key"
+            query = f"select key, value from log where rev in ({latest}) and value not null order by key limit :limit"
+            return db.execute(query, request["value"]).fetchall()
         statement = {
             "grant": "insert into leases values (:value, null)",
             "lock": "update or ignore leases set holds = :key where id = :value",
@@ -82,7 +86,7 @@ class Sqlite(Client):
         # A lock is waited for a little, as a real one would be.
         for _ in range(20 if request["f"] == "lock" else 1):
             if db.execute(statement, request).rowcount == 1:
-                return
+                return None
             time.sleep(0.01)
         raise Mismatch
 
