@@ -97,5 +97,5 @@ fn crash_names_a_field_that_every_start_changes() {
         .args(["crash", "--system=s.toml", "--seed=1"]);
     let (code, out, errors) = said(&command.output().expect("starts"));
     assert_eq!(code, Some(255), "{out}{errors}");
-    assert!(errors.contains("add \"boot\" to `ignore`"), "{errors}");
+    assert!(errors.contains("add \"/boot\" to `ignore`"), "{errors}");
 }
