@@ -53,7 +53,7 @@ fn write(model: M, n: usize) -> [Json; 2] {
         M::Queue | M::TotalQueue => echo("enqueue", json!(n)),
         M::BrokerQueue => echo("publish", json!(n)),
         M::Lock => echo(["release", "acquire"][n % 2], json!(n.div_ceil(2))),
-        M::MultiRegister | M::RwRegister => echo("txn", json!([["w", "k", n]])),
+        M::MultiRegister | M::RwRegister | M::Scan => echo("txn", json!([["w", "k", n]])),
         M::ListAppend => echo("txn", json!([["append", "k", n]])),
         M::LongFork => echo("txn", json!([["w", n, 1]])),
         M::Bank => echo("transfer", json!({"from": 0, "to": 1, "amount": n})),
@@ -79,6 +79,7 @@ fn read(model: M, effects: &[usize], count: usize) -> [Json; 2] {
         M::Queue | M::TotalQueue | M::BrokerQueue => returns("drain", json!(effects)),
         M::Lock => returns("read", json!(last.filter(|&n| n % 2 == 1).map(|n| n.div_ceil(2)))),
         M::MultiRegister | M::RwRegister => txn(json!(last)),
+        M::Scan => operation("scan", json!({}), last.iter().map(|n| json!(["k", n])).collect()),
         M::ListAppend => txn(json!(effects)),
         M::LongFork => {
             let steps = |seen: &[usize]| {
@@ -128,9 +129,14 @@ fn history(model: M, mut header: Json, mutation: Option<Mutation>, seed: u64) ->
     let earlier = random.random_range(0..count - 1);
     let lost = match model {
         // Each effect hides those before it.
-        M::Register | M::CasRegister | M::Kv | M::Lock | M::MultiRegister | M::RwRegister | M::UniqueIds => {
-            count - 1
-        }
+        M::Register
+        | M::CasRegister
+        | M::Kv
+        | M::Lock
+        | M::MultiRegister
+        | M::RwRegister
+        | M::Scan
+        | M::UniqueIds => count - 1,
         // A watch may end before the last change.
         M::Watch => earlier,
         _ => random.random_range(0..count),
