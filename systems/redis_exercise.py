@@ -101,6 +101,9 @@ def requests() -> None:
 def read(key: str, kind: str) -> list[str]:
     if kind == "stream":
         return ["XINFO", "STREAM", key, "FULL", "COUNT", "0"]
+    if kind == "array":
+        # A digest visits every index of a sparse array, which blocks the server.
+        return ["ARSCAN", key, "0", str(2**64 - 2)]
     command, *arguments = READS.get(kind, "").split() or [""]
     return [command, key, *arguments] if command else ["DEBUG", "DIGEST-VALUE", key]
 
