@@ -179,9 +179,6 @@ pub(crate) fn check(
     options: &CheckOptions,
     program: Option<&ProgramCommand>,
 ) -> Result<Analysis> {
-    if super::exercise::is_exercise(history) {
-        return Ok(super::exercise::without_model(history));
-    }
     if let Some(command) = program {
         let analysis = command
             .start()

@@ -1,10 +1,11 @@
 //! The findings, doubts and notes of a history of the workload `exercise`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
-use checker::history::{History, Operation, Outcome, Value};
-use checker::{Analysis, Asked, Verdict};
+use checker::history::{History, Operation, Outcome};
 use nemesis::FaultSpec;
+use serde::{Serialize, Serializer};
 
 use super::events::{Entry, Note};
 use super::incident::Incident;
@@ -12,26 +13,29 @@ use crate::exercise::{
     Change, DUMP, Difference, Dump, EXERCISE, Ledger, Owner, Purpose, REQUEST, Request, Script,
 };
 use crate::finding::{Finding, IncidentKind, KnownBug, Signature};
+use crate::record::results::Validity;
 use crate::record::situation::Situation;
 
-pub(crate) fn is_exercise(history: &History) -> bool {
+fn is_exercise(history: &History) -> bool {
     history.header().model.as_deref() == Some(EXERCISE)
 }
 
-/// Stands in for the checker, which has no model to check. The differences are incidents.
-pub(super) fn without_model(history: &History) -> Analysis {
-    Analysis {
-        verdict: Verdict::Linearizable(Default::default()),
-        question: Asked::Transactions,
-        consistency_models: Vec::new(),
-        model: EXERCISE.to_owned(),
-        init: Value::Nil,
-        init_guessed: false,
-        operations: history.len(),
-        subhistories: 1,
-        streamed: false,
-        illegal_keys: Vec::new(),
-        elapsed: Default::default(),
+/// The result of comparing a history's dumps. It takes the place of the checker's analysis, since there is no model.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct DumpCheck {
+    pub(crate) valid: Validity,
+    pub(crate) operations: usize,
+    pub(crate) elapsed: Duration,
+}
+
+impl Serialize for DumpCheck {
+    /// Writes the fields that `analysis` in `results.json` must have.
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let fields = serde_json::json!({
+            "valid": self.valid, "model": EXERCISE, "operations": self.operations,
+            "seconds": self.elapsed.as_secs_f64(), "subhistories": 1, "init": null, "init_guessed": false,
+        });
+        fields.serialize(serializer)
     }
 }
 
@@ -64,12 +68,14 @@ pub(crate) struct Exercised<'a> {
     history: &'a History,
     ledger: Ledger,
     findings: Vec<Difference>,
+    elapsed: Duration,
 }
 
 impl<'a> Exercised<'a> {
     /// `None` for the history of another workload.
     pub(crate) fn of(history: &'a History) -> Option<Self> {
         is_exercise(history).then_some(())?;
+        let started = Instant::now();
         let (mut ledger, mut dump) = (Ledger::default(), Dump::default());
         let mut operations = history.operations().peekable();
         for event in history.nemesis_events().iter().map(Some).chain([None]) {
@@ -94,6 +100,7 @@ impl<'a> Exercised<'a> {
             history,
             ledger,
             findings: Vec::new(),
+            elapsed: started.elapsed(),
         };
         // A report shows the script of the first finding, so that should be a new one.
         let known = history
@@ -110,6 +117,18 @@ impl<'a> Exercised<'a> {
         });
         exercised.findings = findings;
         Some(exercised)
+    }
+
+    pub(crate) fn check(&self) -> DumpCheck {
+        DumpCheck {
+            valid: match (self.findings.is_empty(), self.doubts().is_empty()) {
+                (false, _) => Validity::Invalid,
+                (true, false) => Validity::Unknown,
+                (true, true) => Validity::Valid,
+            },
+            operations: self.history.len(),
+            elapsed: self.elapsed,
+        }
     }
 
     fn signature(&self, difference: &Difference) -> Signature {

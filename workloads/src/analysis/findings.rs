@@ -28,7 +28,8 @@ const OVERWRITTEN: &str =
 /// A run whose history has been checked.
 pub(crate) struct CheckedRun<'a> {
     pub(crate) history: &'a History,
-    pub(crate) analysis: &'a Analysis,
+    /// `None` for a workload without a model.
+    pub(crate) analysis: Option<&'a Analysis>,
     pub(crate) conduct: &'a Conduct,
     pub(crate) coverage: &'a Coverage,
     /// The run's incidents in their order, then any other anomalies outside the history.
@@ -61,8 +62,9 @@ impl CheckedRun<'_> {
                 .collect(),
             found: Vec::new(),
         };
-        let mut is_complete = !matches!(self.analysis.verdict, Verdict::Unknown(_));
-        if let Verdict::Illegal(first) = &self.analysis.verdict {
+        let verdict = self.analysis.map(|it| &it.verdict);
+        let mut is_complete = !matches!(verdict, Some(Verdict::Unknown(_)));
+        if let Some(Verdict::Illegal(first)) = verdict {
             is_complete =
                 search.add_violation(first, self.diagnosis, &[]) && search.add_hidden(first).is_some();
         }
@@ -173,7 +175,7 @@ impl Search<'_> {
             None
         } else if model.is_transactional() {
             options.transactions.time_limit = options.time_limit;
-            options.transactions.registers.init = Some(run.analysis.init.clone());
+            options.transactions.registers.init = Some(run.analysis?.init.clone());
             let checked = checker::transactions::check(run.history, model, &options.transactions).ok()?;
             for found in checked.anomalies.iter().filter(|found| found.forbidden) {
                 for case in &found.cases {
@@ -252,7 +254,7 @@ impl Search<'_> {
             }
         }
         self.found.iter().all(|it| it.known.is_some()).then_some(())?;
-        let is_split = is_linearizable && run.analysis.subhistories > 1;
+        let is_split = is_linearizable && run.analysis?.subhistories > 1;
         let rest = (run.history.operations())
             .filter(|it| !explained.contains(&it.id()) && !damaged.contains(&it.key()));
         // A read that is left can only have missed one of two concurrent writes, which does not show that write's fate.
@@ -272,8 +274,11 @@ impl Search<'_> {
             let analysis = consistency::check(&part, &options, None).ok()?;
             match &analysis.verdict {
                 Verdict::Illegal(found) => {
-                    let is_known =
-                        self.add_violation(found, &diagnose(&part, &analysis, run.conduct, &[], &[])?, alike);
+                    let is_known = self.add_violation(
+                        found,
+                        &diagnose(&part, Some(&analysis.verdict), run.conduct, &[], &[])?,
+                        alike,
+                    );
                     // Without a stale read, the rest of its key can be checked.
                     let is_all_stale = self.found.iter().all(|it| it.signature.what == "stale-read");
                     if let Some(read) =
@@ -291,7 +296,7 @@ impl Search<'_> {
             }
         }
         if unfinished > 0 {
-            let (first, keys) = (&mut self.found[0], run.analysis.subhistories);
+            let (first, keys) = (&mut self.found[0], run.analysis?.subhistories);
             first
                 .not_checked
                 .push("the order of operations on the keys that a known bug damaged".to_owned());

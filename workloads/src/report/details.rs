@@ -2,13 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use super::ReportInput;
 use super::log_digest::LogDigest;
 use super::onset::OnsetDetails;
+use super::{ReportInput, RunOutcome};
+use crate::analysis::exercise::DumpCheck;
 use crate::analysis::{Conduct, Diagnosis, diagnose};
 
 #[derive(Debug, Default)]
 pub(crate) struct Details {
+    /// For the workload `exercise`, whose input has no analysis.
+    pub(crate) dumps: Option<DumpCheck>,
     pub(crate) diagnosis: Option<Diagnosis>,
     /// The log digests, by node name.
     pub(crate) logs: BTreeMap<String, LogDigest>,
@@ -37,10 +40,26 @@ impl Details {
     pub(super) fn of(input: &ReportInput<'_>) -> Self {
         let (history, run) = (input.history, input.run);
         let analysis = input.analysis.filter(|_| run.cause.is_some());
-        let diagnose = |analysis| diagnose(history, analysis, &Conduct::of(history), &run.anomalies, &[]);
+        let diagnose = |it: &checker::Analysis| {
+            diagnose(
+                history,
+                Some(&it.verdict),
+                &Conduct::of(history),
+                &run.anomalies,
+                &[],
+            )
+        };
         Self {
             diagnosis: analysis.and_then(diagnose),
             ..Self::default()
+        }
+    }
+
+    /// The verdict of the run. Differing dumps are among its anomalies.
+    pub(crate) fn outcome(&self, input: &ReportInput<'_>) -> RunOutcome {
+        match self.dumps {
+            Some(_) => input.outcome_without_checker(),
+            None => input.outcome(),
         }
     }
 

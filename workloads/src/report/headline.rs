@@ -12,10 +12,11 @@ use checker::{Analysis, Anomaly, Asked, Counterexample, Limit, Verdict};
 
 use super::counterexample::{Look, ProofOperation, counterexample, moments, shown};
 use super::escape::shortened;
-use super::promise::{kept, promise};
+use super::promise::{OF_DUMPS, kept, promise};
 use super::scale::{clock, duration, seconds};
 use super::{Details, Finding, FollowUp, ReportInput, RunOutcome, context, count};
 use crate::analysis::consistency::Consistency;
+use crate::analysis::exercise::DumpCheck;
 use crate::analysis::{Conduct, Coverage, Violated, incidents};
 
 /// The maximum number of operations listed. A longer counterexample shows its first and last ones.
@@ -25,6 +26,7 @@ const MOST_FACTS: usize = 10;
 #[derive(Debug)]
 pub(crate) struct Brief {
     pub(super) outcome: RunOutcome,
+    pub(super) dumps: Option<DumpCheck>,
     /// One line: `Stale read on key k9`.
     pub(super) headline: String,
     /// The model that held or was violated: `not linearizable`.
@@ -64,7 +66,8 @@ impl Brief {
     pub(crate) fn with(input: &ReportInput<'_>, details: &Details) -> Self {
         let run = input.run;
         let mut brief = Self {
-            outcome: input.outcome(),
+            outcome: details.outcome(input),
+            dumps: details.dumps,
             headline: String::new(),
             model: None,
             facts: Vec::new(),
@@ -233,45 +236,57 @@ impl Brief {
     }
 
     fn nothing_found(&mut self, input: &ReportInput<'_>) {
+        if let Some(dumps) = self.dumps {
+            let checked = format!("{} operations", count(dumps.operations as u64));
+            return self.no_violation(input, &checked, OF_DUMPS, dumps.elapsed);
+        }
         let Some(analysis) = input.analysis else {
             self.headline = NOT_CHECKED.to_owned();
             return;
         };
+        if let Verdict::Unknown(limit) = &analysis.verdict {
+            let (headline, explanation) = gave_up(limit);
+            self.headline = headline.to_owned();
+            return self.add(EXPLANATION, explanation);
+        }
         let mut checked = format!("{} operations", count(analysis.operations as u64));
         // Mention the keys only if there are several subhistories. A history that is checked as a whole has just one,
         // however many keys it has.
         if analysis.subhistories > 1 {
             checked += &format!(" on {} keys", count(analysis.subhistories as u64));
         }
-        if let Verdict::Unknown(limit) = &analysis.verdict {
-            let (headline, explanation) = gave_up(limit);
-            self.headline = headline.to_owned();
-            self.add(EXPLANATION, explanation);
-        } else if self.outcome == RunOutcome::Unknown {
-            self.headline = format!("No violation in {checked}, but the run is inconclusive");
-        } else {
-            self.headline = format!("No violation in {checked}");
-            let faults = match input.run.faults.iter().any(|fault| fault.bit) {
-                true => "under faults",
-                false => "without faults",
-            };
-            let mut model = format!("{}, {faults}", promise(analysis, input.history.header()));
-            let spared = Coverage::of(input.history).never_faulted;
-            if !spared.is_empty() && input.run.faults.iter().any(|fault| fault.bit) {
-                model += &format!("; never faulted: {}", spared.join(", "));
-            }
-            self.model = Some(model);
-            let took = duration(analysis.elapsed.as_nanos() as u64);
-            let notes = checker::internal::notes(input.history, analysis);
-            let notes = String::from_iter(notes.iter().map(|note| format!(" Note: {note}.")));
-            self.add(
-                EXPLANATION,
-                [format!(
-                    "{}{notes} Checked in {took}.",
-                    kept(analysis, input.history.header())
-                )],
-            );
+        let header = input.history.header();
+        let mut meaning = kept(analysis, header).to_owned();
+        let notes = checker::internal::notes(input.history, analysis);
+        meaning.extend(notes.iter().map(|note| format!(" Note: {note}.")));
+        self.no_violation(
+            input,
+            &checked,
+            [&promise(analysis, header), &meaning],
+            analysis.elapsed,
+        );
+    }
+
+    fn no_violation(
+        &mut self,
+        input: &ReportInput<'_>,
+        checked: &str,
+        [promise, meaning]: [&str; 2],
+        took: std::time::Duration,
+    ) {
+        self.headline = format!("No violation in {checked}");
+        if self.outcome == RunOutcome::Unknown {
+            self.headline += ", but the run is inconclusive";
+            return;
         }
+        let spared = Coverage::of(input.history).never_faulted;
+        self.model = Some(match input.run.faults.iter().any(|fault| fault.bit) {
+            false => format!("{promise}, without faults"),
+            true if spared.is_empty() => format!("{promise}, under faults"),
+            true => format!("{promise}, under faults; never faulted: {}", spared.join(", ")),
+        });
+        let took = duration(took.as_nanos() as u64);
+        self.add(EXPLANATION, [format!("{meaning} Checked in {took}.")]);
     }
 
     fn add(&mut self, label: &'static str, lines: impl IntoIterator<Item = String>) {

@@ -44,7 +44,7 @@ pub(crate) fn junit_with(input: &ReportInput<'_>, brief: &Brief) -> String {
             .first()
             .map(|first| ("error", "no-evidence".to_owned(), first.clone(), doubts)),
     });
-    if input.outcome() == RunOutcome::Invalid {
+    if brief.outcome == RunOutcome::Invalid {
         for problem in cases.iter_mut().filter_map(|case| case.problem.as_mut()) {
             // After a known bug, the reasons for which the run is inconclusive still count.
             if problem.0 == if brief.is_known { "failure" } else { "error" } {
@@ -59,7 +59,7 @@ pub(crate) fn junit_with(input: &ReportInput<'_>, brief: &Brief) -> String {
             .count()
     };
     let (failures, errors, skipped) = (number("failure"), number("error"), number("skipped"));
-    debug_assert!(brief.is_known || (failures + errors == 0) == (input.outcome() == RunOutcome::Valid));
+    debug_assert!(brief.is_known || (failures + errors == 0) == (brief.outcome == RunOutcome::Valid));
     let length = run.length.as_seconds();
     let name = Escaped(&run.name);
     let mut xml = format!(
@@ -125,6 +125,14 @@ impl Case {
 }
 
 fn verdict_case(input: &ReportInput<'_>, brief: &Brief) -> Case {
+    // Each difference has a case of its own.
+    if let Some(dumps) = brief.dumps {
+        return Case {
+            name: "dumps compared".to_owned(),
+            seconds: dumps.elapsed.as_secs_f64(),
+            problem: None,
+        };
+    }
     let seconds = input
         .analysis
         .map_or(0.0, |analysis| analysis.elapsed.as_secs_f64());

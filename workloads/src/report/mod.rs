@@ -213,14 +213,17 @@ impl ReportInput<'_> {
             Some(Verdict::Illegal(_)) => RunOutcome::Invalid,
             Some(Verdict::Unknown(_)) | None => RunOutcome::Unknown,
         };
-        let conduct = if !self.run.anomalies.is_empty() {
+        judged.max(self.outcome_without_checker())
+    }
+
+    fn outcome_without_checker(&self) -> RunOutcome {
+        if !self.run.anomalies.is_empty() {
             RunOutcome::Invalid
         } else if !self.run.doubts.is_empty() {
             RunOutcome::Unknown
         } else {
             RunOutcome::Valid
-        };
-        judged.max(conduct)
+        }
     }
 
     /// The time series of all operations.

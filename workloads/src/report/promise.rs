@@ -5,6 +5,12 @@ use checker::{Analysis, Asked};
 
 use crate::analysis::consistency::Consistency;
 
+/// What [`promise`] and [`kept`] are for the workload `exercise`.
+pub(super) const OF_DUMPS: [&str; 2] = [
+    "all dumps agree",
+    "the dump was the same on every node and after every fault. A result that is equally wrong everywhere would not show.",
+];
+
 /// The property that was checked, such as `linearizable`.
 pub(super) fn promise(analysis: &Analysis, header: &Header) -> String {
     if let Ok(Consistency::Sessions(rule)) = Consistency::of(header) {
@@ -23,7 +29,6 @@ pub(super) fn promise(analysis: &Analysis, header: &Header) -> String {
         {
             "linearizable key by key".to_owned()
         }
-        (_, "exercise") => "all dumps agree".to_owned(),
         (_, "unique-ids") => "all ids are unique".to_owned(),
         (Asked::Transactions, "bank") => "all accounts add up".to_owned(),
         (Asked::Transactions, "long-fork") => "no long fork".to_owned(),
@@ -51,9 +56,6 @@ pub(super) fn kept(analysis: &Analysis, header: &Header) -> &'static str {
         (_, "broker-queue") => "every queue was drained, and no message broke the broker's promise.",
         (_, "kafka-log") => {
             "every acknowledged message that the log must retain was polled, at one offset, and no poll skipped it or went back."
-        }
-        (_, "exercise") => {
-            "the dump was the same on every node and after every fault. A result that is equally wrong everywhere would not show."
         }
         (_, "unique-ids") => "no id was returned twice.",
         (Asked::Transactions, "bank") => {

@@ -22,7 +22,7 @@ use super::json;
 use super::node_logs;
 use super::signals::Signals;
 use super::suspicion;
-use crate::analysis::exercise::Exercised;
+use crate::analysis::exercise::{DumpCheck, Exercised};
 use crate::analysis::findings::CheckedRun;
 use crate::analysis::{Conduct, Coverage, Diagnosis, Finding, Note, Plan, Role, diagnose, doubts, incidents};
 use crate::analysis::{consistency, rule};
@@ -94,7 +94,24 @@ impl RunMetadata {
     }
 }
 
-type Results<'a> = results::Results<report::Figures, &'a Analysis, &'a Conduct, &'a Coverage, &'a Diagnosis>;
+/// How a history was checked.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Check {
+    Model(Box<Analysis>),
+    Dumps(DumpCheck),
+}
+
+impl Check {
+    fn analysis(&self) -> Option<&Analysis> {
+        match self {
+            Self::Model(analysis) => Some(analysis),
+            Self::Dumps(_) => None,
+        }
+    }
+}
+
+type Results<'a> = results::Results<report::Figures, &'a Check, &'a Conduct, &'a Coverage, &'a Diagnosis>;
 
 impl Violation {
     fn of(analysis: &Analysis, conduct: &Conduct, diagnosis: Option<&Diagnosis>) -> Option<Self> {
@@ -114,7 +131,7 @@ impl Violation {
 /// Everything that is concluded from a history.
 struct Assessment {
     metadata: RunMetadata,
-    analysis: Analysis,
+    check: Check,
     conduct: Conduct,
     coverage: Coverage,
     findings: Vec<finding::Finding>,
@@ -147,10 +164,13 @@ pub(super) fn conclude(
     let run = run_info(dir, &history, &assessment);
     let input = ReportInput {
         history: &history,
-        analysis: Some(&assessment.analysis),
+        analysis: assessment.check.analysis(),
         run: &run,
     };
-    let (outcome, brief) = (input.outcome(), Brief::with(&input, &assessment.details));
+    let (outcome, brief) = (
+        assessment.details.outcome(&input),
+        Brief::with(&input, &assessment.details),
+    );
     // Print first, so that a full disk cannot suppress the verdict.
     print(&brief, outcome, &assessment);
     match save(dir, input, &assessment, &brief) {
@@ -178,16 +198,27 @@ fn assess(
         time_limit: Some(limit),
         ..CheckOptions::default()
     };
-    let (mut analysis, interrupted) = checked(history, options(check_limit), program, signals)?;
+    let exercised = Exercised::of(history);
+    let mut details = Details {
+        dumps: exercised.as_ref().map(Exercised::check),
+        ..Details::default()
+    };
     let mut rule_notes = Vec::new();
-    if let Some(command) = program.filter(|_| interrupted.is_none()) {
-        rule_notes = rule::review_violation(command, history, &mut analysis);
-    }
+    let (check, interrupted) = if let Some(dumps) = details.dumps {
+        (Check::Dumps(dumps), None)
+    } else {
+        let (mut analysis, interrupted) = checked(history, options(check_limit), program, signals)?;
+        if let Some(command) = program.filter(|_| interrupted.is_none()) {
+            rule_notes = rule::review_violation(command, history, &mut analysis);
+        }
+        (Check::Model(Box::new(analysis)), interrupted)
+    };
+    let analysis = check.analysis();
+    let verdict = analysis.map(|it| &it.verdict);
     let (mut metadata, unread) = RunMetadata::of(history.header());
     let conduct = Conduct::of(history);
     let coverage = Coverage::of(history);
-    let failed_at = violation(&analysis).map(|(_, at)| at);
-    let mut details = Details::default();
+    let failed_at = analysis.and_then(violation).map(|(_, at)| at);
     // Reading the logs is slow, so skip it unless something went wrong.
     let is_suspicious = failed_at.is_some() || conduct.cut_short.is_some() || !conduct.crashes.is_empty();
     if is_suspicious {
@@ -206,7 +237,6 @@ fn assess(
     let place = if is_root { 0 } else { doubts.len() };
     doubts.splice(place..place, unrecovered);
     doubts.extend(unread);
-    let exercised = Exercised::of(history);
     if let Some(exercised) = &exercised {
         // These end the load, and so explain the faults that are missing.
         let first = exercised.doubts();
@@ -224,22 +254,22 @@ fn assess(
         ));
     }
 
-    if let Some(violated) = &conduct.violated {
+    if let (Some(violated), Some(analysis)) = (&conduct.violated, analysis) {
         // After Ctrl-C, allow only a quick check.
         let (limit, signals) = match interrupted {
             Some(_) => (GLANCE, None),
             None => (check_limit, signals),
         };
         let check = |part| Some(checked(&Arc::new(part), options(limit), program, signals).ok()?.0);
-        match suspicion::proved(history, &analysis, violated, check) {
+        match suspicion::proved(history, analysis, violated, check) {
             Some(sentence) => anomalies.push(Finding {
                 kind: "violation".into(),
                 sentence,
             }),
-            None => doubts.extend(suspicion::left(&analysis, violated)),
+            None => doubts.extend(suspicion::left(analysis, violated)),
         }
     }
-    if let (Some(command), Verdict::Linearizable(_), []) = (program, &analysis.verdict, &doubts[..]) {
+    if let (Some(command), Some(Verdict::Linearizable(_)), []) = (program, verdict, &doubts[..]) {
         let is_interrupted = || signals.and_then(Signals::came).is_some();
         let review = rule::review_pass(command, history, check_limit, &is_interrupted)?;
         doubts.extend(review.doubt);
@@ -254,13 +284,13 @@ fn assess(
         .values()
         .flat_map(|log| log.complaints.clone())
         .collect();
-    details.diagnosis = diagnose(history, &analysis, &conduct, &anomalies, &errors);
+    details.diagnosis = diagnose(history, verdict, &conduct, &anomalies, &errors);
     let known = &metadata.known_bugs;
     let mut findings = Vec::new();
     if let Some(diagnosis) = &mut details.diagnosis {
         let run = CheckedRun {
             history,
-            analysis: &analysis,
+            analysis,
             conduct: &conduct,
             coverage: &coverage,
             anomalies: &anomalies,
@@ -315,7 +345,7 @@ fn assess(
         findings,
         details,
         metadata,
-        analysis,
+        check,
         conduct,
         coverage,
         anomalies,
@@ -341,7 +371,7 @@ fn print(brief: &Brief, outcome: RunOutcome, assessment: &Assessment) {
 fn save(dir: &Path, input: ReportInput<'_>, assessment: &Assessment, brief: &Brief) -> Result<()> {
     let Assessment {
         metadata,
-        analysis,
+        check,
         conduct,
         coverage,
         findings,
@@ -353,10 +383,10 @@ fn save(dir: &Path, input: ReportInput<'_>, assessment: &Assessment, brief: &Bri
     for (index, script) in scripts.iter().enumerate() {
         write_whole(&dir.join(script_file(index)), &serde_json::to_vec_pretty(script)?)?;
     }
-    let (history, outcome) = (input.history, input.outcome());
+    let (history, outcome) = (input.history, details.outcome(&input));
     let header = history.header();
     let mut notes = details.follow_up.notes.clone();
-    if outcome == RunOutcome::Valid {
+    if let (RunOutcome::Valid, Some(analysis)) = (outcome, check.analysis()) {
         notes.extend(checker::internal::notes(history, analysis));
     }
     let results = Results {
@@ -376,10 +406,12 @@ fn save(dir: &Path, input: ReportInput<'_>, assessment: &Assessment, brief: &Bri
         findings: findings.clone(),
         doubts: doubts.clone(),
         notes,
-        violation: Violation::of(analysis, conduct, details.diagnosis.as_ref()),
+        violation: check
+            .analysis()
+            .and_then(|it| Violation::of(it, conduct, details.diagnosis.as_ref())),
         cause: input.run.cause.clone(),
         diagnosis: details.diagnosis.as_ref(),
-        analysis,
+        analysis: check,
         conduct,
         coverage,
         situations: Some(coverage.situations.clone()),

@@ -139,19 +139,20 @@ pub fn cause(
     conduct: &Conduct,
     findings: &[Finding],
 ) -> Option<Cause> {
-    diagnose(history, analysis, conduct, findings, &[]).map(|diagnosis| diagnosis.summary)
+    diagnose(history, Some(&analysis.verdict), conduct, findings, &[]).map(|diagnosis| diagnosis.summary)
 }
 
 /// Diagnoses a run; `None` unless it is invalid. `errors` are the error lines that the nodes logged after their last restart.
+/// A workload without a model has no `verdict` of the checker.
 pub(crate) fn diagnose(
     history: &History,
-    analysis: &Analysis,
+    verdict: Option<&Verdict>,
     conduct: &Conduct,
     findings: &[Finding],
     errors: &[String],
 ) -> Option<Diagnosis> {
-    let counterexample = match &analysis.verdict {
-        Verdict::Illegal(found) => Some(&**found),
+    let counterexample = match verdict {
+        Some(Verdict::Illegal(found)) => Some(&**found),
         _ if findings.is_empty() => return None,
         _ => None,
     };
@@ -179,7 +180,7 @@ pub(crate) fn diagnose(
     };
     // Skip the search for missed writes if the checker accepted the history: it would find none. An eventually
     // consistent register may drop a write in favour of an earlier one.
-    if !matches!(analysis.verdict, Verdict::Linearizable(_))
+    if matches!(verdict, Some(Verdict::Illegal(_) | Verdict::Unknown(_)))
         && !run.is_workload("lease")
         && run.is_about_values()
         && (run.is_workload("set") || !Consistency::is_eventual(history.header()))

@@ -20,7 +20,13 @@ impl Run {
             kind: kind.to_owned(),
             sentence: String::new(),
         }));
-        diagnose(&history, &analysis, &conduct, &findings, &self.errors)
+        diagnose(
+            &history,
+            Some(&analysis.verdict),
+            &conduct,
+            &findings,
+            &self.errors,
+        )
     }
 
     #[track_caller]
@@ -94,7 +100,7 @@ fn write_that_a_later_fault_lost_is_not_said_to_need_no_fault() {
     assert!(found.prefix.last_time < Nanos(6000 * MS as u64), "{found:?}");
     let checked = crate::analysis::findings::CheckedRun {
         history: &history,
-        analysis: &analysis,
+        analysis: Some(&analysis),
         conduct: &Conduct::of(&history),
         coverage: &Coverage::of(&history),
         anomalies: &[],
