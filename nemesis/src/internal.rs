@@ -10,3 +10,9 @@ pub use crate::injector::supervisor::{RestartPolicy, restart_unresponsive, super
 pub use crate::injector::versions::is_forced_stop;
 pub use crate::injector::{faults_if_calm, inject, observe};
 pub use crate::os::node_log::{RESTART_LINE, mark_restart};
+
+/// The time of the last write that was synced to any other file of the same disk.
+#[must_use]
+pub fn synced_elsewhere(file: &crate::fault::LostFile) -> Option<std::time::Instant> {
+    file.synced_elsewhere
+}

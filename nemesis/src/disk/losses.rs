@@ -20,6 +20,12 @@ impl Model {
         let deleted = after
             .iter()
             .filter(|(path, (inode, _))| !before.contains_key(*path) && was_deleted(*inode));
+        let mut synced = Vec::from_iter(
+            self.files
+                .iter()
+                .filter_map(|(inode, it)| Some((it.synced_write?, inode))),
+        );
+        synced.sort_unstable();
         let mut files = Vec::new();
         for (path, (inode, named)) in before.iter().chain(deleted) {
             let Some(status) = self.files.get(inode) else {
@@ -47,6 +53,7 @@ impl Model {
                 bytes,
                 first_change,
                 last_change,
+                synced_elsewhere: synced.iter().rfind(|it| it.1 != inode).map(|it| it.0),
             });
         }
         files.sort_by(|one, other| one.path.cmp(&other.path));

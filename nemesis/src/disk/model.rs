@@ -83,6 +83,8 @@ pub(super) struct Status {
     pub(super) named_at: Option<Instant>,
     /// The times of the first and last writes that are not durable, and their size in bytes.
     pub(super) unsynced: Option<(Instant, Instant, u64)>,
+    /// The time of the last write before its latest sync.
+    pub(super) synced_write: Option<Instant>,
     pub(super) was_synced: bool,
     pub(super) sync_failed: bool,
 }
@@ -360,6 +362,7 @@ impl Model {
         };
         let status = self.status(inode);
         status.was_synced = true;
+        status.synced_write = status.synced_write.max(status.unsynced.map(|(_, last, _)| last));
         let needed = if has_metadata {
             status.changed.max(status.written.min(began))
         } else {

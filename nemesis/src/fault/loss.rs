@@ -17,6 +17,7 @@ pub struct LostFile {
     pub first_change: Instant,
     /// When the last lost change was made.
     pub last_change: Instant,
+    pub(crate) synced_elsewhere: Option<Instant>,
 }
 
 /// The part of a file that was not durable.

@@ -36,6 +36,9 @@ pub(crate) struct FileLoss {
     pub(crate) from_ns: i64,
     /// The last lost change.
     pub(crate) to_ns: i64,
+    /// The last write that the node synced to any other file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) synced_elsewhere_ns: Option<i64>,
 }
 
 /// See [`Loss`].
@@ -78,6 +81,7 @@ impl DiskLoss {
                 earlier_path,
                 from_ns: on_clock(file.first_change),
                 to_ns: on_clock(file.last_change),
+                synced_elsewhere_ns: nemesis::internal::synced_elsewhere(file).map(on_clock),
             }
         };
         let mut listed: Vec<FileLoss> = files.iter().map(convert).collect();

@@ -174,6 +174,19 @@ impl<'a> Evidence<'a> {
         self.files.iter().any(|file| self.link(file).is_some())
     }
 
+    /// Whether a lost file excludes other causes. It may be a mere access log, if a synced file can hold the lost writes.
+    fn is_explained_by_file(&self) -> bool {
+        let last = self.scope.writes.last().map(|it| it.invoked_at().0 as i64);
+        let has_rival = |DecisiveFile { file, .. }: &DecisiveFile| {
+            matches!(file.lost, LossKind::File | LossKind::Writes | LossKind::Torn)
+                && last.is_some()
+                && file.synced_elsewhere_ns >= last
+        };
+        self.files
+            .iter()
+            .any(|it| self.link(it).is_some() && !has_rival(it))
+    }
+
     /// Support for a cause that needs a file to be lost in one of these ways.
     fn lost_file(&self, kinds: &[LossKind]) -> Option<Support> {
         let is_linked = self.has_linked_file();
@@ -224,7 +237,7 @@ fn damaged_file(it: &Evidence<'_>) -> Option<Support> {
 fn bad_recovery(it: &Evidence<'_>) -> Option<Support> {
     let mut support = it.after(it.restarts())?;
     support.is_decisive |= it.symptom == FailedStart;
-    (!it.has_linked_file()).then_some(support)
+    (!it.is_explained_by_file()).then_some(support)
 }
 
 fn lost_in_failover(it: &Evidence<'_>) -> Option<Support> {
@@ -256,7 +269,7 @@ fn lost_in_failover(it: &Evidence<'_>) -> Option<Support> {
         },
         (None, fact) => Support::new(fact.filter(|_| restarts.is_empty() && !it.is_tied())?, false),
     };
-    (it.may_be_loss() && !it.symptom.is_node_failure() && !it.has_linked_file()).then_some(support)
+    (it.may_be_loss() && !it.symptom.is_node_failure() && !it.is_explained_by_file()).then_some(support)
 }
 
 fn admin_operation(it: &Evidence<'_>) -> Option<Support> {

@@ -203,6 +203,24 @@ fn the_lost_file_decides_between_data_names_failed_syncs_and_recovery() {
 }
 
 #[test]
+fn unsynced_file_is_not_blamed_if_a_synced_one_can_hold_the_writes() {
+    let synced_at = |ms: i64| {
+        let file = json!({"path": "access", "lost": "file", "bytes": 36, "from_ns": 900 * MS, "to_ns": 5900 * MS, "synced_elsewhere_ns": ms * MS});
+        let mut run = three_lost(1);
+        run.stop("power-failure", &["n1"], (6000, 7000));
+        run.note(
+            6001,
+            json!({"event": "disk-loss", "node": "n1", "files": [file], "omitted": 0}),
+        );
+        run
+    };
+    synced_at(5600).expect(CauseKind::UnsyncedData);
+    let open = synced_at(5900).expect_open(&[CauseKind::UnsyncedData, CauseKind::BadRecovery]);
+    assert_eq!(narrowed(&open, &["kill"]), CauseKind::BadRecovery);
+    assert_eq!(narrowed(&open, &["power-failure"]), CauseKind::UnsyncedData);
+}
+
+#[test]
 fn the_nodes_that_a_fault_hit_decide_between_a_restart_and_a_failover() {
     let led = || {
         let mut run = three_lost(3);
