@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::{Cursor, Read, Seek, SeekFrom};
 use std::path::Path;
+use std::time::Duration;
 
 use checker::history::Nanos;
 use nemesis::internal::RESTART_LINE;
@@ -26,12 +27,17 @@ const PANICS: [&str; 4] = [" panicked at ", "\"panic\"", "PANIC", "Assertion"];
 /// Words with which a line reports a failure, even without a log level.
 const FAILURES: [&str; 6] = ["fail", "fatal", "cannot", "could not", "unable", "refus"];
 
+/// A process that lives this long after it has caught an exception did not die of it.
+const SURVIVED: Duration = Duration::from_secs(2);
+
 pub(crate) struct ExitLog {
     /// The most severe of its last errors.
     reason: Option<String>,
     last_line: Option<String>,
     has_aborted: bool,
     text: String,
+    /// Whether the process went on for a while after its last line.
+    is_stale: bool,
 }
 
 impl ExitLog {
@@ -39,12 +45,16 @@ impl ExitLog {
     pub(crate) fn read(log: &Path) -> Option<Self> {
         let (mut file, mut bytes) = (File::open(log).ok()?, Vec::new());
         let start = file.metadata().ok()?.len().saturating_sub(MOST_BYTES);
+        let age = file.metadata().ok()?.modified().ok()?.elapsed();
         file.seek(SeekFrom::Start(start)).ok()?;
         file.take(MOST_BYTES)
             .read_to_end(&mut bytes)
             .ok()
             .filter(|read| *read > 0)?;
-        Self::of(&String::from_utf8_lossy(&bytes))
+        Some(Self {
+            is_stale: age.is_ok_and(|it| it > SURVIVED),
+            ..Self::of(&String::from_utf8_lossy(&bytes))?
+        })
     }
 
     fn of(log: &str) -> Option<Self> {
@@ -57,6 +67,7 @@ impl ExitLog {
             reason: LogDigest::read(Cursor::new(own), moments).ok()?.fatal,
             last_line: LogExcerpt::read(Cursor::new(own), None).ok()?.tail.pop(),
             text: own.to_owned(),
+            is_stale: false,
             has_aborted: own
                 .lines()
                 .any(|line| ABORTS.iter().any(|start| line.starts_with(start))),
@@ -74,7 +85,26 @@ impl ExitLog {
         self.has_aborted || status != Some(EndStatus::Exited(0)) && self.reason.as_ref().is_some_and(is_panic)
     }
 
+    /// What follows the last Python traceback, if the process has survived that exception.
+    fn after_handled_exception(&self, status: Option<EndStatus>) -> Option<&str> {
+        let (before, trace) = self.text.rsplit_once("Traceback (most recent call last):\n")?;
+        let frames = trace.split_inclusive('\n').take_while(|it| it.starts_with(' '));
+        let (frames, rest) = trace.split_at(frames.map(str::len).sum());
+        let after = rest.split_once('\n').map_or("", |(_, after)| after);
+        // A traceback begins at the frame that caught it.
+        let outermost = frames.lines().next()?;
+        let is_caught = !outermost.ends_with("<module>") && !outermost.ends_with("_run_module_as_main");
+        let has_survived = self.is_stale
+            || before.contains(frames)
+            || matches!(status, Some(EndStatus::Signaled(signal)) if signal != nix::libc::SIGABRT)
+            || FAILURES.iter().any(|word| after.to_lowercase().contains(word));
+        (is_caught && has_survived).then_some(after)
+    }
+
     pub(super) fn death(&self, status: Option<EndStatus>) -> Death {
+        if let Some(rest) = self.after_handled_exception(status).and_then(Self::of) {
+            return rest.death(status);
+        }
         // A process that aborts has usually just said why.
         let was_signalled = matches!(status, Some(EndStatus::Signaled(signal)) if signal != nix::libc::SIGABRT || self.reason.is_none());
         Death::of(
@@ -172,6 +202,29 @@ mod tests {
         }
         let death = after_restart("ERROR client hung up").death(Some(EndStatus::Signaled(11)));
         assert_eq!(death.finding("SIGSEGV").signature.to_string(), "crash: SIGSEGV");
+    }
+
+    #[test]
+    fn survived_exception_is_not_the_place_of_a_crash() {
+        let caught =
+            "Traceback (most recent call last):\n  File \"s.py\", line 3, in parse\nException: bad header\n";
+        let (exit, segv) = (EndStatus::Exited(3), EndStatus::Signaled(11));
+        for (more, is_stale, status, signature) in [
+            ("", false, exit, "crash at parse: Exception bad header"),
+            ("", true, exit, "crash: status"),
+            ("", false, segv, "crash: status"),
+            (caught, false, exit, "crash: status"),
+            ("cannot lock the log", false, exit, "crash: cannot lock the log"),
+        ] {
+            let log = ExitLog {
+                is_stale,
+                ..after_restart(&format!("{caught}{more}"))
+            };
+            assert_eq!(
+                log.death(Some(status)).finding("status").signature.to_string(),
+                signature
+            );
+        }
     }
 
     #[test]
