@@ -111,6 +111,8 @@ const READY_AGAIN: Duration = Duration::from_secs(5);
 const LEVEL: Duration = Duration::from_secs(5);
 /// Replaces [`LEVEL`] if a node is not ready, since it is unlikely to catch up.
 const LEVEL_AGAIN: Duration = Duration::from_secs(1);
+/// What an experiment adds to each wait once the recovery limit has passed. It needs the verdict, and no details.
+const BRIEF: Duration = Duration::from_millis(300);
 /// The fraction of the planned operations that must succeed for the run to be conclusive.
 const LEAST_SHARE: f64 = 0.02;
 /// The highest rate, in operations per second, that [`LEAST_SHARE`] is applied to. A system may not reach a higher one.
@@ -469,6 +471,11 @@ impl Run<'_> {
         })
     }
 
+    /// A simulated experiment must keep the timing of its finding.
+    fn is_live_experiment(&self) -> bool {
+        control::is_experiment() && self.config.simulation.is_none()
+    }
+
     /// How long the cluster may take to be ready after a fault. An experiment waits no longer than its recovery limit.
     fn ready_again_within(&self) -> Duration {
         let limit = self
@@ -540,6 +547,7 @@ impl Run<'_> {
             recorder: recording.recorder.clone(),
             live: recording.live.clone(),
             observer: recording.observer.clone(),
+            is_experiment: self.is_live_experiment(),
             stop: recording.stop.clone(),
             events: Events::new(
                 self.cluster,
@@ -563,12 +571,15 @@ impl Run<'_> {
                 .collect(),
             startup,
         };
-        let pacing = Pacing::new(
+        let mut pacing = Pacing::new(
             self.config,
             topology,
             recording.observer.clone(),
             self.schedule.clone(),
         );
+        if self.is_live_experiment() {
+            pacing.margin = BRIEF;
+        }
         Driver::new(
             context,
             pacing,
@@ -649,7 +660,12 @@ impl Run<'_> {
     ) -> Result<Note> {
         let (recorder, node_count) = (&workers.recorder.clone(), workers.nodes.len());
         let mut patience = self.ready_again_within();
-        if decided {
+        let deadline = recovery.and_then(Pacing::recovery_deadline);
+        let is_overdue = self.is_live_experiment()
+            && deadline.is_some_and(|it| it < Duration::from_nanos(recorder.now().0));
+        if is_overdue {
+            patience = BRIEF;
+        } else if decided {
             patience = patience.min(READY_AGAIN);
         }
         let (not_ready, healed) = self.heal(&workers.client, patience, recorder).await;
@@ -687,7 +703,7 @@ impl Run<'_> {
             let deadline = match pacing.recovery_deadline() {
                 // The recovery deadline passed during the load, so give the final reads only a short time.
                 Some(deadline) if deadline < healed => {
-                    reads = reading(READ_AGAIN);
+                    reads = reading(if is_overdue { BRIEF } else { READ_AGAIN });
                     deadline
                 }
                 _ => pacing.deadline_after(healed).min(now + LONGEST_RECOVERY),
@@ -729,7 +745,11 @@ impl Run<'_> {
             tokio::time::sleep(SETTLED).await;
             reads = workers.work(again(&reads), never.clone()).await?;
         }
-        let patience = if hopeless { LEVEL_AGAIN } else { LEVEL };
+        let patience = if hopeless || is_overdue {
+            LEVEL_AGAIN
+        } else {
+            LEVEL
+        };
         let replicas = self
             .cluster
             .compare_replicas(&self.config.system, &workers.client, patience)

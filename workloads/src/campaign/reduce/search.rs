@@ -151,7 +151,7 @@ impl Search<'_> {
         if self.ledger.adopted.len() == 1 && !steps.is_empty() {
             // Where it fits, this run also serves as the long one without faults, and as a control.
             let length = match best.length() {
-                length if length <= SHORT => length,
+                length if length <= SHORT && kinds.len() == 1 => length,
                 length if length <= LONGEST_CALM && kinds.len() == 1 => length.max(LONG_CALM),
                 _ => LONG_CALM,
             };

@@ -54,6 +54,8 @@ pub(super) struct Context<'a> {
     pub(super) live: Arc<Live>,
     pub(super) observer: Arc<Observer>,
     pub(super) events: Arc<Events>,
+    /// Whether `reduce` or `replay` made the plan, which may leave too little time after its last fault.
+    pub(super) is_experiment: bool,
     /// Set to true when the load ends, on time or early.
     pub(super) stop: watch::Sender<bool>,
 }
@@ -154,7 +156,21 @@ impl<'a> Driver<'a> {
         // If the load can be extended, the driver stops it here. An explicit time limit is enforced by the generator.
         if self.run.config.longest_load() > self.run.config.time_limit {
             self.sleep_until(self.run.config.time_limit).await;
+            self.await_last_recovery().await;
             self.run.stop.send_replace(true);
+        }
+    }
+
+    /// Extends the load of an experiment until the system serves again. Nodes may be ready long before that.
+    async fn await_last_recovery(&mut self) {
+        self.observe();
+        if let Some(healed) = self.pacing.recovery.since
+            && self.run.is_experiment
+            && self.is_recovery_promised()
+            && self.await_writes(healed).await
+        {
+            self.sleep_until(self.now() + JUST_NOW).await;
+            self.await_fresh_writes().await;
         }
     }
 

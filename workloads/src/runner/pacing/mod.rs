@@ -144,6 +144,8 @@ pub(super) struct Pacing<'a> {
     futile: Vec<FaultSpec>,
     /// How many writes were acknowledged when each fault started.
     progress: Vec<u64>,
+    /// How long a stall is observed beyond the recovery limit and one timeout.
+    pub(super) margin: Duration,
 }
 
 impl<'a> Pacing<'a> {
@@ -165,6 +167,7 @@ impl<'a> Pacing<'a> {
             search: LeaderSearch::default(),
             futile: Vec::new(),
             progress: Vec::new(),
+            margin: SETTLE,
         }
     }
 
@@ -585,7 +588,7 @@ impl<'a> Pacing<'a> {
     /// The recovery deadline of a system or node that has made no progress since `since`.
     pub(super) fn deadline_after(&self, since: Duration) -> Duration {
         // Leave time for requests to start and finish after the limit.
-        since + self.recovery_limit() + self.config.timeout + SETTLE
+        since + self.recovery_limit() + self.config.timeout + self.margin
     }
 
     /// Called when the system serves again after the heal at `healed`. Schedules a rest before the next fault. The rest
