@@ -1,9 +1,11 @@
 #!/usr/bin/env python3
-"""Shows, without Ordeal, that replicas of a stream keep different messages after its limits have changed.
+"""Shows, without Ordeal, that replicas of a stream keep different messages after its settings have changed.
 
-It starts three `nats-server` processes on loopback, and exits with 1 if they differ.
+It starts three `nats-server` processes on loopback, and exits with 1 if they differ. It changes a limit, or with the
+argument `retention` the retention policy.
 """
 
+import argparse
 import json
 import signal
 import socket
@@ -13,6 +15,8 @@ import tempfile
 import time
 import urllib.request
 from typing import Any
+
+CHANGES = {"limit": ("max_msgs_per_subject", 1, -1), "retention": ("retention", "interest", "limits")}
 
 
 def free_port() -> int:
@@ -42,14 +46,15 @@ def stored(port: int, name: str) -> tuple[int, int]:
 
 
 def differs(name: str) -> bool:
-    config = {"name": name, "num_replicas": 3, "max_msgs_per_subject": 1}
+    setting, old, new = CHANGES[arguments.change]
+    config = {"name": name, "num_replicas": 3, setting: old}
     request(f"$JS.API.STREAM.CREATE.{name}", config)
     # A slow follower finds the messages and the update waiting in two separate logs.
     servers[2].send_signal(signal.SIGSTOP)
     for number in range(20):
         request(name, number)
         if number == 10:
-            request(f"$JS.API.STREAM.UPDATE.{name}", {**config, "max_msgs_per_subject": -1})
+            request(f"$JS.API.STREAM.UPDATE.{name}", {**config, setting: new})
     servers[2].send_signal(signal.SIGCONT)
     time.sleep(15)
     states = [stored(monitor, name) for *_, monitor in ports]
@@ -57,6 +62,9 @@ def differs(name: str) -> bool:
     return len(set(states)) > 1 and len({last for _, last in states}) == 1
 
 
+parser = argparse.ArgumentParser(description=__doc__)
+parser.add_argument("change", nargs="?", choices=CHANGES, default="limit")
+arguments = parser.parse_args()
 with tempfile.TemporaryDirectory() as data:
     ports = [[free_port() for _ in range(3)] for _ in range(3)]
     routes = ",".join(f"nats://127.0.0.1:{peer}" for _, peer, _ in ports)
