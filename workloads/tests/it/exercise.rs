@@ -48,6 +48,9 @@ fn lost_table_is_shrunk_and_its_script_repeats_it() {
     }
     assert_eq!(schema::history(&dir.join("store/latest/history.jsonl")), Ok(()));
     assert_eq!(schema::results(&dir.join("store/latest/results.json")), Ok(()));
+    let results = fs::read(dir.join("store/latest/results.json")).expect("read");
+    let results: serde_json::Value = serde_json::from_slice(&results).expect("JSON");
+    assert_eq!(results["analysis"]["valid"], false);
     fs::copy(dir.join("store/latest/script-1.json"), dir.join("script.json")).expect("a script");
     let out = exits(
         dir,

@@ -423,7 +423,7 @@ impl Strategy for Session<'_> {
         let mut refusal = None;
         for experiment in search.candidates() {
             let pace = search.pace(experiment.nodes);
-            let estimate = experiment.length.0 + pace.overhead;
+            let estimate = search.cost(&experiment);
             // The name includes the seed, because an earlier hunt's finding in this directory may still refer to its
             // plan.
             let plan = self

@@ -92,6 +92,11 @@ const BETWEEN_FAULTS: f64 = 8.0;
 /// saturate it. Busy nodes take the processors from one that restarts, which would crash again before its recovery began.
 const LOAD_DURING_CRASHES: f64 = 0.25;
 
+/// However long a simulated fault is, its load has as many operations as the usual one has in this time.
+const BUSY: Duration = Duration::from_secs(30);
+/// How much faster than real time an idle guest is assumed to run.
+const IDLE_SPEEDUP: u32 = 100;
+
 /// A scenario, with the workload and the cluster size to run it on.
 type Choice<'a> = (Scenario, &'a Supported, &'a FaultSet);
 
@@ -121,9 +126,7 @@ impl<'a> Search<'a> {
         let variations =
             scenarios.filter_map(move |scenario| (0..8).find_map(|_| self.variation(scenario, &mut random)));
         // The first run starts however short the budget is.
-        let fits = |run: &Experiment| {
-            self.past.is_empty() || run.length.0 + self.pace(run.nodes).overhead <= self.left
-        };
+        let fits = |run: &Experiment| self.past.is_empty() || self.cost(run) <= self.left;
         self.sweep_runs().chain(variations).filter(fits)
     }
 
@@ -135,7 +138,7 @@ impl<'a> Search<'a> {
             let Some(experiment) = search.sweep_runs().next() else {
                 break;
             };
-            let took = experiment.length.0 + search.pace(experiment.nodes).overhead;
+            let took = search.cost(&experiment);
             let mut trial = last.trial.clone();
             (trial.verdict, trial.wall_s) = (Verdict::Valid, took.as_secs_f64());
             trial.anomaly = None;
@@ -153,6 +156,21 @@ impl<'a> Search<'a> {
         }
         let runs = past.drain(self.past.len()..).map(|entry| entry.experiment);
         (runs.collect(), time)
+    }
+
+    /// The real time that a run is expected to take.
+    pub(super) fn cost(&self, run: &Experiment) -> Duration {
+        let length = run.length.0;
+        let load = match self.is_mostly_idle(run.scenario) {
+            true => length.min(BUSY + length / IDLE_SPEEDUP),
+            false => length,
+        };
+        load + self.pace(run.nodes).overhead
+    }
+
+    /// Whether a guest can skip most of a scenario's time.
+    fn is_mostly_idle(&self, scenario: Scenario) -> bool {
+        scenario == Scenario::Timeouts && self.space.config.simulation.is_some()
     }
 
     pub(super) fn pace(&self, nodes: u8) -> Pace {
@@ -510,6 +528,9 @@ impl<'a> Search<'a> {
         let (faults, mut pace) = (self.faults_for(choice, varied, random), self.pace(set.nodes));
         if self.space.pins.contains_key("rate") {
             rate = self.space.config.rate;
+        } else if self.is_mostly_idle(scenario) {
+            let share = BUSY.div_duration_f64(timeouts::lasting(&self.space.config));
+            rate = self.space.config.rate * share.min(1.0);
         } else if self.space.config.simulation.is_some() {
             // A guest serves any rate, and pays for it in real time.
             rate = rate.min(self.space.config.rate.max(rate / 10.0));
@@ -552,6 +573,10 @@ impl<'a> Search<'a> {
             let rate = rate.max(FEWEST_OPERATIONS / experiment.length.0.as_secs_f64());
             let load = (style, rate, pace.throughput);
             experiment.load = load::draw(self.space, workload, load, set.nodes, varied, random);
+        } else if self.is_mostly_idle(scenario) {
+            experiment
+                .load
+                .insert("rate".to_owned(), format!("{:.3}", rate.max(0.01)));
         }
         // The first run shows that the system works with its defaults. The first catch-up keeps them too, since
         // another setting may prevent its snapshots.

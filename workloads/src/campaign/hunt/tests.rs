@@ -599,6 +599,27 @@ fn a_stated_lease_expires_at_an_exchange_in_the_second_turn() {
 }
 
 #[test]
+fn worker_has_a_backlog_and_no_rival_when_its_long_pause_begins() {
+    let steps = turns(
+        &runs("--system examples/lease/system.toml", 8),
+        Scenario::Timeouts,
+    )
+    .remove(0);
+    let paused_at = |at| {
+        steps
+            .iter()
+            .filter(|it| (it.at.0..it.at.0 + it.lasting.0).contains(&at))
+            .count()
+    };
+    let long = steps.iter().filter(|it| it.lasting.0.as_secs() >= 30);
+    let around = |it: &FaultStep| {
+        [0, 1990, 2000, 3000]
+            .map(|ms| paused_at(it.at.0 + Duration::from_millis(ms) - Duration::from_secs(2)))
+    };
+    assert_eq!(Vec::from_iter(long.map(around)), [[2, 1, 2, 1]; 2], "{steps:?}");
+}
+
+#[test]
 fn triggers_that_no_fault_can_use_are_not_missed() {
     let hunt = hunt("--nemesis none").expect("valid");
     assert!(!untested(&hunt, &simulate(&hunt, 2, |_| {})).contains("triggers"));
