@@ -132,13 +132,8 @@ impl<'a> Exercised<'a> {
     }
 
     fn signature(&self, difference: &Difference) -> Signature {
-        let words = difference.field().replace(['/', '*'], " ");
-        let words = if words.trim().is_empty() {
-            "whole entry"
-        } else {
-            words.as_str()
-        };
-        let signature = Signature::new(IncidentKind::StateDiffers.name()).with_message(words);
+        let signature =
+            Signature::new(IncidentKind::StateDiffers.name()).with_message(&difference.changes[0].words());
         let Some((name, case)) = self.ledger.culprit(difference).zip(self.ledger.case(difference)) else {
             return signature;
         };
@@ -288,6 +283,12 @@ impl<'a> Exercised<'a> {
                 refused.join(", ")
             )
         }));
+        notes.extend(
+            (!self.ledger.has_earlier_keys && self.findings.is_empty()).then(|| {
+                "Each key was compared only in its own round, so the loss of older data would not show"
+                    .to_owned()
+            }),
+        );
         notes.extend(self.findings.first().map(|it| {
             format!(
                 "If a field may differ, list it in `ignore` or `unordered` of [exercise], as in \"{}\". To repeat \

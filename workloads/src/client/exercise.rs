@@ -163,6 +163,7 @@ impl Exerciser {
         let rules = DumpRules {
             ignore: &table.ignore,
             unordered: &table.unordered,
+            keeps_earlier: table.clear.is_empty(),
         };
         Ok((
             Dump {

@@ -21,6 +21,8 @@ const LONGEST_STRING: usize = 240;
 pub(crate) struct DumpRules<'a> {
     pub(crate) ignore: &'a [String],
     pub(crate) unordered: &'a [String],
+    /// Whether the keys of earlier rounds count, because nothing clears them.
+    pub(crate) keeps_earlier: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -43,6 +45,21 @@ impl Change {
     /// The path with `*` for keys, indexes and drawn values, as `ignore` accepts it.
     pub(crate) fn field(&self) -> String {
         field_of(&self.path)
+    }
+
+    /// The words for its field in a signature, which drops single letters.
+    pub(crate) fn words(&self) -> String {
+        let (field, key) = (
+            self.field(),
+            self.path.split('/').position(|it| Owner::of(it).is_some()),
+        );
+        let inside = Vec::from_iter(field.split('/').skip(key.unwrap_or(0) + 1));
+        let part = match inside.iter().map(|name| name.len()).max() {
+            None => " whole entry",
+            Some(..=1) => " inner field",
+            Some(_) => "",
+        };
+        field.replace(['/', '*'], " ") + part
     }
 
     /// What to tell the user if no request has caused it.
@@ -91,7 +108,7 @@ fn short(text: String) -> String {
 }
 
 impl DumpRules<'_> {
-    /// Reads a node's output. The keys of other rounds are left out.
+    /// Reads a node's output.
     pub(crate) fn read(self, mut output: Json, round: usize) -> Dump {
         if let Json::String(text) = &output {
             let mut lines = BTreeMap::<&str, Vec<&str>>::new();
@@ -107,7 +124,9 @@ impl DumpRules<'_> {
         }
         let mut dump = Dump::default();
         dump.add(String::new(), self.clean("", output).unwrap_or_default());
-        (dump.entries).retain(|path, _| Owner::of(path).is_none_or(|it| it.round == round));
+        (dump.entries).retain(|path, _| {
+            Owner::of(path).is_none_or(|it| it.round == round || self.keeps_earlier && it.round < round)
+        });
         dump
     }
 
@@ -142,7 +161,11 @@ impl DumpRules<'_> {
                     .decode(&text)
                     .ok()
                     .and_then(|it| String::from_utf8(it).ok());
-                Json::String(decoded.filter(|it| Owner::of(it).is_some()).unwrap_or(text))
+                Json::String(
+                    decoded
+                        .filter(|it| Owner::of(it).is_some())
+                        .map_or(text, |it| it + " (in base64)"),
+                )
             }
             other => other,
         })
@@ -250,7 +273,9 @@ fn compare(path: &str, from: Option<&Json>, to: Option<&Json>, changes: &mut Vec
 }
 
 fn field_of(path: &str) -> String {
-    let is_data = |it: &str| it.len() == 1 || it.len() > 40 || it.contains(|it: char| it.is_ascii_digit());
+    let is_data = |it: &str| {
+        matches!(it, "a" | "b" | "c") || it.len() > 40 || it.contains(|it: char| it.is_ascii_digit())
+    };
     Vec::from_iter(path.split('/').map(|it| if is_data(it) { "*" } else { it })).join("/")
 }
 

@@ -10,7 +10,7 @@ pub(crate) const KEYS: usize = 3;
 static KEY: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"r\d{1,9}s\d{1,9}k\d*").expect("a constant"));
 
 /// The sequence that a key belongs to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Owner {
     pub(crate) round: usize,
     pub(crate) sequence: usize,

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 use super::dump::{Change, Dump, Features, MISSING, add_features};
-use super::keys::{Owner, without_keys};
+use super::keys::{Owner, keys_in, round_prefix, without_keys};
 use super::script::{Case, Purpose, Request, Round, Script};
 
 /// The most sequences that confirm a fix.
@@ -41,7 +41,7 @@ pub(crate) struct Comparison {
 #[derive(Debug, Clone)]
 pub(crate) struct Difference {
     pub(crate) round: usize,
-    /// `None` for the fields that name no key.
+    /// `None` for the fields that name no key, and for the keys of earlier rounds.
     pub(crate) sequence: Option<usize>,
     pub(crate) comparison: Comparison,
     pub(crate) node: String,
@@ -54,6 +54,10 @@ pub(crate) struct Difference {
 impl Difference {
     pub(crate) fn field(&self) -> String {
         self.changes[0].field()
+    }
+
+    pub(crate) fn has_key(&self) -> bool {
+        Owner::of(&self.changes[0].path).is_some()
     }
 
     pub(crate) fn has(&self, field: &str) -> bool {
@@ -71,6 +75,10 @@ pub(crate) struct Ledger {
     pub(crate) compared: BTreeSet<Option<String>>,
     /// See [`Script::marker`].
     pub(crate) marker: Vec<Request>,
+    /// Whether some dump has had the keys of an earlier round.
+    pub(crate) has_earlier_keys: bool,
+    /// The sequences that later rounds do not compare, because they have differed or may still change.
+    unreliable: BTreeSet<Owner>,
     marker_owner: Option<Owner>,
     started: Nanos,
     latest: BTreeMap<String, Dump>,
@@ -90,6 +98,7 @@ impl Ledger {
         request.is_accepted = outcome == Outcome::Ok;
         if outcome == Outcome::Info {
             self.has_pending = true;
+            self.unreliable.insert(owner);
             self.excluded.extend([Some(owner.sequence), None]);
         }
         match self
@@ -153,6 +162,8 @@ impl Ledger {
         if comparison.follows_requests {
             self.expected = self.latest.get(&comparison.writer).cloned().unwrap_or_default();
         }
+        let mut owners = self.expected.entries.keys().filter_map(|it| Owner::of(it));
+        self.has_earlier_keys = self.has_earlier_keys || owners.any(|it| it.round < round);
         if round == 0 {
             let entries = self.expected.entries.iter();
             self.empty = entries
@@ -172,6 +183,8 @@ impl Ledger {
         }
         for mut difference in found {
             self.excluded.insert(difference.sequence);
+            self.unreliable
+                .extend(difference.changes.iter().filter_map(|it| Owner::of(&it.path)));
             difference.between.1 = at;
             if self.rounds[round].purpose != Purpose::Control {
                 self.differences.push(difference);
@@ -187,13 +200,21 @@ impl Ledger {
         }
     }
 
+    /// The entries of a dump, without the keys of earlier rounds.
+    fn current<'a>(&self, dump: &'a Dump) -> impl Iterator<Item = (&'a String, &'a Json)> + use<'a> {
+        let round = self.rounds.len().saturating_sub(1);
+        let prefix = round_prefix(round);
+        dump.entries
+            .iter()
+            .filter(move |(path, _)| keys_in(path).next().is_none_or(|key| key.starts_with(&prefix)))
+    }
+
     /// The sequence of each entry that shows the effect of a request.
     fn affected<'a>(&'a self, dump: &'a Dump) -> impl Iterator<Item = Option<usize>> + 'a {
         let is_new = move |(path, json): &(&String, &Json)| {
             (self.empty.get(&without_keys(path))).is_none_or(|it| *it != without_keys(&json.to_string()))
         };
-        dump.entries
-            .iter()
+        self.current(dump)
             .filter(is_new)
             .map(|(path, _)| Owner::of(path).map(|it| it.sequence))
     }
@@ -229,7 +250,7 @@ impl Ledger {
                 },
             )))
         };
-        let mut states = Vec::from_iter(self.expected.entries.iter().filter_map(|(path, json)| {
+        let mut states = Vec::from_iter(self.current(&self.expected).filter_map(|(path, json)| {
             let mut features = Features::new();
             add_features(path, json, &mut features);
             Some((features, accepted(Owner::of(path)?.sequence)?))
@@ -269,14 +290,15 @@ impl Ledger {
         for (node, dump) in [(writer, own)].into_iter().chain(others) {
             let mut is_level = None;
             for change in expected.changes(dump) {
-                let sequence = Owner::of(&change.path).map(|it| it.sequence);
-                let is_marker = sequence >= Some(self.rounds[round].sequences.len());
+                let owner = Owner::of(&change.path);
+                let sequence = owner.filter(|it| it.round == round).map(|it| it.sequence);
+                let group = (sequence, owner.is_some());
                 // A new version may report more fields, but no more keys.
-                let is_key = sequence.is_some() && dump.entries.contains_key(&change.path);
-                if is_marker
+                let is_key = owner.is_some() && dump.entries.contains_key(&change.path);
+                if owner.is_some_and(|it| !self.is_compared(it))
                     || is_upgrade && change.from == MISSING && !is_key
                     || self.excluded.contains(&sequence)
-                    || found.get(&sequence).is_some_and(|it| it.node != *node)
+                    || found.get(&group).is_some_and(|it| it.node != *node)
                 {
                     continue;
                 }
@@ -284,7 +306,7 @@ impl Ledger {
                     behind.get_or_insert((node.clone(), change));
                     continue;
                 }
-                let difference = found.entry(sequence).or_insert_with(|| Difference {
+                let difference = found.entry(group).or_insert_with(|| Difference {
                     round,
                     sequence,
                     comparison: comparison.clone(),
@@ -296,14 +318,19 @@ impl Ledger {
             }
         }
         // A count or a digest of all keys differs as soon as one key does.
-        if found
-            .values()
-            .chain(&self.differences)
-            .any(|it| it.sequence.is_some())
-        {
-            found.remove(&None);
+        if found.values().chain(&self.differences).any(Difference::has_key) {
+            found.remove(&(None, false));
         }
         (found.into_values().collect(), behind)
+    }
+
+    /// Markers are never compared, and the keys of earlier rounds only during the search.
+    fn is_compared(&self, owner: Owner) -> bool {
+        match self.rounds.get(owner.round..) {
+            Some([own, ..]) if owner.sequence >= own.sequences.len() => false,
+            Some([_, .., last]) => last.purpose == Purpose::Search && !self.unreliable.contains(&owner),
+            _ => true,
+        }
     }
 
     /// What led to a difference of a sequence.
@@ -329,7 +356,16 @@ impl Ledger {
     /// any other for all that have its field.
     pub(crate) fn findings(&self) -> Vec<Difference> {
         let mut all = self.differences.clone();
+        // The keys of earlier rounds show the same bugs, but have no short script.
+        let scripted = all
+            .iter()
+            .filter(|it| it.sequence.is_some())
+            .flat_map(|it| &it.changes);
+        let scripted = BTreeSet::from_iter(scripted.map(Change::field));
         all.retain_mut(|it| {
+            if it.sequence.is_none() && it.has_key() {
+                it.changes.retain(|change| !scripted.contains(&change.field()));
+            }
             it.changes
                 .retain(|change| !self.unstable.contains_key(&change.field()));
             !it.changes.is_empty()

@@ -69,6 +69,7 @@ fn changes_name_their_key_and_field() {
     let rules = DumpRules {
         ignore: &["age".to_owned()],
         unordered: &["/*/tags".to_owned()],
+        keeps_earlier: false,
     };
     for (from, to, paths) in [
         (
@@ -126,7 +127,11 @@ fn play(ledger: &mut Ledger, purpose: Purpose, (name, outcome): (&str, Outcome),
             node,
             Dump {
                 position,
-                ..DumpRules::default().read(output, round)
+                ..DumpRules {
+                    keeps_earlier: true,
+                    ..DumpRules::default()
+                }
+                .read(output, round)
             },
         );
     }
@@ -163,6 +168,33 @@ fn replica_differs_only_if_caught_up_and_nothing_is_pending() {
         let is_behind = play(&mut ledger, Purpose::Search, ("SET", outcome), dumps);
         assert_eq!((is_behind, ledger.findings().len()), expected, "{shown}");
     }
+}
+
+#[test]
+fn key_of_an_earlier_round_is_compared_unless_it_may_still_change() {
+    for (outcome, expected) in [(Outcome::Ok, vec!["/r1s0k1"]), (Outcome::Info, vec![])] {
+        let mut ledger = started([json!({}), json!({})]);
+        let whole = || json!({"at": 1, "r1s0k1": 1});
+        play(&mut ledger, Purpose::Search, ("SET", outcome), [whole(), whole()]);
+        for _ in 0..3 {
+            play(&mut ledger, Purpose::Search, SET, [whole(), json!({"at": 1})]);
+        }
+        assert_eq!(
+            Vec::from_iter(ledger.findings().iter().map(|it| &it.changes[0].path)),
+            expected
+        );
+    }
+}
+
+#[test]
+fn short_field_and_missing_key_have_different_words() {
+    let read = |entry| DumpRules::default().read(json!({"r1s0k1": entry}), 1);
+    let words = [json!({"n": "cjFzMmsx"}), Json::Null]
+        .map(|it| read(json!({"n": "r1s2k1"})).changes(&read(it))[0].words());
+    assert_eq!(
+        words.each_ref().map(|it| it.trim()),
+        ["n inner field", "whole entry"]
+    );
 }
 
 #[test]

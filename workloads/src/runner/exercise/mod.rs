@@ -155,7 +155,7 @@ impl Session<'_> {
             self.play(&round, Duration::ZERO).await?;
             generator.learn(self.ledger.reached());
             // A difference that belongs to no key would show in all later rounds too.
-            if self.ledger.differences.iter().any(|it| it.sequence.is_none()) {
+            if self.ledger.differences.iter().any(|it| !it.has_key()) {
                 round.faults.retain(|it| !is_upgrade(it));
                 return self.play(&control(round.faults), IDLE).await;
             }
