@@ -375,7 +375,7 @@ fn kill_sentence(timeline: &Timeline<'_>, trigger: Trigger, mapped: Option<&Trac
     match trigger {
         Trigger::Acknowledgement(call) => {
             let event = acknowledgement(timeline, call, "it");
-            format!("a write must reach a file before {event} (call {call}){unless}")
+            format!("a write must be recoverable from a file before {event} (call {call}){unless}")
         }
         Trigger::Call(call) => format!(
             "recovery must cope with a crash right after call {call} ({}){unless}",

@@ -188,7 +188,8 @@ impl<'a> ErrorExplorer<'a> {
         let state = timeline.state(&disks, &losses, disks.point);
         let violation = tester
             .test(&state, attempt)?
-            .filter(|it| it.symptom != Symptom::DoesNotOpen || !covers(&profile.no_recovery, site, error));
+            .filter(|it| it.symptom != Symptom::DoesNotOpen || !covers(&profile.no_recovery, site, error))
+            .or_else(|| recording.load.violation.clone());
         Ok(violation.map(|violation| {
             let (cause, after) = (
                 Cause::of_error(&timeline, site, error, losses),

@@ -532,9 +532,10 @@ impl Recorder<'_, '_> {
             self.load.restarts.push(started);
             return Ok(true);
         }
-        if let Some(text) = self.objection(&state, promise)? {
+        if let Some(violation) = workload.check(self.past(), &state, promise)? {
             self.require_stable_restart(&state)?;
-            self.load.failure = Some(format!("after a restart, {text}"));
+            self.load.failure = Some(format!("after a restart, {}", violation.text));
+            self.load.violation = Some(violation);
         } else if self.load.restarts.is_empty()
             && workload
                 .check(Past::default(), &state, Durability::Acknowledged)?

@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use checker::history::Value;
 use nemesis::disk::{Image, Trace};
 
-use super::workload::Past;
+use super::workload::{Past, Violation};
 use crate::generator::Invocation;
 
 /// The most bytes that one node may write during a recording. All of them are kept in memory.
@@ -56,6 +56,8 @@ pub(super) struct Load {
     pub(super) startup: Duration,
     /// Why it ended before its last step, if the store failed.
     pub(super) failure: Option<String>,
+    /// What the store served wrongly after one of its restarts. Its files may still be intact.
+    pub(super) violation: Option<Violation>,
     /// What else was not tested.
     pub(super) notes: Vec<String>,
 }

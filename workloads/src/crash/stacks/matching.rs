@@ -75,7 +75,13 @@ impl Matcher {
                 .iter()
                 .zip(&theirs)
                 .all(|(a, b)| self.first[*a] == self.second[*b]);
-            if are_equal && (1..=theirs.len()).contains(&ours.len()) {
+            // A temporary file is known only by the name that it gets.
+            if are_equal
+                && (1..=theirs.len()).contains(&ours.len())
+                && (is_named
+                    || next_rename(&self.first[place..])
+                        == next_rename(&self.second[theirs[ours.len() - 1]..]))
+            {
                 return vec![theirs[ours.len() - 1]];
             }
         }
@@ -88,6 +94,13 @@ impl Matcher {
             theirs
         }
     }
+}
+
+/// The first rename from the path of the first call, or from one like it.
+fn next_rename(calls: &[Call]) -> Option<&Call> {
+    calls
+        .iter()
+        .find(|it| it.node == calls[0].node && it.paths()[1] == calls[0].path)
 }
 
 /// An underscore is not one, because Python's random names contain it.

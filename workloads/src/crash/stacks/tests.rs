@@ -9,8 +9,13 @@ use nemesis::lab::NodeSpec;
 use super::stack::Frame;
 use super::*;
 
-/// The counterparts of the last call of `first`. Each call is a write, as `PATH:DETAIL`.
+/// The counterparts of the last call of `first`.
 fn counterparts(first: &str, second: &str) -> Vec<usize> {
+    matcher(first, second).counterparts(first.matches(' ').count())
+}
+
+/// Each call is `PATH:DETAIL`, or `PATH:<FORMER` for a rename.
+fn matcher(first: &str, second: &str) -> Matcher {
     let [first, second] = [first, second].map(|text| {
         Vec::from_iter(text.split(' ').map(|word| {
             let (path, detail) = word.split_once(':').unwrap_or((word, ""));
@@ -18,13 +23,12 @@ fn counterparts(first: &str, second: &str) -> Vec<usize> {
                 node: 0,
                 verb: "write",
                 path: path.into(),
-                detail: detail.into(),
+                detail: detail.replace('<', "from "),
                 has_caller: true,
             }
         }))
     });
-    let last = first.len() - 1;
-    Matcher::new(first, second).counterparts(last)
+    Matcher::new(first, second)
 }
 
 #[test]
@@ -33,6 +37,13 @@ fn call_has_one_counterpart_only_after_an_equal_history() {
     assert_eq!(counterparts("log:1 db:1 db:2", "db:1 log:1 db:2 db:3"), [2]);
     assert_eq!(counterparts("db:1 db:2", "db:7 db:2 log db:3"), [0, 1, 3]);
     assert_eq!(counterparts("d/ab/x", "log d/cd/y d/ab/z"), [1, 2]);
+}
+
+#[test]
+fn temporary_file_is_ambiguous_if_it_gets_another_name() {
+    let of_first = |second| matcher("t1 a:<t1 t2 b:<t2", second).counterparts(0);
+    assert_eq!(of_first("t3 a:<t3 t4 b:<t4"), [0]);
+    assert_eq!(of_first("t3 b:<t3 t4 a:<t4"), [0, 2]);
 }
 
 #[test]
