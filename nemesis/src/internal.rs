@@ -11,7 +11,7 @@ pub use crate::injector::versions::is_forced_stop;
 pub use crate::injector::{faults_if_calm, inject, observe};
 pub use crate::os::node_log::{RESTART_LINE, mark_restart};
 
-/// The time of the last write that was synced to any other file of the same disk.
+/// When any other file of the same disk was last synced.
 #[must_use]
 pub fn synced_elsewhere(file: &crate::fault::LostFile) -> Option<std::time::Instant> {
     file.synced_elsewhere

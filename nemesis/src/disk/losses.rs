@@ -23,7 +23,7 @@ impl Model {
         let mut synced = Vec::from_iter(
             self.files
                 .iter()
-                .filter_map(|(inode, it)| Some((it.synced_write?, inode))),
+                .filter_map(|(inode, it)| Some((it.synced_at?, inode))),
         );
         synced.sort_unstable();
         let mut files = Vec::new();

@@ -83,8 +83,8 @@ pub(super) struct Status {
     pub(super) named_at: Option<Instant>,
     /// The times of the first and last writes that are not durable, and their size in bytes.
     pub(super) unsynced: Option<(Instant, Instant, u64)>,
-    /// The time of the last write before its latest sync.
-    pub(super) synced_write: Option<Instant>,
+    /// When a call last synced it, if it is a file.
+    pub(super) synced_at: Option<Instant>,
     pub(super) was_synced: bool,
     pub(super) sync_failed: bool,
 }
@@ -177,6 +177,7 @@ impl Model {
             } => self.write(*inode, *offset, data, now),
             Call::Sync { inode, began, scope } => {
                 self.sync(*inode, *began, scope);
+                self.status(*inode).synced_at = self.live.file(*inode).ok().map(|_| now);
                 self.flush_device(*began);
             }
             Call::FailedSync { inode } => {
@@ -362,7 +363,6 @@ impl Model {
         };
         let status = self.status(inode);
         status.was_synced = true;
-        status.synced_write = status.synced_write.max(status.unsynced.map(|(_, last, _)| last));
         let needed = if has_metadata {
             status.changed.max(status.written.min(began))
         } else {

@@ -36,7 +36,7 @@ pub(crate) struct FileLoss {
     pub(crate) from_ns: i64,
     /// The last lost change.
     pub(crate) to_ns: i64,
-    /// The last write that the node synced to any other file.
+    /// When the node last synced any other file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) synced_elsewhere_ns: Option<i64>,
 }

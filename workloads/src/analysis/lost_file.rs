@@ -169,7 +169,7 @@ fn file_name(path: &str) -> &str {
 }
 
 /// Whether the name is one that systems give to files that they do not read back.
-fn is_scratch(path: &str) -> bool {
+pub(super) fn is_scratch(path: &str) -> bool {
     let name = file_name(path);
     let extension = name.rsplit('.').next().unwrap_or(name).to_ascii_lowercase();
     matches!(&*extension, "pid" | "lock" | "tmp" | "temp" | "out" | "err")

@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 use super::words::PANICKED;
 use super::{Finding, IncidentKind, Signature};
 
+/// Introduces an error in the quote of a crash, if the process may have survived that error.
+pub(crate) const EARLIER_ERROR: &str = "before that, it logged";
 /// An error with one of these words explains an exit, whatever was logged after it.
 const DEADLY: [&str; 9] = [
     "panic",

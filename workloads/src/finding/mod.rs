@@ -23,7 +23,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use control::Control;
-pub(crate) use death::Death;
+pub(crate) use death::{Death, EARLIER_ERROR};
 pub(crate) use incident::IncidentKind;
 pub(crate) use known::{KnownBug, Trigger, unseen, validate};
 pub(crate) use signature::{ANY, Signature, fault_kind, includes, weaker};

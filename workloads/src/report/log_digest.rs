@@ -65,7 +65,7 @@ pub(crate) struct LogDigest {
     pub(crate) fatal: Option<String>,
     /// When it last rejoined, and the lines around that.
     pub(crate) rejoin: Option<(Nanos, Vec<String>)>,
-    /// Its warnings and errors since it last rejoined.
+    /// Its warnings and errors since it last rejoined, except those that its calm start had too.
     pub(crate) complaints: Vec<String>,
     /// Its errors that have a timestamp during the run.
     pub(crate) errors: Vec<(Nanos, String)>,
@@ -212,7 +212,12 @@ impl LogDigest {
         let is_recent = |line: &&Notable| !line.is_stamped || line.at_ns >= rejoined.map(|at| at - SLACK_NS);
         let recent: Vec<&Notable> = notable.iter().filter(is_recent).collect();
         digest.fatal = moments.crashed.and_then(|crashed| fatal(&recent, crashed));
-        digest.complaints = recent.iter().map(|line| line.text.clone()).collect();
+        let is_routine = |line: &str| kept.get(&template(line)).is_some_and(|at| is_calm(*at));
+        digest.complaints = recent
+            .iter()
+            .filter(|line| !is_routine(&line.text))
+            .map(|line| line.text.clone())
+            .collect();
         digest.rejoin = moments
             .rejoined
             .filter(|_| has_rejoined)

@@ -279,9 +279,11 @@ fn assess(
     if has_findings && !is_suspicious {
         details.logs = node_logs::digests(dir, history, &conduct, None);
     }
+    // The finding of a crash has its fatal line. The nodes survived their other errors.
     let errors: Vec<String> = details
         .logs
         .values()
+        .filter(|_| conduct.crashes.is_empty())
         .flat_map(|log| log.complaints.clone())
         .collect();
     details.diagnosis = diagnose(history, verdict, &conduct, &anomalies, &errors);

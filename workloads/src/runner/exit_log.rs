@@ -8,8 +8,9 @@ use std::time::Duration;
 use checker::history::Nanos;
 use nemesis::internal::RESTART_LINE;
 use nemesis::node::EndStatus;
+use regex_lite::Regex;
 
-use crate::finding::Death;
+use crate::finding::{Death, EARLIER_ERROR};
 use crate::report::{LogDigest, LogExcerpt, Moments};
 
 /// How much of the end of a log is read: enough for a dump of all threads.
@@ -58,7 +59,7 @@ impl ExitLog {
     }
 
     fn of(log: &str) -> Option<Self> {
-        let own = log.rsplit(RESTART_LINE).next()?.trim();
+        let own = &plain_python(log.rsplit(RESTART_LINE).next()?.trim());
         let moments = Moments {
             crashed: Some(Nanos(0)),
             ..Moments::default()
@@ -66,7 +67,7 @@ impl ExitLog {
         Some(Self {
             reason: LogDigest::read(Cursor::new(own), moments).ok()?.fatal,
             last_line: LogExcerpt::read(Cursor::new(own), None).ok()?.tail.pop(),
-            text: own.to_owned(),
+            text: own.clone(),
             is_stale: false,
             has_aborted: own
                 .lines()
@@ -115,6 +116,17 @@ impl ExitLog {
         )
     }
 
+    /// Like [`Self::quote`], but agrees with the signature on which line was fatal.
+    pub(super) fn quote_for(&self, status: Option<EndStatus>) -> String {
+        match (self.death(status).fatal, &self.reason) {
+            (None, Some(error)) => format!("{EARLIER_ERROR}: {error}"),
+            (Some(last), Some(error)) if !error.ends_with(&last) => {
+                format!("last log line: {last}; {EARLIER_ERROR}: {error}")
+            }
+            _ => self.quote(),
+        }
+    }
+
     /// A clause that quotes why the process exited.
     pub(crate) fn quote(&self) -> String {
         let is_failure = |line: &str| {
@@ -125,13 +137,35 @@ impl ExitLog {
             (Some(reason), Some(last))
                 if !self.has_panicked(None) && !reason.ends_with(last) && is_failure(last) =>
             {
-                format!("last log line: {last}; before that, it logged: {reason}")
+                format!("last log line: {last}; {EARLIER_ERROR}: {reason}")
             }
             (Some(reason), _) => format!("it logged: {reason}"),
             (None, Some(last)) => format!("last log line: {last}"),
             (None, None) => "it logged nothing".to_owned(),
         }
     }
+}
+
+/// A log without the borders of Python's exception groups, and without the exceptions of its exit after an uncaught one.
+fn plain_python(log: &str) -> String {
+    let replace = |text: &str, pattern, by| {
+        Regex::new(pattern)
+            .expect("a valid pattern")
+            .replace_all(text, by)
+            .into_owned()
+    };
+    let mut log = log.to_owned();
+    if log.contains("in <module>\n") {
+        log = replace(
+            &log,
+            r"(in <module>\n(?: .*\n)*\S.*)\nException (?:ignored|in thread)(?s:.*)",
+            "$1",
+        );
+    }
+    if log.contains("+ Exception Group Traceback") {
+        log = replace(&log, r"(?m)^ +\| |\n +\+-.*", "");
+    }
+    log
 }
 
 #[cfg(test)]
@@ -190,6 +224,16 @@ mod tests {
                 "Traceback (most recent call last):\n  File \"s.py\", line 9, in <module>\n  File \"s.py\", line 3, in replay\n  \
                  File \"/usr/lib/python3.11/json/decoder.py\", line 1, in decode\nValueError: empty",
                 "crash at replay: ValueError empty",
+            ),
+            (
+                "Traceback (most recent call last):\n  File \"s.py\", line 9, in <module>\n  File \"s.py\", line 3, in compact\n\
+                 KeyError: segment\nException ignored in atexit callback\nOSError: no metrics",
+                "crash at compact: KeyError segment",
+            ),
+            (
+                "  + Exception Group Traceback (most recent call last):\n  | ExceptionGroup: unhandled errors\n  +-+--- 1 ---\n    \
+                 | Traceback (most recent call last):\n    |   File \"s.py\", line 3, in compact\n    | KeyError: segment\n    +---",
+                "crash at compact: KeyError segment",
             ),
             (
                 "java.io.EOFException\n\tat java.base/java.io.In.read(In.java:1)\n\tat org.db.Log.load(Log.java:2)",

@@ -75,7 +75,7 @@ impl Watch {
         if let Record::Crashed { node, status } = record
             && let Some(log) = log_of(node)
         {
-            value["quote"] = log.quote().into();
+            value["quote"] = log.quote_for(*status).into();
             value["death"] = serde_json::json!(log.death(*status));
         }
         let f = match record {

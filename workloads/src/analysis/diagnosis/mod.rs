@@ -28,7 +28,7 @@ use super::numbers::count;
 use super::operations::{describe, mutates};
 use super::summary::Conduct;
 use super::timeline::Timeline;
-use crate::finding::{IncidentKind, Signature};
+use crate::finding::{EARLIER_ERROR, IncidentKind, Signature};
 use crate::record::results::{Cause, Finding};
 
 /// The field of a history's header that lists the roles with `operator = true`.
@@ -170,7 +170,7 @@ pub(crate) fn diagnose(
         counterexample,
         findings,
         errors: (findings.iter().map(|it| &it.sentence).chain(errors))
-            .cloned()
+            .filter_map(|it| Some(it.split(EARLIER_ERROR).next()?.to_owned()))
             .collect(),
         missed: Vec::new(),
         rollback: None,

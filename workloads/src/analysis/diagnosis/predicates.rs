@@ -12,7 +12,7 @@ use crate::analysis::cause::CauseKind;
 use crate::analysis::disk_loss::LossKind;
 use crate::analysis::fates::{Fate, MissedWrite};
 use crate::analysis::faults::FaultRecord;
-use crate::analysis::lost_file::{Clues, DecisiveFile, decisive_files, disk_losses};
+use crate::analysis::lost_file::{Clues, DecisiveFile, decisive_files, disk_losses, is_scratch};
 use crate::analysis::timeline::{Harm, Injection};
 
 type Predicate = fn(&Evidence<'_>) -> Option<Support>;
@@ -166,7 +166,9 @@ impl<'a> Evidence<'a> {
             .run
             .errors
             .iter()
-            .any(|error| error.to_lowercase().contains(&name));
+            .map(|error| error.to_lowercase())
+            // A sync does not help against a file that is in the way.
+            .any(|error| error.contains(&name) && !error.contains(" exists") && !is_scratch(&file.path));
         (self.symptom.is_node_failure() && is_named && !was_in_flight).then_some("an error names that file")
     }
 

@@ -524,6 +524,14 @@ fn a_crash_or_an_outage_after_a_power_failure_names_the_file() {
     let mut run = outage(&[("log", "writes", 990, 999)]);
     run.errors.push("FATAL log is damaged".to_owned());
     assert_eq!(run.crash(2100, "n1").expect(CauseKind::CannotTell).files.len(), 1);
+    for error in [
+        "File exists: 'state.json'",
+        "locked; before that, it logged: bad state.json",
+    ] {
+        let mut run = outage(&[("state.json", "file", 500, 500)]);
+        run.errors.push(error.to_owned());
+        run.crash(2100, "n1").expect(CauseKind::CannotTell);
+    }
     outage(&[]).crash(2100, "n1").expect(CauseKind::BadRecovery);
     Run::new("kv", 1).crash(5, "n1").expect(CauseKind::CannotTell);
 }
