@@ -112,6 +112,13 @@ impl<'a> NamedFaults<'a> {
                     self.programs()
                 ))
             } else {
+                let advice = match faults
+                    .iter()
+                    .all(|it| it.trigger.as_ref().is_some_and(|when| when.within.is_some()))
+                {
+                    true => "Its event must occur within the trigger's `within`; see the skipped faults",
+                    false => advice,
+                };
                 let is_reported = faults.iter().any(|fault| self.unseen.contains(&fault.label()));
                 (!is_reported).then(|| format!("`{name}` was requested, but never completed. {advice}"))
             }

@@ -103,10 +103,24 @@ impl FaultSet {
             roles: Vec::new(),
             excluded,
         };
+        let roles = Vec::from_iter(partial_roles(config));
+        let keeper = roles
+            .iter()
+            .filter(|(_, has_disk)| *has_disk)
+            .find_map(|(members, _)| members.first());
+        let keeper = keeper.filter(|_| roles.iter().any(|(_, has_disk)| !has_disk));
         for fault in all {
             let fault = match target(&fault) {
                 // Damage is permanent, so damage to random nodes would soon reach a majority.
                 Some(Target::One | Target::Minority) if is_damage(&fault) => at_node(&fault, &set.names[0]),
+                // A worker without files does not notice its disk.
+                Some(Target::One | Target::Minority)
+                    if matches!(fault.kind, FaultKind::Disk { .. })
+                        && set.permits(&fault)
+                        && let Some(node) = keeper =>
+                {
+                    at_node(&fault, node)
+                }
                 Some(Target::Named(_)) if !fault.kind.names(&set.names[0]) => fault,
                 Some(_) if config.nodes == 1 => aimed(&fault, Target::All),
                 _ => fault,

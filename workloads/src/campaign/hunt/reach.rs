@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use nemesis::fault::Event;
 use nemesis::{FaultKind, FaultSpec, Target};
 use serde::Serialize;
 
@@ -11,7 +12,7 @@ use super::faults::target;
 use super::goal::Goal;
 use super::search::Search;
 use super::space::Space;
-use super::vary;
+use super::{vary, walks};
 use crate::analysis::count;
 
 /// The most names in a row; `hunt.json` has them all.
@@ -127,6 +128,27 @@ fn settings(space: &Space, past: &[Entry], more: &str) -> Option<Row> {
     Row::of_list("settings", all, |setting| drawn.contains(setting), more)
 }
 
+/// The row of the commands that a walk has waited for.
+fn commands(past: &[Entry], more: &str) -> Option<Row> {
+    let command = |point: &FaultSpec| match &point.trigger.as_ref()?.event {
+        Event::Exchange { command, .. } => command.clone(),
+        _ => None,
+    };
+    let points = past.iter().flat_map(|it| &it.executed).flat_map(|it| &it.points);
+    let fired = BTreeSet::from_iter(
+        points
+            .clone()
+            .filter(|it| walks::has_fired(it))
+            .filter_map(command),
+    );
+    Row::of_list(
+        "faults after",
+        points.filter_map(command).collect(),
+        |it| fired.contains(it),
+        more,
+    )
+}
+
 /// The rows of the search space. `rest` is what remains of the sweep.
 pub(super) fn lists(space: &Space, past: &[Entry], rest: &[Experiment], more: &str) -> Vec<Row> {
     let any = |wanted: &dyn Fn(&Entry) -> bool| past.iter().any(|it| it.is_conclusive() && wanted(it));
@@ -187,6 +209,7 @@ pub(super) fn lists(space: &Space, past: &[Entry], rest: &[Experiment], more: &s
             more,
         ),
         settings(space, past, more),
+        commands(past, more),
         Row::of_list("triggers on", events.collect(), has_fired, unfired),
         Row::of_list(
             "other bugs under",

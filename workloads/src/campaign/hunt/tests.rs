@@ -620,6 +620,16 @@ fn worker_has_a_backlog_and_no_rival_when_its_long_pause_begins() {
 }
 
 #[test]
+fn disk_faults_go_to_the_role_with_files() {
+    let mut all = faults(&runs("--system templates/jobs/system.toml", 30));
+    all.retain(|(it, _)| matches!(it.kind, FaultKind::Disk { .. }));
+    assert!(
+        !all.is_empty() && all.iter().all(|(it, _)| it.kind.names(&NodeId::numbered(1))),
+        "{all:?}"
+    );
+}
+
+#[test]
 fn triggers_that_no_fault_can_use_are_not_missed() {
     let hunt = hunt("--nemesis none").expect("valid");
     assert!(!untested(&hunt, &simulate(&hunt, 2, |_| {})).contains("triggers"));

@@ -147,6 +147,10 @@ pub(super) fn exchanges(plan: &mut Timeline<'_>) -> Option<()> {
     let points = walk(plan, &faults, &exchange_events(plan, members), &tried);
     let unfired = tried.iter().filter(|point| !has_fired(point)).count() as u32;
     let within = EXCHANGE_WITHIN * (1 + unfired / 2).min(5);
+    // After a kill, the role may have to wait for the lease of the dead member.
+    let within = expiry
+        .filter(|it| unfired > 0 && *it <= TURN)
+        .map_or(within, |it| it.max(within));
     let stall = expiry.unwrap_or(within);
     let idle = Duration::from_secs_f64((BACKLOG * members.len() as f64 / plan.config.rate).clamp(0.3, 2.0));
     // The members take turns, so that each has time to start.
@@ -212,7 +216,7 @@ fn tried<'a>(plan: &Timeline<'a>, scenario: Scenario) -> Vec<&'a FaultSpec> {
         .collect()
 }
 
-fn has_fired(point: &FaultSpec) -> bool {
+pub(super) fn has_fired(point: &FaultSpec) -> bool {
     point.trigger.iter().flat_map(|it| &it.outcome).any(|it| it.fired)
 }
 
