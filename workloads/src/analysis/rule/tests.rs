@@ -359,11 +359,12 @@ fn known_bug_accepts_only_the_violations_with_its_words() {
         let (analysis, conduct) = (check(&command, &history), Conduct::of(&history));
         let run = CheckedRun {
             history: &history,
-            analysis: &analysis,
+            analysis: Some(&analysis),
             conduct: &conduct,
             coverage: &Coverage::of(&history),
             anomalies: &[],
-            diagnosis: &diagnose(&history, &analysis, &conduct, &[], &[]).expect("an invalid run"),
+            diagnosis: &diagnose(&history, Some(&analysis.verdict), &conduct, &[], &[])
+                .expect("an invalid run"),
             known: &["invariant|no-order: ran twice=reported"
                 .parse()
                 .expect("a known bug")],
