@@ -158,7 +158,7 @@ fn plain_python(log: &str) -> String {
     if log.contains("in <module>\n") {
         log = replace(
             &log,
-            r"(in <module>\n(?: .*\n)*\S.*)\nException (?:ignored|in thread)(?s:.*)",
+            r"(in <module>\n(?: .*\n)*\S.*)(?:\nException (?:ignored|in thread).*(?:\nTraceback.*)?(?:\n .*)*\n\S.*)+$",
             "$1",
         );
     }
@@ -234,6 +234,10 @@ mod tests {
                 "  + Exception Group Traceback (most recent call last):\n  | ExceptionGroup: unhandled errors\n  +-+--- 1 ---\n    \
                  | Traceback (most recent call last):\n    |   File \"s.py\", line 3, in compact\n    | KeyError: segment\n    +---",
                 "crash at compact: KeyError segment",
+            ),
+            (
+                "  File \"s.py\", line 9, in <module>\nKeyError: handled\nException in thread T:\nOSError: no metrics\nFATAL no manifest",
+                "crash: no manifest",
             ),
             (
                 "java.io.EOFException\n\tat java.base/java.io.In.read(In.java:1)\n\tat org.db.Log.load(Log.java:2)",

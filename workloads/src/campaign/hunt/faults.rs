@@ -103,24 +103,33 @@ impl FaultSet {
             roles: Vec::new(),
             excluded,
         };
+        // A worker without files does not notice its disk, so such faults go to each of the other nodes.
         let roles = Vec::from_iter(partial_roles(config));
-        let keeper = roles
-            .iter()
-            .filter(|(_, has_disk)| *has_disk)
-            .find_map(|(members, _)| members.first());
-        let keeper = keeper.filter(|_| roles.iter().any(|(_, has_disk)| !has_disk));
+        let has_role =
+            |node: &NodeId, has_disk| roles.iter().any(|it| it.1 == has_disk && it.0.contains(node));
+        let mut keepers = set.names.clone();
+        keepers.retain(|node| has_role(node, true) || !has_role(node, false));
+        if (1..set.names.len()).contains(&keepers.len()) {
+            let of_disk = Vec::from_iter(all.extract_if(.., |it| {
+                matches!(
+                    it.kind,
+                    FaultKind::Disk {
+                        target: Target::One | Target::Minority,
+                        ..
+                    }
+                ) && !is_damage(it)
+                    && set.permits(it)
+            }));
+            all.extend(
+                of_disk
+                    .iter()
+                    .flat_map(|it| keepers.iter().map(move |node| at_node(it, node))),
+            );
+        }
         for fault in all {
             let fault = match target(&fault) {
                 // Damage is permanent, so damage to random nodes would soon reach a majority.
                 Some(Target::One | Target::Minority) if is_damage(&fault) => at_node(&fault, &set.names[0]),
-                // A worker without files does not notice its disk.
-                Some(Target::One | Target::Minority)
-                    if matches!(fault.kind, FaultKind::Disk { .. })
-                        && set.permits(&fault)
-                        && let Some(node) = keeper =>
-                {
-                    at_node(&fault, node)
-                }
                 Some(Target::Named(_)) if !fault.kind.names(&set.names[0]) => fault,
                 Some(_) if config.nodes == 1 => aimed(&fault, Target::All),
                 _ => fault,
