@@ -235,6 +235,12 @@ fn outcome(answer: Answer, driver: DriverKind) -> Outcome {
     if answer.status < 300 && !has_error {
         return Outcome::told(Value::from(answer.json));
     }
+    // Without a SQLSTATE, the statement ran and only its rows are unreadable.
+    if driver == DriverKind::Postgres && answer.json["code"] == "" {
+        return Outcome::info(format!(
+            "cast each result column to text, as in `id::text`: {answer}"
+        ));
+    }
     let text = answer.text.to_lowercase();
     let is_late = ["timeout", "timed out", "deadline"]
         .iter()
@@ -251,5 +257,20 @@ fn result(outcome: Outcome) -> Result<Json, String> {
         Outcome::Ok { value, .. } => Ok(value.unwrap_or_default().to_json()),
         Outcome::Fail { error } | Outcome::Info { error } => Err(error),
         Outcome::Mismatch { .. } => Err("mismatch".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unreadable_rows_are_not_a_refusal() {
+        let outcomes =
+            ["", "42P01"].map(|code| outcome(Answer::refused(json!({"code": code})), DriverKind::Postgres));
+        assert!(
+            matches!(outcomes, [Outcome::Info { .. }, Outcome::Fail { .. }]),
+            "{outcomes:?}"
+        );
     }
 }
