@@ -15,7 +15,11 @@ if bug == "outside":
 state = {}
 if os.path.exists("snapshot"):
     with open("snapshot") as snapshot:
-        state = json.load(snapshot)
+        try:
+            state = json.load(snapshot)
+        except OSError:
+            if bug != "skips-snapshot":
+                raise
 log = os.open("log", os.O_RDWR | os.O_CREAT | os.O_APPEND)
 text = os.read(log, 1 << 24)
 whole = text[: text.rfind(b"\n") + 1]

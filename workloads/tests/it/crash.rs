@@ -578,6 +578,19 @@ fn store_is_blamed_for_a_short_write_only_if_it_passes_without_it() {
 
 #[test]
 #[ignore = "needs FUSE"]
+fn store_must_not_serve_without_a_file_that_it_failed_to_read() {
+    let dir = folder();
+    let system = journal(dir.path(), "skips-snapshot", "scope.except = ['disk-full']");
+    let out = expect(
+        dir.path(),
+        &format!("crash --errors --system {system} --writes 2 --budget 10m"),
+        1,
+    );
+    assert!(out.contains("needs disk-error in snapshot at read"), "{out}");
+}
+
+#[test]
+#[ignore = "needs FUSE"]
 fn check_sees_a_read_only_directory() {
     let check = "! grep -q done || test $(stat -c %a a) = 555";
     command(folder().path(), "mkdir -m 555 a; sync; echo done", check, &[], 0);
