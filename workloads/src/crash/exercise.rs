@@ -10,13 +10,24 @@ use crate::exercise::{Change, DUMP, Dump, Owner, REQUEST, Sequences};
 use crate::generator::Invocation;
 use crate::system::Durability;
 
-/// The number of the only round, and how many sequences it has.
+/// The number of the only round, and how many sets of keys it has. Further sequences use them again.
 pub(super) const ROUND: (usize, usize) = (1, 30);
 /// The writes before each of the two restarts. The others are the growth.
 const STRETCH: usize = 25;
 
-#[derive(Default)]
-pub(super) struct Exercise(OnceLock<Vec<Invocation>>);
+pub(super) struct Exercise {
+    writes: OnceLock<Vec<Invocation>>,
+    fewest_writes: usize,
+}
+
+impl Exercise {
+    pub(super) fn new(fewest_writes: usize) -> Self {
+        Self {
+            writes: OnceLock::new(),
+            fewest_writes,
+        }
+    }
+}
 
 /// A field in which two recorded dumps differ.
 pub(super) fn change(from: &Value, to: &Value) -> Option<Change> {
@@ -41,10 +52,13 @@ impl Workload for Exercise {
     /// The first write is only a dump, so that the state before the first request is known.
     fn draw_from(&self, mut sequences: Sequences) {
         let mut writes = vec![Invocation::new(DUMP, "", Value::Nil)];
-        for sequence in 0..ROUND.1 {
+        for number in 0.. {
+            if number >= ROUND.1 && writes.len() >= self.fewest_writes {
+                break;
+            }
             let prefix = Owner {
                 round: ROUND.0,
-                sequence,
+                sequence: number % ROUND.1,
             }
             .prefix();
             writes.extend(
@@ -54,12 +68,12 @@ impl Workload for Exercise {
                     .map(|it| Invocation::new(REQUEST, &prefix, Value::from(it.text.as_str()))),
             );
         }
-        self.0.get_or_init(|| writes);
+        self.writes.get_or_init(|| writes);
     }
 
     fn steps(&self) -> Vec<Step> {
         let stretches = self
-            .0
+            .writes
             .get()
             .into_iter()
             .flat_map(|it| it.chunks(STRETCH))
@@ -70,7 +84,7 @@ impl Workload for Exercise {
     }
 
     fn growth(&self, number: usize) -> Option<Invocation> {
-        self.0.get()?.get(2 * STRETCH + number).cloned()
+        self.writes.get()?.get(2 * STRETCH + number).cloned()
     }
 
     fn reads(&self, _past: Past<'_>) -> Result<Vec<Read>> {

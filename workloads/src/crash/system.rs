@@ -157,7 +157,7 @@ impl SystemSubject {
                     nodes == 1,
                     "`crash` exercises a single node: add --nodes 1, or use `workloads run`"
                 );
-                Box::<Exercise>::default()
+                Box::new(Exercise::new(writes.unwrap_or(0)))
             }
             Some(SavedWorkload { name, seed }) => {
                 let program = OwnWorkload::examine(AnyWorkload::own(name), &system, *seed)?;

@@ -352,8 +352,8 @@ impl Ledger {
         Some(self.case(difference)?.requests.pop()?.name)
     }
 
-    /// The simplest difference of each kind. A shrunk one stands for all that have its field and its last request, and
-    /// any other for all that have its field.
+    /// The simplest difference of each kind. A shrunk one stands for all that have its field, its last request and
+    /// its power failure, and any other for all that have its field.
     pub(crate) fn findings(&self) -> Vec<Difference> {
         let mut all = self.differences.clone();
         // The keys of earlier rounds show the same bugs, but have no short script.
@@ -371,17 +371,22 @@ impl Ledger {
             !it.changes.is_empty()
         });
         all.sort_by_cached_key(|it| (self.culprit(it).is_none(), self.case(it).map(|case| case.size())));
-        let mut kinds = Vec::<(String, Option<String>)>::new();
+        let mut kinds = Vec::<(String, Option<String>, bool)>::new();
         all.retain(|difference| {
             let (case, own) = (self.case(difference), self.culprit(difference));
             let has = |name: &String| match &own {
                 Some(own) => own == name,
                 None => case.iter().flat_map(|it| &it.requests).any(|it| it.name == *name),
             };
-            let is_new = !kinds
+            let mut faults = self.rounds[difference.round]
+                .faults
                 .iter()
-                .any(|(field, name)| name.iter().all(has) && difference.has(field));
-            kinds.extend(is_new.then(|| (difference.field(), own.clone())));
+                .take(difference.comparison.after);
+            let loses_power = faults.any(|it| super::as_kill(it).is_some());
+            let is_new = !kinds.iter().any(|(field, name, needs_power)| {
+                name.iter().all(has) && difference.has(field) && (loses_power || !needs_power)
+            });
+            kinds.extend(is_new.then(|| (difference.field(), own.clone(), loses_power && own.is_some())));
             is_new
         });
         all

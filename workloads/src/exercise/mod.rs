@@ -22,7 +22,7 @@ pub(crate) use keys::{KEYS, Owner, round_prefix};
 pub(crate) use ledger::{Comparison, Difference, Ledger, Mark};
 pub(crate) use pattern::{Pattern, ValueSets, render};
 pub(crate) use script::{Case, Purpose, REDUCED_SCRIPT, Request, Round, Script, script_file};
-pub(crate) use shrink::{Shrinker, minimize};
+pub(crate) use shrink::{Shrinker, as_kill, minimize};
 
 /// The name of the workload, and of the model in its histories.
 pub(crate) const EXERCISE: &str = "exercise";

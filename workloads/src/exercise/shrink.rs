@@ -17,6 +17,14 @@ fn remove_fault<'a>(
     requests.for_each(|it| it.after -= usize::from(it.after > index));
 }
 
+/// The kill that a power failure includes.
+pub(crate) fn as_kill(fault: &FaultSpec) -> Option<FaultSpec> {
+    let FaultKind::PowerFailure { target, .. } = fault.kind.clone() else {
+        return None;
+    };
+    Some(FaultKind::Kill { target }.into())
+}
+
 impl Case {
     pub(super) fn size(&self) -> (usize, usize, usize) {
         let harsher = self
@@ -60,7 +68,7 @@ impl Shrinker {
         }
     }
 
-    /// Smaller cases. The first lack one request each. `kill` is tried in place of other restarts.
+    /// Smaller cases. The first lack one request each. `kill` is tried in place of a stop.
     pub(crate) fn candidates(&self, kill: Option<&FaultSpec>) -> Vec<Case> {
         let (best, length) = (&self.best, self.best.requests.len());
         let mut all = Vec::from_iter((0..length).map(|gone| best.keeping(|index, _| index != gone)));
@@ -80,9 +88,9 @@ impl Shrinker {
             let (mut without, mut weaker) = (best.clone(), best.clone());
             remove_fault(&mut without.faults, index, without.requests.iter_mut());
             add(without);
-            if let (Some(kill), FaultKind::Stop { .. } | FaultKind::PowerFailure { .. }) = (kill, &fault.kind)
-            {
-                weaker.faults[index] = kill.clone();
+            let for_stop = kill.filter(|_| matches!(fault.kind, FaultKind::Stop { .. }));
+            if let Some(kill) = as_kill(fault).or(for_stop.cloned()) {
+                weaker.faults[index] = kill;
                 add(weaker);
             }
         }
@@ -162,6 +170,16 @@ pub(crate) fn minimize<E>(
                 }
             }
             size /= 2;
+        }
+    }
+    let mut weaker = script.clone();
+    for fault in weaker.rounds.iter_mut().flat_map(|it| &mut it.faults) {
+        *fault = as_kill(fault).unwrap_or(fault.clone());
+    }
+    if weaker != *script {
+        match fails(&weaker)? {
+            Some(true) => *script = weaker,
+            other => return Ok(other.is_some()),
         }
     }
     Ok(true)

@@ -102,3 +102,20 @@ fn crash_names_a_field_that_every_start_changes() {
     assert_eq!(code, Some(255), "{out}{errors}");
     assert!(errors.contains("add \"/boot\" to `ignore`"), "{errors}");
 }
+
+#[test]
+#[ignore = "needs FUSE"]
+fn known_power_failure_bug_does_not_hide_one_that_a_kill_shows() {
+    let dir = folder();
+    system(dir.path(), "{TEMP|}", "type");
+    let mut command = workloads(dir.path());
+    command
+        .current_dir(&dir)
+        .args(RUN.replace("kill-all", "power-failure").split(' '));
+    command.arg("--known-bug=state-differs needs power-failure=no sync");
+    let (code, out, errors) = said(&command.output().expect("starts"));
+    assert!(
+        code == Some(1) && out.contains("state-differs needs kill"),
+        "{out}{errors}"
+    );
+}

@@ -10,6 +10,7 @@ use crate::analysis::consistency::accepts_now;
 use crate::analysis::exercise::Exercised;
 use crate::campaign::Results;
 use crate::campaign::experiment::{LiveRunner, Recipe, Subject, findings_of};
+use crate::exercise::REDUCED_SCRIPT;
 use crate::record::folder::write_whole;
 
 const LABEL: &str = "the finding's own run";
@@ -67,7 +68,9 @@ fn confirm_script(
     {
         return Ok(Decision::WeakerCheck);
     }
-    let Some(script) = exercised.originals(&subject.finding) else {
+    let is_reduced = subject.folder.join(REDUCED_SCRIPT).is_file();
+    let unreduced = || is_reduced.then(|| exercised.script(&subject.finding));
+    let Some(script) = exercised.originals(&subject.finding).or_else(unreduced) else {
         return Ok(Decision::Gone);
     };
     let (path, mut config) = (live.executor.store.join("originals.json"), live.config.clone());

@@ -11,7 +11,9 @@ use nemesis::{FaultKind, FaultSpec, Target};
 use super::workers::Workers;
 use super::{Recording, Run};
 use crate::analysis::Note;
-use crate::exercise::{Case, Difference, IDLE, LARGEST_DUMP, Purpose, Round, Script, Sequences, Shrinker};
+use crate::exercise::{
+    Case, Difference, IDLE, LARGEST_DUMP, Purpose, Round, Script, Sequences, Shrinker, as_kill,
+};
 use crate::record::folder::write_whole;
 use round::Session;
 
@@ -97,10 +99,15 @@ impl Session<'_> {
     /// Gives each fault a round in turn. In every second pass, another fault also interrupts the sequences.
     async fn search(&mut self, generator: &mut Sequences) -> Result<()> {
         let config = self.config;
-        let (faults, stop) = (
+        let (mut faults, stop) = (
             config.families.concat(),
             FaultSpec::from(FaultKind::Stop { target: Target::All }),
         );
+        // A known bug that needs a power failure would hide those that a kill shows.
+        if !config.known_bugs().is_empty() && faults.iter().all(|it| it.kind.name() != "kill") {
+            let kill = faults.iter().find_map(as_kill);
+            faults.splice(..0, kill);
+        }
         let restart = faults
             .iter()
             .find(|it| ["kill", "stop"].contains(&it.kind.name()));
