@@ -21,6 +21,8 @@ pub(super) enum Trigger {
     Acknowledgement(usize),
     /// The call with this number.
     Call(usize),
+    /// A kill after the first response, which followed the call with this number. Nothing is lost or interrupted.
+    Idle(usize),
 }
 
 /// What a file lacks.
@@ -90,7 +92,7 @@ impl Cause {
         trigger: Option<Trigger>,
     ) -> Self {
         let harmful_from = match trigger {
-            Some(Trigger::Acknowledgement(call) | Trigger::Call(call)) => call,
+            Some(Trigger::Acknowledgement(call) | Trigger::Call(call) | Trigger::Idle(call)) => call,
             None => disks.point,
         };
         let point = if timeline.is_early(harmful_from) == timeline.is_early(disks.point) {
@@ -126,7 +128,10 @@ impl Cause {
         let context = (timeline.first_failure)
             .map(|point| format!("while the store recovers from a power failure at call {point}: "));
         Self {
-            is_before_acknowledgement: matches!(trigger, Some(Trigger::Acknowledgement(_))),
+            is_before_acknowledgement: matches!(
+                trigger,
+                Some(Trigger::Acknowledgement(_) | Trigger::Idle(_))
+            ),
             kill_is_enough: state.is_empty() && mapped.is_none() && timeline.first_failure.is_none(),
             is_early: timeline.is_early(point),
             durable_at: durable_at(timeline, &state, &files, disks.point),
@@ -343,7 +348,7 @@ fn acknowledgement(timeline: &Timeline<'_>, point: usize, write: &str) -> String
 fn unsynced_sentence(timeline: &Timeline<'_>, files: &[LostFile], trigger: Trigger) -> String {
     let subjects = Vec::from_iter(files.iter().map(|file| subject(timeline, file))).join(" or ");
     match trigger {
-        Trigger::Acknowledgement(call) => {
+        Trigger::Acknowledgement(call) | Trigger::Idle(call) => {
             let event = acknowledgement(timeline, call, "the write");
             format!("{subjects} must be durable before {event} (call {call})")
         }
@@ -376,6 +381,9 @@ fn kill_sentence(timeline: &Timeline<'_>, trigger: Trigger, mapped: Option<&Trac
         Trigger::Acknowledgement(call) => {
             let event = acknowledgement(timeline, call, "it");
             format!("a write must be recoverable from a file before {event} (call {call}){unless}")
+        }
+        Trigger::Idle(call) => {
+            format!("recovery must cope with a kill between two requests (call {call}){unless}")
         }
         Trigger::Call(call) => format!(
             "recovery must cope with a crash right after call {call} ({}){unless}",

@@ -364,7 +364,9 @@ impl Shell<'_> {
             );
             Ok(())
         };
+        let started = Instant::now();
         let failure = self.wait(&lab, limit, poll);
+        output.lock().load.timed_out = started.elapsed() >= limit;
         fs::remove_file(pipe)?;
         poll()?;
         let mut load = std::mem::take(&mut output.lock().load);

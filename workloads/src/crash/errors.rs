@@ -19,8 +19,8 @@ use super::subject::{Attempt, Tester};
 use super::timeline::Timeline;
 use super::workload::Symptom;
 
-/// A command is killed when it takes this much longer than three times its duration without an error.
-const HANG: Duration = Duration::from_secs(10);
+/// A command may take at least this much longer than three times its duration without an error.
+const HANG: Duration = Duration::from_secs(60);
 
 pub(super) struct ErrorExplorer<'a> {
     plan: Plan<'a>,
@@ -90,7 +90,7 @@ impl<'a> ErrorExplorer<'a> {
             required,
             next: AtomicUsize::new(0),
             files: Arc::new(sites.into_iter().map(|site| site.file).collect()),
-            limit: began.elapsed() * 3 + HANG,
+            limit: began.elapsed() * 3 + HANG.max((plan.deadline - began) / 4),
             done: Mutex::default(),
             explored: Mutex::new(Explored {
                 doubt,
@@ -212,6 +212,15 @@ impl<'a> ErrorExplorer<'a> {
             return Ok(false);
         };
         let mut found = self.check(tester, &run, (error, false), Attempt::Cached)?;
+        // The kill may be what left the files incomplete.
+        if found.is_some() && run.1.load.timed_out {
+            self.explored.lock().doubt = Some(format!(
+                "--run did not finish within {:.0?} after {}; if it retries for longer, increase --budget",
+                self.limit,
+                site.describe(error)
+            ));
+            return Ok(true);
+        }
         // Only a power failure shows that the failed sync of a directory was ignored.
         let was_ignored = site.call.verb == "fsync" && run.1.load.failure.is_none();
         if found.is_none() && was_ignored && !self.plan.profile.except.iter().any(|it| it == "power-failure")

@@ -375,6 +375,7 @@ impl<'a> Explorer<'a> {
         };
         let violation = first.unwrap_or(violation);
         let group = cause.group(&violation);
+        let lost_calls = Vec::from_iter(cause.files.iter().map(|file| file.first_call));
         let is_new = || !self.findings.lock().contains_key(&group);
         if let Some(_alone) = is_new().then(|| self.plan.turn.write()).filter(|_| is_new()) {
             let example = timeline.state(&example, &cause.state, cause.point);
@@ -397,6 +398,7 @@ impl<'a> Explorer<'a> {
         let mut findings = self.findings.lock();
         let finding = findings.get_mut(&group).expect("confirmed");
         finding.states += 1;
+        finding.lost_calls.extend(lost_calls);
         finding.note(&violation, &self.plan.profile.known_bugs);
         Ok(!finding.known.is_empty())
     }
@@ -476,6 +478,20 @@ impl<'a> Explorer<'a> {
             } else {
                 first = middle + 1;
             }
+        }
+        // If the store cannot even recover when it is idle after its first write, no earlier call is the cause.
+        if let Some(&idle) = timeline.acknowledged.first()
+            && state.is_empty()
+            && (last..=timeline.calls.len()).contains(&idle)
+            && self
+                .check(tester, &timeline.at(last), state, last)?
+                .is_some_and(|it| it.is_delayed)
+            && let Some(then) = self.check(tester, &timeline.at(idle), state, idle)?
+        {
+            return Ok(Some(match then.symptom {
+                Symptom::LostWrite if !then.is_delayed => Trigger::Acknowledgement(idle),
+                _ => Trigger::Idle(idle),
+            }));
         }
         let was_harmless = last == 0 || self.check(tester, &timeline.at(last), state, last - 1)?.is_none();
         Ok(Some(if was_harmless {

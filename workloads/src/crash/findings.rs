@@ -8,7 +8,7 @@ use std::time::Duration;
 use nemesis::disk::{Image, Trace};
 use nemesis::fault::FilePattern;
 
-use super::cause::Cause;
+use super::cause::{Cause, describe};
 use super::names::{RandomNames, common, pattern};
 use super::recording::Recording;
 use super::stacks::Stacks;
@@ -18,6 +18,8 @@ use crate::finding::{Finding, KnownBug, Signature, fault_kind, file_pattern};
 
 /// The most calls before a crash that are compared with those of a second recording.
 const COMPARED_CALLS: usize = 50;
+/// The most further places in the code that a finding lists.
+const OTHER_SITES: usize = 3;
 
 /// The failures that have one cause.
 pub(super) struct FailureGroup {
@@ -30,6 +32,8 @@ pub(super) struct FailureGroup {
     pub(super) after: Duration,
     /// The number of failing states.
     pub(super) states: u64,
+    /// The first lost calls of all those states.
+    pub(super) lost_calls: BTreeSet<usize>,
     pub(super) symptoms: BTreeSet<Symptom>,
     /// For a failure during a recovery: the point of the first power failure, and the calls that `cause` refers to.
     pub(super) recovery: Option<(usize, Arc<[Trace]>)>,
@@ -99,6 +103,7 @@ impl FailureGroup {
             log,
             after,
             states: 0,
+            lost_calls: BTreeSet::new(),
             symptoms: BTreeSet::new(),
             recovery: None,
             rerun: None,
@@ -241,6 +246,15 @@ pub(super) fn locate(
             .map(|file| stacks.of(file.first_call)?.site())
             .collect();
         group.sites.take_if(|sites| sites.is_empty());
+        if let Some(mut seen) = group.sites.clone() {
+            let others = group.lost_calls.iter().filter_map(|number| {
+                let (stack, call) = (stacks.of(*number)?, first.call(*number));
+                let heading = format!("the same failure follows call {number} ({}):", describe(call));
+                seen.insert(stack.site()?)
+                    .then(|| [vec![heading], stack.lines(call.verb)].concat())
+            });
+            group.code.extend(others.take(OTHER_SITES).flatten());
+        }
         group.signature.file = path(cause).map(|path| names.pattern(path));
         let start = cause
             .calls()

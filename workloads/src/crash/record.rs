@@ -208,7 +208,25 @@ impl Recorder<'_, '_> {
         if !self.store.system.is_embedded() && self.store.cluster.exit().is_none() {
             std::thread::sleep(BACKGROUND);
         }
+        if is_intact && workload.own_reads().is_none() && self.store.cluster.exit().is_none() {
+            self.check_running_store()?;
+        }
         observe_maps(self.store.cluster.lab()?);
+        Ok(())
+    }
+
+    /// After a disk error, a store may refuse reads. Those that it serves must be right.
+    fn check_running_store(&mut self) -> Result<()> {
+        let (workload, promise) = (self.store.workload, self.store.system.defaults.durability);
+        let reads = workload.reads(self.past())?;
+        if let Ok(state) = self
+            .store
+            .open(&reads, self.load.startup + Duration::from_secs(1))
+            && let Some(mut violation) = workload.check(self.past(), &state, promise)?
+        {
+            violation.text.insert_str(0, "without a restart, ");
+            self.load.violation = Some(violation);
+        }
         Ok(())
     }
 

@@ -56,7 +56,9 @@ pub(super) struct Load {
     pub(super) startup: Duration,
     /// Why it ended before its last step, if the store failed.
     pub(super) failure: Option<String>,
-    /// What the store served wrongly after one of its restarts. Its files may still be intact.
+    /// Whether a command was killed at its time limit.
+    pub(super) timed_out: bool,
+    /// What the store served wrongly after a restart or a disk error. Its files may still be intact.
     pub(super) violation: Option<Violation>,
     /// What else was not tested.
     pub(super) notes: Vec<String>,

@@ -12,6 +12,8 @@ bug = sys.argv[2]
 if bug == "outside":
     os.makedirs("lock", exist_ok=True)
     os.chdir("..")
+if bug == "stale-lock":
+    os.mkdir("lock")
 state = {}
 if os.path.exists("snapshot"):
     with open("snapshot") as snapshot:
@@ -25,6 +27,8 @@ text = os.read(log, 1 << 24)
 whole = text[: text.rfind(b"\n") + 1]
 for line in whole.splitlines():
     state.update(json.loads(line))
+if bug == "empties-log":
+    os.ftruncate(log, 0)
 if whole != text and bug != "torn-tail":
     if bug == "unsafe-repair":
         os.ftruncate(log, 0)
@@ -61,7 +65,12 @@ class Journal(Client):
                 os.fsync(new.fileno())
         if bug == "two-renames" and os.path.exists("snapshot"):
             os.rename("snapshot", "snapshot.old")
-        os.rename("snapshot.tmp", "snapshot")
+        try:
+            os.rename("snapshot.tmp", "snapshot")
+        except OSError:
+            if bug == "forgets":
+                state.clear()
+            raise
         os.ftruncate(log, 0)
 
 

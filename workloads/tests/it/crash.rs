@@ -578,15 +578,47 @@ fn store_is_blamed_for_a_short_write_only_if_it_passes_without_it() {
 
 #[test]
 #[ignore = "needs FUSE"]
-fn store_must_not_serve_without_a_file_that_it_failed_to_read() {
+fn store_must_not_serve_without_its_data_after_a_disk_error() {
+    for (bug, expected) in [
+        ("skips-snapshot", "needs disk-error in snapshot at read"),
+        ("forgets", "without a restart, "),
+    ] {
+        let dir = folder();
+        let system = journal(dir.path(), bug, "scope.except = ['disk-full']");
+        let out = expect(
+            dir.path(),
+            &format!("crash --errors --system {system} --writes 2 --budget 10m"),
+            1,
+        );
+        assert!(out.contains(expected), "{out}");
+    }
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn recovery_that_always_fails_is_not_blamed_on_a_call() {
+    for bug in ["stale-lock", "empties-log"] {
+        let finding = finding(folder().path(), bug);
+        assert!(
+            cause(&finding).contains("a kill between two requests"),
+            "{finding}"
+        );
+    }
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn finding_lists_each_call_site_of_its_file_pattern() {
     let dir = folder();
-    let system = journal(dir.path(), "skips-snapshot", "scope.except = ['disk-full']");
-    let out = expect(
-        dir.path(),
-        &format!("crash --errors --system {system} --writes 2 --budget 10m"),
-        1,
+    let script = dir.path().join("save.py");
+    let save = |name| format!("open('t', 'wb', 0).write(b'x'); os.rename('t', '{name}')\n");
+    fs::write(&script, format!("import os\n{}{}", save("f1"), save("f2"))).expect("writable");
+    let (run, check) = (
+        format!("python3 {}", script.display()),
+        "! find . -name 'f?' -empty | grep -q .",
     );
-    assert!(out.contains("needs disk-error in snapshot at read"), "{out}");
+    let out = command(dir.path(), &run, check, &["--budget=10m"], 1);
+    assert!(out.contains("save.py:2") && out.contains("save.py:3"), "{out}");
 }
 
 #[test]
