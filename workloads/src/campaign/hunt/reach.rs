@@ -95,7 +95,9 @@ pub(super) fn goals(search: &Search<'_>, space: &Space, past: &[Entry], more: &s
             more
         }
         Goal::Overlap => "use more clients, a higher rate or fewer keys",
-        Goal::SnapshotTransfer => "configure the system to keep a shorter log",
+        Goal::SnapshotTransfer => {
+            "check `snapshot_log` against the logs, or make the system keep a shorter log"
+        }
         Goal::UnsyncedDataLost => {
             "no file was unsynced at a power failure; `workloads crash` tries every moment"
         }

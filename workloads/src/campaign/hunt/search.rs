@@ -23,7 +23,7 @@ use super::observe::Observation;
 use super::pace::{Failover, Pace};
 use super::space::{LONG_WATCH, Space, Supported};
 use super::timeline::{Timeline, log_uniform, whole_millis};
-use super::{avoid, load, scenarios, timeouts};
+use super::{avoid, load, scenarios, timeouts, walks};
 use crate::campaign::Verdict;
 
 /// The scenarios in the order of the sweep, each with its share of the time after it.
@@ -391,7 +391,9 @@ impl<'a> Search<'a> {
             match scenario {
                 Scenario::Role => turns < set.roles.len(),
                 Scenario::Exchanges => {
-                    turns < self.space.config.system.deployment.callers(set.names.len()).len()
+                    let config = &self.space.config;
+                    let roles = config.system.deployment.callers(set.names.len()).len();
+                    turns < roles * (1 + usize::from(walks::has_short_lease(config)))
                 }
                 Scenario::Catchup => turns == 0 && self.space.config.system.snapshot_log.is_some(),
                 Scenario::Timeouts => turns < self.lease_runs().max(1),

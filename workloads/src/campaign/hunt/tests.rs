@@ -590,7 +590,7 @@ fn exchanges_aim_at_each_regular_command_of_the_role_first() {
 fn a_stated_lease_expires_at_an_exchange_in_the_second_turn() {
     let mut hunt = hunt("--system templates/jobs/system.toml").expect("valid");
     hunt.space.config.system.defaults.longest_timeout = Some(nemesis::Span::from_secs(4));
-    let steps = turns(&simulate(&hunt, 60, |_| {}), Scenario::Exchanges).remove(1);
+    let steps = turns(&simulate(&hunt, 6, |_| {}), Scenario::Exchanges).remove(1);
     assert!(
         steps
             .iter()
@@ -1049,7 +1049,7 @@ fn missed_goal_is_pursued_twice_with_more_effort_and_then_has_a_remedy() {
     assert!(
         summary(&hunt, &past)
             .text()
-            .contains("0  configure the system to keep a shorter log")
+            .contains("0  check `snapshot_log` against the logs, or make the system keep a shorter log")
     );
 }
 

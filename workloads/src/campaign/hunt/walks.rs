@@ -12,12 +12,12 @@ use super::chain::CHECK_GAP;
 use super::experiment::Scenario;
 use super::faults::{aimed, at_node, killed, target};
 use super::timeline::{Timeline, whole_millis};
-use crate::config::promises_recovery;
+use crate::config::{Settings, promises_recovery};
 use crate::record::situation::Situation;
 
 /// No point starts later than this in a run.
 const TURN: Duration = Duration::from_secs(24);
-/// A catch-up in a slow system takes up to twice as long for this many points.
+/// A turn in a slow system takes longer, to have this many points.
 const FEWEST_POINTS: usize = 6;
 /// The last occurrence of an event that a walk tries.
 const DEPTH: u32 = 40;
@@ -123,6 +123,15 @@ fn transfer_points(plan: &Timeline<'_>, receiver: &NodeId) -> Vec<FaultSpec> {
     walk(plan, &faults, &events, &tried(plan, Scenario::Catchup))
 }
 
+/// Whether the system has a lease that can expire within a turn.
+pub(super) fn has_short_lease(config: &Settings) -> bool {
+    config
+        .system
+        .defaults
+        .beyond_timeouts()
+        .is_some_and(|it| it <= TURN)
+}
+
 /// The plan of `Scenario::Exchanges`. Each round takes another role.
 pub(super) fn exchanges(plan: &mut Timeline<'_>) -> Option<()> {
     let roles = plan.config.system.deployment.callers(plan.faults.names.len());
@@ -135,8 +144,7 @@ pub(super) fn exchanges(plan: &mut Timeline<'_>) -> Option<()> {
     let (kill, pause) = (allowed("kill-one"), allowed("pause-one"));
     // A pause between two requests is what breaks a lease, so pauses get every second turn if one can expire in it.
     let expiry = plan.config.system.defaults.beyond_timeouts();
-    let tests_lease =
-        pause.is_some() && expiry.is_some_and(|it| it <= TURN) && (plan.round / roles.len()) % 2 == 1;
+    let tests_lease = pause.is_some() && has_short_lease(plan.config) && (plan.round / roles.len()) % 2 == 1;
     let kill = kill.filter(|_| !tests_lease);
     let faults = Vec::from_iter(
         kill.map(|it| (it, 1))
@@ -144,18 +152,21 @@ pub(super) fn exchanges(plan: &mut Timeline<'_>) -> Option<()> {
             .chain(pause.clone().map(|it| (it, DEPTH / 2))),
     );
     let tried = tried(plan, Scenario::Exchanges);
-    let points = walk(plan, &faults, &exchange_events(plan, members), &tried);
+    let events = exchange_events(plan, members);
+    let points = walk(plan, &faults, &events, &tried);
+    // A point that waits for a lease is slow, but each command should get one.
+    let fewest = events.len().min(FEWEST_POINTS) * usize::from(has_short_lease(plan.config));
     let unfired = tried.iter().filter(|point| !has_fired(point)).count() as u32;
     let within = EXCHANGE_WITHIN * (1 + unfired / 2).min(5);
     // After a kill, the role may have to wait for the lease of the dead member.
     let within = expiry
-        .filter(|it| unfired > 0 && *it <= TURN)
+        .filter(|it| unfired > 0 && !tests_lease && *it <= TURN)
         .map_or(within, |it| it.max(within));
     let stall = expiry.unwrap_or(within);
     let idle = Duration::from_secs_f64((BACKLOG * members.len() as f64 / plan.config.rate).clamp(0.3, 2.0));
     // The members take turns, so that each has time to start.
-    for (mut point, member) in points.into_iter().zip(members.iter().cycle()) {
-        if plan.now > TURN {
+    for (number, (mut point, member)) in points.into_iter().zip(members.iter().cycle()).enumerate() {
+        if plan.now > TURN && number >= fewest {
             break;
         }
         let backlog = pause
