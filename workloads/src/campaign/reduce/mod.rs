@@ -151,6 +151,7 @@ impl Failing {
         if args.fresh {
             Journal::<Tried>::begin_anew(&make(&self.folder)?.join(JOURNAL))?;
             let _ = fs::remove_file(self.folder.join(FOLDER).join(RESULT));
+            let _ = fs::remove_file(self.folder.join(EXPLAINED));
         }
         let attempts = Attempts::new()?;
         let Some(reduced) = reduce_with(&self.folder, &self.config, &args.reduction, &attempts)? else {
