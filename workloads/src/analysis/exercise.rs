@@ -249,11 +249,16 @@ impl<'a> Exercised<'a> {
             return doubts;
         }
         let faults = BTreeSet::from_iter(rounds.iter().flat_map(|it| &it.faults).map(FaultSpec::label));
+        let is_alone = faults.is_empty() && self.history.header().nodes.len() == 1;
+        // Such a script repeats a crash, and needs no comparison. One that was made for replicas has a marker.
+        if is_alone && setting(self.history, "script").is_some() && self.ledger.marker.is_empty() {
+            return doubts;
+        }
         if compared.is_empty() {
             let doubt = "the dump never changed, so it cannot show a difference. Check that it has the keys that the \
                          requests write, and that those are accepted in time";
             doubts.push(doubt.to_owned());
-        } else if faults.is_empty() && self.history.header().nodes.len() == 1 {
+        } else if is_alone {
             doubts.push(
                 "one node without faults leaves nothing to compare: add --nodes or --nemesis".to_owned(),
             );
@@ -289,13 +294,12 @@ impl<'a> Exercised<'a> {
                     .to_owned()
             }),
         );
-        notes.extend(self.findings.first().map(|it| {
-            format!(
-                "If a field may differ, list it in `ignore` or `unordered` of [exercise], as in \"{}\". To repeat \
-                 finding N alone, add --script with the run's script-N.json",
-                it.field()
-            )
-        }));
+        if let Some(field) = self.findings.first().map(Difference::field) {
+            if !["/*", "/text/*"].contains(&field.as_str()) {
+                notes.push(format!("If a field may differ, list it in `ignore` or `unordered` of [exercise], as in \"{field}\""));
+            }
+            notes.push("To repeat finding N alone, add --script with the run's script-N.json".to_owned());
+        }
         notes
     }
 }

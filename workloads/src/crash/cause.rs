@@ -166,13 +166,7 @@ impl Cause {
             point: timeline.calls.len(),
             files: vec![file],
             // Only a store has other files.
-            is_early: !timeline.recording.dirs.is_empty()
-                && timeline
-                    .recording
-                    .load
-                    .acknowledged
-                    .first()
-                    .is_none_or(|first| site.at < *first),
+            is_early: !timeline.recording.dirs.is_empty() && timeline.acknowledged.is_empty(),
             harmful_from: call,
             is_reduced: true,
             error: Some((error, site.call.verb)),

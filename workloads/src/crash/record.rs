@@ -208,7 +208,7 @@ impl Recorder<'_, '_> {
         if !self.store.system.is_embedded() && self.store.cluster.exit().is_none() {
             std::thread::sleep(BACKGROUND);
         }
-        if is_intact && workload.own_reads().is_none() && self.store.cluster.exit().is_none() {
+        if is_intact {
             self.check_running_store()?;
         }
         observe_maps(self.store.cluster.lab()?);
@@ -218,6 +218,9 @@ impl Recorder<'_, '_> {
     /// After a disk error, a store may refuse reads. Those that it serves must be right.
     fn check_running_store(&mut self) -> Result<()> {
         let (workload, promise) = (self.store.workload, self.store.system.defaults.durability);
+        if workload.own_reads().is_some() || self.store.cluster.exit().is_some() {
+            return Ok(());
+        }
         let reads = workload.reads(self.past())?;
         if let Ok(state) = self
             .store
@@ -240,6 +243,10 @@ impl Recorder<'_, '_> {
         if let (Outcome::Fail { error } | Outcome::Info { error }, Some(_)) =
             (outcome.clone(), injection.hit())
         {
+            // The retry would overwrite any damage to its key.
+            self.load.writes.push(write.clone());
+            self.check_running_store()?;
+            self.load.writes.pop();
             let retry = self
                 .store
                 .workload

@@ -70,7 +70,7 @@ pub(crate) struct Summary {
     points_checked: usize,
     points_skipped: usize,
     kinds: usize,
-    kinds_unchecked: Vec<String>,
+    pub(crate) kinds_unchecked: Vec<String>,
     recoveries: usize,
     recovery_states_checked: u64,
     pub(crate) states_checked: u64,

@@ -47,7 +47,7 @@ pub(super) struct SystemSubject {
     /// Set for the workload `exercise`.
     exercise_seed: Option<u64>,
     is_replay: bool,
-    growth_share: u32,
+    injects_errors: bool,
     writes: Option<usize>,
     binary: OnceLock<Binary>,
     /// Verdicts are not cached, because the same images can be valid at one point and invalid at the next.
@@ -180,11 +180,7 @@ impl SystemSubject {
             writes,
             exercise_seed,
             is_replay: replayed.is_some(),
-            growth_share: if args.errors {
-                REPEATED_GROWTH_SHARE
-            } else {
-                GROWTH_SHARE
-            },
+            injects_errors: args.errors,
             binary: OnceLock::new(),
             cache: Cache::new(),
             distinct: Mutex::default(),
@@ -343,9 +339,14 @@ impl StoreTester<'_> {
 impl Tester for StoreTester<'_> {
     fn record(&mut self, budget: Duration) -> Result<Recording> {
         let SystemSubject { system, writes, .. } = self.subject;
+        let share = if self.subject.injects_errors {
+            REPEATED_GROWTH_SHARE
+        } else {
+            GROWTH_SHARE
+        };
         let mut recording = record(
             &mut self.store,
-            writes.map_or(Size::GrowFor(budget / self.subject.growth_share), Size::Writes),
+            writes.map_or(Size::GrowFor(budget / share), Size::Writes),
             None,
         )?;
         let missing = Vec::from_iter(
@@ -359,6 +360,11 @@ impl Tester for StoreTester<'_> {
                 missing.join(", ")
             );
             recording.load.notes.push(note);
+        }
+        if self.subject.injects_errors && self.subject.workload.own_reads().is_some() {
+            let note =
+                "not tested, because only the built-in load continues after an error: later reads and writes";
+            recording.load.notes.push(note.to_owned());
         }
         Ok(recording)
     }

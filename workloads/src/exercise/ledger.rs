@@ -392,6 +392,19 @@ impl Ledger {
         all
     }
 
+    /// The failing sequences of the search, without the requests that findings name. One that still fails has another bug.
+    pub(crate) fn without_culprits(&self) -> Vec<Case> {
+        let culprits = BTreeSet::from_iter(self.differences.iter().filter_map(|it| self.culprit(it)));
+        let searched =
+            (self.differences.iter()).filter(|it| self.rounds[it.round].purpose == Purpose::Search);
+        let strip = |mut case: Case| {
+            let before = case.requests.len();
+            case.requests.retain(|it| !culprits.contains(&it.name));
+            (1..before).contains(&case.requests.len()).then_some(case)
+        };
+        searched.filter_map(|it| strip(self.case(it)?)).collect()
+    }
+
     /// The script that repeats a difference, or else the whole run.
     pub(crate) fn script(&self, difference: Option<&Difference>) -> Script {
         let last = difference.map_or(self.rounds.len().saturating_sub(1), |it| it.round);

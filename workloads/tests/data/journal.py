@@ -27,13 +27,13 @@ text = os.read(log, 1 << 24)
 whole = text[: text.rfind(b"\n") + 1]
 for line in whole.splitlines():
     state.update(json.loads(line))
-if bug == "empties-log":
-    os.ftruncate(log, 0)
 if whole != text and bug != "torn-tail":
     if bug == "unsafe-repair":
         os.ftruncate(log, 0)
         os.write(log, whole)
     os.ftruncate(log, len(whole))
+if bug == "empties-log":
+    os.ftruncate(log, 0)
 
 
 class Journal(Client):

@@ -119,3 +119,29 @@ fn known_power_failure_bug_does_not_hide_one_that_a_kill_shows() {
         "{out}{errors}"
     );
 }
+
+#[test]
+fn known_request_does_not_excuse_every_sequence_that_has_it() {
+    let dir = folder();
+    system(dir.path(), "TEMP", "type");
+    let create = |kind: &str, key: u8| {
+        let text = format!("CREATE TEMP {kind} {{prefix}}{key} AS SELECT 1");
+        serde_json::json!({"name": kind, "text": text})
+    };
+    let kill = nemesis::FaultKind::Kill {
+        target: nemesis::Target::All,
+    };
+    let script = serde_json::json!({"shrink": true, "rounds": [{
+        "faults": [nemesis::FaultSpec::from(kill)],
+        "sequences": [[create("TABLE", 1)], [create("TABLE", 1), create("VIEW", 2)]],
+    }]});
+    fs::write(dir.path().join("script.json"), script.to_string()).expect("written");
+    let mut command = workloads(dir.path());
+    command.current_dir(&dir).args(RUN.split(' '));
+    command.args([
+        "--script=script.json",
+        "--known-bug=state-differs at TABLE=temporary",
+    ]);
+    let (code, out, errors) = said(&command.output().expect("starts"));
+    assert!(code == Some(1) && out.contains("at VIEW"), "{out}{errors}");
+}

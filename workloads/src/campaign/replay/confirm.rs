@@ -68,6 +68,8 @@ fn confirm_script(
     {
         return Ok(Decision::WeakerCheck);
     }
+    live.not_checked
+        .insert("other requests and values; for those, run the workload again".to_owned());
     let is_reduced = subject.folder.join(REDUCED_SCRIPT).is_file();
     let unreduced = || is_reduced.then(|| exercised.script(&subject.finding));
     let Some(script) = exercised.originals(&subject.finding).or_else(unreduced) else {

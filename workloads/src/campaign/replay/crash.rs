@@ -31,6 +31,8 @@ pub(crate) struct CrashReplay {
     finding: FindingResult,
     known: Vec<KnownBug>,
     passes: Cell<usize>,
+    /// The budget of each exploration in seconds, once the recorded one has proved too short.
+    budget: Cell<Option<f64>>,
     /// What known bugs may have hidden in the passes.
     pub(super) not_checked: RefCell<BTreeSet<String>>,
 }
@@ -74,6 +76,7 @@ impl CrashReplay {
             finding,
             known: args.known_bug.clone(),
             passes: Cell::new(0),
+            budget: Cell::new(None),
             not_checked: RefCell::default(),
         }))
     }
@@ -90,6 +93,10 @@ impl CrashReplay {
             .map(|flag| Some(format!("{flag}={}", with_packed_scripts(folder, &take(flag)?))));
         if system.is_some() {
             take("--bug");
+        }
+        if let Some(seconds) = self.budget.get() {
+            take("--budget");
+            arguments.push(format!("--budget={}s", seconds.ceil()));
         }
         arguments.extend(commands.into_iter().flatten());
         arguments.extend(
@@ -155,6 +162,9 @@ impl CrashReplay {
         let Some(now) = ran.folder.as_deref().map(Summary::read).transpose()?.flatten() else {
             return Ok((!left().is_zero()).then(|| (Outcome::Broken(ran.last_words).into(), ran.folder)));
         };
+        if !now.kinds_unchecked.is_empty() {
+            self.budget.set(Some(2.0 * now.seconds));
+        }
         let mut found = ran.folder.as_deref().map(findings).unwrap_or_default();
         let blind_spots = Vec::from_iter(found.iter().flat_map(Finding::blind_spots));
         found.retain(|it| it.known.is_none() || is_back(&self.bug, it));

@@ -179,6 +179,7 @@ impl Session<'_> {
             .concat()
             .into_iter()
             .find(|it| it.kind.name() == "kill");
+        let mut stripped = Vec::new();
         loop {
             let (mut shrinkers, mut idle, mut wait) = (Vec::new(), control(Vec::new()), IDLE);
             for difference in self.ledger.findings() {
@@ -204,7 +205,15 @@ impl Session<'_> {
             }
             shrinkers.retain(|it| !self.ledger.unstable.contains_key(&it.field));
             if shrinkers.is_empty() || started.elapsed() > SHRINKING {
-                return Ok(());
+                // A known bug must not excuse a sequence that merely contains its request.
+                let mut cases = self.ledger.without_culprits();
+                cases.retain(|it| !stripped.contains(it) && !it.faults.iter().any(is_upgrade));
+                if cases.is_empty() || self.config.known_bugs().is_empty() {
+                    return Ok(());
+                }
+                self.try_cases(&cases, Purpose::Trial).await?;
+                stripped.append(&mut cases);
+                continue;
             }
             let fields = Vec::from_iter(shrinkers.iter().map(|it| it.field.as_str())).join(", ");
             say(&format!(
