@@ -21,7 +21,7 @@ pub(super) enum Trigger {
     Acknowledgement(usize),
     /// The call with this number.
     Call(usize),
-    /// A kill after the first response, which followed the call with this number. Nothing is lost or interrupted.
+    /// A kill after the response that followed the call with this number. Nothing is lost or interrupted.
     Idle(usize),
 }
 

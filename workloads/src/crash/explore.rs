@@ -25,6 +25,8 @@ const LEAST_OVERTIME: Duration = Duration::from_secs(20);
 pub(super) const LOG_LINES: usize = 100;
 /// How many groups of failures are printed when they are found. Many may turn out to be one bug.
 const ANNOUNCED: usize = 3;
+/// The writes of a load that precede its maintenance and its concurrent clients.
+const FIRST_WRITES: usize = 7;
 
 /// The inputs of an exploration.
 #[derive(Clone, Copy)]
@@ -479,10 +481,14 @@ impl<'a> Explorer<'a> {
                 first = middle + 1;
             }
         }
-        // If the store cannot even recover when it is idle after its first write, no earlier call is the cause.
-        if let Some(&idle) = timeline.acknowledged.first()
+        // If the store cannot even recover when it is idle after its first writes, no earlier call is the cause.
+        if let Some(&idle) = timeline
+            .acknowledged
+            .iter()
+            .take(FIRST_WRITES)
+            .find(|at| **at >= last)
             && state.is_empty()
-            && (last..=timeline.calls.len()).contains(&idle)
+            && idle <= timeline.calls.len()
             && self
                 .check(tester, &timeline.at(last), state, last)?
                 .is_some_and(|it| it.is_delayed)
