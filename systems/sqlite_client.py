@@ -52,6 +52,6 @@ class Sqlite(Client):
 if __name__ == "__main__":
     db = sqlite3.connect(sys.argv[1], isolation_level=None)
     for pragma in sys.argv[2:]:
-        db.execute(f"pragma {pragma}")
+        db.execute(f"pragma {pragma}").fetchall()
     serve(Sqlite())
     db.close()

@@ -55,7 +55,8 @@ if __name__ == "__main__":
     data, journal, synchronous = sys.argv[1:]
     db = sqlite3.connect(f"{data}/db", isolation_level=None)
     db.execute(f"pragma synchronous = {synchronous}")
-    db.execute(f"pragma journal_mode = {journal}")
+    # A disk error shows only when the result is fetched. Ignoring it would leave the old mode.
+    db.execute(f"pragma journal_mode = {journal}").fetchall()
     db.execute("create table if not exists kv (key text primary key, value)")
     serve(Sqlite())
     db.close()
