@@ -25,8 +25,6 @@ const LEAST_OVERTIME: Duration = Duration::from_secs(20);
 pub(super) const LOG_LINES: usize = 100;
 /// How many groups of failures are printed when they are found. Many may turn out to be one bug.
 const ANNOUNCED: usize = 3;
-/// The writes of a load that precede its maintenance and its concurrent clients.
-const FIRST_WRITES: usize = 7;
 
 /// The inputs of an exploration.
 #[derive(Clone, Copy)]
@@ -481,14 +479,9 @@ impl<'a> Explorer<'a> {
                 first = middle + 1;
             }
         }
-        // If the store cannot even recover when it is idle after its first writes, no earlier call is the cause.
-        if let Some(&idle) = timeline
-            .acknowledged
-            .iter()
-            .take(FIRST_WRITES)
-            .find(|at| **at >= last)
-            && state.is_empty()
-            && idle <= timeline.calls.len()
+        // If the recovery also fails once the request is complete, its interruption is not the cause.
+        if state.is_empty()
+            && let Some(idle) = timeline.completion_of(last)
             && self
                 .check(tester, &timeline.at(last), state, last)?
                 .is_some_and(|it| it.is_delayed)

@@ -158,6 +158,17 @@ impl<'a> Timeline<'a> {
         !self.acknowledgements(point).is_empty()
     }
 
+    /// The point of the next response, unless other clients or background work may be using the files until then.
+    pub(super) fn completion_of(&self, point: usize) -> Option<usize> {
+        let place = self.acknowledgements(point).start;
+        let end = *self.acknowledged.get(place)?;
+        let mut calls = self.calls.get(point..end)?.iter();
+        let is_alone =
+            place == 0 || calls.all(|(_, call)| call.is_sync || call.path == self.call(point).path);
+        let is_concurrent = self.recording.load.batches.iter().any(|it| it.contains(&place));
+        (is_alone && !is_concurrent).then_some(end)
+    }
+
     /// Whether a store has yet to acknowledge its first write.
     pub(super) fn is_early(&self, point: usize) -> bool {
         !self.sent.is_empty() && self.acknowledgements(point).end == 0
