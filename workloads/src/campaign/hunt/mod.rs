@@ -210,7 +210,10 @@ impl Hunt {
 
     /// The settings for an experiment, whose plan is written to `plan`. `left` is the time available for it.
     fn configure(&self, experiment: &Experiment, plan: &Path, left: Duration) -> Result<Settings> {
-        let pins = &self.space.pins;
+        let mut pins = self.space.pins.clone();
+        if self.space.is_mostly_idle(experiment.scenario) {
+            pins.remove("rate");
+        }
         let mut flags = experiment.load.clone();
         // These flags constrain each other, so one given by the user replaces its whole group.
         for group in [
@@ -264,7 +267,7 @@ impl Hunt {
                 nemesis::Span(whole_millis(time)).to_string(),
             );
         }
-        flags.extend(pins.clone());
+        flags.extend(pins);
         flags.extend(chosen.map(|(name, value)| (name.to_owned(), value)));
         // That workload has faults of its own.
         flags.retain(|name, _| experiment.scenario != Scenario::Exercise || name != "nemesis");

@@ -161,16 +161,11 @@ impl<'a> Search<'a> {
     /// The real time that a run is expected to take.
     pub(super) fn cost(&self, run: &Experiment) -> Duration {
         let length = run.length.0;
-        let load = match self.is_mostly_idle(run.scenario) {
+        let load = match self.space.is_mostly_idle(run.scenario) {
             true => length.min(BUSY + length / IDLE_SPEEDUP),
             false => length,
         };
         load + self.pace(run.nodes).overhead
-    }
-
-    /// Whether a guest can skip most of a scenario's time.
-    fn is_mostly_idle(&self, scenario: Scenario) -> bool {
-        scenario == Scenario::Timeouts && self.space.config.simulation.is_some()
     }
 
     pub(super) fn pace(&self, nodes: u8) -> Pace {
@@ -528,11 +523,11 @@ impl<'a> Search<'a> {
         let (style, mut rate) = load::choose(workload, scenario, varied, random);
         rate *= f64::from(1 + effort);
         let (faults, mut pace) = (self.faults_for(choice, varied, random), self.pace(set.nodes));
-        if self.space.pins.contains_key("rate") {
-            rate = self.space.config.rate;
-        } else if self.is_mostly_idle(scenario) {
+        if self.space.is_mostly_idle(scenario) {
             let share = BUSY.div_duration_f64(timeouts::lasting(&self.space.config));
             rate = self.space.config.rate * share.min(1.0);
+        } else if self.space.pins.contains_key("rate") {
+            rate = self.space.config.rate;
         } else if self.space.config.simulation.is_some() {
             // A guest serves any rate, and pays for it in real time.
             rate = rate.min(self.space.config.rate.max(rate / 10.0));
@@ -575,7 +570,7 @@ impl<'a> Search<'a> {
             let rate = rate.max(FEWEST_OPERATIONS / experiment.length.0.as_secs_f64());
             let load = (style, rate, pace.throughput);
             experiment.load = load::draw(self.space, workload, load, set.nodes, varied, random);
-        } else if self.is_mostly_idle(scenario) {
+        } else if self.space.is_mostly_idle(scenario) {
             experiment
                 .load
                 .insert("rate".to_owned(), format!("{:.3}", rate.max(0.01)));

@@ -9,6 +9,7 @@ use nemesis::plan::{FAULT_NAMES, specs_named};
 use nemesis::{Ability, FaultSpec};
 
 use super::args::{Flags, HuntArgs, configure};
+use super::experiment::Scenario;
 use super::faults::{FaultSet, is_damage};
 use crate::config::{LeftOut, Settings, duration, of_a_dependency};
 use crate::system::{SystemSpec, nearest};
@@ -54,6 +55,8 @@ impl Supported {
 pub(super) struct Space {
     /// The flags that every run gets.
     pub(super) pins: Flags,
+    /// Whether the command line sets the rate. That of the system file is among the pins too.
+    is_rate_typed: bool,
     /// A run of the main workload on the preferred cluster size.
     pub(super) config: Settings,
     /// The main workload first.
@@ -73,6 +76,7 @@ impl Space {
         // Take the exclusions out of the system file. The hunt applies them itself, because it uses more faults than a
         // run does.
         let except = [args.except.clone(), std::mem::take(&mut system.scope.except)].concat();
+        let is_rate_typed = typed.contains_key("rate") || typed.contains_key("phases");
         let (mut typed, usual) = (typed.clone(), &system.defaults.load);
         for (flag, value) in [
             ("rate", usual.rate),
@@ -143,9 +147,15 @@ impl Space {
                 .collect(),
             has_client_program: system.client.is_some(),
             pins,
+            is_rate_typed,
             config,
             sizes,
         })
+    }
+
+    /// Whether a scenario gets a low rate, so that a guest can skip most of its time.
+    pub(super) fn is_mostly_idle(&self, scenario: Scenario) -> bool {
+        scenario == Scenario::Timeouts && self.config.simulation.is_some() && !self.is_rate_typed
     }
 
     /// The length of every run, if the user gave one.

@@ -620,6 +620,24 @@ fn worker_has_a_backlog_and_no_rival_when_its_long_pause_begins() {
 }
 
 #[test]
+fn long_simulated_fault_lowers_the_rate_unless_it_was_typed() {
+    for (flag, is_lowered) in [("", true), ("--rate 20", false)] {
+        let mut hunt = hunt(&format!("--system examples/lease/system.toml {flag}")).expect("valid");
+        hunt.space.config.simulation = Some(Default::default());
+        hunt.space.config.system.defaults.longest_timeout = Some(nemesis::Span::from_secs(600));
+        let mut runs = simulate(&hunt, 6, |_| {}).into_iter().map(|it| it.experiment);
+        let run = runs
+            .find(|it| it.scenario == Scenario::Timeouts)
+            .expect("an early run");
+        let dir = tempfile::tempdir().expect("a folder");
+        let config = hunt
+            .configure(&run, &dir.path().join("plan.json"), run.length.0)
+            .expect("valid");
+        assert_eq!(config.rate < 1.0, is_lowered, "{}", config.rate);
+    }
+}
+
+#[test]
 fn disk_faults_go_to_the_role_with_files() {
     let mut all = faults(&runs("--system templates/jobs/system.toml", 30));
     all.retain(|(it, _)| matches!(it.kind, FaultKind::Disk { .. }));
