@@ -163,7 +163,8 @@ class Search:
         try:
             if not self.is_done():
                 self.search()
-            for it in filter(None, (self.first_of(row) for row in self.rows if row.causes is not None)):
+            scored = [row for row in self.rows if row.causes is not None and not self.args.no_reduce]
+            for it in filter(None, map(self.first_of, scored)):
                 if it.cause == CANNOT_TELL and it.diagnosis.get("candidates") and not it.is_reduced:
                     self.execute("reduce", str(it.folder), "--reduce-budget", "180s")
             outcome = "; ".join([self.result().verdict, *map(str, self.result().findings)])

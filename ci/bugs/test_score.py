@@ -110,6 +110,12 @@ class RealBugs(unittest.TestCase):
             self.assertEqual([call.split()[0] for call in calls], ["hunt", "reduce"])
             self.assertEqual(self.run_with({}, *flags)[2], [])
 
+    def test_reductions_can_follow_in_a_later_call(self):
+        script = FOUND | {"candidates": [{"cause": "stale-read"}], "reduced": "stale-read"}
+        for flags, expected in [(["--no-reduce"], (0, ["hunt"])), ([], (1, ["reduce"]))]:
+            code, output, calls = self.run_with(script, "--only", "affected", "--seeds", "1", *flags)
+            self.assertEqual((code, [call.split()[0] for call in calls]), expected, output)
+
     def test_a_finding_of_the_crash_stage_counts_if_it_is_new_and_has_the_signature(self):
         for build in ["conda-redis-server-7.4.0", "conda-valkey-server-9.0.3"]:
             (self.folder / build).mkdir()
