@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use checker::history::{History, Nanos, OpId, Operation, Outcome};
 
+use super::operations::mutates;
 use super::timeline::Timeline;
 use super::versions::{Key, Read, keys};
 
@@ -36,6 +37,8 @@ pub(super) struct MissedWrite<'a> {
     pub(super) left_gap: bool,
     /// Whether the node of the first miss returned it afterwards.
     pub(super) caught_up: bool,
+    /// When a node first returned it that missed it later, which a node that merely lags never does.
+    pub(super) retracted_after: Option<Nanos>,
     /// Whether an undecided write is probably lost. That takes two things: it was missed more than once or after a
     /// restart, and it was missed at the leader or at a majority of the nodes.
     pub(super) is_suspect: bool,
@@ -187,7 +190,17 @@ fn trace<'a>(key: &Key<'a>, place: usize, timeline: &Timeline<'_>, load_end: Nan
             .chain(sightings.last())
             .map(|read| read.operation),
     );
+    // A node may forward writes and serve reads itself, so only reads are compared.
+    let is_read = |read: &&&Read<'_>| !mutates(read.operation);
+    let last_misses: BTreeMap<_, _> = (all_misses.iter().filter(is_read))
+        .map(|read| (read.operation.node(), start(read)))
+        .collect();
+    let retracted = sightings.iter().filter(is_read).filter(|read| {
+        let last_miss = last_misses.get(&read.operation.node()).copied();
+        read.operation.completed_at() < last_miss
+    });
     MissedWrite {
+        retracted_after: retracted.map(|read| start(read)).min(),
         witnesses,
         write,
         fate,

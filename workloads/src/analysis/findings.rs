@@ -130,7 +130,7 @@ impl Search<'_> {
         }
         let mut times = times(&found.operations);
         // A lost write can break the history at once, although only a read after a later fault shows that.
-        times.extend([found.prefix.last_time, diagnosis.failure.1]);
+        times.extend([found.prefix.last_time, diagnosis.evident_at()]);
         let stale = self.placed(Signature::new("stale-read").into(), &times);
         if finding.signature.what == anomaly_name(Anomaly::NonAtomicCas)
             && last_read(found).is_some()

@@ -458,6 +458,19 @@ impl Diagnosis {
         });
     }
 
+    /// When the symptom had certainly arisen. If reads can be stale, the first miss of a write does not date its loss.
+    pub(crate) fn evident_at(&self) -> Nanos {
+        let extent = match self.symptom {
+            Symptom::Lost => self.lost.as_ref(),
+            Symptom::Diverged => self.diverged.as_ref(),
+            _ => None,
+        };
+        let last_miss = extent
+            .filter(|_| self.hidden.is_some())
+            .map_or(0, |it| it.missed_to_ns);
+        self.failure.1.max(Nanos(last_miss))
+    }
+
     pub(crate) fn has_cause(&self) -> bool {
         self.cause != CauseKind::CannotTell
     }

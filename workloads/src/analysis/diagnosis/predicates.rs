@@ -300,14 +300,35 @@ fn stale_read(it: &Evidence<'_>) -> Option<Support> {
         let leader = timeline.leader_at(missed.first_miss.invoked_at());
         !is_away(missed) && leader.is_some_and(|leader| Some(&*leader.node) == missed.first_miss.node())
     };
+    let setback = first_setback(it.run);
+    let is_before_setback =
+        |missed: &MissedWrite<'_>| setback.is_none_or(|(at, _)| missed.first_miss.completed_at() < Some(at));
+    let shows = |test: &dyn Fn(&MissedWrite<'_>) -> bool| any(&|it| test(it) && is_before_setback(it));
     let (fact, is_decisive) = match it.symptom {
         _ if it.run.rollback.is_some() => return None,
         Stale if any(&|missed| missed.left_gap) => ("the writes appeared later, but out of order", false),
         Stale if any(&leads) => ("the leader itself missed a write that appeared later", false),
-        Stale if any(&is_away) => ("the node that missed the write had been paused or cut off", true),
-        Stale if any(&|missed| missed.caught_up) => ("a node missed a write, and returned it later", true),
+        Stale if shows(&is_away) => ("the node that missed the write had been paused or cut off", true),
+        Stale if shows(&|missed| missed.caught_up) => ("a node missed a write, and returned it later", true),
+        Stale if let Some((_, fact)) = setback => (fact, false),
         Stale | Missing => ("the reads do not show whether a node was only behind", false),
         _ => return None,
     };
     Some(Support::new(fact, is_decisive))
+}
+
+/// The first moment after which a node may have lost state, and the fact that suggests it. Such a node also misses
+/// writes until its peers repair it, however long that takes.
+fn first_setback(run: &Observations<'_>) -> Option<(Nanos, &'static str)> {
+    let restart = |missed: &MissedWrite<'_>| {
+        let scope = Scope::between(run.timeline, missed.write, missed.present_at, missed.first_miss);
+        let fault = scope.faults.iter().find(|it| it.stops_nodes())?;
+        let fact = "a node missed a write after a restart, so a recovery may be at fault";
+        Some((Nanos(fault.record.from_ns), fact))
+    };
+    let retractions = run.missed.iter().filter_map(|missed| missed.retracted_after);
+    let retraction = retractions
+        .min()
+        .map(|at| (at, "a node missed a write that it had returned before"));
+    run.missed.iter().filter_map(restart).chain(retraction).min()
 }

@@ -92,12 +92,34 @@ fn write_that_a_later_fault_lost_is_not_said_to_need_no_fault() {
     run.append(5900, "n1", "b", 1).get(5950, "n1", "b", "1,");
     run.stop("kill", &["n1"], (6000, 7000)).load_over(19_000);
     run.get(20_000, "n1", "a", 1).get(20_010, "n1", "b", Value::Null);
+    let finding = finding_before(&mut run, 6000);
+    assert_eq!(finding.signature.to_string(), "lost-write");
+    assert_eq!(Vec::from_iter(finding.circumstances.nearest_faults), ["kill"]);
+}
+
+#[test]
+fn stale_miss_before_a_fault_does_not_date_a_divergence() {
+    let mut run = Run::new("kv", 3);
+    run.append(1000, "n1", "a", 1)
+        .get(1100, "n2", "a", Value::Null)
+        .get(1200, "n2", "a", "1,");
+    run.append(5900, "n1", "b", 1).get(5950, "n2", "b", Value::Null);
+    run.stop("kill", &["n1"], (6000, 7000)).load_over(19_000);
+    run.get(20_000, "n1", "b", Value::Null)
+        .get(20_010, "n2", "b", "1,");
+    let finding = finding_before(&mut run, 6000);
+    assert_eq!(finding.signature.to_string(), "divergence");
+    assert_eq!(Vec::from_iter(finding.circumstances.nearest_faults), ["kill"]);
+}
+
+/// The first finding of a run whose history is not linearizable before `ms`.
+fn finding_before(run: &mut Run, ms: u64) -> crate::finding::Finding {
     let (history, diagnosis) = (run.history(), run.diagnose_with(None).expect("an invalid run"));
     let analysis = checker::check(&history, &CheckOptions::default()).expect("checked");
     let Verdict::Illegal(found) = &analysis.verdict else {
         panic!("{analysis:?}");
     };
-    assert!(found.prefix.last_time < Nanos(6000 * MS as u64), "{found:?}");
+    assert!(found.prefix.last_time < Nanos(ms * MS as u64), "{found:?}");
     let checked = crate::analysis::findings::CheckedRun {
         history: &history,
         analysis: Some(&analysis),
@@ -109,9 +131,7 @@ fn write_that_a_later_fault_lost_is_not_said_to_need_no_fault() {
         program: None,
         options: CheckOptions::default(),
     };
-    let finding = checked.findings().0.remove(0);
-    assert_eq!(finding.signature.to_string(), "lost-write");
-    assert_eq!(Vec::from_iter(finding.circumstances.nearest_faults), ["kill"]);
+    checked.findings().0.remove(0)
 }
 
 #[test]
@@ -465,7 +485,15 @@ fn a_queue_counts_the_elements_that_no_dequeue_can_have_taken() {
     let one_excused = queue(&[took(1), ("info", Value::Null), took(5)]).expect(CauseKind::BadRecovery);
     assert_eq!(fates(&one_excused), [2, 0, 0, 0]);
     let late = [took(1), took(2), took(3), ("ok", Value::Null), took(4), took(5)];
-    assert_eq!(fates(&queue(&late).expect(CauseKind::StaleRead)), [0, 0, 2, 0]);
+    assert_eq!(
+        fates(&queue(&late).expect_open(&[CauseKind::StaleRead])),
+        [0, 0, 2, 0]
+    );
+    let mut without_restart = queue(&late);
+    without_restart
+        .events
+        .retain(|(_, event)| event["process"] != "nemesis");
+    assert_eq!(fates(&without_restart.expect(CauseKind::StaleRead)), [0, 0, 2, 0]);
 }
 
 #[test]

@@ -155,6 +155,49 @@ fn membership_change_may_explain_a_stale_read() {
 }
 
 #[test]
+fn miss_after_a_restart_is_not_called_a_stale_read() {
+    for kind in ["kill", "power-failure"] {
+        for nodes in [&ALL[..], &["n1"], &["n2"]] {
+            for span in [(T + 100, T + 900), (T - 900, T - 100)] {
+                let mut run = Run::led("kv");
+                run.set(T, "n1", "k", 1)
+                    .set(T + 10, "n1", "k", 2)
+                    .stop(kind, nodes, span);
+                run.get(T + 1000, "n2", "k", 1).get(T + 1100, "n2", "k", 2);
+                let open = run.expect_open(&[StaleRead]);
+                assert!(open.facts()[0].contains("after a restart"), "{open:?}");
+                assert_eq!(narrowed(&open, &[kind]), CannotTell);
+                // The repair may take long.
+                run.set(T + 9000, "n1", "k", 3).get(T + 9010, "n2", "k", 2);
+                run.get(T + 9020, "n2", "k", 3).expect_open(&[StaleRead]);
+                // The node already served while it lagged before the restart.
+                run.set(1000, "n1", "j", 1).set(1010, "n1", "j", 2);
+                run.get(1020, "n2", "j", 1)
+                    .get(1030, "n2", "j", 2)
+                    .expect(StaleRead);
+            }
+        }
+    }
+}
+
+#[test]
+fn node_that_goes_back_is_not_said_to_lag() {
+    let run = |witness: &str| {
+        let mut run = Run::led("kv");
+        for key in ["k", "unread"] {
+            run.set(T, "n1", key, 1).set(T + 10, "n1", key, 2);
+        }
+        run.get(T + 20, witness, "k", 2);
+        run.get(T + 30, "n2", "unread", 1).get(T + 40, "n2", "k", 1);
+        run.get(T + 50, "n2", "unread", 2).get(T + 60, "n2", "k", 2);
+        run
+    };
+    run("n3").expect(StaleRead);
+    let open = run("n2").expect_open(&[StaleRead]);
+    assert!(open.facts()[0].contains("had returned before"), "{open:?}");
+}
+
+#[test]
 fn loss_during_a_fault_is_not_blamed_on_it_without_evidence() {
     let mut run = Run::led("kv");
     run.stop("pause", &["n1"], (T, T + 5000))
