@@ -102,8 +102,31 @@ impl ExitLog {
         (is_caught && has_survived).then_some(after)
     }
 
+    /// The log up to the first line of an uncaught Python exception, if it ends with further lines of that message.
+    fn up_to_uncaught_exception(&self, status: Option<EndStatus>) -> Option<&str> {
+        if status != Some(EndStatus::Exited(1)) || self.is_stale {
+            return None;
+        }
+        let pattern = r"in (?:<module>|_run_module_as_main)\n(?: .*\n)*\S.*((?:\n.*){1,3})$";
+        let more = Regex::new(pattern)
+            .expect("a valid pattern")
+            .captures(&self.text)?
+            .get(1)?;
+        // A program that has caught the exception may log another reason for its exit.
+        let is_reason = FAILURES
+            .iter()
+            .any(|word| more.as_str().to_lowercase().contains(word))
+            || ["ERROR", "CRITICAL"]
+                .iter()
+                .any(|level| more.as_str().contains(level));
+        (!is_reason).then(|| &self.text[..more.start()])
+    }
+
     pub(super) fn death(&self, status: Option<EndStatus>) -> Death {
-        if let Some(rest) = self.after_handled_exception(status).and_then(Self::of) {
+        let part = self
+            .after_handled_exception(status)
+            .or_else(|| self.up_to_uncaught_exception(status));
+        if let Some(rest) = part.and_then(Self::of) {
             return rest.death(status);
         }
         // A process that aborts has usually just said why.
@@ -272,6 +295,26 @@ mod tests {
                 log.death(Some(status)).finding("status").signature.to_string(),
                 signature
             );
+        }
+    }
+
+    #[test]
+    fn exception_with_several_lines_has_its_frame() {
+        let trace = "Traceback (most recent call last):\n  File \"s.py\", line 9, in <module>\n  \
+                     File \"s.py\", line 3, in load\nValueError: bad header\n";
+        for (more, code, signature) in [
+            ("expected magic bytes", 1, "crash at load: ValueError bad header"),
+            (
+                "[SQL: select]\n\n(see the manual)",
+                1,
+                "crash at load: ValueError bad header",
+            ),
+            ("cannot lock the log", 1, "crash: cannot lock the log"),
+            ("ERROR no manifest", 1, "crash: no manifest"),
+            ("checksum mismatch", 3, "crash: checksum mismatch"),
+        ] {
+            let death = after_restart(&format!("{trace}{more}")).death(Some(EndStatus::Exited(code)));
+            assert_eq!(death.finding("status").signature.to_string(), signature);
         }
     }
 
