@@ -229,6 +229,16 @@ impl<'a> Exercised<'a> {
         outcomes.into_keys().collect()
     }
 
+    /// Whether the run had one node and no faults.
+    fn is_alone(&self) -> bool {
+        self.history.header().nodes.len() == 1 && self.ledger.rounds.iter().all(|it| it.faults.is_empty())
+    }
+
+    /// Whether the run's script repeats a crash, and needs no comparison. One that was made for replicas has a marker.
+    fn only_tests_survival(&self) -> bool {
+        self.is_alone() && setting(self.history, "script").is_some() && self.ledger.marker.is_empty()
+    }
+
     /// Why a pass would mean nothing.
     pub(crate) fn doubts(&self) -> Vec<String> {
         let Ledger {
@@ -245,20 +255,15 @@ impl<'a> Exercised<'a> {
                  --timeout, or list it in `except` of [exercise]"
             )
         }));
-        if !doubts.is_empty() {
+        if !doubts.is_empty() || self.only_tests_survival() {
             return doubts;
         }
         let faults = BTreeSet::from_iter(rounds.iter().flat_map(|it| &it.faults).map(FaultSpec::label));
-        let is_alone = faults.is_empty() && self.history.header().nodes.len() == 1;
-        // Such a script repeats a crash, and needs no comparison. One that was made for replicas has a marker.
-        if is_alone && setting(self.history, "script").is_some() && self.ledger.marker.is_empty() {
-            return doubts;
-        }
         if compared.is_empty() {
             let doubt = "the dump never changed, so it cannot show a difference. Check that it has the keys that the \
                          requests write, and that those are accepted in time";
             doubts.push(doubt.to_owned());
-        } else if is_alone {
+        } else if self.is_alone() {
             doubts.push(
                 "one node without faults leaves nothing to compare: add --nodes or --nemesis".to_owned(),
             );
@@ -288,12 +293,14 @@ impl<'a> Exercised<'a> {
                 refused.join(", ")
             )
         }));
-        notes.extend(
-            (!self.ledger.has_earlier_keys && self.findings.is_empty()).then(|| {
-                "Each key was compared only in its own round, so the loss of older data would not show"
-                    .to_owned()
-            }),
-        );
+        if self.only_tests_survival() {
+            let note = "No data was compared: on one node, a script without faults shows only whether the node crashes";
+            notes.push(note.to_owned());
+        } else if !self.ledger.has_earlier_keys && self.findings.is_empty() {
+            let note =
+                "Each key was compared only in its own round, so the loss of older data would not show";
+            notes.push(note.to_owned());
+        }
         if let Some(field) = self.findings.first().map(Difference::field) {
             if !["/*", "/text/*"].contains(&field.as_str()) {
                 notes.push(format!("If a field may differ, list it in `ignore` or `unordered` of [exercise], as in \"{field}\""));

@@ -75,6 +75,16 @@ fn pass_requires_a_stable_dump_that_changes() {
 }
 
 #[test]
+fn script_without_faults_says_that_it_compared_nothing() {
+    let dir = folder();
+    system(dir.path(), "", "type");
+    let script = r#"{"rounds": [{"faults": [], "sequences": [[{"name": "SELECT", "text": "SELECT 1"}]]}]}"#;
+    fs::write(dir.path().join("script.json"), script).expect("written");
+    let out = exits(dir.path(), &format!("{RUN} --script script.json"), 0);
+    assert!(out.contains("No data was compared"), "{out}");
+}
+
+#[test]
 fn request_that_is_always_indeterminate_prevents_a_pass() {
     let dir = folder();
     system(dir.path(), "", "type");
