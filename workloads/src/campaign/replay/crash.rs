@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use clap::{Args, FromArgMatches};
+use nemesis::Span;
 
 use super::ReplayArgs;
 use crate::absence::{Observation, Outcome, Rate};
@@ -31,7 +32,7 @@ pub(crate) struct CrashReplay {
     finding: FindingResult,
     known: Vec<KnownBug>,
     passes: Cell<usize>,
-    /// The budget of each exploration in seconds, once the recorded one has proved too short.
+    /// The least budget of each exploration in seconds, once one has left kinds of call unchecked.
     budget: Cell<Option<f64>>,
     /// What known bugs may have hidden in the passes.
     pub(super) not_checked: RefCell<BTreeSet<String>>,
@@ -94,8 +95,9 @@ impl CrashReplay {
         if system.is_some() {
             take("--bug");
         }
-        if let Some(seconds) = self.budget.get() {
-            take("--budget");
+        if let Some(needed) = self.budget.get() {
+            let recorded = take("--budget").and_then(|it| it.parse::<Span>().ok());
+            let seconds = needed.max(recorded.map_or(0.0, |it| it.0.as_secs_f64()));
             arguments.push(format!("--budget={}s", seconds.ceil()));
         }
         arguments.extend(commands.into_iter().flatten());
@@ -163,7 +165,8 @@ impl CrashReplay {
             return Ok((!left().is_zero()).then(|| (Outcome::Broken(ran.last_words).into(), ran.folder)));
         };
         if !now.kinds_unchecked.is_empty() {
-            self.budget.set(Some(2.0 * now.seconds));
+            self.budget
+                .update(|it| Some(it.unwrap_or(0.0).max(2.0 * now.seconds)));
         }
         let mut found = ran.folder.as_deref().map(findings).unwrap_or_default();
         let blind_spots = Vec::from_iter(found.iter().flat_map(Finding::blind_spots));

@@ -90,7 +90,12 @@ pub(crate) enum Replay {
 impl Replay {
     pub(crate) fn open(args: &ReplayArgs) -> Result<Self> {
         let folder = first_finding(&args.folder).unwrap_or_else(|| args.folder.clone());
-        if let Some(crash) = CrashReplay::open(&folder, args)? {
+        // The folder of a finding of `crash` also holds its earlier replays, which may have other findings.
+        let crash = match CrashReplay::open(&args.folder, args)? {
+            None => CrashReplay::open(&folder, args)?,
+            given => given,
+        };
+        if let Some(crash) = crash {
             ensure!(
                 !args.simulate && args.at.is_none(),
                 "a finding of `crash` is a saved disk, not a run: remove --simulate and --at"
