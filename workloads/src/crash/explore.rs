@@ -345,7 +345,13 @@ impl<'a> Explorer<'a> {
         let Some(violation) = self.check(tester, disks, &state, disks.point)? else {
             return Ok(false);
         };
-        let trigger = self.trigger(tester, disks, &state, &violation)?;
+        let earliest = self.trigger(tester, disks, &state, &violation)?;
+        let trigger = match earliest {
+            Some(Trigger::Acknowledgement(call) | Trigger::Call(call)) if state.is_empty() => {
+                self.trigger_after_request(tester, call)?.or(earliest)
+            }
+            _ => earliest,
+        };
         // If losing a call is harmful as soon as it is made, the store was already broken just before it.
         if let Some(Trigger::Call(call)) = trigger
             && timeline.is_early(call - 1) == timeline.is_early(disks.point)
@@ -399,6 +405,9 @@ impl<'a> Explorer<'a> {
         let finding = findings.get_mut(&group).expect("confirmed");
         finding.states += 1;
         finding.lost_calls.extend(lost_calls);
+        if let Some(Trigger::Call(call)) = earliest.filter(|_| earliest != trigger) {
+            finding.interrupted_files.insert(timeline.call(call).path.clone());
+        }
         finding.note(&violation, &self.plan.profile.known_bugs);
         Ok(!finding.known.is_empty())
     }
@@ -468,7 +477,11 @@ impl<'a> Explorer<'a> {
         while first < last {
             let middle = last.saturating_sub(step).max(first.midpoint(last));
             let earlier = timeline.at(middle);
-            let is_same = |other: Violation| other.check_key() == violation.check_key();
+            // A store that does not open may hide wrong data, but wrong data does not explain why it cannot open.
+            let opens = |it: &Violation| it.symptom != Symptom::DoesNotOpen;
+            let is_same = |other: Violation| {
+                other.check_key() == violation.check_key() && (opens(violation) || !opens(&other))
+            };
             // If the check fails there in another way, and even without the losses, that is another bug.
             if self.reduces_to(tester, &earlier, state)?
                 && (self.check(tester, &earlier, state, middle)?.is_some_and(is_same)
@@ -479,24 +492,28 @@ impl<'a> Explorer<'a> {
                 first = middle + 1;
             }
         }
-        // If the recovery also fails once the request is complete, its interruption is not the cause.
-        if state.is_empty()
-            && let Some(idle) = timeline.completion_of(last)
-            && self
-                .check(tester, &timeline.at(last), state, last)?
-                .is_some_and(|it| it.is_delayed)
-            && let Some(then) = self.check(tester, &timeline.at(idle), state, idle)?
-        {
-            return Ok(Some(match then.symptom {
-                Symptom::LostWrite if !then.is_delayed => Trigger::Acknowledgement(idle),
-                _ => Trigger::Idle(idle),
-            }));
-        }
         let was_harmless = last == 0 || self.check(tester, &timeline.at(last), state, last - 1)?.is_none();
         Ok(Some(if was_harmless {
             Trigger::Acknowledgement(last)
         } else {
             Trigger::Call(last)
+        }))
+    }
+
+    /// For a kill that is harmful from `call` on: the end of that request, if a kill there is harmful too. The
+    /// interruption of the request is then not the cause.
+    fn trigger_after_request(&self, tester: &mut dyn Tester, call: usize) -> Result<Option<Trigger>> {
+        let timeline = self.plan.timeline;
+        let Some(idle) = timeline.completion_of(call) else {
+            return Ok(None);
+        };
+        let mut kill_at = |point| self.check(tester, &timeline.at(point), &[], point);
+        if !kill_at(call)?.is_some_and(|it| it.is_delayed) {
+            return Ok(None);
+        }
+        Ok(kill_at(idle)?.map(|then| match then.symptom {
+            Symptom::LostWrite if !then.is_delayed => Trigger::Acknowledgement(idle),
+            _ => Trigger::Idle(idle),
         }))
     }
 }

@@ -34,6 +34,8 @@ pub(super) struct FailureGroup {
     pub(super) states: u64,
     /// The first lost calls of all those states.
     pub(super) lost_calls: BTreeSet<usize>,
+    /// If it fails after any kill: the files of the first calls at which it does. Signatures of 0.2.0 name one.
+    pub(super) interrupted_files: BTreeSet<String>,
     pub(super) symptoms: BTreeSet<Symptom>,
     /// For a failure during a recovery: the point of the first power failure, and the calls that `cause` refers to.
     pub(super) recovery: Option<(usize, Arc<[Trace]>)>,
@@ -104,6 +106,7 @@ impl FailureGroup {
             after,
             states: 0,
             lost_calls: BTreeSet::new(),
+            interrupted_files: BTreeSet::new(),
             symptoms: BTreeSet::new(),
             recovery: None,
             rerun: None,
@@ -126,8 +129,13 @@ impl FailureGroup {
         finding
             .messages
             .extend(violation.check.iter().map(|check| check.line.clone()));
+        let mut forms = vec![finding.clone()];
+        for file in &self.interrupted_files {
+            finding.signature.file = Some(file.clone());
+            forms.push(finding.clone());
+        }
         for bug in known.iter().filter(|_| self.cause.is_reduced) {
-            if !self.known.contains(bug) && is_same_bug(&finding, &bug.signature) {
+            if !self.known.contains(bug) && forms.iter().any(|it| is_same_bug(it, &bug.signature)) {
                 self.signature.what.clone_from(&own.what);
                 self.known.push(bug.clone());
             }

@@ -351,7 +351,7 @@ impl FindingResult {
         facts.extend(
             never_synced
                 .iter()
-                .map(|path| format!("`{path}` is never synced.")),
+                .map(|path| format!("This version of `{path}` is never synced.")),
         );
         if self.first_failure.is_some() {
             facts.push(

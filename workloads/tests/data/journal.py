@@ -46,7 +46,7 @@ class Journal(Client):
 
     def set(self, key, value):
         state[key] = value
-        if bug == "buffered":
+        if bug in ("buffered", "buffered-and-empties-snapshot"):
             return
         os.write(log, json.dumps({key: value}).encode() + b"\n")
         if bug != "no-sync":
@@ -65,6 +65,8 @@ class Journal(Client):
                 os.fsync(new.fileno())
         if bug == "two-renames" and os.path.exists("snapshot"):
             os.rename("snapshot", "snapshot.old")
+        if bug == "buffered-and-empties-snapshot":
+            open("snapshot", "w").close()
         try:
             os.rename("snapshot.tmp", "snapshot")
         except OSError:

@@ -608,6 +608,62 @@ fn recovery_that_always_fails_is_not_blamed_on_a_call() {
 
 #[test]
 #[ignore = "needs FUSE"]
+fn released_signature_of_a_failing_recovery_still_matches() {
+    for (file, code) in [("log", 0), ("index", 1)] {
+        let dir = folder();
+        let known =
+            format!("known_bug = [{{ signature = 'lost-write needs kill in {file}', reason = 'reported' }}]");
+        explore(dir.path(), &journal(dir.path(), "empties-log", &known), code);
+    }
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn known_loss_does_not_hide_a_store_that_does_not_open() {
+    let dir = folder();
+    let known = "known_bug = [{ signature = 'lost-write needs kill', reason = 'reported' }]";
+    let results = explore(
+        dir.path(),
+        &journal(dir.path(), "buffered-and-empties-snapshot", known),
+        1,
+    );
+    let findings = results["findings"].as_array().expect("a list").iter();
+    let new = findings
+        .filter(|it| it["known"].is_null())
+        .map(|it| &it["signature"]);
+    assert_eq!(
+        Vec::from_iter(new),
+        ["does-not-open needs kill in snapshot"],
+        "{results:#}"
+    );
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn replay_repeats_the_given_finding_and_not_one_of_an_earlier_replay() {
+    let dir = folder();
+    let check = "! find . -name '[fg]' -empty | grep -q .";
+    command(dir.path(), "echo new >t; mv t f", check, &[], 1);
+    let finding = dir.path().join("store/latest/findings/1");
+    let mut other = workloads(&finding.join("replays"));
+    fs::create_dir_all(finding.join("replays")).expect("writable");
+    other.args([
+        "crash",
+        "--setup=true",
+        "--run=echo new >t; mv t g",
+        "--check",
+        check,
+    ]);
+    assert_eq!(said(&other.output().expect("it runs")).0, Some(1));
+    let out = expect(dir.path(), &format!("replay {}", finding.display()), 1);
+    assert!(
+        out.contains("replaying `check-failed needs power-failure in f"),
+        "{out}"
+    );
+}
+
+#[test]
+#[ignore = "needs FUSE"]
 fn finding_lists_each_call_site_of_its_file_pattern() {
     let dir = folder();
     let script = dir.path().join("save.py");
