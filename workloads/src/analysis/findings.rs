@@ -6,14 +6,17 @@ use std::time::Instant;
 use checker::history::{Event, History, Nanos, Operation, Outcome, Value};
 use checker::program::internal::violations;
 use checker::{Analysis, Anomaly, CheckOptions, CoreOperation, Counterexample, ModelName, Verdict};
+use nemesis::internal::Record;
 
 use super::consistency::{self, Consistency};
 use super::coverage::Coverage;
 use super::diagnosis::{Diagnosis, anomaly_name, diagnose};
+use super::events::Entry;
 use super::lost_file::disk_losses;
 use super::operations::mutates;
 use super::recovery::incidents;
 use super::summary::Conduct;
+use super::timeline::Timeline;
 use super::wrong_reads::{Wrong, wrong_reads};
 use crate::finding::{ANY, Circumstances, Death, Finding, KnownBug, Signature, fault_kind, file_pattern};
 use crate::record::results;
@@ -79,10 +82,32 @@ impl CheckedRun<'_> {
                 (self.history.nemesis_events().iter()).find(|it| it.f == "crash" && times.contains(&it.time));
             let signature = incidents.get(place).and_then(|it| it.signature.clone());
             let finding = signature.map_or_else(|| of_incident(anomaly, event), Finding::from);
-            search.add(search.placed(finding, &times));
+            let mut finding = search.placed(finding, &times);
+            (finding.circumstances.nearest_faults).extend(self.unrecovered_stop(&times));
+            finding.accept(self.known);
+            search.add(finding);
         }
         let is_hiding = !is_complete && search.found.iter().all(|finding| finding.known.is_some());
         (search.found, is_hiding.then(|| UNCHECKED.to_owned()))
+    }
+
+    /// If a node crashed at one of these times and had not served since a fault stopped it, the kind of that fault.
+    /// Faults on other nodes may be more recent.
+    fn unrecovered_stop(&self, times: &[Nanos]) -> Option<String> {
+        let mut events = (self.history.nemesis_events().iter()).filter(|it| times.contains(&it.time));
+        let (at, node) = events.find_map(|event| match Entry::of(event) {
+            Entry::Record(Record::Crashed { node, .. }) => Some((event.time, node.to_string())),
+            _ => None,
+        })?;
+        let timeline = Timeline::of(self.history, self.conduct);
+        let stop = &timeline.last_stop(&node, at)?.record;
+        let running = Nanos(stop.to_ns.unwrap_or(u64::MAX))..at;
+        let has_served = self.history.operations().any(|it| {
+            it.outcome() == Outcome::Ok
+                && it.node() == Some(node.as_str())
+                && running.contains(&it.invoked_at())
+        });
+        (!has_served).then(|| fault_kind(&stop.family).to_owned())
     }
 }
 

@@ -66,7 +66,7 @@ pub(crate) struct Circumstances {
     pub(crate) between_s: Option<(f64, f64)>,
     /// The [kinds](fault_kind) of the earlier faults.
     pub(crate) faults: BTreeSet<String>,
-    /// Those of them that were active during the proof, or last before it.
+    /// Those of them that were active during the proof or last before it, and the one after which a node failed to start.
     pub(crate) nearest_faults: BTreeSet<String>,
     /// The [patterns](file_pattern) of the files that power failures had damaged, the most suspect first.
     pub(crate) lost_files: Vec<String>,

@@ -112,6 +112,33 @@ fn stale_miss_before_a_fault_does_not_date_a_divergence() {
     assert_eq!(Vec::from_iter(finding.circumstances.nearest_faults), ["kill"]);
 }
 
+#[test]
+fn failed_start_follows_the_fault_that_stopped_its_node() {
+    let nearest_faults = |run: &mut Run| {
+        let (history, diagnosis) = (run.history(), run.diagnose_with(None).expect("an invalid run"));
+        let (conduct, coverage) = (Conduct::of(&history), Coverage::of(&history));
+        let (incidents, _) = incidents(&history, &conduct, &coverage, |_| None);
+        let checked = crate::analysis::findings::CheckedRun {
+            history: &history,
+            analysis: None,
+            conduct: &conduct,
+            coverage: &coverage,
+            anomalies: &Vec::from_iter(incidents.into_iter().map(|it| it.finding)),
+            diagnosis: &diagnosis,
+            known: &[],
+            program: None,
+            options: CheckOptions::default(),
+        };
+        Vec::from_iter(checked.findings().0.remove(0).circumstances.nearest_faults)
+    };
+    let mut run = Run::new("kv", 3);
+    run.set(10, "n1", "k", 1)
+        .stop("power-failure", &["n1"], (1000, 1200));
+    run.stop("kill", &["n3"], (1500, 2000)).crash(3000, "n1");
+    assert_eq!(nearest_faults(&mut run), ["kill", "power-failure"]);
+    assert_eq!(nearest_faults(run.get(2500, "n1", "k", 1)), ["kill"]);
+}
+
 /// The first finding of a run whose history is not linearizable before `ms`.
 fn finding_before(run: &mut Run, ms: u64) -> crate::finding::Finding {
     let (history, diagnosis) = (run.history(), run.diagnose_with(None).expect("an invalid run"));
