@@ -38,6 +38,7 @@ pub(super) fn add_experiments(dir: &Path, findings: &mut [Finding], diagnosis: &
         {
             kinds.push("power-failure".to_owned());
         }
+        kinds.extend(needs.get("torn-write").cloned());
         diagnosis.narrow(&kinds);
     }
     let finding = &mut findings[place];

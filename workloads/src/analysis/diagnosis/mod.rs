@@ -414,6 +414,7 @@ impl<'a> Observations<'a> {
 impl Diagnosis {
     /// Excludes causes by experiment. `needed` has the kinds of fault that the failure needs: it came back with only
     /// these, and neither with weaker ones nor without faults. It is empty if the failure needs no fault.
+    /// A power failure that must tear a write is both `power-failure` and `torn-write`.
     pub(crate) fn narrow(&mut self, needed: &[String]) {
         let needs = |kind: &str| needed.iter().any(|needed| needed == kind);
         let needs_restart = ["kill", "restart", "crash-loop", "stop"].into_iter().any(needs);
@@ -428,6 +429,11 @@ impl Diagnosis {
                     !needs("power-failure") && (is_needed || needs_restart || needs("pause")),
                     false,
                 ),
+                // The loss of the torn file's data may be enough, so no other file's cause is shown either.
+                CauseKind::TornWrite if !needs("torn-write") => {
+                    support.is_decisive = false;
+                    (is_needed, false)
+                }
                 _ => (is_needed, true),
             };
             support.is_decisive |= is_shown;

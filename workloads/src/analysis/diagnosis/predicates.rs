@@ -158,7 +158,8 @@ impl<'a> Evidence<'a> {
         }
         // A bad recovery would fail on the file that was being written too.
         let outage = self.power_failures().last()?.record.from_ns as i64;
-        let was_in_flight = file.lost == LossKind::Writes && file.from_ns + IN_FLIGHT_NS as i64 >= outage;
+        let was_in_flight = matches!(file.lost, LossKind::Writes | LossKind::Torn)
+            && file.from_ns + IN_FLIGHT_NS as i64 >= outage;
         let name = file.path.rsplit('/').next()?.to_lowercase();
         // A short name, such as `log`, occurs in errors by chance.
         let name = if name.len() > 4 { name } else { format!("/{name}") };

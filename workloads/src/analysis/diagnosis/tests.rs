@@ -572,7 +572,11 @@ fn a_crash_or_an_outage_after_a_power_failure_names_the_file() {
         let open = outage(&[("log", lost, since, 999)])
             .crash(2100, "n1")
             .expect_open(&[cause, CauseKind::BadRecovery]);
-        assert_eq!(narrowed(&open, &["power-failure"]), cause);
+        let needed: &[&str] = match lost {
+            "torn" => &["power-failure", "torn-write"],
+            _ => &["power-failure"],
+        };
+        assert_eq!(narrowed(&open, needed), cause);
         assert_eq!(narrowed(&open, &["kill"]), CauseKind::BadRecovery);
         assert_eq!(narrowed(&open, &[]), CauseKind::CannotTell);
     }

@@ -134,6 +134,26 @@ fn irrelevant_fault_never_changes_a_cause() {
 }
 
 #[test]
+fn error_in_the_file_being_written_does_not_show_a_torn_write() {
+    let mut run = Run::led("kv");
+    run.errors
+        .push("FATAL data/wal: entries are out of order".to_owned());
+    run.stop("power-failure", &["n2"], (T, T + 1000));
+    run.lose(T + 1, "n2", &[("wal", "torn", T - 10, T - 10)]);
+    let open = run.crash(T + 1100, "n2").expect_open(&[TornWrite, BadRecovery]);
+    assert_eq!(narrowed(&open, &["kill"]), BadRecovery);
+    assert_eq!(narrowed(&open, &["power-failure", "torn-write"]), TornWrite);
+}
+
+#[test]
+fn failure_that_needs_no_tear_is_not_called_a_torn_write() {
+    for cause in [TornWrite, CannotTell] {
+        let diagnosis = example(cause).expect(cause);
+        assert_eq!(narrowed(&diagnosis, &["power-failure"]), CannotTell);
+    }
+}
+
+#[test]
 fn skewed_clock_may_explain_a_racing_cas() {
     let mut run = Run::led("kv");
     run.set(T, "n1", "k", 1)
