@@ -337,22 +337,30 @@ fn a_planted_bug_is_found_and_reduced_and_an_invalid_run_of_the_reduced_size_is_
     );
     assert!(reduced["failed"].as_u64() >= Some(1), "{reduced:#}");
     assert_ne!(reduced["to"], reduced["from"]);
-    let symptom = |run: &Path| {
-        let signature = json(&run.join("results.json"))["findings"][0]["signature"].clone();
-        signature
-            .as_str()
-            .expect("text")
-            .split(' ')
-            .next()
-            .map(str::to_owned)
+    let findings = |run: &Path| {
+        let results = json(&run.join("results.json"));
+        results["findings"].as_array().expect("a list").clone()
     };
-    let mut kept = runs(&run.join("reduced"));
-    kept.retain(|other| symptom(other) == symptom(&run));
-    let [kept] = &kept[..] else {
-        panic!("exactly one run with this symptom is kept: {reduced:#}");
+    let symptom = |finding: &Value| {
+        let signature = finding["signature"].as_str().expect("text");
+        signature.split(' ').next().map(str::to_owned)
+    };
+    // If the soak found a rare symptom, the experiments accept all symptoms as known, so that a frequent one does not
+    // end them. The rare one is then not a run's first.
+    let wanted = symptom(&findings(&run)[0]);
+    let with_it = |other: PathBuf| {
+        Some((
+            findings(&other).into_iter().find(|it| symptom(it) == wanted)?,
+            other,
+        ))
+    };
+    let kept = Vec::from_iter(runs(&run.join("reduced")).into_iter().filter_map(with_it));
+    let [(finding, kept)] = &kept[..] else {
+        panic!("exactly one run with {wanted:?} is kept: {kept:#?} {reduced:#}");
     };
     let (code, text) = ran(dir.path(), &["analyze", kept.to_str().expect("text")]);
-    assert_eq!(code, Some(1), "{text}");
+    assert_eq!(json(&kept.join("results.json"))["valid"], false, "{text}");
+    assert_eq!(code == Some(1), finding["known"].is_null(), "{text}");
     assert_eq!(size(kept), reduced["to"]);
     all_gone(dir.path());
 }
