@@ -19,6 +19,7 @@ use tokio::sync::watch;
 use crate::runner::signals::TerminationSignals;
 
 use super::results::{Results, Verdict};
+use super::stop::Stop;
 
 /// How long to wait for a child's remaining output after it exits.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -39,7 +40,7 @@ pub struct Attempts {
     runtime: Runtime,
     /// The number of termination signals received.
     signals: watch::Receiver<u32>,
-    stop_at: watch::Sender<Option<Instant>>,
+    stop: watch::Sender<Option<Stop>>,
     has_heartbeat: bool,
 }
 
@@ -119,14 +120,14 @@ impl Attempts {
             env: BTreeMap::new(),
             runtime,
             signals,
-            stop_at: watch::Sender::new(None),
+            stop: watch::Sender::new(None),
             has_heartbeat: false,
         })
     }
 
-    /// Later runs get one SIGINT at this instant, which does not count as [an interruption](Self::interrupted).
-    pub(crate) fn interrupt_at(&self, deadline: Option<Instant>) {
-        self.stop_at.send_replace(deadline);
+    /// Later runs get one SIGINT at this point, which does not count as [an interruption](Self::interrupted).
+    pub(crate) fn interrupt_at(&self, stop: Option<Stop>) {
+        self.stop.send_replace(stop);
     }
 
     /// Prints the last line of a long run now and then, for output that has no spinner.
@@ -259,7 +260,8 @@ impl Attempts {
         let mut out = OutputLines::new(child.stdout.take());
         let mut errors = OutputLines::new(child.stderr.take());
         let mut signals = self.signals.clone();
-        let (mut passed_on, mut stop_at) = (0, *self.stop_at.borrow());
+        let (mut passed_on, stop) = (0, *self.stop.borrow());
+        let mut stop = stop.map(|it| Box::pin(it.due(store)));
         let (mut last, mut last_error) = (String::new(), String::new());
         let deadline = tokio::time::sleep(start.unwrap_or(bound));
         tokio::pin!(deadline);
@@ -284,8 +286,8 @@ impl Attempts {
                 }
                 status = child.wait() => break status?,
                 count = signals.wait_for(|count| *count > passed_on) => (count.map_or(0, |count| *count), false),
-                () = tokio::time::sleep_until(stop_at.unwrap_or_else(Instant::now).into()), if stop_at.is_some() => {
-                    stop_at = None;
+                Some(()) = async { stop.as_mut()?.await; Some(()) } => {
+                    stop = None;
                     (passed_on, false)
                 }
                 () = &mut deadline => (passed_on, true),
@@ -445,7 +447,7 @@ pub(super) mod tests {
     fn deadline_stops_the_run_but_not_the_command() {
         let folder = tempfile::tempdir().expect("a folder");
         let attempts = program(folder.path(), "exec sleep 1000");
-        attempts.interrupt_at(Some(Instant::now() + Duration::from_millis(300)));
+        attempts.interrupt_at(Some(Stop::At(Instant::now() + Duration::from_millis(300))));
         let ran = attempts.run(&[], folder.path(), BOUND, |_| {}).expect("it ran");
         assert!(ran.took < BOUND && !attempts.interrupted(), "{ran:?}");
     }

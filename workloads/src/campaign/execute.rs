@@ -11,6 +11,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use super::child::{Attempts, Ran, bound};
 use super::keep::forget;
+use super::stop::Stop;
 use crate::config::Settings;
 
 /// What a command prints when Ctrl-C has stopped it.
@@ -31,7 +32,7 @@ pub(crate) trait Strategy {
     }
 
     /// When that run is stopped as by Ctrl-C. What it has done by then is checked and recorded.
-    fn stop_at(&self) -> Option<Instant> {
+    fn stop(&self) -> Option<Stop> {
         None
     }
 
@@ -77,7 +78,7 @@ impl Executor<'_> {
     pub(crate) fn execute(&self, strategy: &mut impl Strategy) -> Result<Ending> {
         let mut ending = Ending::default();
         while let Some((job, pending)) = strategy.next()? {
-            self.attempts.interrupt_at(strategy.stop_at());
+            self.attempts.interrupt_at(strategy.stop());
             if !fits(job.estimate, self.deadline) {
                 ending.left_out += 1;
             } else if let Some(ran) = self.run_within(&job, strategy.start_limit())? {

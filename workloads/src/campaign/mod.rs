@@ -27,6 +27,7 @@ mod score;
 pub(crate) mod scorecard;
 mod series;
 pub(crate) mod soak;
+mod stop;
 mod tally;
 
 pub use child::{Attempts, Ran, bound};

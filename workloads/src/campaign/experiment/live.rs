@@ -10,6 +10,7 @@ use rand::RngExt;
 use super::Recipe;
 use super::pressure::Pressure;
 use crate::absence::{Observation, Outcome, Required};
+use crate::campaign::stop::Stop;
 use crate::campaign::{Executor, Job, Ran, Results, Verdict, bound, fits, forget};
 use crate::config::{ClusterKind, Settings};
 use crate::finding::{ANY, Finding, KnownBug, Signature};
@@ -194,7 +195,7 @@ pub(super) fn run_in_budget(executor: &Executor<'_>, mut job: Job, config: &Sett
     if let Some(deadline) = executor.deadline.filter(|_| may_kill(config)) {
         job.timeout = (job.timeout).min(deadline.saturating_duration_since(Instant::now()) + OVERHEAD);
     }
-    executor.attempts.interrupt_at(executor.deadline);
+    executor.attempts.interrupt_at(executor.deadline.map(Stop::At));
     let ran = executor.run(&job);
     executor.attempts.interrupt_at(None);
     let (mut ran, is_late) = (ran?, executor.deadline.is_some_and(|it| it <= Instant::now()));

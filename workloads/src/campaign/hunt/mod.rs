@@ -44,6 +44,7 @@ pub(crate) use pods::Pods;
 
 use super::experiment::Subject;
 use super::reduce::{self, Reduced};
+use super::stop::Stop;
 use super::{
     Attempts, Edition, Executor, Job, Journal, Ran, STOPPED, Strategy, Trial, Verdict, keep, soak, timeout_of,
 };
@@ -69,7 +70,7 @@ const START_MARGIN: Duration = Duration::from_secs(8);
 const EXTENSION: u32 = 6;
 /// Like [`EXTENSION`], for a default run. It matches the limit of such a run outside a hunt.
 const DEFAULT_EXTENSION: u32 = 10;
-/// A run is stopped when it outlasts the budget by this much, as when it waits for a recovery or a slow check.
+/// A run may outlast the budget by this much, as when its check is slow.
 const GRACE: Duration = Duration::from_secs(10);
 
 /// The most findings that one invocation reduces.
@@ -339,6 +340,14 @@ impl<'a> Session<'a> {
         self.earlier + self.started.elapsed()
     }
 
+    /// When the budget and its grace period end. The first run may always finish, so that a hunt has a result.
+    fn deadline(&self) -> Option<Instant> {
+        let left = self.hunt.args.budget.saturating_sub(self.earlier);
+        self.started
+            .checked_add(left.saturating_add(GRACE))
+            .filter(|_| !self.journal.entries().is_empty())
+    }
+
     fn summary(&self) -> Summary<'_> {
         let (hunt, past) = (self.hunt, self.journal.entries());
         Summary::of(hunt.name(), &hunt.args, &hunt.space, past, self.out, self.end)
@@ -459,17 +468,8 @@ impl Strategy for Session<'_> {
         refusal.filter(|_| past.is_empty()).map_or(Ok(None), Err)
     }
 
-    /// The first run may always finish, so that a hunt has a result.
-    fn stop_at(&self) -> Option<Instant> {
-        let left = self
-            .hunt
-            .args
-            .budget
-            .saturating_sub(self.earlier)
-            .saturating_add(GRACE);
-        self.started
-            .checked_add(left)
-            .filter(|_| !self.journal.entries().is_empty())
+    fn stop(&self) -> Option<Stop> {
+        self.deadline().map(Stop::WhenServing)
     }
 
     fn start_limit(&self) -> Option<Duration> {
@@ -479,7 +479,7 @@ impl Strategy for Session<'_> {
     fn record(&mut self, (experiment, config): Self::Pending, ran: Ran) -> Result<()> {
         // A cluster that was stopped while it started has not failed to start.
         if matches!(ran.verdict(), Verdict::Broken(_))
-            && self.stop_at().is_some_and(|at| at <= Instant::now())
+            && self.deadline().is_some_and(|at| at <= Instant::now())
         {
             return Ok(());
         }

@@ -18,8 +18,6 @@ use super::faults::killed;
 use crate::analysis::{Conduct, Coverage, Entry, FaultRecord, Liveness, Note, Plan, Role, doubts};
 use crate::record::situation::Situations;
 
-/// A run that ends with this many failed operations had stalled.
-const STALLED: usize = 5;
 /// The most words in a template. Later ones are mostly values.
 const WORDS: usize = 12;
 /// The most bytes that are read of one log.
@@ -133,24 +131,17 @@ impl Observation {
         observation.situations = coverage.situations;
         let plan = (history.header().other.get("plan")).and_then(|plan| Plan::deserialize(plan).ok());
         let had_effect = conduct.faults.iter().any(|fault| fault.bit);
-        // The budget may end before the recovery limit does.
-        let mut last = history.operations().skip(history.len().saturating_sub(STALLED));
-        let was_stopped_in_stall = conduct.cut_short.is_some()
-            && conduct.crashes.is_empty()
-            && had_effect
-            && last.all(|it| it.outcome() != checker::history::Outcome::Ok);
         observation.missing_faults = missing_faults(conduct, plan.unwrap_or_default());
         observation
             .missing_faults
             .extend(Note::incomplete_faults(&history).filter(|_| had_effect));
-        observation.unrecovered = was_stopped_in_stall
-            || matches!(
-                liveness,
-                Liveness::Doubtful {
-                    is_excused: false,
-                    ..
-                }
-            );
+        observation.unrecovered = matches!(
+            liveness,
+            Liveness::Doubtful {
+                is_excused: false,
+                ..
+            }
+        );
         let faults = observation.read_events(&history);
         observation.read_errors(&history, &faults);
         for node in &history.header().nodes {
