@@ -17,7 +17,7 @@ use crate::finding::IncidentKind;
 use crate::system::{ErrorCode, is_elsewhere, is_reply};
 
 /// Families of faults after which a correct system may refuse to serve until it is repaired.
-const NEEDS_REPAIR: [&str; 5] = ["damage", "wipe", "bit-flip", "disk-full", "disk-error"];
+pub(crate) const NEEDS_REPAIR: [&str; 5] = ["damage", "wipe", "bit-flip", "disk-full", "disk-error"];
 /// The shortest stall at the end of the load that makes a run inconclusive, in milliseconds.
 const SHORTEST_STALL_MS: u64 = 10_000;
 /// Such a stall must also last at least this multiple of the slowest recovery.

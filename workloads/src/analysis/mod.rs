@@ -46,7 +46,7 @@ pub(crate) use events::{Assertion, Entry, Isolation, Measurements, Note};
 pub use events::{Role, Standing, Violated};
 pub(crate) use faults::FaultLog;
 pub use faults::FaultRecord;
-pub(crate) use liveness::Liveness;
+pub(crate) use liveness::{Liveness, NEEDS_REPAIR};
 pub(crate) use lost_file::disk_losses;
 pub(crate) use numbers::{count, percent};
 pub(crate) use operations::is_mutation;

@@ -1,4 +1,4 @@
-//! Follows a node's log, or a history, as it grows.
+//! Follows a node's log as it grows.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
@@ -8,7 +8,7 @@ use std::path::Path;
 const LONGEST_LINE: usize = 64 * 1024;
 
 /// The lines that are appended to a file.
-pub(crate) struct LogTail {
+pub(super) struct LogTail {
     reader: BufReader<File>,
     /// The start of a line whose end is not written yet.
     partial: Vec<u8>,
@@ -16,7 +16,7 @@ pub(crate) struct LogTail {
 
 impl LogTail {
     /// Starts at the current end of the file.
-    pub(crate) fn open(path: &Path) -> io::Result<Self> {
+    pub(super) fn open(path: &Path) -> io::Result<Self> {
         let mut file = File::open(path)?;
         file.seek(SeekFrom::End(0))?;
         Ok(Self {
@@ -31,7 +31,7 @@ impl LogTail {
     }
 
     /// The next complete line without its colours, if there is one yet.
-    pub(crate) fn next_line(&mut self) -> Option<String> {
+    pub(super) fn next_line(&mut self) -> Option<String> {
         let room = (LONGEST_LINE - self.partial.len()) as u64;
         (&mut self.reader)
             .take(room)

@@ -25,7 +25,7 @@ mod held_fsync;
 mod inspector;
 mod json;
 mod leader_probe;
-pub(crate) mod log_tail;
+mod log_tail;
 mod named;
 mod node_data;
 mod node_logs;

@@ -29,6 +29,7 @@ SWITCHES = {
     "forgetful": "reports after a restart that its table is gone",
     "late": "returns errors for two seconds after a restart",
     "wedged": "never serves after a restart",
+    "read-only": "refuses writes after a restart",
     "hung": "serves one write after a restart, and then nothing",
     "nil-metrics": "panics when it restarts",
     "nil-raft": "panics with the same message in another function",
@@ -104,6 +105,8 @@ def answer(path: str) -> tuple[int, str]:
     if RESTARTED and (applies("wedged") or applies("late") and time.monotonic() < STARTED + 2):
         return 503, "recovering"
     _, key, *value = path.removeprefix("/counted").split("/")
+    if value and RESTARTED and applies("read-only"):
+        return 503, "read-only"
     with lock:
         time.sleep(3600 if RESTARTED and applies("hung") and writes else 0.01)
         if value and not applies("drop"):

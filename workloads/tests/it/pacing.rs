@@ -208,3 +208,21 @@ fn lost_data_is_a_finding_whether_the_store_says_so_or_only_returns_errors() {
         );
     });
 }
+
+#[test]
+fn plan_with_extend_to_finds_a_store_that_stays_read_only() {
+    let dir = folder();
+    let plan = dir.path().join("plan.json");
+    let step = r#"{"at":"2s","fault":{"fault":"kill","target":"all"},"lasting":"200ms","recovery":"0s"}"#;
+    fs::write(&plan, format!(r#"{{"seed":1,"length":"4s","steps":[{step}]}}"#)).expect("written");
+    let flags = format!(
+        "{FRAGILE}:read-only --plan {} --extend-to 2m --recovery 200ms..6s --rate 50",
+        plan.display()
+    );
+    let stuck = run(dir.path(), &flags, 1);
+    assert_eq!(
+        stuck.results["anomalies"][0]["kind"], "no-recovery",
+        "{}",
+        stuck.out
+    );
+}

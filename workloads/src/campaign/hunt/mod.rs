@@ -70,7 +70,7 @@ const START_MARGIN: Duration = Duration::from_secs(8);
 const EXTENSION: u32 = 6;
 /// Like [`EXTENSION`], for a default run. It matches the limit of such a run outside a hunt.
 const DEFAULT_EXTENSION: u32 = 10;
-/// A run may outlast the budget by this much, as when its check is slow.
+/// A run's start or check may outlast the budget by this much.
 const GRACE: Duration = Duration::from_secs(10);
 
 /// The most findings that one invocation reduces.
@@ -469,7 +469,8 @@ impl Strategy for Session<'_> {
     }
 
     fn stop(&self) -> Option<Stop> {
-        self.deadline().map(Stop::WhenServing)
+        self.deadline()
+            .map(|at| Stop::UnlessRecording { at, grace: GRACE })
     }
 
     fn start_limit(&self) -> Option<Duration> {

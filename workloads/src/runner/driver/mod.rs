@@ -25,10 +25,11 @@ use super::rereads::Returned;
 use super::takeover::Before;
 use super::waiting::Waiting;
 use super::{absent, checks};
-use crate::analysis::{Measurements, Note};
+use crate::analysis::{Measurements, NEEDS_REPAIR, Note};
 use crate::cluster::Cluster;
 use crate::config::schedule::Turn;
 use crate::config::{Settings, promises_recovery};
+use crate::finding::fault_kind;
 use crate::record::recorder::Recorder;
 use crate::simulation::guest;
 
@@ -161,11 +162,16 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Extends the load of an experiment until the system serves again. Nodes may be ready long before that.
+    /// Extends the load of an experiment, or of a plan with `--extend-to`, until the system acknowledges a write. Nodes
+    /// may be ready long before that, and the final reads would not notice a system that stays read-only.
     async fn await_last_recovery(&mut self) {
         self.observe();
+        let config = self.run.config;
+        let needs_repair =
+            (self.executed.iter()).any(|step| NEEDS_REPAIR.contains(&fault_kind(&step.fault.label())));
         if let Some(healed) = self.pacing.recovery.since
-            && self.run.is_experiment
+            && (self.run.is_experiment
+                || config.plan.is_some() && config.extend_to.is_some() && !needs_repair)
             && self.is_recovery_promised()
             && self.await_writes(healed).await
         {
