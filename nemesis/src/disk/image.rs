@@ -263,6 +263,16 @@ impl Image {
         all.sum()
     }
 
+    /// The number of blocks that the directories and files occupy. A file without a name keeps them while it is open.
+    pub(crate) fn blocks(&self, is_open: impl Fn(Inode) -> bool) -> u64 {
+        let kept = (self.nodes.iter()).filter(|(inode, node)| node.links > 0 || is_open(**inode));
+        kept.map(|(_, node)| match &node.kind {
+            Kind::File(pages) => pages.allocated() / PAGE as u64,
+            _ => node.is_folder().into(),
+        })
+        .sum()
+    }
+
     /// Applies a change, whether or not the changes before it were applied.
     pub(super) fn apply(&mut self, change: &Change) {
         match change {

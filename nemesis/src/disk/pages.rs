@@ -193,11 +193,14 @@ impl Pages {
         self.pages.keys().copied()
     }
 
-    /// The number of pages that this write would have to allocate.
-    pub(crate) fn missing(&self, offset: u64, length: usize) -> u64 {
-        Pages::touched(offset, length)
-            .filter(|number| !self.has(*number) && !self.reserved.iter().any(|range| range.contains(number)))
-            .count() as u64
+    /// Whether this page was allocated in advance.
+    pub(crate) fn is_reserved(&self, number: u64) -> bool {
+        self.reserved.iter().any(|range| range.contains(&number))
+    }
+
+    /// The numbers of the pages that this write would have to allocate.
+    pub(crate) fn missing(&self, offset: u64, length: usize) -> impl Iterator<Item = u64> {
+        Pages::touched(offset, length).filter(|number| !self.has(*number) && !self.is_reserved(*number))
     }
 
     pub(crate) fn read(&self, offset: u64, length: usize) -> Vec<u8> {

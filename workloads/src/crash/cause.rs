@@ -220,6 +220,16 @@ impl Cause {
         }
     }
 
+    /// The first lost call of each file.
+    pub(super) fn lost_calls(&self) -> Vec<usize> {
+        self.files.iter().map(|file| file.first_call).collect()
+    }
+
+    /// The key by which findings are sorted.
+    pub(super) fn order(&self) -> (usize, Option<(DiskError, &'static str)>) {
+        (self.error.map_or(self.point, |_| self.harmful_from), self.error)
+    }
+
     /// The calls to look up in the code: those that are lost, and the one that makes their loss harmful.
     pub(super) fn calls(&self) -> BTreeSet<usize> {
         let harmful = Some(self.harmful_from).filter(|_| !self.is_before_acknowledgement);

@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::io::Read;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -19,6 +20,7 @@ use nix::sys::stat::Mode;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use super::buffering::{self, UNBUFFERED_SHELL, unbuffered_variables};
 use super::injection::Injection;
 use super::recording::{CrashState, LIMIT, Load, Recording};
 use super::stacks::Tracer;
@@ -71,6 +73,8 @@ pub(super) struct CommandSubject {
     cache: Cache<Option<Violation>>,
     /// The words that a message of the check may have taken from the data.
     data_words: OnceLock<HashSet<String>>,
+    /// Whether `--run` is started with unbuffered output.
+    is_unbuffered: AtomicBool,
 }
 
 impl CommandSubject {
@@ -81,6 +85,7 @@ impl CommandSubject {
             rules,
             cache,
             data_words: OnceLock::new(),
+            is_unbuffered: AtomicBool::new(false),
         }
     }
 
@@ -236,7 +241,9 @@ impl Output {
 impl Shell<'_> {
     /// Starts `command` in the data directory. `redirection` is relative to the directory above it.
     fn start(&self, handle: LabHandle, command: &str, redirection: &str, records: bool) -> Result<Lab> {
-        let script = format!("exec {redirection} && cd ./data && exec sh -c \"$0\"");
+        let is_unbuffered = records && self.subject.is_unbuffered.load(Relaxed);
+        let shell = if is_unbuffered { UNBUFFERED_SHELL } else { "sh" };
+        let script = format!("exec {redirection} && cd ./data && exec {shell} -c \"$0\"");
         let mut spec = NodeSpec {
             id: self.node.clone(),
             program: "/bin/sh".into(),
@@ -248,6 +255,9 @@ impl Shell<'_> {
             log: self.dir.join("node.log"),
             forward: Vec::new(),
         };
+        if is_unbuffered {
+            spec.env.extend(unbuffered_variables());
+        }
         if let Some(tracer) = self.tracer.as_ref().filter(|_| records) {
             tracer.wrap(&mut spec);
         }
@@ -340,8 +350,8 @@ impl Shell<'_> {
         let (hook, tracer) = (output.clone(), self.tracer.clone());
         before_each_call(
             &lab,
-            Arc::new(move |_| {
-                tracer.iter().for_each(|tracer| tracer.before_call());
+            Arc::new(move |call| {
+                tracer.iter().for_each(|tracer| tracer.before_change(call));
                 hook.lock().drain();
             }),
         );
@@ -446,8 +456,8 @@ fn constant_words(line: &str, data: Option<&HashSet<String>>) -> String {
 impl Tester for Shell<'_> {
     fn record(&mut self, budget: Duration) -> Result<Recording> {
         let limit = budget.max(LEAST_TIME);
-        let mut recording = self.run(&self.subject.commands.run, limit)?;
-        let (trace, load) = (&recording.traces[0], &mut recording.load);
+        let recording = self.run(&self.subject.commands.run, limit)?;
+        let (trace, load) = (&recording.traces[0], &recording.load);
         if let Some(how) = &load.failure {
             let refused = String::from_iter(trace.unmodelled().flat_map(|it| ["\n  note: ", it]));
             bail!("without any crash, --run {how}{refused}");
@@ -456,6 +466,12 @@ impl Tester for Shell<'_> {
             trace.describe().iter().any(|call| !call.is_sync),
             "--run changed nothing in its working directory, which is the only folder that loses power"
         );
+        let (mut recording, is_unbuffered) = buffering::earliest(recording, |is_unbuffered| {
+            self.subject.is_unbuffered.store(is_unbuffered, Relaxed);
+            self.run_apart(&self.subject.commands.run, limit)
+        })?;
+        self.subject.is_unbuffered.store(is_unbuffered, Relaxed);
+        let (trace, load) = (&recording.traces[0], &mut recording.load);
         for (calls, input, when) in [(usize::MAX, &load.output[..], "after"), (0, &[], "before")] {
             let mut replay = trace.replay();
             replay.advance_to(calls);
@@ -474,10 +490,6 @@ impl Tester for Shell<'_> {
         }
         load.notes
             .push("not tested: files outside the working directory, and a crash during the check".to_owned());
-        if load.output.is_empty() {
-            let note = "--run printed nothing, so the check could not tell which changes had to be durable";
-            load.notes.push(note.to_owned());
-        }
         Ok(recording)
     }
 
@@ -517,6 +529,7 @@ impl Tester for Shell<'_> {
                 symptom: Symptom::CheckFailed,
                 text: format!("the check {}", self.quote(status.clone())),
                 is_delayed: false,
+                request: None,
                 check: Some(CheckFailure { status, line, words }),
             }))
         })

@@ -1,6 +1,6 @@
 //! `--errors`: runs the load again for each call that can fail, and checks the files that it leaves.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -11,72 +11,121 @@ use parking_lot::Mutex;
 use super::cause::Cause;
 use super::explore::{Explored, LOG_LINES, Plan};
 use super::findings::FailureGroup;
-use super::injection::{DiskError, Injection, Site};
-use super::names::RandomNames;
+use super::injection::{Counter, DiskError, Injection, Site};
+use super::names::{RandomNames, StableNames};
 use super::recording::{Load, Recording};
-use super::stacks::Tracer;
+use super::stacks::{Stack, Tracer};
 use super::subject::{Attempt, Tester};
 use super::timeline::Timeline;
 use super::workload::Symptom;
+use super::{LEAST_RERUN, sites};
 
 /// A command may take at least this much longer than three times its duration without an error.
 const HANG: Duration = Duration::from_secs(60);
 
 pub(super) struct ErrorExplorer<'a> {
     plan: Plan<'a>,
-    tasks: Vec<(Site, DiskError)>,
+    /// The calls of a run without an error.
+    sites: Vec<Site>,
+    /// Whether the time for taking their stacks was enough.
+    are_traced: bool,
+    /// The places of those to fail, and their errors.
+    tasks: Vec<(usize, DiskError)>,
     /// How many of the tasks, from the first, a pass requires.
     required: usize,
     next: AtomicUsize,
-    files: Arc<HashSet<String>>,
+    names: Arc<StableNames>,
     limit: Duration,
     /// The tasks whose error was injected.
     done: Mutex<BTreeSet<usize>>,
     explored: Mutex<Explored>,
 }
 
-/// The calls to fail, each with its rank: 0 for the first of its kind, 1 for the last, whose damage nothing overwrites,
-/// and then the others in turn. Of the growth, only new kinds are kept.
-fn ranked<'a>(sites: &'a [Site], load: &Load, skip_creation: bool) -> Vec<(usize, &'a Site)> {
-    let (mut kinds, mut previous) = (HashMap::<_, Vec<&Site>>::new(), HashMap::new());
-    for site in sites {
+/// A run of the load that has made the call to fail.
+struct Run {
+    site: Site,
+    recording: Arc<Recording>,
+    injection: Arc<Injection>,
+}
+
+/// The places of the calls to fail, each with its rank: 0 for the first of its kind, 1 for the last, whose damage nothing
+/// overwrites, and then the others in turn. Of the growth, only new kinds are kept.
+fn ranked(sites: &[Site], load: &Load, skip_creation: bool) -> Vec<(usize, usize)> {
+    let (mut kinds, mut previous) = (HashMap::<_, Vec<usize>>::new(), HashMap::new());
+    for (place, site) in sites.iter().enumerate().filter(|(_, it)| !it.errors().is_empty()) {
         let shape = (site.call.verb, &site.file);
         let before = (shape.0 != "read").then(|| previous.insert(site.node, shape));
+        // Without frames, the call before it is the best sign of other code.
+        let before = before.filter(|_| !site.stack.as_ref().is_some_and(|it| it.has_frames()));
+        let code = site.stack.as_ref().map(|stack| stack.call_site(&site.file).name);
         let is_early =
             !load.sent.is_empty() && load.acknowledged.first().is_none_or(|first| site.at < *first);
         let kind = kinds
-            .entry((shape, before, site.errors().len(), is_early))
+            .entry((shape, code, before, site.errors(), is_early))
             .or_default();
         let is_wanted = kind.is_empty() || load.growth.as_ref().is_none_or(|growth| site.at < growth.start);
-        kind.extend((is_wanted && !(is_early && skip_creation)).then_some(site));
+        kind.extend((is_wanted && !(is_early && skip_creation)).then_some(place));
     }
     let mut ranked = Vec::new();
     for mut kind in kinds.into_values().filter(|kind| !kind.is_empty()) {
         kind[1..].reverse();
         ranked.extend(kind.into_iter().enumerate());
     }
-    ranked.sort_by_key(|(rank, site)| (*rank, site.at));
+    ranked.sort_unstable();
     ranked
 }
 
+/// Gives each call its stack, and returns notes on what is missing. The kernel may read ahead while the program runs, so
+/// a read gets the stack of the call that opened its file.
+fn add_stacks(sites: &mut [Site], tracer: &Tracer) -> Vec<String> {
+    let (stacks, notes) = tracer.stacks(sites.iter().map(|site| (site.node, site.at)));
+    let mut opened = HashMap::new();
+    for (site, stack) in sites.iter_mut().zip(stacks) {
+        let file = (site.node, site.call.path.clone());
+        site.stack = match site.call.verb {
+            "read" => opened.get(&file).cloned().flatten(),
+            _ => stack.map(Arc::new),
+        };
+        if ["open", "create"].contains(&site.call.verb) {
+            opened.insert(file, site.stack.clone());
+        }
+    }
+    notes
+}
+
+/// Gives the group of an error at `site` the code and the call site of `stack`.
+fn locate(group: &mut FailureGroup, site: &Site, stack: &Stack) {
+    let code = stack.call_site(&site.file);
+    group.code = stack.lines(site.call.verb);
+    (group.signature.sites, group.origins) = ([code.name].into(), [code.origin].into());
+}
+
 impl<'a> ErrorExplorer<'a> {
-    /// Runs the load without an error, to list its calls.
-    pub(super) fn new(plan: Plan<'a>, tester: &mut dyn Tester, skip_creation: bool) -> Result<Self> {
-        let (survey, began) = (Arc::new(Injection::default()), Instant::now());
-        let load = tester
-            .record_with(&survey, plan.timeline, plan.started.elapsed() * 3 + HANG)?
-            .load;
-        let sites = std::mem::take(&mut survey.progress.lock().sites);
+    /// Runs the load without an error, to list its calls. That does not count against the budget.
+    pub(super) fn new(mut plan: Plan<'a>, tester: &mut dyn Tester, skip_creation: bool) -> Result<Self> {
+        let (began, tracer) = (Instant::now(), Arc::new(Tracer::new()?));
+        let (usual, share) = (plan.started.elapsed() * 3, (plan.deadline - began) / 4);
+        let tracing = share.max(LEAST_RERUN);
+        let survey = Arc::new(Injection {
+            tracer: Some(tracer.clone()),
+            traces_until: Some(began + tracing),
+            ..Injection::default()
+        });
+        let recording = tester.record_with(&survey, plan.timeline, usual + tracing + HANG)?;
+        let mut sites = std::mem::take(&mut survey.progress.lock().sites);
+        let paths = sites.iter().map(|site| &*site.call.path);
+        let names = StableNames::new(paths, &Timeline::new(&recording), plan.timeline);
+        let mut counter = Counter::default();
+        sites.iter_mut().for_each(|site| counter.number(site, &names));
+        let notes = add_stacks(&mut sites, &tracer);
         let (mut tasks, mut required) = (Vec::new(), 0);
-        for (rank, site) in ranked(&sites, &load, skip_creation) {
-            let errors = site
-                .errors()
-                .iter()
-                .filter(|error| !covers(&plan.profile.except, site, **error));
-            tasks.extend(errors.map(|error| (site.clone(), *error)));
+        for (rank, place) in ranked(&sites, &recording.load, skip_creation) {
+            let errors = sites[place].errors().iter();
+            let errors = errors.filter(|error| !covers(&plan.profile.except, &sites[place], **error));
+            tasks.extend(errors.map(|error| (place, *error)));
             required = if rank == 0 { tasks.len() } else { required };
         }
-        let doubt = match load.failure {
+        let doubt = match recording.load.failure {
             Some(failure) => Some(format!(
                 "the load cannot be repeated, even without an error: {failure}"
             )),
@@ -84,16 +133,20 @@ impl<'a> ErrorExplorer<'a> {
                 .is_empty()
                 .then(|| "[scope] or --skip-creation excludes every disk error".to_owned()),
         };
+        plan.deadline += began.elapsed();
         Ok(Self {
             plan,
+            are_traced: sites.last().is_none_or(|site| site.at < began + tracing),
+            sites,
             tasks,
             required,
             next: AtomicUsize::new(0),
-            files: Arc::new(sites.into_iter().map(|site| site.file).collect()),
-            limit: began.elapsed() * 3 + HANG.max((plan.deadline - began) / 4),
+            names: Arc::new(names),
+            limit: usual + HANG.max(share),
             done: Mutex::default(),
             explored: Mutex::new(Explored {
                 doubt,
+                notes,
                 ..Explored::default()
             }),
         })
@@ -103,7 +156,10 @@ impl<'a> ErrorExplorer<'a> {
     pub(super) fn work(&self, tester: &mut dyn Tester) -> Result<()> {
         loop {
             let (place, explored) = (self.next.fetch_add(1, Relaxed), self.explored.lock());
-            let has_enough = explored.findings.iter().any(|group| group.known.is_empty())
+            let is_new = |group: &FailureGroup| {
+                group.known.is_empty() && !sites::is_listed(group, &self.plan.profile.known_bugs)
+            };
+            let has_enough = explored.findings.iter().any(is_new)
                 || self.plan.enough.is_some_and(|enough| place as u64 >= enough);
             let is_stopped =
                 explored.is_disturbed || explored.doubt.is_some() || self.plan.interrupted.load(Relaxed);
@@ -116,14 +172,12 @@ impl<'a> ErrorExplorer<'a> {
             if place >= end || is_stopped || Instant::now() > self.plan.deadline {
                 return Ok(());
             }
-            let (site, error) = &self.tasks[place];
+            let (site, error) = (&self.sites[self.tasks[place].0], self.tasks[place].1);
             // The number of calls in the background varies from run to run.
-            let earlier = Site {
-                nth: site.nth.map(|nth| nth / 2),
-                ..site.clone()
-            };
-            if self.inject(tester, site, *error)?
-                || place < self.required && self.inject(tester, &earlier, *error)?
+            let mut earlier = site.clone();
+            earlier.nth /= 2;
+            if self.inject(tester, site, error)?
+                || place < self.required && self.inject(tester, &earlier, error)?
             {
                 self.done.lock().insert(place);
             }
@@ -137,14 +191,23 @@ impl<'a> ErrorExplorer<'a> {
         }
         let left = (0..self.required)
             .filter(|place| !done.contains(place))
-            .map(|place| &self.tasks[place]);
+            .map(|place| self.tasks[place]);
+        let mut explored = self.explored.into_inner();
+        sites::accept_other_errors(&mut explored.findings);
+        if !self.are_traced && done.len() < self.tasks.len() {
+            let doubt = "there was no time to find the call site of every call, so a rare one may not have been tested; \
+                         increase --budget";
+            explored.doubt.get_or_insert(doubt.to_owned());
+        }
         Explored {
             checked: done.len() as u64,
             total: self.tasks.len() as u64,
             kinds: self.required,
-            kinds_unchecked: left.map(|(site, error)| site.describe(*error)).collect(),
+            kinds_unchecked: left
+                .map(|(site, error)| self.sites[site].describe(error))
+                .collect(),
             injected: Some(injected),
-            ..self.explored.into_inner()
+            ..explored
         }
     }
 
@@ -155,24 +218,42 @@ impl<'a> ErrorExplorer<'a> {
         site: &Site,
         error: Option<DiskError>,
         tracer: Option<Arc<Tracer>>,
-    ) -> Result<Option<(Site, Arc<Recording>)>> {
-        let (target, files, progress) = (Some(site.clone()), self.files.clone(), Mutex::default());
+    ) -> Result<Option<Run>> {
         let injection = Arc::new(Injection {
-            target,
+            target: Some(site.clone()),
             error,
-            files,
+            names: self.names.clone(),
             tracer,
-            progress,
+            ..Injection::default()
         });
-        let recording = tester.record_with(&injection, self.plan.timeline, self.limit)?;
-        Ok(injection.hit().map(|hit| (hit, Arc::new(recording))))
+        let recording = Arc::new(tester.record_with(&injection, self.plan.timeline, self.limit)?);
+        Ok(injection.hit().map(|site| Run {
+            site,
+            recording,
+            injection,
+        }))
+    }
+
+    /// Where the load goes on after the error at `target`: the place of a call of the run without an error, or the end.
+    /// Errors after which it skips to the same call were swallowed by the same code.
+    fn resumption(&self, target: &Site, run: &Run) -> Option<usize> {
+        let later = std::mem::take(&mut run.injection.progress.lock().later);
+        let start = self.sites.partition_point(|site| site.at <= target.at);
+        let others = later
+            .iter()
+            .filter(|(verb, file)| (*verb, file) != (target.call.verb, &target.file));
+        let mut places = others.filter_map(|(verb, file)| {
+            let is_same = |it: &Site| (it.node, it.call.verb, &it.file) == (target.node, *verb, file);
+            Some(start + self.sites[start..].iter().position(is_same)?)
+        });
+        (places.next()).or_else(|| run.recording.load.failure.is_none().then_some(self.sites.len()))
     }
 
     /// Checks the files at the end of a run. With `loses_power`, they lack everything that is unsynced.
     fn check(
         &self,
         tester: &mut dyn Tester,
-        (site, recording): &(Site, Arc<Recording>),
+        Run { site, recording, .. }: &Run,
         (error, loses_power): (DiskError, bool),
         attempt: Attempt,
     ) -> Result<Option<FailureGroup>> {
@@ -211,9 +292,13 @@ impl<'a> ErrorExplorer<'a> {
         let Some(run) = self.run(tester, site, Some(error), None)? else {
             return Ok(false);
         };
+        let load = &run.recording.load;
+        if run.site.is_probe(error) && load.failure.is_some() {
+            return Ok(true);
+        }
         let mut found = self.check(tester, &run, (error, false), Attempt::Cached)?;
         // The kill may be what left the files incomplete.
-        if found.is_some() && run.1.load.timed_out {
+        if found.is_some() && load.timed_out {
             self.explored.lock().doubt = Some(format!(
                 "--run did not finish within {:.0?} after {}; if it retries for longer, increase --budget",
                 self.limit,
@@ -222,15 +307,21 @@ impl<'a> ErrorExplorer<'a> {
             return Ok(true);
         }
         // Only a power failure shows that the failed sync of a directory was ignored.
-        let was_ignored = site.call.verb == "fsync" && run.1.load.failure.is_none();
+        let was_ignored = site.call.verb == "fsync" && load.failure.is_none();
         if found.is_none() && was_ignored && !self.plan.profile.except.iter().any(|it| it == "power-failure")
         {
             found = self.check(tester, &run, (error, true), Attempt::Cached)?;
         }
         drop(shared);
-        found
-            .map_or(Ok(()), |found| self.confirm(tester, site, error, found))
-            .map(|()| true)
+        if let Some(found) = found {
+            let is_swallowed = error != DiskError::Short && site.stack.is_some();
+            let resumption = self.resumption(site, &run).filter(|_| is_swallowed);
+            self.confirm(tester, site, error, (found, resumption))?;
+        }
+        if error == DiskError::StaysFull && run.injection.has_refused_again() {
+            self.inject(tester, site, DiskError::Full)?;
+        }
+        Ok(true)
     }
 
     /// Keeps a new failure if it recurs while nothing else runs, and the same load passes without the error.
@@ -239,12 +330,17 @@ impl<'a> ErrorExplorer<'a> {
         tester: &mut dyn Tester,
         site: &Site,
         error: DiskError,
-        found: FailureGroup,
+        (mut found, resumption): (FailureGroup, Option<usize>),
     ) -> Result<()> {
+        site.stack
+            .iter()
+            .for_each(|stack| locate(&mut found, site, stack));
+        let resumption = resumption.map(|place| place.to_string());
         let (_alone, mut explored) = (self.plan.turn.write(), self.explored.lock());
         let key = |it: &FailureGroup| (it.signature.clone(), it.cause.is_early, it.known.clone());
         if let Some(same) = explored.findings.iter_mut().find(|it| key(it) == key(&found)) {
             same.states += 1;
+            same.origins.extend(resumption);
             return Ok(());
         }
         let loses_power = !found.cause.state.is_empty();
@@ -270,15 +366,17 @@ impl<'a> ErrorExplorer<'a> {
             return Ok(());
         };
         nemesis::say!("{:>6.1} s  {}", group.after.as_secs_f64(), group.cause.sentence);
-        // The finding stands without a stack.
-        if self.plan.enough.is_none()
-            && let Ok(tracer) = Tracer::new().map(Arc::new)
-            && self.run(tester, site, Some(error), Some(tracer.clone())).is_ok()
-            && let Some(stack) = tracer.first_stack(site.node)
-        {
-            group.code = stack.lines(site.call.verb);
-            group.sites = stack.site().map(|place| [place + error.fault()].into());
+        // The calls of a load may vary, so this one may come from other code than that of the first run.
+        let tracer = Tracer::new().ok().filter(|_| site.call.verb != "read");
+        let stack = tracer.map(Arc::new).and_then(|tracer| {
+            self.run(tester, site, Some(error), Some(tracer.clone())).ok()?;
+            tracer.first_stack(site.node)
+        });
+        match stack.as_ref().or(site.stack.as_deref()) {
+            Some(stack) => locate(&mut group, site, stack),
+            None => group.origins = [group.signature.to_string()].into(),
         }
+        group.origins.extend(resumption);
         group.has_recurred = true;
         explored.findings.push(group);
         Ok(())

@@ -45,6 +45,7 @@ fn violation(symptom: Symptom, what: &str, Change { path, from, to }: Change) ->
         text: format!("{what}: {path} was {from}, and is now {to}"),
         is_delayed: false,
         check: None,
+        request: None,
     }
 }
 

@@ -15,6 +15,7 @@ use super::findings::FailureGroup;
 use super::names::pattern;
 use super::points::{Points, kind};
 use super::rounds::{self, COUNTLESS, Round};
+use super::sites::RECOVERY;
 use super::subject::{Attempt, Profile, Tester};
 use super::timeline::{Disks, Loss, Timeline};
 use super::workload::{Symptom, Violation};
@@ -77,6 +78,8 @@ pub(super) struct Explored {
     pub(super) injected: Option<BTreeMap<&'static str, usize>>,
     /// Why it could not continue.
     pub(super) doubt: Option<String>,
+    /// What was not tested.
+    pub(super) notes: Vec<String>,
 }
 
 /// A state from which the subject has recovered.
@@ -155,6 +158,7 @@ impl<'a> Explorer<'a> {
                 .timeline
                 .first_failure
                 .map(|point| (point, traces.clone()));
+            finding.signature.sites = [RECOVERY.to_owned()].into();
             self.findings.lock().entry(group).or_insert(finding);
         }
         let (mut explored, second) = (self.explored.lock(), second.explored.into_inner());
@@ -381,7 +385,6 @@ impl<'a> Explorer<'a> {
         };
         let violation = first.unwrap_or(violation);
         let group = cause.group(&violation);
-        let lost_calls = Vec::from_iter(cause.files.iter().map(|file| file.first_call));
         let is_new = || !self.findings.lock().contains_key(&group);
         if let Some(_alone) = is_new().then(|| self.plan.turn.write()).filter(|_| is_new()) {
             let example = timeline.state(&example, &cause.state, cause.point);
@@ -396,19 +399,23 @@ impl<'a> Explorer<'a> {
             if findings.len() < ANNOUNCED {
                 nemesis::say!("{:>6.1} s  {}", after.as_secs_f64(), cause.sentence);
             }
-            let mut confirmed =
-                FailureGroup::new(cause, again.clone(), example.data, tester.log(LOG_LINES), after);
+            let mut confirmed = FailureGroup::new(
+                cause.clone(),
+                again.clone(),
+                example.data,
+                tester.log(LOG_LINES),
+                after,
+            );
             confirmed.note(&again, &self.plan.profile.known_bugs);
             findings.insert(group.clone(), confirmed);
         }
         let mut findings = self.findings.lock();
         let finding = findings.get_mut(&group).expect("confirmed");
-        finding.states += 1;
-        finding.lost_calls.extend(lost_calls);
         if let Some(Trigger::Call(call)) = earliest.filter(|_| earliest != trigger) {
             finding.interrupted_files.insert(timeline.call(call).path.clone());
         }
         finding.note(&violation, &self.plan.profile.known_bugs);
+        finding.add(cause, violation, self.plan.started.elapsed());
         Ok(!finding.known.is_empty())
     }
 

@@ -1,6 +1,6 @@
 //! Turns groups of failures into findings: joins those of one bug, names them, and accepts known bugs.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use nemesis::fault::FilePattern;
 use super::cause::{Cause, describe};
 use super::names::{RandomNames, common, pattern};
 use super::recording::Recording;
+use super::sites;
 use super::stacks::Stacks;
 use super::timeline::Timeline;
 use super::workload::{Symptom, Violation};
@@ -20,6 +21,14 @@ use crate::finding::{Finding, KnownBug, Signature, fault_kind, file_pattern};
 const COMPARED_CALLS: usize = 50;
 /// The most further places in the code that a finding lists.
 const OTHER_SITES: usize = 3;
+
+/// The failing states of a group that lose the same calls and have the same symptom.
+pub(super) struct Failure {
+    pub(super) cause: Cause,
+    pub(super) violation: Violation,
+    pub(super) after: Duration,
+    pub(super) states: u64,
+}
 
 /// The failures that have one cause.
 pub(super) struct FailureGroup {
@@ -32,8 +41,16 @@ pub(super) struct FailureGroup {
     pub(super) after: Duration,
     /// The number of failing states.
     pub(super) states: u64,
-    /// The first lost calls of all those states.
+    /// Those states, until their call sites are known.
+    pub(super) failures: BTreeMap<(Vec<usize>, Symptom), Failure>,
+    /// A lost call of each of its call sites.
     pub(super) lost_calls: BTreeSet<usize>,
+    /// The number of those states whose call site is not known, although that of others is.
+    pub(super) unlocated: u64,
+    /// For an injected error: keys of the code that mishandles it. Groups that share one are one bug.
+    pub(super) origins: BTreeSet<String>,
+    /// The signatures of the other errors that this code mishandles.
+    pub(super) joined: Vec<Signature>,
     /// If it fails after any kill: the files of the first calls at which it does. Signatures of 0.2.0 name one.
     pub(super) interrupted_files: BTreeSet<String>,
     pub(super) symptoms: BTreeSet<Symptom>,
@@ -55,9 +72,10 @@ pub(super) struct FailureGroup {
 /// The signature of one failure.
 fn signature(cause: &Cause, violation: &Violation) -> Signature {
     let words = violation.check.as_ref().map_or("", |check| &check.words);
+    let frame = [cause.error.map(|(_, verb)| verb), violation.request.as_deref()];
     let mut signature = Signature::new(&violation.symptom.label().replace(' ', "-"))
         .needing([cause.fault()])
-        .at(cause.error.map_or("", |(_, verb)| verb))
+        .at(&Vec::from_iter(frame.into_iter().flatten()).join("/"))
         .with_message(words);
     signature.file = path(cause).map(pattern);
     signature
@@ -73,7 +91,7 @@ fn path(cause: &Cause) -> Option<&str> {
     path.filter(|path| cause.is_reduced && !path.is_empty())
 }
 
-/// Whether a finding is `bug`. Its reduction has shown that a weaker fault is not enough, so
+/// Whether a finding is `bug`, apart from its call sites. Its reduction has shown that a weaker fault is not enough, so
 /// the faults must be equal. The bug's file is a glob.
 pub(crate) fn is_same_bug(finding: &Finding, bug: &Signature) -> bool {
     let (own, mut finding) = (&finding.signature, finding.clone());
@@ -84,6 +102,11 @@ pub(crate) fn is_same_bug(finding: &Finding, bug: &Signature) -> bool {
             .is_ok_and(|glob: FilePattern| glob.matches(Path::new(path)))
     {
         finding.signature.file = Some(glob);
+    }
+    // After a disk error, the bug may name the call without the request.
+    let is_error = own.needs.iter().flatten().any(|fault| fault.starts_with("disk-"));
+    if is_error && own.frame.as_deref().and_then(|it| it.split('/').next()) == bug.frame.as_deref() {
+        finding.signature.frame.clone_from(&bug.frame);
     }
     let is_needed = |fault: &String| own.needs.iter().any(|needs| needs.contains(fault_kind(fault)));
     finding.fits(bug) && bug.needs.iter().flatten().all(is_needed)
@@ -105,7 +128,11 @@ impl FailureGroup {
             log,
             after,
             states: 0,
+            failures: BTreeMap::new(),
             lost_calls: BTreeSet::new(),
+            unlocated: 0,
+            origins: BTreeSet::new(),
+            joined: Vec::new(),
             interrupted_files: BTreeSet::new(),
             symptoms: BTreeSet::new(),
             recovery: None,
@@ -117,7 +144,20 @@ impl FailureGroup {
         }
     }
 
-    /// Notes the symptom of one of its states, and the known bugs that it fits.
+    /// Counts one more failing state.
+    pub(super) fn add(&mut self, cause: Cause, violation: Violation, after: Duration) {
+        let key = (cause.lost_calls(), violation.symptom);
+        let first = Failure {
+            cause,
+            violation,
+            after,
+            states: 0,
+        };
+        self.failures.entry(key).or_insert(first).states += 1;
+        self.states += 1;
+    }
+
+    /// Notes the symptom of one of its states, and the known bugs that it fits, whatever call sites they name.
     pub(super) fn note(&mut self, violation: &Violation, known: &[KnownBug]) {
         self.symptoms.insert(violation.symptom);
         let mut own = signature(&self.cause, violation);
@@ -192,7 +232,8 @@ impl FailureGroup {
             .as_ref()
             .zip(other.sites.as_ref())
             .map(|(own, other)| own == other);
-        is_same_site.unwrap_or_else(is_renamed)
+        self.cause.error.is_none()
+            && is_same_site.unwrap_or_else(is_renamed)
             && self.signature.what == other.signature.what
             && effect(self) == effect(other)
     }
@@ -206,11 +247,36 @@ impl FailureGroup {
                 it.violation.check_key(),
             )
         };
-        let is_same_error =
-            self.cause.error.is_some() && (&self.signature, &self.known) == (&other.signature, &other.known);
-        is_same_error && self.cause.is_early <= other.cause.is_early
-            || self.cause.continues(&other.cause)
-            || self.cause.is_milder_than(&other.cause) && effect(self) == effect(other)
+        if self.cause.error.is_some() {
+            return !self.origins.is_disjoint(&other.origins)
+                && (&self.known, &self.violation.request) == (&other.known, &other.violation.request)
+                && self.cause.is_early <= other.cause.is_early;
+        }
+        let is_related = self.cause.continues(&other.cause)
+            || self.cause.is_milder_than(&other.cause) && effect(self) == effect(other);
+        is_related && sites::may_join(self, other)
+    }
+
+    /// Takes over the failures of `other`, which is the same bug.
+    fn join(&mut self, other: Self) {
+        self.states += other.states;
+        self.unlocated += other.unlocated;
+        self.after = self.after.min(other.after);
+        self.symptoms.extend(other.symptoms);
+        self.origins.extend(other.origins);
+        let (own, theirs) = (&mut self.signature, other.signature);
+        if !theirs.sites.is_subset(&own.sites) && own.sites.len() <= OTHER_SITES && other.code != self.code {
+            self.code
+                .push(format!("the same failure shows where {}:", other.cause.sentence));
+            self.code.extend(other.code);
+        }
+        own.sites.extend(theirs.sites.clone());
+        if self.cause.error.is_some() {
+            self.joined.extend(other.joined.into_iter().chain([theirs]));
+            return;
+        }
+        own.file = (own.file.take().zip(theirs.file)).and_then(|(own, other)| common(&own, &other));
+        own.line.take_if(|line| theirs.line.as_ref() != Some(line));
     }
 }
 
@@ -278,25 +344,16 @@ pub(super) fn locate(
 /// Joins the groups that are one bug, and sorts them.
 pub(super) fn merged(mut groups: Vec<FailureGroup>) -> Vec<FailureGroup> {
     // An unreduced failure may duplicate any other finding, so keep one only if there is nothing else.
-    groups.sort_by_key(|group| (!group.cause.is_reduced, group.cause.point));
+    groups.sort_by_key(|group| (!group.cause.is_reduced, group.cause.order()));
+    groups.iter_mut().for_each(sites::require_listed);
     groups.truncate(groups.partition_point(|group| group.cause.is_reduced).max(1));
     for includes in [FailureGroup::explains, FailureGroup::has_the_origin_of] {
         for place in (0..groups.len()).rev() {
             let other = groups.remove(place);
-            let Some(one) = groups.iter_mut().find(|one| includes(one, &other)) else {
-                groups.push(other);
-                continue;
-            };
-            one.states += other.states;
-            one.after = one.after.min(other.after);
-            one.symptoms.extend(other.symptoms);
-            let (own, other) = (&mut one.signature, other.signature);
-            own.file = own
-                .file
-                .take()
-                .zip(other.file)
-                .and_then(|(own, other)| common(&own, &other));
-            own.line.take_if(|line| other.line.as_ref() != Some(line));
+            match groups.iter_mut().find(|one| includes(one, &other)) {
+                Some(one) => one.join(other),
+                None => groups.push(other),
+            }
         }
     }
     // A known bug that names one finding's files exactly does not also accept other files that its glob matches.
@@ -313,7 +370,7 @@ pub(super) fn merged(mut groups: Vec<FailureGroup>) -> Vec<FailureGroup> {
             .known
             .retain(|bug| is_exact(bug, &group.signature) || !exact.contains(bug));
     }
-    groups.sort_by_key(|group| (group.cause.is_early, group.cause.point));
+    groups.sort_by_key(|group| (group.cause.is_early, group.cause.order()));
     groups
 }
 

@@ -2,25 +2,31 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use nemesis::lab::NodeExtras;
 use nemesis::lab::internal::{PendingCall, fail_calls};
 use nix::errno::Errno;
 use parking_lot::Mutex;
 
-use super::names::pattern;
-use super::stacks::Tracer;
+use super::names::StableNames;
+use super::stacks::{Stack, Tracer};
 
 const PAGE: u64 = 4096;
 /// The kernel splits a write into parts of about this size.
 const LARGEST_WRITE: u64 = (1 << 20) - PAGE;
+/// A disk stays full for at most this long and this many refusals, so that a program that waits for space ends.
+const LONGEST_FULL: (Duration, usize) = (Duration::from_secs(10), 1000);
+/// The number of calls after an error that are kept, to find where the load resumes.
+const LATER_CALLS: usize = 100;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum DiskError {
     /// A write takes only a part of its bytes. The rest can be written.
     Short,
-    /// ENOSPC. A write is first cut short, as on a real disk.
+    /// ENOSPC for every call that needs more blocks than the program has freed since. A write is first cut short.
+    StaysFull,
+    /// The same, until the program has seen ENOSPC once.
     Full,
     Io,
 }
@@ -44,22 +50,53 @@ pub(super) struct Site {
     pub(super) at: Instant,
     /// The pattern of its path.
     pub(super) file: String,
-    /// Its number among the node's calls with this verb: those on the same `file`, and all of them.
-    pub(super) nth: [usize; 2],
+    /// Its number among the node's calls with this verb and `file`.
+    pub(super) nth: usize,
+    pub(super) stack: Option<Arc<Stack>>,
+    /// Whether it looks like the rest of a write that the kernel has split. The program sees its error as a short write.
+    is_rest: bool,
+    /// Whether it appends to a file whose earlier writes needed blocks, as it would itself at another offset.
+    grows: bool,
 }
 
 impl Site {
+    /// The errors to inject. [`DiskError::Full`] follows if a disk that stays full makes a difference.
     pub(super) fn errors(&self) -> &'static [DiskError] {
-        match self.call.room {
-            Some(_) if self.part() > 0 => &[DiskError::Short, DiskError::Full, DiskError::Io],
-            Some(_) => &[DiskError::Full, DiskError::Io],
-            None => &[DiskError::Io],
+        use DiskError::{Io, Short, StaysFull};
+        let needs_space = !self.call.room.is_empty() || self.call.verb == "create";
+        match (needs_space, self.length() > 1) {
+            _ if self.call.verb == "open" => &[],
+            (true, _) if self.is_rest => &[Short, StaysFull],
+            (true, true) => &[Short, StaysFull, Io],
+            (true, false) => &[StaysFull, Io],
+            (false, true) if self.grows => &[Short, Io],
+            (false, _) => &[Io],
         }
+    }
+
+    fn length(&self) -> u64 {
+        self.call.bytes.end - self.call.bytes.start
+    }
+
+    /// The fewest free blocks with which a full disk takes a part of this write, and the length of that part.
+    fn cut(&self) -> Option<(u64, u64)> {
+        let mut rooms = (0..).zip(self.call.room.iter().copied());
+        rooms.find(|(_, room)| *room > 0 && !self.is_rest)
+    }
+
+    /// Whether `error` cuts it within a block. No full disk does, so that only tests whether the count is checked.
+    pub(super) fn is_probe(&self, error: DiskError) -> bool {
+        error == DiskError::Short && !self.is_rest && self.cut().is_none()
     }
 
     /// The length of a short write.
     fn part(&self) -> u64 {
-        (self.call.bytes.end - self.call.bytes.start).midpoint(self.call.room.unwrap_or(0))
+        self.cut().map_or(self.length() / 2, |(_, room)| room)
+    }
+
+    /// The number of calls that must be refused before the program sees ENOSPC.
+    fn refusals_until_seen(&self) -> usize {
+        1 + usize::from(self.is_rest)
     }
 
     /// The call with `error`, as a noun phrase.
@@ -67,13 +104,71 @@ impl Site {
         let PendingCall {
             verb, path, bytes, ..
         } = &self.call;
-        let part = format!("{} of {} bytes", self.part(), bytes.end - bytes.start);
+        let part = match self.is_rest {
+            true => format!("up to byte {}", bytes.start),
+            false => format!("{} of {} bytes", self.part(), self.length()),
+        };
+        let full = match self.is_rest || self.cut().is_some() {
+            true => format!("ENOSPC after a short write to `{path}` ({part})"),
+            false => format!("ENOSPC from the {verb} of `{path}`"),
+        };
         match error {
             DiskError::Short => format!("a short write to `{path}` ({part})"),
-            DiskError::Full if self.part() > 0 => format!("a full disk after {part} of a write to `{path}`"),
-            DiskError::Full => format!("ENOSPC from the {verb} of `{path}`"),
+            DiskError::StaysFull => format!("{full} on a disk that stays full"),
+            DiskError::Full => full,
             DiskError::Io => format!("EIO from the {verb} of `{path}`"),
         }
+    }
+}
+
+/// Gives each of a run's calls its `file` and `nth`.
+#[derive(Default)]
+pub(super) struct Counter(HashMap<(usize, &'static str, String), usize>);
+
+impl Counter {
+    pub(super) fn number(&mut self, site: &mut Site, names: &StableNames) {
+        site.file = names.pattern(&site.call.path);
+        let count = self
+            .0
+            .entry((site.node, site.call.verb, site.file.clone()))
+            .or_default();
+        (site.nth, *count) = (*count, *count + 1);
+    }
+}
+
+/// A disk that has run out of space.
+struct FullDisk {
+    /// Its size in blocks.
+    capacity: u64,
+    /// Whether it cannot create a file either. That needs an inode, and usually no block.
+    lacks_inodes: bool,
+    refused: usize,
+    /// It has space again after this many refusals, or at this time.
+    until: (usize, Instant),
+}
+
+impl FullDisk {
+    /// A disk that fills up at `site`.
+    fn new(site: &Site, refusals: usize) -> Self {
+        Self {
+            capacity: site.call.used + site.cut().map_or(0, |(free, _)| free),
+            lacks_inodes: site.call.verb == "create",
+            refused: 0,
+            until: (refusals, site.at + LONGEST_FULL.0),
+        }
+    }
+
+    fn decide(&mut self, call: &PendingCall) -> Result<u64, Errno> {
+        let room = match call.verb {
+            _ if self.refused >= self.until.0 || Instant::now() > self.until.1 => None,
+            "create" if self.lacks_inodes => Some(&0),
+            _ => call.room.get(self.capacity.saturating_sub(call.used) as usize),
+        };
+        if room == Some(&0) {
+            self.refused += 1;
+            return Err(Errno::ENOSPC);
+        }
+        Ok(room.map_or(u64::MAX, |room| *room))
     }
 }
 
@@ -84,20 +179,50 @@ pub(super) struct Injection {
     pub(super) target: Option<Site>,
     /// `None` in a control, whose load ends as if the target had failed.
     pub(super) error: Option<DiskError>,
-    /// The files of that earlier run. Any other has a random name.
-    pub(super) files: Arc<HashSet<String>>,
+    pub(super) names: Arc<StableNames>,
+    /// Takes the stack of the target, or else those of all calls until `traces_until`.
     pub(super) tracer: Option<Arc<Tracer>>,
+    pub(super) traces_until: Option<Instant>,
     pub(super) progress: Mutex<Progress>,
 }
 
 #[derive(Default)]
 pub(super) struct Progress {
     pub(super) sites: Vec<Site>,
-    counts: HashMap<(usize, &'static str, Option<String>), usize>,
+    /// The verb and the file pattern of the node's first calls after the error.
+    pub(super) later: Vec<(&'static str, String)>,
+    counter: Counter,
     previous: PendingCall,
+    /// The files whose writes have needed a block, with their nodes.
+    growing: HashSet<(usize, String)>,
     hit: Option<Site>,
-    /// The error that the next call of the same kind gets too.
-    pending: Option<Errno>,
+    full: Option<FullDisk>,
+    fails_reads: bool,
+}
+
+impl Progress {
+    /// `None` for the rest of a split write that needs no space, whose error the program would not see.
+    fn site(&mut self, node: usize, call: PendingCall) -> Option<Site> {
+        let PendingCall { path, bytes, .. } = std::mem::replace(&mut self.previous, call.clone());
+        let continues = path == call.path && !bytes.is_empty() && bytes.end == call.bytes.start;
+        let is_rest = continues
+            && bytes.end.is_multiple_of(PAGE)
+            && !(PAGE..LARGEST_WRITE).contains(&(bytes.end - bytes.start));
+        let file = (node, call.path.clone());
+        let grows = call.appends && self.growing.contains(&file);
+        self.growing
+            .extend((call.verb == "write" && !call.room.is_empty()).then_some(file));
+        (!is_rest || !call.room.is_empty()).then(|| Site {
+            node,
+            call,
+            at: Instant::now(),
+            file: String::new(),
+            nth: 0,
+            stack: None,
+            is_rest,
+            grows,
+        })
+    }
 }
 
 impl Injection {
@@ -111,60 +236,145 @@ impl Injection {
         self.progress.lock().hit.clone()
     }
 
+    /// Whether a full disk refused a call after the program had seen ENOSPC.
+    pub(super) fn has_refused_again(&self) -> bool {
+        let Progress { hit, full, .. } = &*self.progress.lock();
+        (hit.as_ref().zip(full.as_ref())).is_some_and(|(hit, full)| full.refused > hit.refusals_until_seen())
+    }
+
     fn decide(&self, node: usize, call: PendingCall) -> Result<u64, Errno> {
         let progress = &mut *self.progress.lock();
         if let Some(hit) = &progress.hit {
-            let is_same = (hit.node, hit.call.verb, &hit.call.path) == (node, call.verb, &call.path);
-            let error = progress.pending.filter(|_| is_same);
+            if node != hit.node || call.verb == "open" {
+                return Ok(u64::MAX);
+            }
+            if progress.later.len() < LATER_CALLS {
+                progress.later.push((call.verb, self.names.pattern(&call.path)));
+            }
             // The kernel repeats a failed read, so reads fail until the program does something else.
-            progress.pending.take_if(|_| is_same != (hit.call.verb == "read"));
-            return error.map_or(Ok(u64::MAX), Err);
+            progress.fails_reads &= (call.verb, &call.path) == ("read", &hit.call.path);
+            return match &mut progress.full {
+                Some(full) => full.decide(&call),
+                None if progress.fails_reads => Err(Errno::EIO),
+                None => Ok(u64::MAX),
+            };
         }
-        // The program would not see the error of a later part of a write that the kernel has split.
-        let PendingCall { path, bytes, .. } = std::mem::replace(&mut progress.previous, call.clone());
-        let continues = path == call.path && !bytes.is_empty() && bytes.end == call.bytes.start;
-        if continues
-            && bytes.end.is_multiple_of(PAGE)
-            && !(PAGE..LARGEST_WRITE).contains(&(bytes.end - bytes.start))
-        {
+        let Some(mut site) = progress.site(node, call) else {
             return Ok(u64::MAX);
-        }
-        let (file, at) = (pattern(&call.path), Instant::now());
-        let nth = [Some(file.clone()), None].map(|file| {
-            *progress
-                .counts
-                .entry((node, call.verb, file))
-                .and_modify(|count| *count += 1)
-                .or_default()
-        });
-        let site = Site {
-            node,
-            call,
-            at,
-            file,
-            nth,
         };
         let Some(target) = &self.target else {
+            if self.traces_until.is_some_and(|end| site.at < end) {
+                self.tracer.iter().for_each(|tracer| tracer.before_call());
+            }
+            site.at = Instant::now();
             progress.sites.push(site);
             return Ok(u64::MAX);
         };
-        let is_due = match self.files.contains(&site.file) {
-            true => site.file == target.file && nth[0] >= target.nth[0],
-            false => nth[1] == target.nth[1],
-        };
-        let is_possible = self.error.is_none_or(|error| site.errors().contains(&error));
-        if (node, site.call.verb) != (target.node, target.call.verb) || !is_due || !is_possible {
+        progress.counter.number(&mut site, &self.names);
+        let is_due = (node, site.call.verb, &site.file) == (target.node, target.call.verb, &target.file)
+            && site.nth >= target.nth;
+        let listed = self.error.map(|it| {
+            if it == DiskError::Full {
+                DiskError::StaysFull
+            } else {
+                it
+            }
+        });
+        if !is_due || listed.is_some_and(|error| !site.errors().contains(&error)) {
             return Ok(u64::MAX);
         }
         self.tracer.iter().for_each(|tracer| tracer.before_call());
-        let (result, pending) = match self.error {
-            None => (Ok(u64::MAX), None),
-            Some(DiskError::Short) => (Ok(site.part()), None),
-            Some(DiskError::Full) if site.part() > 0 => (Ok(site.part()), Some(Errno::ENOSPC)),
-            Some(DiskError::Full) => (Err(Errno::ENOSPC), None),
-            Some(DiskError::Io) => (Err(Errno::EIO), (site.call.verb == "read").then_some(Errno::EIO)),
+        let mut fill = |refusals| {
+            progress
+                .full
+                .insert(FullDisk::new(&site, refusals))
+                .decide(&site.call)
         };
-        (progress.hit, progress.pending) = (Some(site), pending);
+        let result = match self.error {
+            None => Ok(u64::MAX),
+            Some(DiskError::Short) if site.is_rest => fill(1),
+            Some(DiskError::Short) => Ok(site.part()),
+            Some(DiskError::StaysFull) => fill(LONGEST_FULL.1),
+            Some(DiskError::Full) => fill(site.refusals_until_seen()),
+            Some(DiskError::Io) => Err(Errno::EIO),
+        };
+        progress.fails_reads = result.is_err() && site.call.verb == "read";
+        progress.hit = Some(site);
         result
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::DiskError::{Full, Io, Short, StaysFull};
+    use super::*;
+
+    const ALL: Result<u64, Errno> = Ok(u64::MAX);
+    const NO_SPACE: Result<u64, Errno> = Err(Errno::ENOSPC);
+
+    /// An append to a disk on which `used` blocks are in use.
+    fn append(bytes: std::ops::Range<u64>, used: u64) -> PendingCall {
+        let blocks = bytes.start.div_ceil(PAGE)..bytes.end.div_ceil(PAGE);
+        PendingCall {
+            verb: "write",
+            path: "log".to_owned(),
+            room: blocks.map(|block| block * PAGE - bytes.start).collect(),
+            bytes,
+            used,
+            appends: true,
+        }
+    }
+
+    fn survey(calls: &[PendingCall]) -> Vec<Site> {
+        let (mut progress, mut counter) = (Progress::default(), Counter::default());
+        let mut sites = Vec::from_iter(calls.iter().filter_map(|call| progress.site(0, call.clone())));
+        sites
+            .iter_mut()
+            .for_each(|site| counter.number(site, &StableNames::default()));
+        sites
+    }
+
+    /// The result of each call if the one at `place` gets `error`.
+    fn results(calls: &[PendingCall], place: usize, error: DiskError) -> Vec<Result<u64, Errno>> {
+        let injection = Injection {
+            target: Some(survey(calls).swap_remove(place)),
+            error: Some(error),
+            ..Injection::default()
+        };
+        calls
+            .iter()
+            .map(|call| injection.decide(0, call.clone()))
+            .collect()
+    }
+
+    #[test]
+    fn full_disk_cuts_at_a_block_and_refuses_until_space_is_freed() {
+        let calls = [
+            append(100..9000, 5),
+            append(0..10, 5),
+            append(0..10, 5),
+            append(10..20, 5),
+            append(0..9000, 4),
+        ];
+        assert_eq!(
+            results(&calls, 0, StaysFull),
+            [Ok(3996), NO_SPACE, NO_SPACE, ALL, Ok(PAGE)]
+        );
+        assert_eq!(results(&calls, 0, Full), [Ok(3996), NO_SPACE, ALL, ALL, ALL]);
+    }
+
+    #[test]
+    fn program_sees_enospc_after_a_split_write() {
+        let rest = append(PAGE..5000, 1);
+        let calls = [append(4000..PAGE, 1), rest.clone(), rest.clone(), rest];
+        assert_eq!(results(&calls, 1, Full), [ALL, NO_SPACE, NO_SPACE, ALL]);
+        assert_eq!(results(&calls, 1, Short), [ALL, NO_SPACE, ALL, ALL]);
+    }
+
+    #[test]
+    fn write_that_needs_no_block_is_never_refused_for_space() {
+        let errors = |calls: &[PendingCall]| survey(calls).last().expect("a call").errors();
+        assert_eq!(errors(&[append(16..32, 1), append(32..48, 1)]), [Io]);
+        assert_eq!(errors(&[append(0..16, 0), append(16..32, 1)]), [Short, Io]);
     }
 }

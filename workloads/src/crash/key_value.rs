@@ -213,6 +213,7 @@ fn check_from(
     });
     Some(Violation {
         check: None,
+        request: None,
         is_delayed: false,
         symptom,
         text: format!("{summary}: {}", Vec::from_iter(differing.take(3)).join(", ")),

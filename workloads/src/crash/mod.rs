@@ -8,6 +8,7 @@
 
 mod args;
 mod barrier;
+mod buffering;
 mod cause;
 mod command;
 mod errors;
@@ -26,6 +27,7 @@ mod results;
 mod rounds;
 mod saved;
 mod second;
+mod sites;
 mod stacks;
 mod store;
 mod subject;
@@ -54,15 +56,16 @@ use crate::runner::{closing_line, last_line};
 pub(crate) use args::CrashArgs;
 use command::{CommandSubject, Commands};
 use errors::ErrorExplorer;
-use explore::{Explored, Explorer, Plan};
-use findings::FailureGroup;
+use explore::{Explored, Explorer, LOG_LINES, Plan};
 pub(crate) use findings::is_same_bug;
+use findings::{Failure, FailureGroup};
+use names::RandomNames;
 use points::Points;
 pub(crate) use results::{FindingResult, RESULTS, Summary, Verdict, findings};
 use saved::{Saved, Source};
 use second::SecondFailures;
 use stacks::Tracer;
-use subject::{Place, Profile, Rerun, Subject, Tester};
+use subject::{Attempt, Place, Profile, Rerun, Subject, Tester};
 use system::SystemSubject;
 pub(crate) use system::unsupported;
 use timeline::Timeline;
@@ -231,12 +234,13 @@ impl Crash {
         let (subject, has_failed, mut doubt) = (&*self.subject, !explored.findings.is_empty(), None);
         if !interrupted.load(Ordering::Relaxed) {
             doubt = on_thread(|| subject.doubt((dir, handle), &timeline, has_failed))?;
-            let located = self.locate(plan, &mut explored.findings, (dir, handle));
-            notes.extend(located.unwrap_or_else(|error| {
-                vec![format!("no stacks, because a second recording failed: {error:#}")]
-            }));
+            let located = self.locate(plan, &mut explored, (dir, handle))?;
+            notes.extend(located);
         }
         explored.findings = findings::merged(explored.findings);
+        explored.doubt = explored.doubt.or_else(|| sites::doubt(&explored.findings));
+        notes.append(&mut explored.notes);
+        notes.extend(sites::notes(&explored.findings, &self.profile.known_bugs));
 
         for (place, finding) in explored.findings.iter().enumerate() {
             Saved::write(
@@ -264,23 +268,25 @@ impl Crash {
         Ok(results.exit_code.expect("just set"))
     }
 
-    /// Records the load again, to find the code that made the calls of `groups`. Returns notes.
+    /// Records the load again, to find the code that made the calls of the findings, and splits them by it. Returns notes.
     fn locate(
         &self,
         plan: Plan<'_>,
-        groups: &mut [FailureGroup],
+        explored: &mut Explored,
         (dir, handle): Place<'_>,
     ) -> Result<Vec<String>> {
         let left = plan.limit.map_or(Duration::MAX, |limit| {
             limit.saturating_duration_since(Instant::now())
         });
-        let reduced = groups
-            .iter()
-            .filter(|it| it.cause.is_reduced && it.recovery.is_none() && it.rerun.is_none());
-        let Some(last) = reduced
+        let (timeline, known) = (plan.timeline, &self.profile.known_bugs);
+        let is_traceable =
+            |it: &FailureGroup| it.cause.is_reduced && it.recovery.is_none() && it.rerun.is_none();
+        let is_wanted = plan.enough.is_none() || known.iter().any(|bug| !bug.signature.sites.is_empty());
+        let traceable = explored.findings.iter().filter(|it| is_traceable(it));
+        let Some(last) = (traceable.flat_map(|it| it.failures.values()))
             .map(|it| it.cause.point)
             .max()
-            .filter(|_| plan.enough.is_none() && !left.is_zero())
+            .filter(|_| is_wanted && !left.is_zero())
         else {
             return Ok(Vec::new());
         };
@@ -297,18 +303,36 @@ impl Crash {
         let was_cut_short = began.elapsed() > rerun.limit;
         // What cannot be removed does no harm.
         let _ = std::fs::remove_dir_all(&folder);
-        let recording = recording?;
+        let recording = match recording {
+            Ok(recording) => recording,
+            Err(error) => {
+                return Ok(vec![format!(
+                    "no stacks, because a second recording failed: {error:#}"
+                )]);
+            }
+        };
         let stacks = tracer.map(|tracer| tracer.finish(&plan.timeline.calls, &recording.traces));
         let mut notes = stacks.as_ref().map_or_else(
             |error| vec![format!("{error:#}")],
             |stacks| stacks.notes().to_vec(),
         );
-        findings::locate(
-            groups,
-            plan.timeline,
-            &Timeline::new(&recording),
-            &stacks.unwrap_or_default(),
-        );
+        let (second, stacks) = (Timeline::new(&recording), stacks.unwrap_or_default());
+        let names = RandomNames::new(timeline, &second);
+        let sites_of = |call| stacks.sites_of(call, &names.pattern(&timeline.call(call).path));
+        let mut confirm = |failure: &Failure| {
+            let group = on_thread(|| self.confirm(failure, timeline, (dir, handle)))?;
+            explored
+                .unconfirmed
+                .extend(group.is_none().then(|| failure.violation.clone()));
+            Ok(group)
+        };
+        for group in std::mem::take(&mut explored.findings) {
+            explored.findings.extend(match is_traceable(&group) {
+                true => sites::split(group, known, sites_of, &mut confirm)?,
+                false => vec![group],
+            });
+        }
+        findings::locate(&mut explored.findings, timeline, &second, &stacks);
         if was_cut_short {
             notes.push(
                 "stacks may be missing, because their recording ran out of time; increase --budget"
@@ -316,6 +340,22 @@ impl Crash {
             );
         }
         Ok(notes)
+    }
+
+    /// Tests a failure again in a new process. If it recurs, it becomes the example of a group.
+    fn confirm(
+        &self,
+        failure: &Failure,
+        timeline: &Timeline<'_>,
+        (dir, handle): Place<'_>,
+    ) -> Result<Option<FailureGroup>> {
+        let (mut tester, cause) = (self.subject.tester(dir, handle)?, failure.cause.clone());
+        let state = timeline.state(&timeline.at(cause.point), &cause.state, cause.point);
+        let violation = tester.test(&state, Attempt::Fresh)?;
+        Ok(
+            violation
+                .map(|it| FailureGroup::new(cause, it, state.data, tester.log(LOG_LINES), failure.after)),
+        )
     }
 
     fn check_states(&self, plan: Plan<'_>, dir: &RunDir, handle: &LabHandle) -> Result<Explored> {

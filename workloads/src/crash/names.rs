@@ -95,6 +95,44 @@ impl RandomNames {
     }
 }
 
+/// The names that every run of a load uses, without their digits.
+#[derive(Default)]
+pub(super) struct StableNames(HashSet<String>);
+
+impl StableNames {
+    /// Those in the `paths` of one run, except the names that it has created and `other` has not.
+    pub(super) fn new<'a>(
+        paths: impl Iterator<Item = &'a str>,
+        run: &Timeline<'_>,
+        other: &Timeline<'_>,
+    ) -> Self {
+        let [created, shared] =
+            [run, other].map(|it| HashSet::<_>::from_iter(it.new_names().map(without_digits)));
+        let names = paths.flat_map(|path| path.split('/')).map(without_digits);
+        Self(
+            names
+                .filter(|name| shared.contains(name) || !created.contains(name))
+                .collect(),
+        )
+    }
+
+    /// Like [`pattern`], with `*` for every other name. So it does not depend on what a random name looks like.
+    pub(super) fn pattern(&self, path: &str) -> String {
+        let stable = |name| {
+            if self.0.contains(&without_digits(name)) {
+                name
+            } else {
+                "*"
+            }
+        };
+        pattern(&Vec::from_iter(path.split('/').map(stable)).join("/"))
+    }
+}
+
+fn without_digits(name: &str) -> String {
+    name.replace(|c: char| c.is_ascii_digit(), "")
+}
+
 #[cfg(test)]
 mod tests {
     #[test]

@@ -136,6 +136,7 @@ impl Own {
         Ok(
             (promise != Durability::Prefix || symptom != Symptom::LostWrite).then(|| Violation {
                 check: None,
+                request: None,
                 symptom,
                 text: format!("{summary}: {objection}"),
                 is_delayed: false,

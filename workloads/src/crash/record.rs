@@ -93,7 +93,7 @@ pub(super) fn record(store: &mut Store<'_>, size: Size, rerun: Option<&Rerun>) -
     before_each_call(
         store.cluster.lab()?,
         Arc::new(move |call| {
-            tracer.iter().for_each(|tracer| tracer.before_call());
+            tracer.iter().for_each(|tracer| tracer.before_change(call));
             hook.before(call);
         }),
     );

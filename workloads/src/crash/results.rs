@@ -90,6 +90,9 @@ pub(crate) struct FindingResult {
     pub(crate) code: Vec<String>,
     symptoms: BTreeSet<Symptom>,
     pub(crate) signature: Option<Signature>,
+    /// The signatures of the other disk errors that the same code mishandles.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) joined: Vec<Signature>,
     pub(crate) known: Option<String>,
     /// Whether a second recording had the same calls before the crash.
     pub(crate) recurred: bool,
@@ -211,6 +214,7 @@ impl Summary {
             signature: Some(finding.signature.clone()),
             known: identities[place].known.clone(),
             code: finding.code.clone(),
+            joined: finding.joined.clone(),
             recurred: finding.has_recurred,
             first_failure: finding.recovery.as_ref().map(|(point, _)| *point),
             cause: finding.cause.sentence.clone(),

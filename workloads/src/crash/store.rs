@@ -64,6 +64,7 @@ impl Recovery {
     ) -> Result<Option<Violation>> {
         let unusable = |what: &str, unusable: &Unusable| Violation {
             check: None,
+            request: None,
             symptom: Symptom::DoesNotOpen,
             is_delayed: self.first.is_ok(),
             text: format!("the store {what}: {}", unusable.why),

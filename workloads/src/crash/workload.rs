@@ -76,14 +76,16 @@ pub(super) struct Violation {
     /// Whether it showed only after the writes that follow the recovery.
     pub(super) is_delayed: bool,
     pub(super) check: Option<CheckFailure>,
+    /// The name of the request of `[exercise]` whose effect is wrong.
+    pub(super) request: Option<String>,
 }
 
 impl Violation {
-    /// What tells two failures of `--check` apart.
+    /// What tells two failures of `--check`, or those of two requests, apart.
     pub(super) fn check_key(&self) -> Option<(String, String)> {
-        self.check
-            .as_ref()
-            .map(|check| (check.status.clone(), check.words.clone()))
+        let check = self.check.as_ref();
+        (check.map(|check| (check.status.clone(), check.words.clone())))
+            .or_else(|| Some((self.request.clone()?, String::new())))
     }
 }
 

@@ -1,4 +1,4 @@
-//! The short name of a bug: `WHAT [needs FAULT+FAULT] [in FILE] [at FRAME] [: WORDS]`.
+//! The short name of a bug: `WHAT [needs FAULT+FAULT] [in FILE] [at FRAME] [from SITE+SITE] [: WORDS]`.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -25,6 +25,8 @@ pub(crate) struct Signature {
     pub(crate) file: Option<String>,
     /// The function or source file in which it failed.
     pub(crate) frame: Option<String>,
+    /// The call sites of a finding of `crash`. Only `crash` compares them, because a run cannot know them.
+    pub(crate) sites: BTreeSet<String>,
     /// The words of the fatal log line, assertion or rule. A known bug has them as they were typed.
     pub(crate) line: Option<String>,
 }
@@ -43,6 +45,7 @@ impl Signature {
             needs: None,
             file: None,
             frame: None,
+            sites: BTreeSet::new(),
             line: None,
         }
     }
@@ -102,6 +105,7 @@ impl Signature {
         Self {
             needs: None,
             file: None,
+            sites: BTreeSet::new(),
             ..self.clone()
         }
     }
@@ -142,6 +146,9 @@ impl fmt::Display for Signature {
         }
         self.file.iter().try_for_each(|file| write!(f, " in {file}"))?;
         self.frame.iter().try_for_each(|frame| write!(f, " at {frame}"))?;
+        if !self.sites.is_empty() {
+            write!(f, " from {}", Vec::from_iter(self.sites.clone()).join("+"))?;
+        }
         self.line.iter().try_for_each(|line| write!(f, ": {line}"))
     }
 }
@@ -165,6 +172,13 @@ impl FromStr for Signature {
             ["needs", faults, rest @ ..] => {
                 let needs = Some(faults.split('+').map(str::to_owned).collect());
                 (Self { needs, ..signature }, rest)
+            }
+            _ => (signature, rest),
+        };
+        let (signature, rest) = match rest {
+            [rest @ .., "from", sites] => {
+                let sites = sites.split('+').map(str::to_owned).collect();
+                (Self { sites, ..signature }, rest)
             }
             _ => (signature, rest),
         };

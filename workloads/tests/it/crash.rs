@@ -256,7 +256,9 @@ const IS_WHOLE: &str = "if read -r _; then grep -q new f; else grep -q . f; fi";
 /// Explores `run` in a folder that has the file `f`. It must exit with `code`.
 fn command(dir: &Path, run: &str, check: &str, flags: &[&str], code: i32) -> String {
     let words = ["crash", "--setup", "echo old >f", "--run", run, "--check", check];
-    let (exit, out, errors) = said(&workloads(dir).args(words).args(flags).output().expect("it runs"));
+    let mut program = workloads(dir);
+    program.env_remove("PYTHONUNBUFFERED").args(words).args(flags);
+    let (exit, out, errors) = said(&program.output().expect("it runs"));
     assert_eq!(exit, Some(code), "{run}\n{out}{errors}");
     out + &errors
 }
@@ -347,8 +349,17 @@ fn command_that_fails_without_a_crash_is_an_error() {
     }
 }
 
-/// The signatures of the findings that no known bug accepts.
+/// The signatures of the findings that no known bug accepts, without their call sites.
 fn new_signatures(dir: &Path) -> Vec<String> {
+    let without_sites = |signature: String| {
+        let (head, sites) = signature.split_once(" from ").unwrap_or((&signature, ""));
+        format!("{head}{}", &sites[sites.find(':').unwrap_or(sites.len())..])
+    };
+    printed_signatures(dir).into_iter().map(without_sites).collect()
+}
+
+/// The signatures of the findings that no known bug accepts.
+fn printed_signatures(dir: &Path) -> Vec<String> {
     let findings = results(dir)["findings"].as_array().expect("a list").clone();
     let new = findings.iter().filter(|it| it["known"].is_null());
     new.map(|it| it["signature"].as_str().expect("text").to_owned())
@@ -627,12 +638,8 @@ fn known_loss_does_not_hide_a_store_that_does_not_open() {
         &journal(dir.path(), "buffered-and-empties-snapshot", known),
         1,
     );
-    let findings = results["findings"].as_array().expect("a list").iter();
-    let new = findings
-        .filter(|it| it["known"].is_null())
-        .map(|it| &it["signature"]);
     assert_eq!(
-        Vec::from_iter(new),
+        new_signatures(dir.path()),
         ["does-not-open needs kill in snapshot"],
         "{results:#}"
     );
@@ -675,6 +682,116 @@ fn finding_lists_each_call_site_of_its_file_pattern() {
     );
     let out = command(dir.path(), &run, check, &["--budget=10m"], 1);
     assert!(out.contains("save.py:2") && out.contains("save.py:3"), "{out}");
+}
+
+/// Writes a Python program, and returns the command that runs it.
+fn python(dir: &Path, source: &str) -> String {
+    let script = dir.join("app.py");
+    fs::write(&script, format!("import os\n{source}\n")).expect("writable");
+    format!("python3 {}", script.display())
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn accepted_call_site_survives_moved_lines_and_hides_no_other() {
+    let dir = folder();
+    let (dir, check) = (dir.path(), "grep -q . f");
+    let save = "def save():\n    open('t', 'wb', 0).write(b'x'); os.rename('t', 'f'); os.sync()\n";
+    command(dir, &python(dir, &format!("{save}save()")), check, &[], 1);
+    let [signature] = &printed_signatures(dir)[..] else {
+        panic!("{:#}", results(dir));
+    };
+    let known = format!("--known-bug={signature}=reported");
+    command(
+        dir,
+        &python(dir, &format!("\n\n{save}\nsave()")),
+        check,
+        &[&known],
+        0,
+    );
+    let run = python(dir, &format!("{save}def other(): save()\nsave()\nother()"));
+    let out = command(dir, &run, check, &[&known], 1);
+    assert!(
+        out.contains("Known bug: reported") && out.contains("from other (app.py:4)"),
+        "{out}"
+    );
+    let broad = "--known-bug=check-failed needs power-failure in f=reported";
+    let out = command(dir, &run, check, &[broad], 0);
+    assert!(
+        out.contains("accepts every call site. It covered `check-failed"),
+        "{out}"
+    );
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn buffered_output_is_unbuffered_unless_that_changes_it() {
+    let dir = folder();
+    let (dir, check) = (dir.path(), "grep -q old f && ! grep -vxFf f");
+    let source = "f = open('f', 'ab', 0); f.write(b'new\\n'); print('new'); os.fsync(f.fileno())";
+    let out = command(dir, &python(dir, source), check, &[], 1);
+    assert!(out.contains("before the command prints \"new\""), "{out}");
+    let reordered = python(dir, &format!("{source}; os.write(1, b'old\\n')"));
+    assert!(command(dir, &reordered, check, &[], 0).contains("durability was not tested"));
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn full_disk_fails_a_retry_and_spares_allocated_blocks() {
+    let dir = folder();
+    let (dir, errors) = (dir.path(), ["--errors", "--budget=10m"]);
+    let rewrite = python(dir, "with open('f', 'w') as f: f.write('new')");
+    assert!(command(dir, &rewrite, IS_WHOLE, &errors, 1).contains("a disk that stays full"));
+    let append = python(
+        dir,
+        "os.write(os.open('f', os.O_WRONLY | os.O_APPEND), b'new\\n')",
+    );
+    command(
+        dir,
+        &append,
+        "grep -q old f && ! grep -vxE 'old|new' f",
+        &errors,
+        0,
+    );
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn rare_call_site_is_required_despite_random_names() {
+    let dir = folder();
+    let source = "import tempfile
+def save(is_careful):
+    file, name = tempfile.mkstemp(prefix='.f.', dir=tempfile.mkdtemp(prefix='stage-', dir='.'))
+    if is_careful: assert os.write(file, b'new') == 3
+    else: os.write(file, b'new')
+    os.rename(name, 'f'); assert os.path.getsize('f') == 3
+for n in range(9): save(n != 4)";
+    let (run, flags) = (
+        python(dir.path(), source),
+        ["--errors", "--enough=0", "--budget=10m"],
+    );
+    let run = format!("{run} || :");
+    let out = command(dir.path(), &run, "grep -qE 'old|new' f", &flags, 1);
+    assert!(out.contains("written in save (app.py:6)"), "{out}");
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn each_ignored_error_is_one_finding() {
+    let dir = folder();
+    let (dir, check) = (dir.path(), "grep -qs old f g h");
+    command(dir, "cp f g; rm f", check, &["--errors", "--budget=10m"], 1);
+    let [signature] = &printed_signatures(dir)[..] else {
+        panic!("{:#}", results(dir));
+    };
+    let flags = [
+        "--errors",
+        "--budget=10m",
+        &format!("--known-bug={signature}=reported"),
+    ];
+    command(dir, "cp f g; rm f", check, &flags, 0);
+    command(dir, "cp f g; rm f; cat g >h; rm g", check, &flags, 1);
+    assert_eq!(printed_signatures(dir).len(), 1, "{:#}", results(dir));
 }
 
 #[test]

@@ -9,14 +9,18 @@ use nix::errno::Errno;
 /// A call that has not taken effect yet.
 #[derive(Clone, Debug, Default)]
 pub struct PendingCall {
-    /// What it does, such as `write` or `rename`.
+    /// What it does, such as `write` or `rename`. An `open` cannot fail.
     pub verb: &'static str,
     /// The file or directory that it concerns.
     pub path: String,
     /// The bytes of the file that a write covers.
     pub bytes: std::ops::Range<u64>,
-    /// If it needs space, the number of its first bytes that do not.
-    pub room: Option<u64>,
+    /// For each new block that it needs, the number of bytes that it can write without that block and the later ones.
+    pub room: Vec<u64>,
+    /// The number of blocks that are in use, if it needs one or creates a file.
+    pub used: u64,
+    /// Whether it writes beyond the end of the file, and beyond the space that was reserved for it.
+    pub appends: bool,
 }
 
 /// Returns a call's error, or else the most bytes that it may write.

@@ -170,6 +170,13 @@ impl CrashReplay {
         }
         let mut found = ran.folder.as_deref().map(findings).unwrap_or_default();
         let blind_spots = Vec::from_iter(found.iter().flat_map(Finding::blind_spots));
+        let joined = now.findings.iter().flat_map(|it| {
+            it.joined.iter().map(|signature| Finding {
+                known: it.known.clone(),
+                ..signature.clone().into()
+            })
+        });
+        found.extend(joined.filter(|it| is_back(&self.bug, it)));
         found.retain(|it| it.known.is_none() || is_back(&self.bug, it));
         let outcome = Outcome::of(
             &found,
@@ -191,12 +198,16 @@ impl CrashReplay {
     }
 }
 
-/// Whether a finding is the bug. With other timing, a weaker fault may cause its symptom.
+/// Whether a finding is the bug. With other timing, a weaker fault may cause its symptom. An attempted fix may rename
+/// its call site, so only an accepted site counts as another bug.
 fn is_back(bug: &Signature, finding: &Finding) -> bool {
     let own = &finding.signature;
     let mut faults = bug.needs.iter().flatten().zip(own.needs.iter().flatten());
     let is_weaker = faults.any(|(earlier, fault)| earlier != fault && includes(earlier, fault));
-    is_same_bug(finding, bug) || finding.known.is_none() && is_weaker && finding.fits(&bug.symptom())
+    let has_sites = !bug.sites.is_empty() && !own.sites.is_empty();
+    let is_elsewhere = finding.known.is_some() && has_sites && bug.sites.is_disjoint(&own.sites);
+    is_same_bug(finding, bug) && !is_elsewhere
+        || finding.known.is_none() && is_weaker && finding.fits(&bug.symptom())
 }
 
 #[cfg(test)]

@@ -184,11 +184,14 @@ impl<'a> LineTable<'a> {
             self.part(Part::FileIndex, 0)?,
             unit + self.value(function, FILES, offset)?,
         )?;
-        Some(Frame::in_source(
-            name,
-            self.text(Part::Files, file)?,
-            self.value(function, LINES, offset)?,
-        ))
+        Some(Frame {
+            position: Some(offset.to_string()),
+            ..Frame::in_source(
+                name,
+                self.text(Part::Files, file)?,
+                self.value(function, LINES, offset)?,
+            )
+        })
     }
 
     /// The value at `offset` in one of a function's tables, which are pairs of a change of value and a length of code.

@@ -36,6 +36,8 @@ impl Call {
 pub(super) struct Matcher {
     first: Vec<Call>,
     second: Vec<Call>,
+    /// The kind of each call of both.
+    kinds: [Vec<[String; 2]>; 2],
 }
 
 impl Matcher {
@@ -54,7 +56,8 @@ impl Matcher {
                 call.detail = format!("from {}", masked(former, is_random));
             }
         }
-        Self { first, second }
+        let kinds = [&first, &second].map(|calls| calls.iter().map(Call::kind).collect());
+        Self { first, second, kinds }
     }
 
     /// The places in the second recording of all calls that may correspond to the first one's call at `place`.
@@ -85,8 +88,9 @@ impl Matcher {
                 return vec![theirs[ours.len() - 1]];
             }
         }
-        let kind = call.kind();
-        let [ours, theirs] = select(&|it| it.verb == call.verb && it.kind() == kind);
+        let [mut ours, mut theirs] = select(&|it| it.verb == call.verb);
+        ours.retain(|other| self.kinds[0][*other] == self.kinds[0][place]);
+        theirs.retain(|other| self.kinds[1][*other] == self.kinds[0][place]);
         // A second recording that ended earlier may never have reached the code that made this call.
         if theirs.len() < ours.len() {
             Vec::new()

@@ -13,10 +13,12 @@ mod tests;
 mod tracer;
 mod unwind;
 
+use std::collections::BTreeMap;
+
 use nemesis::disk::{Trace, TracedCall};
 
 use matching::{Call, Matcher};
-pub(super) use stack::Stack;
+pub(super) use stack::{CallSite, Stack};
 pub(super) use tracer::Tracer;
 
 /// The stacks of the first recording's calls.
@@ -69,6 +71,14 @@ impl Stacks {
         let counterparts = self.matcher.counterparts(number.checked_sub(1)?);
         let stacks = counterparts.into_iter().map(|place| self.second[place].clone());
         stacks.reduce(|one, other| one?.shared_with(&other?))?
+    }
+
+    /// The call sites from which the call with this number may come. `file` is the pattern of its path.
+    pub(super) fn sites_of(&self, number: usize, file: &str) -> Vec<CallSite> {
+        let counterparts = self.matcher.counterparts(number - 1).into_iter();
+        let stacks = counterparts.filter_map(|place| self.second[place].as_ref());
+        let distinct = BTreeMap::from_iter(stacks.map(|stack| (stack.key(), stack)));
+        distinct.values().map(|stack| stack.call_site(file)).collect()
     }
 
     /// Why stacks or lines are missing.

@@ -9,10 +9,41 @@ import os
 import sys
 
 HERE = os.path.dirname(__file__)
+STANDARD_LIBRARY = os.path.dirname(os.__file__) + os.sep
+
+# The program gets its own copy of `dis` and of what that imports.
+LOADED = set(sys.modules)
+dis = __import__("dis")
+for module in set(sys.modules) - LOADED:
+    del sys.modules[module]
+
+MARKS: "dict[object, dict[int, str]]" = {}
+
+
+def marks(code: object) -> "dict[int, str]":
+    """Identifies each line of a function by the names and constants that it loads. Equal lines are numbered."""
+    if code not in MARKS:
+        starts, line = dict(dis.findlinestarts(code)), 0
+        words: dict[int, set[str]] = {}
+        for step in dis.get_instructions(code):
+            line = starts.get(step.offset) or line
+            if step.opname.startswith("LOAD_") and isinstance(step.argval, (str, bytes, int)):
+                words.setdefault(line, set()).add(ascii(step.argval))
+        counts: dict[str, int] = {}
+        MARKS[code] = {}
+        for line in sorted(words):
+            text = " ".join(sorted(words[line]))
+            counts[text] = counts.get(text, 0) + 1
+            MARKS[code][line] = f"{counts[text]} {text}"
+    return MARKS[code]
+
+
+def is_library(file: str) -> bool:
+    return file.startswith(STANDARD_LIBRARY) and "-packages" not in file or file.endswith("/ordeal_client.py")
 
 
 def frames(thread: int, main: int) -> str:
-    """The function, file and line of each frame, innermost first."""
+    """The function, file, line and mark of each frame, innermost first. A library's frame has no mark."""
     # `threading.enumerate` takes a lock, which the waiting thread may hold.
     active = dict(getattr(sys.modules.get("threading"), "_active", {}))
     idents = {getattr(it, "native_id", None): ident for ident, it in active.items()}
@@ -22,7 +53,8 @@ def frames(thread: int, main: int) -> str:
     while frame:
         code = frame.f_code
         if not code.co_filename.endswith(("/threading.py", "/runpy.py")) and "<frozen " not in code.co_filename:
-            found.append("\t".join([code.co_name, code.co_filename, str(frame.f_lineno)]))
+            mark = "" if is_library(code.co_filename) else marks(code).get(frame.f_lineno, "-")
+            found.append("\t".join([code.co_name, code.co_filename, str(frame.f_lineno), mark]))
         frame = frame.f_back
     return "\0".join(found[:12])
 

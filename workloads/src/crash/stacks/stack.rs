@@ -5,11 +5,14 @@ use std::sync::LazyLock;
 
 use regex_lite::Regex;
 use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
 
 /// The number of frames that are shown.
 const SHOWN: usize = 6;
 /// The number of frames that identify a place in stripped code, whose standard library cannot be left out.
 const STRIPPED_SITE: usize = 12;
+/// The number of frames that the name of a call site depends on. A stripped program has twice as many.
+const NAMED: usize = 4;
 
 static RUNTIME_MODULE: LazyLock<Regex> =
     LazyLock::new(|| pattern(r"^(ld|libc|libpthread|libstdc\+\+|libc\+\+|libgcc_s|libffi)[-.]"));
@@ -50,7 +53,7 @@ fn base_name(path: &str) -> &str {
 }
 
 /// A place in a program: `file` and `line` if they are known, and otherwise `module` and `offset`.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(in crate::crash) struct Frame {
     pub(super) function: Option<String>,
     pub(super) file: Option<String>,
@@ -58,6 +61,10 @@ pub(in crate::crash) struct Frame {
     pub(super) module: Option<String>,
     /// The address that `addr2line` takes.
     pub(super) offset: Option<u64>,
+    /// What identifies its line within the function, wherever that line is.
+    pub(super) statement: Option<String>,
+    /// The place of the call within the function's machine code.
+    pub(super) position: Option<String>,
 }
 
 impl Frame {
@@ -98,6 +105,15 @@ impl fmt::Display for Frame {
     }
 }
 
+/// A place in the code, identified without line numbers.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(in crate::crash) struct CallSite {
+    /// A function and a digest of the call and its callers, as a signature has them: `save#3fa2c1`.
+    pub(in crate::crash) name: String,
+    /// A key that is equal for the same call, whoever its callers are.
+    pub(in crate::crash) origin: String,
+}
+
 /// The code that made a file call.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::crash) struct Stack {
@@ -106,6 +122,9 @@ pub(in crate::crash) struct Stack {
     frames: Vec<Frame>,
     #[serde(skip)]
     site: Option<String>,
+    /// The frames that name its call site.
+    #[serde(skip)]
+    named: Vec<Frame>,
 }
 
 impl Stack {
@@ -119,11 +138,24 @@ impl Stack {
             .chain(python)
             .take(if is_stripped { STRIPPED_SITE } else { SHOWN });
         let site = String::from_iter(site.map(|frame| format!("{frame:?}")));
+        let is_library =
+            (native.first().and_then(|frame| frame.module.as_ref())).is_some_and(|it| it.contains(".so"));
+        let depth = if is_stripped && !is_library {
+            2 * NAMED
+        } else {
+            NAMED
+        };
+        let mut named = Vec::from_iter(native.iter().take(depth).cloned());
+        // The frames of Python's library count only if the program has none of its own.
+        let has_own = python.iter().any(|frame| frame.statement.is_some());
+        let own = python.iter().filter(|frame| frame.statement.is_some() == has_own);
+        named.extend(own.take(NAMED.saturating_sub(named.len()).max(1)).cloned());
         native.truncate(SHOWN);
         native.extend(python.iter().take((SHOWN - native.len()).max(1)).cloned());
         Self {
             process: process.to_owned(),
             frames: native,
+            named,
             site: Some(site).filter(|site| !site.is_empty()),
         }
     }
@@ -146,10 +178,54 @@ impl Stack {
         self.site.clone()
     }
 
+    /// Equal for stacks that have the same call site.
+    pub(super) fn key(&self) -> (&str, &[Frame]) {
+        (&self.process, &self.named)
+    }
+
+    /// Its call site. Without frames, that is the process and the pattern of the `file` that the call concerns.
+    pub(in crate::crash) fn call_site(&self, file: &str) -> CallSite {
+        let mut marks = Vec::from_iter(self.named.iter().enumerate().map(|(depth, frame)| {
+            // Any edit of a caller moves its machine code, so its name must do.
+            let position = frame
+                .position
+                .as_ref()
+                .filter(|_| depth == 0 || frame.function.is_none());
+            let function = frame.function.as_deref().unwrap_or_default();
+            let place = frame.statement.as_ref().or(position).map_or("", String::as_str);
+            format!("{} {place}", function.split(".llvm.").next().unwrap_or(function))
+        }));
+        if marks.is_empty() {
+            marks.push(format!("{} {file}", self.process));
+        }
+        let functions = self.named.iter().filter_map(|frame| frame.function.as_ref());
+        let mut words = (functions.chain([&self.process]))
+            .flat_map(|name| name.rsplit(|c: char| !c.is_alphanumeric() && c != '_'));
+        let label = words.find(|word| word.contains(char::is_alphabetic));
+        let digest = Sha256::digest(marks.join("\n"));
+        CallSite {
+            name: format!(
+                "{}#{:02x}{:02x}{:02x}",
+                label.unwrap_or("call"),
+                digest[0],
+                digest[1],
+                digest[2]
+            ),
+            origin: marks.swap_remove(0),
+        }
+    }
+
+    /// Whether its call site is more than a process and a file.
+    pub(in crate::crash) fn has_frames(&self) -> bool {
+        !self.named.is_empty()
+    }
+
     /// One line for each frame of a call that did `verb`.
     pub(in crate::crash) fn lines(&self, verb: &str) -> Vec<String> {
         let done = match verb {
             "write" => "written".to_owned(),
+            "read" => "opened".to_owned(),
+            "fsync" => "synced".to_owned(),
             "mkdir" => "created".to_owned(),
             "setattr" => "changed".to_owned(),
             "fallocate" => "allocated".to_owned(),

@@ -7,6 +7,7 @@ use std::process::Command;
 use super::elf::Elf;
 use super::go::LineTable;
 use super::stack::Frame;
+use super::unwind::function_at;
 
 /// The frames at each of the `addresses` in `module`. One address has several if calls were inlined.
 pub(super) fn resolve(module: &str, addresses: &BTreeSet<u64>) -> BTreeMap<u64, Vec<Frame>> {
@@ -14,7 +15,40 @@ pub(super) fn resolve(module: &str, addresses: &BTreeSet<u64>) -> BTreeMap<u64, 
     let Some(elf) = Elf::parse(&file) else {
         return BTreeMap::new();
     };
-    let go = LineTable::find(&elf);
+    let mut resolved = named(module, &elf, addresses);
+    for (address, frames) in &mut resolved {
+        let position = function_at(&elf, *address)
+            .map(|code| format!("{} of {}", address - code.start, code.end - code.start));
+        for frame in frames.iter_mut().filter(|frame| !frame.is_runtime()) {
+            let source = frame
+                .file
+                .as_ref()
+                .and_then(|file| std::fs::read_to_string(file).ok());
+            frame.statement = source.and_then(|source| statement(&source, frame));
+            frame.position = frame.position.take().or(position.clone());
+        }
+    }
+    resolved
+}
+
+/// The text of a frame's line in `source`, and how many equal lines precede it in its function.
+pub(super) fn statement(source: &str, frame: &Frame) -> Option<String> {
+    let lines = Vec::from_iter(source.lines());
+    let (line, earlier) = lines.get(..frame.line? as usize)?.split_last()?;
+    let name = frame
+        .function
+        .as_deref()
+        .and_then(|it| it.rsplit([':', '.']).next());
+    let indentation = |line: &str| line.len() - line.trim_start().len();
+    let is_header =
+        |other: &str| indentation(other) < indentation(line) && name.is_some_and(|name| other.contains(name));
+    let body = earlier.iter().rev().take_while(|other| !is_header(other));
+    let equal = body.filter(|other| other.trim() == line.trim()).count();
+    Some(format!("{equal} {}", line.trim()))
+}
+
+fn named(module: &str, elf: &Elf<'_>, addresses: &BTreeSet<u64>) -> BTreeMap<u64, Vec<Frame>> {
+    let go = LineTable::find(elf);
     let mut resolved = BTreeMap::from_iter(
         addresses
             .iter()

@@ -66,6 +66,23 @@ fn ambiguous_call_keeps_shared_frames_and_has_no_site() {
 }
 
 #[test]
+fn call_site_follows_its_statement_and_not_its_line() {
+    let site = |source: &str, line| {
+        let mut frame = Frame::in_source(Some("db::save"), "a.c", line);
+        frame.statement = symbols::statement(source, &frame);
+        Stack::new("a", vec![frame], &[]).call_site("log").name
+    };
+    let save = "void save() {\n  put(a);\n  put(b);\n  put(a);\n}\n";
+    let sites = [2, 3, 4].map(|line| site(save, line));
+    assert!(
+        sites[0].starts_with("save#") && sites[0] != sites[1] && sites[0] != sites[2],
+        "{sites:?}"
+    );
+    let moved = format!("void load() {{\n  put(a);\n}}\n{save}");
+    assert_eq!([5, 6, 7].map(|line| site(&moved, line)), sites);
+}
+
+#[test]
 fn inlined_function_does_not_get_its_callers_name() {
     let lines =
         symbols::source_lines("0x10\ndb::commit(int)\n/q.cc:2\ndb::commit(int)\n/q.cc:4 (discriminator 1)\n");

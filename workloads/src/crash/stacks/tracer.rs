@@ -17,7 +17,7 @@ use anyhow::{Context, Result};
 use jiff::Timestamp;
 use nemesis::NodeId;
 use nemesis::lab::NodeSpec;
-use nemesis::lab::internal::calling_thread;
+use nemesis::lab::internal::{CallKind, calling_thread};
 use nix::errno::Errno;
 use parking_lot::Mutex;
 
@@ -103,6 +103,13 @@ impl Tracer {
         calling_thread().and_then(|thread| self.sample(thread));
     }
 
+    /// Like [`Self::before_call`], but skips syncs, which no power failure can lose.
+    pub(in crate::crash) fn before_change(&self, call: CallKind) {
+        if call != CallKind::Sync {
+            self.before_call();
+        }
+    }
+
     /// Takes the stack of a thread that waits in a system call.
     pub(super) fn sample(&self, thread: u32) -> Option<()> {
         let status = fs::read_to_string(format!("/proc/{thread}/status")).ok()?;
@@ -150,14 +157,17 @@ impl Tracer {
             .lock()
             .insert(pid, read.map_or(timeout / 4, |_| PYTHON_TIMEOUT));
         let frame = |text: &str| match Vec::from_iter(text.split('\t'))[..] {
-            [function, file, line] => Some(Frame::in_source(Some(function), file, line.parse().ok()?)),
+            [function, file, line, mark] => Some(Frame {
+                statement: (!mark.is_empty()).then(|| mark.to_owned()),
+                ..Frame::in_source(Some(function), file, line.parse().ok()?)
+            }),
             _ => None,
         };
         Some(line.strip_suffix('\n')?.split('\0').map_while(frame).collect())
     }
 
     /// The stack of each call, and notes on what is missing. `calls` are nodes and times, in order for each node.
-    pub(super) fn stacks(
+    pub(in crate::crash) fn stacks(
         &self,
         calls: impl Iterator<Item = (usize, Instant)>,
     ) -> (Vec<Option<Stack>>, Vec<String>) {

@@ -4,11 +4,13 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::sync::{Arc, OnceLock, mpsc};
 
 use gimli::{
-    BaseAddresses, CfaRule, EhFrame, EhFrameHdr, LittleEndian, RegisterRule, UnwindContext, UnwindSection,
+    BaseAddresses, CfaRule, EhFrame, EhFrameHdr, EndianSlice, FrameDescriptionEntry, LittleEndian,
+    RegisterRule, UnwindContext, UnwindSection,
 };
 use nix::errno::Errno;
 use nix::libc;
@@ -27,6 +29,7 @@ const PC: usize = if IS_ARM { 32 } else { 16 };
 /// The place of each of DWARF's registers in x86-64's `user_regs_struct`. Arm has them in order.
 const X86_PLACES: [usize; 17] = [10, 12, 11, 5, 13, 14, 4, 19, 9, 8, 7, 6, 3, 2, 1, 0, 16];
 
+type Bytes<'a> = EndianSlice<'a, LittleEndian>;
 type Registers = [Option<u64>; PC + 1];
 /// For each frame, a program or library and an address within its call. It is set before the thread continues.
 pub(super) type Addresses = Arc<OnceLock<Vec<(String, u64)>>>;
@@ -148,8 +151,15 @@ fn word_at(memory: &File, address: u64) -> Option<u64> {
     Some(u64::from_le_bytes(bytes))
 }
 
-/// The registers of the calling frame, by the rules in `.eh_frame`.
-fn caller(elf: &Elf<'_>, address: u64, registers: &Registers, memory: &File) -> Option<Registers> {
+/// The entry of `.eh_frame` for the function at `address`, and what is needed to read it.
+fn entry_of<'a>(
+    elf: &Elf<'a>,
+    address: u64,
+) -> Option<(
+    FrameDescriptionEntry<Bytes<'a>>,
+    EhFrame<Bytes<'a>>,
+    BaseAddresses,
+)> {
     let start = elf.section(".eh_frame")?;
     let mut section = EhFrame::new(elf.at(start)?, LittleEndian);
     if IS_ARM {
@@ -164,7 +174,17 @@ fn caller(elf: &Elf<'_>, address: u64, registers: &Registers, memory: &File) -> 
         Some(table) => table.fde_for_address(&section, &bases, address, EhFrame::cie_from_offset),
         None => section.fde_for_address(&bases, address, EhFrame::cie_from_offset),
     };
-    let (function, mut context) = (function.ok()?, UnwindContext::new());
+    Some((function.ok()?, section, bases))
+}
+
+/// The addresses of the function at `address`.
+pub(super) fn function_at(elf: &Elf<'_>, address: u64) -> Option<Range<u64>> {
+    entry_of(elf, address).map(|(function, ..)| function.initial_address()..function.end_address())
+}
+
+/// The registers of the calling frame, by the rules in `.eh_frame`.
+fn caller(elf: &Elf<'_>, address: u64, registers: &Registers, memory: &File) -> Option<Registers> {
+    let ((function, section, bases), mut context) = (entry_of(elf, address)?, UnwindContext::new());
     let rules = function
         .unwind_info_for_address(&section, &bases, &mut context, address)
         .ok()?;

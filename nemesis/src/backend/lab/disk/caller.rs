@@ -22,7 +22,7 @@ impl Drop for Caller {
     }
 }
 
-/// In a disk's hook, the id of the thread that waits for the call. `None` for a sync, and in another PID namespace.
+/// In a disk's hook, the id of the thread that waits for the call. `None` for a read or a `syncfs`, and in another PID namespace.
 pub fn calling_thread() -> Option<u32> {
     Some(THREAD.get()).filter(|thread| *thread != 0)
 }

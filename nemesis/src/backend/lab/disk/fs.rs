@@ -32,6 +32,8 @@ pub(super) const UNNAMED: &str = ".ordeal-tmpfile-";
 const NEVER_CACHED: Duration = Duration::ZERO;
 /// The reported disk size in pages: 64 GiB.
 const BLOCKS: u64 = 16 << 20;
+/// The kernel's `FMODE_EXEC`, which it adds to the flags of an `open`.
+const FOR_EXECUTION: i32 = 0x20;
 
 /// The FUSE request handler.
 #[derive(Debug)]
@@ -64,6 +66,14 @@ fn entry_in(folder: INodeNo, name: &OsStr) -> Entry {
     Entry {
         folder: folder.0,
         name: name.to_owned(),
+    }
+}
+
+/// A call that has no effect unless it gets this many blocks.
+fn needing(blocks: usize) -> PendingCall {
+    PendingCall {
+        room: vec![0; blocks],
+        ..PendingCall::default()
     }
 }
 
@@ -110,24 +120,26 @@ impl State {
         Ok(())
     }
 
-    /// The error hook's decision on a call. The arguments are the fields of [`PendingCall`].
-    fn admit(
+    /// The error hook's decision on a call that needs no space.
+    fn admit(&self, verb: &'static str, path: impl FnOnce(&Paths) -> String) -> Result<u64, Errno> {
+        self.admit_with(verb, path, PendingCall::default)
+    }
+
+    /// The error hook's decision on a call. `needs` describes the space that it takes.
+    fn admit_with(
         &self,
         verb: &'static str,
         path: impl FnOnce(&Paths) -> String,
-        bytes: Range<u64>,
-        room: Option<u64>,
+        needs: impl FnOnce() -> PendingCall,
     ) -> Result<u64, Errno> {
         let (Some(ErrorHook(hook)), Some(log)) = (&self.errors, &self.log) else {
             return Ok(u64::MAX);
         };
-        let path = path(&log.paths);
-        (hook.0)(PendingCall {
-            verb,
-            path,
-            bytes,
-            room,
-        })
+        let (path, mut call) = (path(&log.paths), needs());
+        if !call.room.is_empty() || verb == "create" {
+            call.used = self.model.live().blocks(|inode| self.opens.contains_key(&inode));
+        }
+        (hook.0)(PendingCall { verb, path, ..call })
     }
 
     /// Fails with ENOSPC if the disk is full and `pages` is not zero.
@@ -149,7 +161,7 @@ impl State {
             Change::Resize { .. } => "truncate",
             _ => "setattr",
         };
-        self.admit(verb, |paths| paths.get(change.inode()), 0..0, None)?;
+        self.admit(verb, |paths| paths.get(change.inode()))?;
         let folders = change.folders();
         self.perform(Call::Change(change));
         folders
@@ -182,7 +194,11 @@ impl State {
         let (inode, entry) = (self.model.new_inode(), entry_in(parent, name));
         self.require_free(&entry)?;
         let verb = if node.is_folder() { "mkdir" } else { "create" };
-        self.admit(verb, |paths| paths.of_entry(&entry), 0..0, Some(0))?;
+        self.admit_with(
+            verb,
+            |paths| paths.of_entry(&entry),
+            || needing(node.is_folder().into()),
+        )?;
         node.modified_ns = now_ns();
         let is_unnamed = name.as_encoded_bytes().starts_with(UNNAMED.as_bytes());
         self.perform(Call::Create {
@@ -264,7 +280,7 @@ impl State {
 
     pub(super) fn read(&mut self, inode: Inode, offset: u64, length: usize) -> Result<Vec<u8>, Errno> {
         self.may_fail(self.faults.read)?;
-        self.admit("read", |paths| paths.get(inode), 0..0, None)?;
+        self.admit("read", |paths| paths.get(inode))?;
         Ok(self.model.live().file(inode)?.read(offset, length))
     }
 
@@ -280,12 +296,18 @@ impl State {
             self.may_fail(self.faults.write)?;
         }
         let (file, length) = (self.model.live().file(inode)?, data.len() as u64);
-        let missing = file.missing(offset, data.len());
+        let missing = file.missing(offset, data.len()).count() as u64;
         if !is_mapped {
-            let room = Some(file.length().saturating_sub(offset))
-                .filter(|room| *room < length)
-                .or((missing > 0).then_some(0));
-            let most = self.admit("write", |paths| paths.get(inode), offset..offset + length, room)?;
+            let (end, page) = (offset + length, PAGE as u64);
+            let needs = || PendingCall {
+                bytes: offset..end,
+                room: (file.missing(offset, data.len()))
+                    .map(|number| (number * page).saturating_sub(offset))
+                    .collect(),
+                appends: end > file.length() && !file.is_reserved((end - 1) / page),
+                ..PendingCall::default()
+            };
+            let most = self.admit_with("write", |paths| paths.get(inode), needs)?;
             data = &data[..most.min(length) as usize];
         }
         self.may_grow(missing)?;
@@ -396,9 +418,13 @@ impl State {
             offset.checked_add(length).ok_or(Errno::EFBIG)?,
         );
         let (old, reserves) = (file.length(), mode & libc::FALLOC_FL_PUNCH_HOLE == 0);
-        self.admit("fallocate", |paths| paths.get(inode), 0..0, reserves.then_some(0))?;
+        let missing = || {
+            file.missing(offset, if reserves { length as usize } else { 0 })
+                .count()
+        };
+        self.admit_with("fallocate", |paths| paths.get(inode), || needing(missing()))?;
         if reserves && self.faults.full {
-            self.may_grow(file.missing(offset, length as usize))?;
+            self.may_grow(missing() as u64)?;
         }
         if offset < old && mode != libc::FALLOC_FL_KEEP_SIZE && (end <= old || mode != 0) {
             let length = end.min(old);
@@ -445,9 +471,7 @@ pub(super) fn sync(
     let chance = state.faults.fsync;
     let mut synced = state.may_fail(chance);
     if let (Ok(()), Some((inode, _))) = (synced, &file) {
-        synced = state
-            .admit("fsync", |paths| paths.get(*inode), 0..0, None)
-            .map(drop);
+        synced = state.admit("fsync", |paths| paths.get(*inode)).map(drop);
     }
     match (synced, file) {
         (Ok(()), Some((inode, scope))) => {
@@ -470,7 +494,7 @@ fn sync_folder(shared: &Shared, inode: Inode) -> Result<(), Errno> {
     state.syncs += 1;
     let chance = state.faults.fsync;
     state.may_fail(chance)?;
-    state.admit("fsync", |paths| paths.get(inode), 0..0, None)?;
+    state.admit("fsync", |paths| paths.get(inode))?;
     let (began, scope) = (state.model.calls(), SyncScope::All);
     state.perform(Call::Sync { inode, began, scope });
     Ok(())
@@ -726,10 +750,15 @@ impl Filesystem for Fs {
         self.entry(reply, |state| state.link(inode.0, entry_in(parent, name)));
     }
 
-    fn open(&self, _request: &Request, inode: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
+    fn open(&self, request: &Request, inode: INodeNo, flags: OpenFlags, reply: ReplyOpen) {
+        let _caller = Caller::enter(request.pid());
         let mut state = self.0.state.lock();
         if let Err(error) = state.model.live().node(inode.0) {
             return reply.error(errno(error));
+        }
+        // A thread cannot be traced during an `execve`.
+        if flags.0 & FOR_EXECUTION == 0 && flags.0 & libc::O_ACCMODE != libc::O_WRONLY {
+            let _ = state.admit("open", |paths| paths.get(inode.0));
         }
         state.opened(inode.0, flags.0);
         drop(state);
@@ -927,6 +956,7 @@ impl Filesystem for Fs {
         only_data: bool,
         reply: ReplyEmpty,
     ) {
+        let _caller = Caller::enter(request.pid());
         let scope = match self.0.state.lock().range_syncs.remove(&request.pid()) {
             Some((file, scope))
                 if file == inode.0 && (only_data || !matches!(scope, SyncScope::Pages(_))) =>
@@ -947,12 +977,13 @@ impl Filesystem for Fs {
 
     fn fsyncdir(
         &self,
-        _request: &Request,
+        request: &Request,
         inode: INodeNo,
         _handle: FileHandle,
         _data: bool,
         reply: ReplyEmpty,
     ) {
+        let _caller = Caller::enter(request.pid());
         let paths = move |image: &Image| synced_path(image, inode.0);
         self.gated(
             Gated::Fsync,
