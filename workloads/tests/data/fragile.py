@@ -1,19 +1,33 @@
-"""A one-node register store whose bugs can be switched on in any combination: fragile.py DATA 'SWITCH...'.
+"""A register store whose bugs can be switched on in any combination.
 
-`stale:0.2` applies at a fifth of its chances, and `stale@0.2` in a fifth of the store's starts. Each request takes
-10 ms, one at a time.
+    fragile.py DATA 'SWITCH...' [NODE MEMBERS STRIKES]
+
+`stale:0.2` applies at a fifth of its chances, and `stale@0.2` in a fifth of the store's starts. Without MEMBERS it has one
+node, and each request takes 10 ms, one at a time. With them, the leader keeps the data and the others forward to it.
+
+A switch can also be a mutation, TRIGGER/PLACE/FUNCTION/EFFECT, which acts on the requests of clients. Each time that one
+does, the node adds a line to STRIKES. `ci/mutants` thus tells a wrong pass from a run that never met the bug.
 
 `/counted/KEY/VALUE` is a write that returns the number of writes since the start, and `/state` returns the data folder.
 """
 
+import fcntl
+import json
 import os
 import random
 import re
+import signal
+import socket
+import socketserver
 import sys
 import threading
 import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+
+Reply = tuple[int, str]
 
 SWITCHES = {
     "sound": "changes nothing: the store survives kills, and never syncs",
@@ -33,19 +47,44 @@ SWITCHES = {
     "hung": "serves one write after a restart, and then nothing",
     "nil-metrics": "panics when it restarts",
     "nil-raft": "panics with the same message in another function",
+    "failover": "keeps the data on a disk that all nodes share, and replaces a leader that cannot be reached",
+    "strict": "refuses writes at followers",
+}
+TRIGGERS = {
+    "start": "always",
+    "restart": "the node has run before",
+    "third-start": "it has run twice before",
+    "stop": "its last exit was graceful",
+    "power": "it has lost unsynced data",
+    "pause": "this process was paused",
+    "outage": "this process has failed to reach the leader",
+    "elected": "this process has taken over",
+    "deposed": "this process was replaced as the leader",
 }
 RATES: dict[str, float] = {}
+MUTATIONS = [switch.split("/") for switch in sys.argv[2].split() if "/" in switch]
 for switch, mark, share in re.findall(r"([^\s:@]+)([:@]?)(\S*)", sys.argv[2]):
-    assert switch in SWITCHES, f"unknown switch {switch}"
+    assert switch in SWITCHES or switch.split("/")[0] in TRIGGERS, f"unknown switch {switch}"
     RATES[switch] = random.random() < float(share) if mark == "@" else float(share or 1)
 
-DATA = Path(sys.argv[1])
-RESTARTED = (DATA / "started").exists()
+OWN = Path(sys.argv[1])
+NODE, ADDRESSES, STRIKES = sys.argv[3:] or ["n1", "", os.devnull]
+MEMBERS = {f"n{number}": address for number, address in enumerate(ADDRESSES.split(","), 1) if address}
+# The run's folder is above the node's, and no fault reaches it.
+DATA = OWN.parent.parent / "shared" if "failover" in RATES else OWN
+DATA.mkdir(exist_ok=True)
+RESTARTED = (OWN / "started").exists()
 STARTED = time.monotonic()
-(DATA / "started").touch()
+(OWN / "started").touch()
+PEER_PORT = 9000
+# The share of requests that an effect with a wrong answer strikes.
+RARE = 0.05
 lock = threading.Lock()
 writes = 0
 previous: dict[str, str | None] = {}
+first_reads: dict[str, Reply] = {}
+# When each trigger last occurred.
+events = {"start": STARTED}
 
 
 def applies(name: str) -> bool:
@@ -91,10 +130,247 @@ def write(key: str, value: str) -> None:
         threading.Thread(target=sync, args=[DATA / key]).start()
 
 
-def answer(path: str) -> tuple[int, str]:
+@contextmanager
+def exclusive() -> Iterator[None]:
+    with lock:
+        if "failover" not in RATES:
+            yield
+            return
+        with (DATA / "lock").open("w") as file:
+            fcntl.flock(file, fcntl.LOCK_EX)
+            yield
+
+
+def apply(function: str, key: str, *values: str) -> Reply:
     global writes
+    with exclusive():
+        time.sleep(3600 if RESTARTED and applies("hung") and writes else 0 if MEMBERS else 0.01)
+        if function == "dump":
+            return 200, json.dumps({file.name: read(file.name) for file in DATA.glob(f"{key}*")})
+        if function == "get":
+            found = "987654" if applies("garble") else previous.pop(key, read(key))
+            return (404, "no such key") if found is None else (200, found)
+        if function == "cas" and read(key) != values[0]:
+            return 409, "another value"
+        if not applies("drop"):
+            write(key, values[-1])
+            writes += 1
+        if function == "counted":
+            return 200, str(writes)
+        return (503, "refused") if applies("refuse") else (200, values[-1])
+
+
+# Replication.
+
+
+def leader() -> str:
+    return "failover" in RATES and read("leader") or "n1"
+
+
+def call(node: str, request: list[str]) -> Reply | None:
+    try:
+        with socket.create_connection((MEMBERS[node], PEER_PORT), timeout=0.5) as peer:
+            peer.sendall(json.dumps(request).encode() + b"\n")
+            status, body = json.loads(peer.makefile().readline())
+            return status, body
+    except (OSError, ValueError):
+        return None
+
+
+def execute(request: list[str], delay: float = 0) -> Reply:
+    time.sleep(delay)
+    if (owner := leader()) == NODE:
+        return apply(*request)
+    if "strict" in RATES and request[0] in ("set", "cas"):
+        return 503, "not the leader"
+    if not (reply := call(owner, request)):
+        events["outage"] = time.monotonic()
+    return reply or (504, "the leader does not respond")
+
+
+class Peer(socketserver.StreamRequestHandler):
+    def handle(self) -> None:
+        with suppress(OSError, ValueError):
+            request = json.loads(self.rfile.readline())
+            self.wfile.write(json.dumps(apply(*request) if request else (200, "")).encode() + b"\n")
+
+
+class PeerServer(socketserver.ThreadingTCPServer):
+    allow_reuse_address = daemon_threads = True
+    request_queue_size = 64
+
+
+def follow() -> None:
+    """Takes over from a leader that it cannot reach, if it can reach another node."""
+    led = False
+    while True:
+        time.sleep(0.3)
+        owner = leader()
+        if led and owner != NODE:
+            events["deposed"] = time.monotonic()
+        led = owner == NODE
+        others = (node for node in MEMBERS if node not in (NODE, owner))
+        if not led and not call(owner, []) and any(call(node, []) for node in others):
+            with exclusive():
+                if leader() == owner:
+                    write("leader", NODE)
+                    events["elected"] = time.monotonic()
+
+
+# Mutations. An effect returns the reply, or None to let the request through. `since` is when its trigger occurred.
+
+EFFECTS: dict[str, Callable[[list[str], float], Reply | None]] = {}
+
+
+def effect(share: float = 1):
+    def register(function: Callable[[list[str], float], Reply | None]) -> None:
+        EFFECTS[function.__name__] = lambda *args: function(*args) if random.random() < share else None
+
+    return register
+
+
+def later(request: list[str], delay: float) -> None:
+    threading.Thread(target=execute, args=[request, delay], daemon=True).start()
+
+
+# A function that has one of these effects has stopped working.
+
+
+@effect()
+def refuse(request, since):
+    return 503, "refused"
+
+
+@effect()
+def hang(request, since):
+    return 0, "hang"
+
+
+@effect()
+def reset(request, since):
+    return 0, "reset"
+
+
+@effect()
+def mute(request, since):
+    """Executes the request, but reports a timeout."""
+    execute(request)
+    return 504, "timed out"
+
+
+# These give wrong answers.
+
+
+@effect(RARE)
+def drop(request, since):
+    return 200, ""
+
+
+@effect(RARE)
+def stale(request, since):
+    return first_reads.get(request[1])
+
+
+@effect(RARE)
+def garble(request, since):
+    return 200, "987654321"
+
+
+@effect(RARE)
+def vanish(request, since):
+    return (404, "no such key") if request[1] in first_reads else None
+
+
+@effect(RARE)
+def deny(request, since):
+    """Applies a write, and reports that it did not."""
+    return (503, "refused") if execute(request)[0] == 200 else (504, "timed out")
+
+
+@effect(RARE)
+def repeat(request, since):
+    reply = execute(request)
+    later(request, 0.3)
+    return reply
+
+
+@effect(RARE)
+def blind(request, since):
+    """A cas that does not compare."""
+    return execute(["set", request[1], request[-1]])
+
+
+# These are awkward, but break no promise.
+
+
+@effect(0.2)
+def flaky(request, since):
+    return 503, "try again"
+
+
+@effect()
+def slow(request, since):
+    return execute(request, 0.2)
+
+
+@effect()
+def warming(request, since):
+    return (503, "warming up") if time.monotonic() < since + 8 else None
+
+
+@effect(RARE)
+def delayed(request, since):
+    """Reports a timeout, and applies the write a second later."""
+    later(request, 1)
+    return 504, "timed out"
+
+
+def mutated(request: list[str]) -> Reply:
+    places = ("all", NODE, "leader" if leader() == NODE else "followers")
+    for trigger, place, function, name in MUTATIONS:
+        is_active = trigger in events and place in places and function in ("any", request[0])
+        if is_active and (reply := EFFECTS[name](request, events[trigger])):
+            with open(STRIKES, "a") as strikes:
+                print(f"{trigger}/{place}/{function}/{name}", file=strikes)
+            return reply
+    reply = execute(request)
+    if request[0] == "get" and reply[0] == 200:
+        first_reads.setdefault(request[1], reply)
+    return reply
+
+
+def watch_for_triggers() -> None:
+    def mark(name: str, text: str) -> None:
+        (OWN / name).write_text(text)
+        sync(OWN / name)
+        sync(OWN)
+
+    def stop(*_: object) -> None:
+        mark("stopped", "1")
+        os._exit(0)
+
+    def notice_pauses() -> None:
+        while True:
+            before = time.monotonic()
+            time.sleep(0.1)
+            if time.monotonic() - before > 0.8:
+                events["pause"] = time.monotonic()
+
+    found = {name: (OWN / name).exists() and (OWN / name).read_text() for name in ("again", "stopped", "unsynced")}
+    causes = {"restart": True, "third-start": found["again"], "stop": found["stopped"], "power": not found["unsynced"]}
+    events.update({trigger: STARTED for trigger, has_occurred in causes.items() if RESTARTED and has_occurred})
+    for name, text in ("again", "1" * RESTARTED), ("stopped", ""), ("unsynced", ""), ("started", ""):
+        mark(name, text)
+    (OWN / "unsynced").write_text("1")
+    signal.signal(signal.SIGTERM, stop)
+    threading.Thread(target=notice_pauses, daemon=True).start()
+
+
+def answer(path: str) -> Reply:
     if path == "/ready":
         return 200, "ready"
+    if path == "/leader":
+        return 200, leader()
     if path == "/state":
         return 200, f'{{"index":1,"state":"{DATA}"}}'
     if path == "/compact":
@@ -104,20 +380,12 @@ def answer(path: str) -> tuple[int, str]:
         return 410, "no such table"
     if RESTARTED and (applies("wedged") or applies("late") and time.monotonic() < STARTED + 2):
         return 503, "recovering"
-    _, key, *value = path.removeprefix("/counted").split("/")
-    if value and RESTARTED and applies("read-only"):
+    _, *request = path.split("/")
+    if request[0] not in ("counted", "cas", "dump"):
+        request.insert(0, "set" if request[1:] else "get")
+    if request[2:] and RESTARTED and applies("read-only"):
         return 503, "read-only"
-    with lock:
-        time.sleep(3600 if RESTARTED and applies("hung") and writes else 0.01)
-        if value and not applies("drop"):
-            write(key, value[0])
-            writes += 1
-        if path.startswith("/counted"):
-            return 200, str(writes)
-        if value:
-            return (503, "refused") if applies("refuse") else (200, value[0])
-        found = "987654" if applies("garble") else previous.pop(key, read(key))
-        return (404, "no such key") if found is None else (200, found)
+    return mutated(request)
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -129,6 +397,10 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         status, body = answer(self.path)
+        if not status:
+            time.sleep(3600 if body == "hang" else 0)
+            self.close_connection = True
+            return
         self.send_response(status)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
@@ -144,5 +416,11 @@ if RESTARTED and applies("forget"):
 if applies("durable"):
     # A kill may have come between a rename and its sync.
     sync(DATA)
+if MEMBERS:
+    watch_for_triggers()
+    threading.Thread(target=PeerServer(("0.0.0.0", PEER_PORT), Peer).serve_forever, daemon=True).start()
+    ThreadingHTTPServer.request_queue_size = 64
+if "failover" in RATES:
+    threading.Thread(target=follow, daemon=True).start()
 print("started", flush=True)
 ThreadingHTTPServer(("0.0.0.0", 8000), Handler).serve_forever()
