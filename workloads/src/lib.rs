@@ -45,6 +45,7 @@ pub mod runner;
 pub mod serve;
 mod simulation;
 pub mod system;
+mod verdict;
 pub mod workload;
 
 pub use compat::*;

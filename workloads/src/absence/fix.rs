@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::{Observation, Outcome, Rate, Required};
 use crate::finding::Signature;
 use crate::record::situation::Situation;
+use crate::verdict::Grade;
 
 /// A rate is measured until this many runs have failed.
 const FAILURES: usize = 3;
@@ -172,6 +173,16 @@ pub(crate) enum Decision {
     Unmeasured,
     /// The budget ended before this many passes.
     TooFewPasses(usize),
+}
+
+impl Decision {
+    pub(crate) fn grade(&self) -> Grade {
+        match self {
+            Self::Back => Grade::Fail,
+            Self::Gone => Grade::Pass,
+            _ => Grade::Inconclusive,
+        }
+    }
 }
 
 /// Runs `target`, and adds to the evidence what that and the `original` show. Also returns the rate without the runs

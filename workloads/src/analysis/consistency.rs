@@ -69,6 +69,11 @@ impl Consistency {
         (name.transpose().and_then(Self::named)).context("`consistency` in the history's header")
     }
 
+    /// Whether the model of this name is causal consistency or a session guarantee.
+    pub(crate) fn has_sessions(name: Option<&str>) -> bool {
+        matches!(Self::named(name), Ok(Self::Sessions(_)))
+    }
+
     /// Whether a history was recorded for eventual consistency.
     pub(crate) fn is_eventual(header: &Header) -> bool {
         matches!(Self::of(header), Ok(Self::Eventual(_)))

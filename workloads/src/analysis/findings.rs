@@ -9,19 +9,20 @@ use checker::{Analysis, Anomaly, CheckOptions, CoreOperation, Counterexample, Mo
 use nemesis::internal::Record;
 
 use super::consistency::{self, Consistency};
-use super::coverage::Coverage;
 use super::diagnosis::{Diagnosis, anomaly_name, diagnose};
 use super::events::Entry;
+use super::incident::Incident;
 use super::lost_file::disk_losses;
 use super::operations::mutates;
-use super::recovery::incidents;
 use super::summary::Conduct;
 use super::timeline::Timeline;
 use super::wrong_reads::{Wrong, wrong_reads};
-use crate::finding::{ANY, Circumstances, Death, Finding, KnownBug, Signature, fault_kind, file_pattern};
-use crate::record::results;
+use crate::finding::{ANY, Circumstances, Finding, KnownBug, Signature, fault_kind, file_pattern};
 use crate::system::ProgramCommand;
+use crate::verdict::{Doubt, DoubtKind};
 
+/// The anomaly of [`CheckedRun::has_proved_part`].
+pub(crate) const PROVED_PART: &str = "violation";
 /// A rule's messages may all differ, so only this many new ones are listed.
 const MOST_NEW_RULES: usize = 10;
 const UNCHECKED: &str = "the check ended at a known bug, so it says nothing about the rest of the history";
@@ -34,9 +35,9 @@ pub(crate) struct CheckedRun<'a> {
     /// `None` for a workload without a model.
     pub(crate) analysis: Option<&'a Analysis>,
     pub(crate) conduct: &'a Conduct,
-    pub(crate) coverage: &'a Coverage,
-    /// The run's incidents in their order, then any other anomalies outside the history.
-    pub(crate) anomalies: &'a [results::Finding],
+    pub(crate) incidents: &'a [Incident],
+    /// Whether a violation was proved on one key, after the check of the whole history gave up.
+    pub(crate) has_proved_part: bool,
     pub(crate) diagnosis: &'a Diagnosis,
     pub(crate) known: &'a [KnownBug],
     pub(crate) options: CheckOptions,
@@ -46,7 +47,7 @@ pub(crate) struct CheckedRun<'a> {
 
 impl CheckedRun<'_> {
     /// The distinct findings, and the reason if there may be others behind a known bug.
-    pub(crate) fn findings(&self) -> (Vec<Finding>, Option<String>) {
+    pub(crate) fn findings(&self) -> (Vec<Finding>, Option<Doubt>) {
         let losses = disk_losses(self.history);
         let lost = losses
             .iter()
@@ -71,24 +72,22 @@ impl CheckedRun<'_> {
             is_complete =
                 search.add_violation(first, self.diagnosis, &[]) && search.add_hidden(first).is_some();
         }
-        let (incidents, _) = incidents(self.history, self.conduct, self.coverage, |_| None);
-        for (place, anomaly) in self.anomalies.iter().enumerate() {
-            let facts = incidents
-                .get(place)
-                .into_iter()
-                .flat_map(|incident| &incident.facts);
-            let times = Vec::from_iter(facts.map(|(at, _)| *at));
-            let event =
-                (self.history.nemesis_events().iter()).find(|it| it.f == "crash" && times.contains(&it.time));
-            let signature = incidents.get(place).and_then(|it| it.signature.clone());
-            let finding = signature.map_or_else(|| of_incident(anomaly, event), Finding::from);
+        for incident in self.incidents {
+            let times = Vec::from_iter(incident.facts.iter().map(|(at, _)| *at));
+            let finding = incident.occurrence();
             let mut finding = search.placed(finding, &times);
             (finding.circumstances.nearest_faults).extend(self.unrecovered_stop(&times));
             finding.accept(self.known);
             search.add(finding);
         }
+        if self.has_proved_part {
+            search.add(search.placed(Signature::new(PROVED_PART).into(), &[]));
+        }
         let is_hiding = !is_complete && search.found.iter().all(|finding| finding.known.is_some());
-        (search.found, is_hiding.then(|| UNCHECKED.to_owned()))
+        (
+            search.found,
+            is_hiding.then(|| DoubtKind::HiddenByKnownBug.because(UNCHECKED)),
+        )
     }
 
     /// If a node crashed at one of these times and had not served since a fault stopped it, the kind of that fault.
@@ -395,37 +394,6 @@ fn with_message(signature: Signature, message: &str) -> Finding {
         messages: vec![message.to_owned()],
         ..signature.with_message(message).into()
     }
-}
-
-/// The finding for an anomaly outside the history, in the system's own words. `crash` is its event, if it is a crash.
-fn of_incident(anomaly: &results::Finding, crash: Option<&Event>) -> Finding {
-    let between = |start: &str, end: &str| anomaly.sentence.split_once(start)?.1.split(end).next();
-    let signature = Signature::new(&anomaly.kind);
-    if let Some(message) = between("failed the assertion \"", "\"") {
-        return with_message(signature, message);
-    }
-    let Some(status) = between("exited unexpectedly (", ")") else {
-        return signature.into();
-    };
-    // Older histories and those of containers have only the quote.
-    let (error, last) = (
-        between("it logged: ", "\n"),
-        between("last log line: ", "; before that, "),
-    );
-    let was_signalled = !status.starts_with("exit code");
-    let recorded = crash.and_then(|it| serde_json::from_value(it.value.to_json()["death"].take()).ok());
-    let mut finding = recorded
-        .unwrap_or_else(|| Death::of("", error, last, was_signalled))
-        .finding(status);
-    // Released signatures have the words of this line.
-    finding.messages.push(
-        error
-            .or(last.filter(|_| !was_signalled))
-            .unwrap_or(status)
-            .to_owned(),
-    );
-    finding.messages.dedup();
-    finding
 }
 
 /// The message of a user's invariant, without its key and the number of violations.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use checker::history::{History, Nanos, Operation, Outcome};
 
 use super::operations::mutates;
-use crate::finding::{IncidentKind, Signature};
+use crate::finding::{self, IncidentKind, Signature};
 use crate::record::results::Finding;
 
 /// A finding, with the details that the report shows.
@@ -19,6 +19,8 @@ pub(crate) struct Incident {
     pub(crate) stuck: BTreeSet<String>,
     /// Its signature, if that says more than its kind and its sentence.
     pub(crate) signature: Option<Signature>,
+    /// For a crash or an assertion, its signature and the messages that a known bug is compared with.
+    pub(super) identity: Option<finding::Finding>,
 }
 
 impl Incident {
@@ -35,7 +37,14 @@ impl Incident {
             facts,
             stuck: BTreeSet::new(),
             signature: None,
+            identity: None,
         }
+    }
+
+    /// The incident as an occurrence of a bug.
+    pub(super) fn occurrence(&self) -> finding::Finding {
+        let signature = || (self.signature.clone()).unwrap_or_else(|| Signature::new(&self.finding.kind));
+        self.identity.clone().unwrap_or_else(|| signature().into())
     }
 
     pub(super) fn with_stuck<'a>(mut self, nodes: impl IntoIterator<Item = &'a str>) -> Self {

@@ -30,6 +30,7 @@ mod recovery;
 mod restarts;
 pub(crate) mod revision_order;
 pub(crate) mod rule;
+pub(crate) mod sessions;
 mod situations;
 mod summary;
 mod timeline;
@@ -46,7 +47,7 @@ pub(crate) use events::{Assertion, Entry, Isolation, Measurements, Note};
 pub use events::{Role, Standing, Violated};
 pub(crate) use faults::FaultLog;
 pub use faults::FaultRecord;
-pub(crate) use liveness::{Liveness, NEEDS_REPAIR};
+pub(crate) use liveness::NEEDS_REPAIR;
 pub(crate) use lost_file::disk_losses;
 pub(crate) use numbers::{count, percent};
 pub(crate) use operations::is_mutation;
@@ -58,6 +59,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+
+use crate::verdict::{Assessment, Doubt, DoubtKind};
 
 /// The field of a history's header that lists the nodes that run the user's own code, if some do not.
 pub(crate) const OWN_NODES: &str = "own_nodes";
@@ -106,6 +109,11 @@ pub struct Minimum {
 /// The reasons why the run is inconclusive, causes before their consequences. Empty if it tested what it planned to.
 #[must_use]
 pub fn doubts(conduct: &Conduct, plan: &Plan) -> Vec<String> {
+    Assessment::new(Vec::new(), shortfalls(conduct, plan)).listed_doubts()
+}
+
+/// What the run has not done of its plan.
+pub(crate) fn shortfalls(conduct: &Conduct, plan: &Plan) -> Vec<Doubt> {
     let mut doubts = disruptions(conduct);
     for minimum in &plan.minimum {
         // Operations before the first fault show nothing about fault tolerance.
@@ -122,14 +130,14 @@ pub fn doubts(conduct: &Conduct, plan: &Plan) -> Vec<String> {
             .map(|(all, later)| if struck { later } else { all });
         let done = counted.or(part).copied().unwrap_or(0);
         if done < minimum.ok {
-            doubts.push(format!(
+            doubts.push(DoubtKind::TooFewOperations.because(format!(
                 "too few {} operations in the {} phase{}: {done} succeeded, and at least {} are required{}",
                 minimum.f,
                 minimum.phase,
                 if struck { " after the first fault" } else { "" },
                 minimum.ok,
                 excuse(conduct, &minimum.phase, &minimum.f)
-            ));
+            )));
         }
     }
     doubts.extend(unserved(conduct).filter(|_| plan.everywhere));
@@ -139,16 +147,22 @@ pub fn doubts(conduct: &Conduct, plan: &Plan) -> Vec<String> {
         false => conduct.changes_struck,
     };
     if !plan.minimum.is_empty() && changes == 0 {
-        doubts
-            .push("no write succeeded during the load and its faults, so no read could be wrong".to_owned());
+        doubts.push(DoubtKind::TooFewOperations.because(format!(
+            "no write succeeded {}, so no read could be wrong",
+            if plan.faults.is_empty() {
+                "during the load"
+            } else {
+                "after the first fault"
+            }
+        )));
     }
     // A run that was cut short may not have reached all of its faults, and is already reported as cut short.
     if conduct.cut_short.is_none() {
         if conduct.leaderless > 0 {
-            doubts.push(format!(
+            doubts.push(DoubtKind::LeaderUnknown.because(format!(
                 "no node reported a leader, so {} leader faults were skipped. Check [leader] with `workloads doctor`",
                 conduct.leaderless
-            ));
+            )));
         }
         for kind in &plan.faults {
             if !conduct
@@ -156,37 +170,41 @@ pub fn doubts(conduct: &Conduct, plan: &Plan) -> Vec<String> {
                 .iter()
                 .any(|fault| (fault.family == *kind || fault.kind == *kind) && fault.bit)
             {
-                doubts.push(format!("{kind} faults were planned, but none took effect"));
+                doubts.push(
+                    DoubtKind::FaultHadNoEffect
+                        .because(format!("{kind} faults were planned, but none took effect")),
+                );
             }
         }
         // If nodes redirect their clients and yet all of them serve, each may be the leader of a shard.
         let all_serve = plan.takes_over && !conduct.served.is_empty() && unserved(conduct).is_none();
         doubts.extend(all_lead(conduct).filter(|_| !plan.faults.is_empty() && !all_serve));
         if plan.churn && conduct.member_changes == 0 {
-            doubts.push(
+            doubts.push(DoubtKind::SituationMissed.because(
                 "the workload requires membership changes, and none took effect. Add `membership` to --nemesis, or increase \
-                 --time-limit"
-                    .to_owned(),
-            );
+                 --time-limit"));
         }
     }
     for fault in &conduct.faults {
         // A fault that was not applied, for lack of a target, is excused if another of its family took effect.
         let made_up_for = |other: &FaultRecord| other.family == fault.family && other.bit;
         if !fault.bit && (fault.applied || !conduct.faults.iter().any(made_up_for)) {
-            doubts.push(format!("{} had no effect: {}", fault.description, fault.seen));
+            doubts.push(
+                DoubtKind::FaultHadNoEffect
+                    .because(format!("{} had no effect: {}", fault.description, fault.seen)),
+            );
         }
     }
     doubts.extend(never_replaced(conduct).filter(|_| plan.takes_over));
     if conduct.unread > 0 {
         let most = conduct.final_excuses.values().max_by_key(|(_, count)| *count);
-        doubts.push(format!(
+        doubts.push(DoubtKind::FinalStateUnread.because(format!(
             "{} final reads did not succeed{}",
             conduct.unread,
             most.map_or_else(String::new, |(error, count)| format!(
                 "; {count} failed with: {error}"
             ))
-        ));
+        )));
     }
     if conduct.cut_short.is_none() && conduct.not_ready.is_empty() {
         doubts.extend(uncompared(conduct, plan.replicas));
@@ -196,60 +214,66 @@ pub fn doubts(conduct: &Conduct, plan: &Plan) -> Vec<String> {
 
 /// The reasons that concern the run itself, such as a node that was killed from outside. They usually explain why
 /// operations or faults are missing.
-fn disruptions(conduct: &Conduct) -> Vec<String> {
+fn disruptions(conduct: &Conduct) -> Vec<Doubt> {
     let mut doubts = Vec::new();
     for (node, how) in conduct.killed_by_others() {
-        doubts.push(format!(
+        doubts.push(DoubtKind::KilledFromOutside.because(format!(
             "{node} was killed ({how}), but not by Ordeal: it may have run out of memory. Check `dmesg`, then give it \
              more memory or run fewer nodes"
-        ));
+        )));
     }
     if let Some(why) = &conduct.cut_short {
-        doubts.push(format!("the run was cut short: {why}"));
+        doubts.push(DoubtKind::CutShort.because(format!("the run was cut short: {why}")));
     }
     if conduct.unknown_events > 0 {
-        doubts.push(format!(
+        doubts.push(DoubtKind::Unreadable.because(format!(
             "{} nemesis events are unknown to this version of Ordeal. Analyze the history with the version that wrote it",
             conduct.unknown_events
-        ));
+        )));
     }
-    doubts.extend(conduct.suspect.iter().cloned());
+    doubts.extend(
+        conduct
+            .suspect
+            .iter()
+            .map(|it| DoubtKind::SuspectExit.because(it)),
+    );
     for fault in conduct.faults.iter().filter(|fault| !fault.healed) {
         let seen = if fault.seen_healed.is_empty() {
             "no probe confirmed it"
         } else {
             &fault.seen_healed
         };
-        doubts.push(format!("{} was not healed: {seen}", fault.description));
+        doubts.push(DoubtKind::NotHealed.because(format!("{} was not healed: {seen}", fault.description)));
     }
     for what in &conduct.not_ready {
-        doubts.push(format!("the cluster was not ready after the final heal: {what}"));
+        doubts.push(
+            DoubtKind::NotHealed.because(format!("the cluster was not ready after the final heal: {what}")),
+        );
     }
     let has_served = |phase: &str| conduct.done.contains_key(phase);
     let is_complete = conduct.cut_short.is_none() && conduct.unread > 0;
     if is_complete && has_served(LOAD) && conduct.done_struck.is_empty() && !has_served(FINAL) {
-        doubts.push(
-            "the system served before the first fault, and never again after it. See the nodes' logs"
-                .to_owned(),
-        );
+        doubts.push(DoubtKind::NotHealed.because(
+            "the system served before the first fault, and never again after it. See the nodes' logs",
+        ));
     }
     doubts
 }
 
 /// A reason to call the run inconclusive, if some node served no operation during the load.
-fn unserved(conduct: &Conduct) -> Option<String> {
+fn unserved(conduct: &Conduct) -> Option<Doubt> {
     let silent = conduct.served.iter().filter(|(_, served)| **served == 0);
     let silent: Vec<&str> = silent.map(|(node, _)| node.as_str()).collect();
     (!silent.is_empty()).then(|| {
-        format!(
+        DoubtKind::TooFewOperations.because(format!(
             "no operation succeeded at {} during the load, so a bug there would not show",
             silent.join(" and ")
-        )
+        ))
     })
 }
 
 /// A reason to call the run inconclusive, if every node always claimed to be the leader in the same term.
-fn all_lead(conduct: &Conduct) -> Option<String> {
+fn all_lead(conduct: &Conduct) -> Option<Doubt> {
     let standings = || {
         let all = conduct.standings.iter().map(|(_, standing)| standing);
         all.filter(|standing| standing.role != Role::Silent)
@@ -267,11 +291,11 @@ fn all_lead(conduct: &Conduct) -> Option<String> {
         at_once |= leading.len() > 1;
     }
     (alike && at_once).then(|| {
-        format!(
+        DoubtKind::LeaderUnknown.because(format!(
             "{} all reported being the leader throughout, so leader faults hit an arbitrary node. Make the [leader] rule \
              match only the leader",
             nodes.into_iter().collect::<Vec<_>>().join(" and ")
-        )
+        ))
     })
 }
 
@@ -279,17 +303,17 @@ fn all_lead(conduct: &Conduct) -> Option<String> {
 const TAKEN_OVER: Duration = Duration::from_secs(3);
 
 /// A reason to call the run inconclusive, if no node took over from the only writable one despite having time to.
-fn never_replaced(conduct: &Conduct) -> Option<String> {
+fn never_replaced(conduct: &Conduct) -> Option<Doubt> {
     let (node, gone) = conduct.alone.as_ref().filter(|(_, gone)| *gone >= TAKEN_OVER)?;
-    Some(format!(
+    Some(DoubtKind::SituationMissed.because(format!(
         "only {node} ever accepted writes: the other nodes had a majority without it for {:.1} s, and none took over. \
          Check that they joined its cluster; if they need more time, use a plan with longer faults",
         gone.as_secs_f64()
-    ))
+    )))
 }
 
 /// Why the replicas were not compared, if they should have been: their applied indexes differed, or some did not respond.
-fn uncompared(conduct: &Conduct, wanted: usize) -> Option<String> {
+fn uncompared(conduct: &Conduct, wanted: usize) -> Option<Doubt> {
     let reported = &conduct.replicas;
     let is_level = reported.windows(2).all(|pair| pair[0].applied == pair[1].applied);
     if reported.len() >= wanted && (wanted == 0 || is_level) {
@@ -299,12 +323,12 @@ fn uncompared(conduct: &Conduct, wanted: usize) -> Option<String> {
         .iter()
         .map(|replica| format!("{} at {}", replica.node, replica.applied))
         .collect();
-    Some(format!(
+    Some(DoubtKind::FinalStateUnread.because(format!(
         "replicas were not compared: all must report the same applied index, and {} of {wanted} reported one{}{}",
         reported.len(),
         if stand.is_empty() { "" } else { ": " },
         stand.join(", ")
-    ))
+    )))
 }
 
 /// A clause that quotes the most frequent error of operation `f` in `phase`. It advises checking the system file only

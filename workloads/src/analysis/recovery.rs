@@ -13,8 +13,9 @@ use super::liveness::Liveness;
 use super::revision_order;
 use super::summary::Conduct;
 use crate::cluster::divergences;
-use crate::finding::IncidentKind;
+use crate::finding::{Death, Finding, IncidentKind, Signature};
 use crate::system::is_lost;
+use crate::verdict::{Doubt, DoubtKind};
 
 /// Everything that makes a run invalid whatever the checker says, and a reason to call it unknown if the system may not
 /// have had the time to recover. `last_log_line` quotes the log of the node of that name.
@@ -23,14 +24,21 @@ pub(crate) fn incidents(
     conduct: &Conduct,
     coverage: &Coverage,
     last_log_line: impl Fn(&str) -> Option<String>,
-) -> (Vec<Incident>, Option<String>) {
+) -> (Vec<Incident>, Option<Doubt>) {
     let crashes = conduct.died_by_themselves();
     let crashes = crashes.map(|(node, how)| crash(history, node, how, last_log_line(node)));
     let diverged = divergences(&conduct.replicas).into_iter();
     let diverged = diverged.map(|(index, hashes)| divergence(Nanos(conduct.end_ns), index, &hashes));
     let (stall, doubt) = match Liveness::of(history, conduct, coverage) {
         Liveness::Violated(incident) => (Some(*incident), None),
-        Liveness::Doubtful { why, .. } => (None, Some(why)),
+        Liveness::Doubtful { why, is_excused } => {
+            let kind = if is_excused {
+                DoubtKind::UnrecoveredWithExcuse
+            } else {
+                DoubtKind::Unrecovered
+            };
+            (None, Some(kind.because(why)))
+        }
         Liveness::Unremarkable => (None, None),
     };
     let all = failed_assertions(history).chain(crashes).chain(diverged);
@@ -58,12 +66,13 @@ fn failed_assertions(history: &History) -> impl Iterator<Item = Incident> {
         sentence.extend(assertion.location.map(|location| format!(" at {location}")));
         sentence.extend(assertion.details.map(|details| format!(", with {details}")));
         let facts = vec![(event.time, sentence.clone())];
-        Some(Incident::new(
-            IncidentKind::Assertion,
-            format!("An assertion failed on {node}"),
-            sentence,
-            facts,
-        ))
+        let headline = format!("An assertion failed on {node}");
+        let mut identity = Finding::from(Signature::of_assertion(&message));
+        identity.messages.push(message);
+        Some(Incident {
+            identity: Some(identity),
+            ..Incident::new(IncidentKind::Assertion, headline, sentence, facts)
+        })
     })
 }
 
@@ -74,17 +83,42 @@ fn crash(history: &History, node: &str, how: &str, last_line: Option<String>) ->
     });
     // Prefer the quote taken at the crash: the log also has the output of earlier and later processes.
     let quote = event.and_then(|event| Some(event.value.to_json()["quote"].as_str()?.to_owned()));
-    let quote = quote
-        .or(last_line)
-        .map_or_else(String::new, |line| format!("; {line}"));
+    let quote = quote.or(last_line);
+    let recorded = event.and_then(|it| serde_json::from_value(it.value.to_json()["death"].take()).ok());
+    let identity = Some(crash_identity(
+        recorded,
+        quote.as_deref().unwrap_or_default(),
+        how,
+    ));
+    let quote = quote.map_or_else(String::new, |line| format!("; {line}"));
     let sentence = format!("{node} exited unexpectedly ({how}){quote}");
     let facts = Vec::from_iter(event.map(|event| (event.time, sentence.clone())));
-    Incident::new(
-        IncidentKind::Crash,
-        format!("Node {node} crashed"),
-        sentence,
-        facts,
-    )
+    Incident {
+        identity,
+        ..Incident::new(
+            IncidentKind::Crash,
+            format!("Node {node} crashed"),
+            sentence,
+            facts,
+        )
+    }
+}
+
+/// Older histories and those of containers record no `Death`, but only a quote in one of the two forms read here.
+fn crash_identity(recorded: Option<Death>, quote: &str, status: &str) -> Finding {
+    let between = |start: &str, end: &str| quote.split_once(start)?.1.split(end).next();
+    let (error, last) = (
+        between("it logged: ", "\n"),
+        between("last log line: ", "; before that, "),
+    );
+    let was_signalled = !status.starts_with("exit code");
+    let death = recorded.unwrap_or_else(|| Death::of("", error, last, was_signalled));
+    let mut finding = death.finding(status);
+    // Released signatures have the words of this line.
+    let released = error.or(last.filter(|_| !was_signalled)).unwrap_or(status);
+    finding.messages.push(released.to_owned());
+    finding.messages.dedup();
+    finding
 }
 
 fn divergence(at: Nanos, index: u64, hashes: &[(String, String)]) -> Incident {

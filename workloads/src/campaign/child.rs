@@ -17,6 +17,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
 use crate::runner::signals::TerminationSignals;
+use crate::verdict::Grade;
 
 use super::results::{Results, Verdict};
 use super::stop::Stop;
@@ -63,16 +64,21 @@ impl Ran {
     /// The verdict, from the exit code and the results.
     #[must_use]
     pub fn verdict(&self) -> Verdict {
-        match (self.code, &self.results) {
-            (Some(0), Some(_)) => Verdict::Valid,
+        let Some(code) = self.code else {
+            return Verdict::Broken(format!("killed after {:.0?}: {}", self.took, self.last_words));
+        };
+        match (
+            u8::try_from(code).map_or(Grade::Broken, Grade::of_exit_code),
+            &self.results,
+        ) {
+            (Grade::Pass, Some(_)) => Verdict::Valid,
             // A violation counts even if its results could not be written.
-            (Some(1), _) => Verdict::Illegal,
-            (Some(2), Some(found)) if found.doubts.is_empty() => {
+            (Grade::Fail, _) => Verdict::Illegal,
+            (Grade::Inconclusive, Some(found)) if found.doubts.is_empty() => {
                 Verdict::Unknown(vec![found.sentence.clone()])
             }
-            (Some(2), Some(found)) => Verdict::Unknown(found.doubts.clone()),
-            (None, _) => Verdict::Broken(format!("killed after {:.0?}: {}", self.took, self.last_words)),
-            (Some(code), _) => Verdict::Broken(format!("exit code {code}: {}", self.last_words)),
+            (Grade::Inconclusive, Some(found)) => Verdict::Unknown(found.doubts.clone()),
+            _ => Verdict::Broken(format!("exit code {code}: {}", self.last_words)),
         }
     }
 

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Ending, Ran, Results, Verdict};
 use crate::config::Settings;
+use crate::verdict::Grade;
 
 /// A finished run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -132,15 +133,17 @@ impl Tally {
     /// one is unknown, nothing ran or the command was interrupted; otherwise 0. An exhausted budget does not affect it.
     #[must_use]
     pub fn exit_code(&self, ending: &Ending) -> u8 {
-        if self.illegal > 0 {
-            1
-        } else if self.broken > 0 {
-            255
-        } else if self.unknown > 0 || self.runs() == 0 || ending.interrupted {
-            2
-        } else {
-            0
-        }
+        let counts = [
+            (Grade::Fail, self.illegal),
+            (Grade::Broken, self.broken),
+            (
+                Grade::Inconclusive,
+                self.unknown + usize::from(ending.interrupted),
+            ),
+            (Grade::Pass, self.valid),
+        ];
+        let seen = counts.into_iter().filter(|(_, count)| *count > 0);
+        Grade::of_all(seen.map(|(grade, _)| grade)).exit_code()
     }
 
     /// A one-line summary.

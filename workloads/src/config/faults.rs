@@ -92,6 +92,12 @@ impl fmt::Display for LeftOut {
     }
 }
 
+/// Why this machine cannot simulate disks, if it cannot.
+pub(crate) fn fuse_error() -> Option<String> {
+    let fuse = File::options().read(true).write(true).open(FUSE);
+    fuse.err().map(|error| format!("{FUSE}: {error}"))
+}
+
 /// Reads a fault plan. If `load` is given, the plan must fit into that duration.
 pub(super) fn planned(path: &Path, load: Option<Duration>) -> Result<(PathBuf, FaultPlan)> {
     let shown = path.display();
@@ -248,8 +254,7 @@ fn no_power_failure(system: &SystemSpec, cluster: ClusterKind) -> Option<String>
     } else if system.defaults.is_simulated {
         return None;
     } else {
-        let fuse = File::options().read(true).write(true).open(FUSE);
-        return fuse.err().map(|error| format!("{FUSE}: {error}"));
+        return fuse_error();
     };
     Some(why.to_owned())
 }

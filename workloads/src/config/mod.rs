@@ -37,6 +37,7 @@ pub use args::{ClusterKind, RunArgs};
 pub(crate) use args::{duration, latest, positive, workload};
 pub(crate) use display::command_on;
 pub(crate) use exercise::rebuilds;
+pub(crate) use faults::fuse_error;
 pub use faults::{DEFAULT_FAULTS, is_fault};
 pub(crate) use faults::{
     LeftOut, is_excluded, is_fault_of, is_in_scope, killed, of_a_dependency, promises_recovery,

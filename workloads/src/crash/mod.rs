@@ -52,7 +52,7 @@ use crate::record::folder::{RunDir, write_whole};
 use crate::record::origin::{self, Consent};
 use crate::record::system_files::{missing_paths, with_packed_scripts};
 use crate::runner::signals::TerminationSignals;
-use crate::runner::{closing_line, last_line};
+use crate::verdict::Grade;
 pub(crate) use args::CrashArgs;
 use command::{CommandSubject, Commands};
 use errors::ErrorExplorer;
@@ -147,10 +147,8 @@ impl Crash {
     pub(crate) fn run(&self) -> Result<u8> {
         self.subject.prepare()?;
         let handle = cluster::enter()?;
-        let (code, line) = match &self.saved {
-            Some((saved, folder)) => self
-                .replay(saved, folder, &handle)
-                .map(|code| (code, last_line(code)))?,
+        let grade = match &self.saved {
+            Some((saved, folder)) => self.replay(saved, folder, &handle)?,
             None => {
                 let bug = self
                     .source
@@ -161,19 +159,17 @@ impl Crash {
                 let name = format!("{}-crash{bug}", self.profile.name);
                 let dir = RunDir::create(&self.args.store, &name, jiff::Timestamp::now())?;
                 nemesis::say!("{name}: seed {}, {}", self.args.seed, dir.path().display());
-                let code = self.explore(&dir, &handle);
+                let grade = self.explore(&dir, &handle);
                 dir.finish()
                     .context("cannot update the links in the results directory")?;
-                let code =
-                    code.with_context(|| format!("no verdict; the files are in {}", dir.path().display()))?;
-                (code, closing_line(code, dir.path()))
+                grade.with_context(|| format!("no verdict; the files are in {}", dir.path().display()))?
             }
         };
-        nemesis::say!("{line}");
-        Ok(code)
+        nemesis::say!("{}", grade.last_line());
+        Ok(grade.exit_code())
     }
 
-    fn explore(&self, dir: &RunDir, handle: &LabHandle) -> Result<u8> {
+    fn explore(&self, dir: &RunDir, handle: &LabHandle) -> Result<Grade> {
         let (started, args) = (Instant::now(), &self.args);
         let mut tester = self.subject.tester(dir, handle)?;
         let recording = on_thread(move || tester.record(args.budget))?;
@@ -265,7 +261,7 @@ impl Crash {
         let report = dir.join("report.html");
         write_whole(&report, page::html(&results, &explored, &timeline).as_bytes())?;
         nemesis::say!("{}report: {}", results.text(), report.display());
-        Ok(results.exit_code.expect("just set"))
+        Ok(results.assessment().grade())
     }
 
     /// Records the load again, to find the code that made the calls of the findings, and splits them by it. Returns notes.
@@ -400,7 +396,7 @@ impl Crash {
         }
     }
 
-    fn replay(&self, saved: &Saved, folder: &Path, handle: &LabHandle) -> Result<u8> {
+    fn replay(&self, saved: &Saved, folder: &Path, handle: &LabHandle) -> Result<Grade> {
         // A store may have recorded its own path in its files. So replay it in its original directory, unless the
         // finding has been moved out of there.
         let original = folder
@@ -428,14 +424,14 @@ impl Crash {
             let before = std::fs::read_to_string(folder.join("store.log")).unwrap_or_default();
             if let Some(path) = missing_paths(&check).find(|it| logs.contains(it) && !before.contains(it)) {
                 nemesis::say!("{logs}unknown: the check needs {path}, which is missing");
-                return Ok(2);
+                return Ok(Grade::Inconclusive);
             }
         }
         match &violation {
             Some(violation) => nemesis::say!("{logs}invalid: {}", violation.text),
             None => nemesis::say!("{logs}valid: in this state, {}", self.profile.promise),
         }
-        Ok(u8::from(violation.is_some()))
+        Ok(violation.map_or(Grade::Pass, |_| Grade::Fail))
     }
 }
 

@@ -18,11 +18,11 @@ use super::names::pattern;
 use super::rounds::COUNTLESS;
 use super::subject::Subject;
 use super::workload::Symptom;
-use crate::absence::Outcome;
 use crate::finding::{Finding, Signature, unseen};
 use crate::record::situation::{Situation, Situations};
 use crate::report::count;
 use crate::system::{Durability, quoted};
+use crate::verdict::{Assessment, Doubt, DoubtKind, Grade, Validity};
 
 /// The file with the verdict, in the exploration's folder.
 pub(crate) const RESULTS: &str = "crash.json";
@@ -35,10 +35,10 @@ const FEWEST_STATES: usize = 20;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Verdict {
-    Valid = 0,
-    Invalid = 1,
+    Valid,
+    Invalid,
     #[default]
-    Unknown = 2,
+    Unknown,
 }
 
 /// The contents of `crash.json`, which docs/reference/crash.md describes. Older files lack some fields.
@@ -51,6 +51,8 @@ pub(crate) struct Summary {
     pub(crate) exit_code: Option<u8>,
     /// Why it is no pass, apart from its findings.
     pub(crate) inconclusive: Option<String>,
+    /// The same reason with its kind.
+    reasons: Vec<Doubt>,
     pub(crate) arguments: Vec<String>,
     pub(crate) headline: String,
     pub(crate) system: String,
@@ -159,6 +161,25 @@ impl Summary {
         (path.is_file().then(read).transpose()).with_context(|| format!("cannot read {}", path.display()))
     }
 
+    /// What the exploration has shown. Older files lack signatures, and the kind of their doubt.
+    pub(crate) fn assessment(&self) -> Assessment {
+        let findings = self.findings.iter().map(|it| Finding {
+            known: it.known.clone(),
+            ..(it.signature.clone())
+                .unwrap_or_else(|| Signature::new("violation"))
+                .into()
+        });
+        let unknown = (self.verdict == Verdict::Unknown).then_some(&self.headline);
+        let legacy = self
+            .inconclusive
+            .as_ref()
+            .or(unknown)
+            .filter(|_| self.reasons.is_empty());
+        let mut assessment = Assessment::new(findings.collect(), self.reasons.clone());
+        assessment.add_doubts(legacy.map(|it| DoubtKind::Legacy.because(it)));
+        assessment
+    }
+
     pub(super) fn new(context: &Context<'_>, explored: &Explored) -> Self {
         let Plan {
             profile,
@@ -167,22 +188,26 @@ impl Summary {
             ..
         } = context.plan;
         let (promise, known) = (&profile.promise, &profile.known_bugs);
-        let inconclusive = doubt(context, explored);
-        let (verdict, headline) = match (explored.findings.len(), &inconclusive) {
-            (0, None) => (
+        let identities = Vec::from_iter(explored.findings.iter().map(FailureGroup::finding));
+        let assessment = Assessment::new(identities.clone(), doubt(context, explored));
+        let inconclusive = assessment.listed_doubts().pop();
+        let (verdict, headline) = match assessment.validity() {
+            Validity::Valid => (
                 Verdict::Valid,
                 format!("valid: in every state that was checked, {promise}"),
             ),
-            (0, Some(doubt)) => (Verdict::Unknown, format!("unknown: {doubt}")),
-            (count, _) => {
-                let plural = if count == 1 { "" } else { "s" };
+            Validity::Unknown => (
+                Verdict::Unknown,
+                format!("unknown: {}", assessment.listed_doubts().concat()),
+            ),
+            Validity::Invalid => {
+                let (count, plural) = (identities.len(), if identities.len() == 1 { "" } else { "s" });
                 (
                     Verdict::Invalid,
                     format!("invalid: {count} finding{plural} against the promise that {promise}"),
                 )
             }
         };
-        let identities = Vec::from_iter(explored.findings.iter().map(FailureGroup::finding));
         let mut notes = [notes(context.plan, explored, verdict), context.notes.clone()].concat();
         for bug in known {
             let accepted = explored.findings.iter().find(|group| group.known.contains(bug));
@@ -195,21 +220,15 @@ impl Summary {
             });
             notes.extend(unseen(std::slice::from_ref(bug), seen.as_slice()));
         }
-        let checked = inconclusive.clone().map_or(Ok(()), Err);
-        let exit = match Outcome::of(&identities, |it| it.known.is_none(), known, checked) {
-            Outcome::Failed(_) => Verdict::Invalid,
-            outcome if outcome.is_pass() => {
-                notes.extend(blind_spots(explored));
-                Verdict::Valid
+        match (assessment.grade(), verdict, &inconclusive) {
+            (Grade::KnownOnly, ..) => notes.extend(blind_spots(explored)),
+            (Grade::Inconclusive, Verdict::Invalid, Some(doubt)) => {
+                notes.push(format!(
+                    "apart from the known bugs, the result is unknown: {doubt}"
+                ));
             }
-            _ => {
-                let doubt = inconclusive.iter().filter(|_| verdict == Verdict::Invalid);
-                notes.extend(
-                    doubt.map(|doubt| format!("apart from the known bugs, the result is unknown: {doubt}")),
-                );
-                Verdict::Unknown
-            }
-        };
+            _ => {}
+        }
         let finding = |(place, finding): (usize, &FailureGroup)| FindingResult {
             signature: Some(finding.signature.clone()),
             known: identities[place].known.clone(),
@@ -237,7 +256,8 @@ impl Summary {
             ordeal: 1,
             verdict,
             headline,
-            exit_code: Some(exit as u8),
+            exit_code: Some(assessment.grade().exit_code()),
+            reasons: assessment.doubts().to_vec(),
             inconclusive,
             fingerprint: context.fingerprint.clone(),
             situations: situations(context.plan, explored),
@@ -405,40 +425,55 @@ fn reaction(finding: &FailureGroup) -> Option<String> {
 }
 
 /// Why the absence of findings is not a pass.
-fn doubt(context: &Context<'_>, explored: &Explored) -> Option<String> {
+fn doubt(context: &Context<'_>, explored: &Explored) -> Option<Doubt> {
     let (load, opened) = (
         &context.plan.timeline.recording.load,
         context.subject.distinct_states(),
     );
     let mut unconfirmed = explored.unconfirmed.iter();
     Some(if let Some(failure) = &load.failure {
-        format!("the load ended early: {failure}")
-    } else if let Some(doubt) = explored.doubt.clone().or(context.doubt.clone()) {
-        doubt
+        DoubtKind::CutShort.because(format!("the load ended early: {failure}"))
+    } else if let Some(doubt) = explored.doubt.clone() {
+        DoubtKind::SituationMissed.because(doubt)
+    } else if let Some(doubt) = &context.doubt {
+        DoubtKind::CheckCannotFail.because(doubt)
     } else if let (Some(_), [first, ..]) = (&explored.injected, &explored.unconfirmed[..]) {
-        format!("once, but not again after the same disk error, {}", first.text)
+        DoubtKind::Unconfirmed.because(format!(
+            "once, but not again after the same disk error, {}",
+            first.text
+        ))
     } else if let Some(violation) = unconfirmed.find(|violation| violation.symptom != Symptom::DoesNotOpen) {
-        format!("once, but not again on the same state, {}", violation.text)
+        DoubtKind::Unconfirmed.because(format!(
+            "once, but not again on the same state, {}",
+            violation.text
+        ))
     } else if context.plan.interrupted.load(Relaxed) {
-        "the exploration was interrupted".to_owned()
+        DoubtKind::Interrupted.because("the exploration was interrupted")
     } else if explored.has_unreduced {
-        "the time ended before a failure was reduced to its cause; increase --budget".to_owned()
+        DoubtKind::Unconfirmed
+            .because("the time ended before a failure was reduced to its cause; increase --budget")
     } else if let [first, ..] = &explored.kinds_unchecked[..] {
         let (left, all) = (explored.kinds_unchecked.len(), explored.kinds);
-        let (what, advice) = match explored.injected {
-            Some(_) if Instant::now() < context.plan.deadline => {
-                ("disk error", "the load did not repeat that call")
-            }
-            Some(_) => ("disk error", "increase --budget"),
-            None => ("crash point", "increase --budget"),
+        let (kind, what, advice) = match explored.injected {
+            Some(_) if Instant::now() < context.plan.deadline => (
+                DoubtKind::SituationMissed,
+                "disk error",
+                "the load did not repeat that call",
+            ),
+            Some(_) => (DoubtKind::OutOfTime, "disk error", "increase --budget"),
+            None => (DoubtKind::OutOfTime, "crash point", "increase --budget"),
         };
-        format!("{left} of {all} kinds of {what} were not checked, such as after {first}; {advice}")
+        kind.because(format!(
+            "{left} of {all} kinds of {what} were not checked, such as after {first}; {advice}"
+        ))
     } else if opened < FEWEST_STATES
         && explored.injected.is_none()
         && context.plan.enough.is_none_or(|enough| explored.checked < enough)
         && explored.checked + explored.implied < explored.total
     {
-        format!("only {opened} distinct states were checked; increase --budget")
+        DoubtKind::OutOfTime.because(format!(
+            "only {opened} distinct states were checked; increase --budget"
+        ))
     } else {
         return None;
     })

@@ -102,11 +102,38 @@ fn check_name(noun: &str, typed: &str, names: &[&str]) -> Result<(), String> {
     }
 }
 
-/// A sentence for each known bug that none of the findings fits, and for each that accepts more than was typed.
+/// A sentence for each known bug that none of the findings fits, and for each that accepts more than was typed or
+/// than one finding's signature.
 pub(crate) fn unseen(known: &[KnownBug], findings: &[Finding]) -> Vec<String> {
+    notes(known, findings, "")
+}
+
+/// Like [`unseen`], for one run. Its check ends at a new finding.
+pub(crate) fn unseen_in_run(known: &[KnownBug], findings: &[Finding]) -> Vec<String> {
+    match findings.iter().any(|it| it.known.is_none()) {
+        true => notes(known, findings, ". The new finding may hide it"),
+        false => unseen(known, findings),
+    }
+}
+
+/// A note, if `bug` has accepted findings whose signatures name their place more exactly.
+fn covered(bug: &Signature, findings: &[Finding]) -> Option<String> {
+    let accepted = findings
+        .iter()
+        .filter(|it| it.fits(bug) && it.signature.frame != bug.frame);
+    let symptoms = BTreeSet::from_iter(accepted.map(|it| format!("`{}`", it.signature.symptom())));
+    (bug.what != ANY && !symptoms.is_empty()).then(|| {
+        format!(
+            "Known bug `{bug}` is broad enough to accept several bugs. It covered {}",
+            Vec::from_iter(symptoms).join(", ")
+        )
+    })
+}
+
+fn notes(known: &[KnownBug], findings: &[Finding], if_unseen: &str) -> Vec<String> {
     let sentence = |KnownBug { signature, reason }: &KnownBug| {
         if !findings.iter().any(|finding| finding.fits(signature)) {
-            return Some(format!("Known bug not seen: {signature} ({reason})"));
+            return Some(format!("Known bug not seen: {signature} ({reason}){if_unseen}"));
         }
         let faults = signature
             .needs
@@ -125,7 +152,8 @@ pub(crate) fn unseen(known: &[KnownBug], findings: &[Finding]) -> Vec<String> {
         (!widened.is_empty())
             .then(|| format!("Known bug `{signature}` is matched with {}", widened.join(", ")))
     };
-    known.iter().filter_map(sentence).collect()
+    let broad = known.iter().filter_map(|bug| covered(&bug.signature, findings));
+    known.iter().filter_map(sentence).chain(broad).collect()
 }
 
 /// What a run must lack for a known bug not to show.

@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) use control::Control;
 pub(crate) use death::{Death, EARLIER_ERROR};
 pub(crate) use incident::IncidentKind;
-pub(crate) use known::{KnownBug, Trigger, unseen, validate};
+pub(crate) use known::{KnownBug, Trigger, unseen, unseen_in_run, validate};
 pub(crate) use signature::{ANY, Signature, fault_kind, includes, weaker};
 pub(crate) use words::file_pattern;
 use words::{constant_words, named_file, tokens};
@@ -54,6 +54,9 @@ pub(crate) struct Finding {
     /// The other anomalies that this known bug may have hidden in its run, or [`ANY`].
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) hides: BTreeSet<String>,
+    /// The other anomalies that it can be, which releases named it.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) may_be: BTreeSet<String>,
     #[serde(flatten)]
     pub(crate) circumstances: Circumstances,
 }
@@ -82,6 +85,7 @@ impl From<Signature> for Finding {
             messages: Vec::new(),
             not_checked: Vec::new(),
             hides: BTreeSet::new(),
+            may_be: BTreeSet::new(),
             circumstances: Circumstances::default(),
         }
     }
@@ -126,8 +130,13 @@ impl Finding {
                 Some(own) => file_pattern(own) == file,
                 None => around.lost_files.contains(&file),
             });
-        let has_frame = bug.frame.is_none() || bug.frame == own.frame;
-        let has_what = bug.what.split('|').any(|what| what == own.what || what == ANY);
+        // Releases gave several requests one name. Each now has a suffix after a `/`.
+        let stem = own.frame.as_deref().and_then(|it| Some(it.split_once('/')?.0));
+        let has_frame = bug.frame.is_none() || bug.frame == own.frame || bug.frame.as_deref() == stem;
+        let has_what = bug
+            .what
+            .split('|')
+            .any(|what| what == own.what || what == ANY || self.may_be.contains(what));
         has_what && has_frame && has_faults && has_file && bug.line.iter().all(|line| self.says(line))
     }
 

@@ -5,6 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
 
 use super::IncidentKind;
 use super::words::{constant_words, readable_words};
@@ -65,6 +66,18 @@ impl Signature {
         Self { frame, ..self }
     }
 
+    /// The signature of a failed assertion. Its words leave out numbers and punctuation, and are also a part of longer
+    /// messages, so a digest of the whole message tells it from every other assertion.
+    pub(crate) fn of_assertion(message: &str) -> Self {
+        let digest = String::from_iter(
+            Sha256::digest(message)[..4]
+                .iter()
+                .map(|byte| format!("{byte:02x}")),
+        );
+        let signature = Self::new(IncidentKind::Assertion.name());
+        signature.at(&format!("id-{digest}")).with_message(message)
+    }
+
     /// With the words of a log line, after its timestamp and level.
     pub(crate) fn with_line(self, line: &str) -> Self {
         self.with_words(readable_words(line, true))
@@ -98,6 +111,17 @@ impl Signature {
     /// Whether a run shows it only by waiting for the recovery limit.
     pub(crate) fn is_stall(&self) -> bool {
         self.what == IncidentKind::NoRecovery.name()
+    }
+
+    /// Whether the system stops serving when this happens, or the run ends early because of it.
+    pub(crate) fn stops_the_run(&self) -> bool {
+        let kinds = [
+            IncidentKind::Crash,
+            IncidentKind::NoRecovery,
+            IncidentKind::DataLost,
+            IncidentKind::StateDiffers,
+        ];
+        kinds.iter().any(|kind| self.what == kind.name())
     }
 
     /// What broke, without its cause.

@@ -200,3 +200,34 @@ fn damaged_keys_hide_anomalies_of_the_history_but_no_crash() {
     );
     assert_eq!(finding.blind_spots(), ["other bugs that show as `lost-write`"]);
 }
+
+#[test]
+fn accepted_assertion_accepts_no_other() {
+    let long = "a long message whose words are the same for a good while, and differ only at the very";
+    let messages = [
+        "table \"users\" is sorted",
+        "table \"orders\" is sorted",
+        "table \"users\" is sorted by name",
+        "table 1 is sorted",
+        "table 2 is sorted",
+        "table: a < b",
+        "table: a > b",
+        &format!("table of {long} end"),
+        &format!("table of {long} finish"),
+    ];
+    let findings = messages.map(|it| Finding::from(Signature::of_assertion(it)));
+    for accepted in &findings {
+        let known = [format!("{}=why", accepted.signature)
+            .parse::<KnownBug>()
+            .expect("valid")];
+        let fitting = Vec::from_iter(findings.iter().filter(|it| it.fits(&known[0].signature)));
+        assert_eq!(fitting, [accepted]);
+        assert!(unseen(&known, &findings).iter().all(|it| !it.contains("covered")));
+    }
+    let released = ["assertion needs no fault: table=why".parse().expect("valid")];
+    let note = unseen(&released, &findings).concat();
+    assert!(
+        findings.iter().all(|it| note.contains(&it.signature.to_string())),
+        "{note}"
+    );
+}

@@ -10,10 +10,11 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::situation::{self, Situations};
 use crate::finding::{self, Signature};
+pub(crate) use crate::verdict::Validity;
+use crate::verdict::{Assessment, Doubt, DoubtKind};
 
 /// The file's name in the folder of a run.
 pub(crate) const FILE: &str = "results.json";
@@ -40,6 +41,8 @@ pub struct Results<Figures = IgnoredAny, A = Analysis, C = Conduct, V = Coverage
     pub(crate) findings: Vec<finding::Finding>,
     /// Why the run is inconclusive.
     pub doubts: Vec<String>,
+    /// The doubts with their kinds. `None` in older results.
+    pub(crate) reasons: Option<Vec<Doubt>>,
     pub(crate) notes: Vec<String>,
     pub(crate) violation: Option<Violation>,
     pub(crate) cause: Option<Cause>,
@@ -53,36 +56,6 @@ pub struct Results<Figures = IgnoredAny, A = Analysis, C = Conduct, V = Coverage
     pub(crate) figures: Figures,
     /// The command that reproduces the run.
     pub again: String,
-}
-
-/// The verdict: `true`, `false` or `"unknown"`, as in Jepsen.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "Value", into = "Value")]
-pub(crate) enum Validity {
-    Valid,
-    Invalid,
-    #[default]
-    Unknown,
-}
-
-impl From<Value> for Validity {
-    fn from(value: Value) -> Self {
-        match value {
-            Value::Bool(true) => Self::Valid,
-            Value::Bool(false) => Self::Invalid,
-            _ => Self::Unknown,
-        }
-    }
-}
-
-impl From<Validity> for Value {
-    fn from(validity: Validity) -> Self {
-        match validity {
-            Validity::Valid => true.into(),
-            Validity::Invalid => false.into(),
-            Validity::Unknown => "unknown".into(),
-        }
-    }
 }
 
 /// An anomaly outside the history, such as a crashed node.
@@ -206,6 +179,16 @@ impl<Figures: DeserializeOwned + Default> Results<Figures> {
         let mut only = finding::Finding::from(Signature::new(&name));
         only.circumstances.between_s = self.violation.as_ref().map(|it| (it.at_s, it.at_s));
         vec![only]
+    }
+
+    /// What the run has shown. The doubts of older results have no kind.
+    pub(crate) fn assessment(&self) -> Assessment {
+        let legacy = || {
+            let undecided = self.valid == Validity::Unknown && self.doubts.is_empty();
+            let messages = self.doubts.iter().chain(undecided.then_some(&self.sentence));
+            messages.map(|it| DoubtKind::Legacy.because(it)).collect()
+        };
+        Assessment::new(self.findings(), self.reasons.clone().unwrap_or_else(legacy))
     }
 
     /// Whether the run is invalid only because of bugs that the user has accepted.

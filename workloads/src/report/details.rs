@@ -2,14 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use super::ReportInput;
 use super::log_digest::LogDigest;
 use super::onset::OnsetDetails;
-use super::{ReportInput, RunOutcome};
 use crate::analysis::exercise::DumpCheck;
 use crate::analysis::{Conduct, Diagnosis, diagnose};
+use crate::verdict::Assessment;
 
 #[derive(Debug, Default)]
 pub(crate) struct Details {
+    /// `None` for a caller of the library, whose input implies it.
+    pub(crate) assessment: Option<Assessment>,
     /// For the workload `exercise`, whose input has no analysis.
     pub(crate) dumps: Option<DumpCheck>,
     pub(crate) diagnosis: Option<Diagnosis>,
@@ -55,12 +58,8 @@ impl Details {
         }
     }
 
-    /// The verdict of the run. Differing dumps are among its anomalies.
-    pub(crate) fn outcome(&self, input: &ReportInput<'_>) -> RunOutcome {
-        match self.dumps {
-            Some(_) => input.outcome_without_checker(),
-            None => input.outcome(),
-        }
+    pub(super) fn assessment(&self, input: &ReportInput<'_>) -> Assessment {
+        self.assessment.clone().unwrap_or_else(|| input.assessment())
     }
 
     /// What to quote of a crashed node's log: the line that gives the reason, or else the last of `tail`.

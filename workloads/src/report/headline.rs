@@ -18,6 +18,7 @@ use super::{Details, Finding, FollowUp, ReportInput, RunOutcome, context, count}
 use crate::analysis::consistency::Consistency;
 use crate::analysis::exercise::DumpCheck;
 use crate::analysis::{Conduct, Coverage, Violated, incidents};
+use crate::verdict::Grade;
 
 /// The maximum number of operations listed. A longer counterexample shows its first and last ones.
 const MOST_FACTS: usize = 10;
@@ -26,6 +27,7 @@ const MOST_FACTS: usize = 10;
 #[derive(Debug)]
 pub(crate) struct Brief {
     pub(super) outcome: RunOutcome,
+    pub(super) grade: Grade,
     pub(super) dumps: Option<DumpCheck>,
     /// One line: `Stale read on key k9`.
     pub(super) headline: String,
@@ -64,9 +66,10 @@ impl Brief {
     }
 
     pub(crate) fn with(input: &ReportInput<'_>, details: &Details) -> Self {
-        let run = input.run;
+        let (run, assessment) = (input.run, details.assessment(input));
         let mut brief = Self {
-            outcome: details.outcome(input),
+            outcome: RunOutcome::of(&assessment),
+            grade: assessment.grade(),
             dumps: details.dumps,
             headline: String::new(),
             model: None,

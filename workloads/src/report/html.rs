@@ -28,7 +28,7 @@ pub(crate) fn html_with(input: &ReportInput<'_>, details: &Details) -> String {
     let series = input.series();
     let proof = shown(input, details);
     let overview = overview(input, &proof);
-    let outcome = details.outcome(input);
+    let outcome = RunOutcome::of(&details.assessment(input));
     let mut page = String::with_capacity(256 * 1024);
     let picture = proof::section(input, details, &proof);
     navigation(&mut page, input, outcome, !picture.is_empty());

@@ -2,13 +2,13 @@
 
 use std::fmt::Write;
 
-use checker::Verdict;
-
+use super::counterexample::counterexample;
 use super::escape::Escaped;
-use super::headline::{Brief, NOT_CHECKED, gave_up};
+use super::headline::Brief;
 use super::promise::promise;
-use super::{ReportInput, RunOutcome};
+use super::{ReportInput, undecided};
 use crate::analysis::{Coverage, anomaly_name};
+use crate::verdict::Grade;
 
 /// The run as a JUnit test suite. It has one case for the verdict, one for each kind of anomaly found outside the
 /// history, and one for whether the run was conclusive.
@@ -44,55 +44,87 @@ pub(crate) fn junit_with(input: &ReportInput<'_>, brief: &Brief) -> String {
             .first()
             .map(|first| ("error", "no-evidence".to_owned(), first.clone(), doubts)),
     });
-    if brief.outcome == RunOutcome::Invalid {
-        for problem in cases.iter_mut().filter_map(|case| case.problem.as_mut()) {
-            // After a known bug, the reasons for which the run is inconclusive still count.
-            if problem.0 == if brief.is_known { "failure" } else { "error" } {
-                problem.0 = "skipped";
-            }
+    // Only the problems that decide the grade count.
+    for (tag, ..) in cases.iter_mut().filter_map(|case| case.problem.as_mut()) {
+        if *tag != brief.grade.junit_tag() {
+            *tag = Grade::KnownOnly.junit_tag();
         }
     }
-    let number = |tag: &str| {
-        cases
-            .iter()
-            .filter(|case| case.problem.as_ref().is_some_and(|p| p.0 == tag))
-            .count()
-    };
-    let (failures, errors, skipped) = (number("failure"), number("error"), number("skipped"));
-    debug_assert!(brief.is_known || (failures + errors == 0) == (brief.outcome == RunOutcome::Valid));
-    let length = run.length.as_seconds();
-    let name = Escaped(&run.name);
-    let mut xml = format!(
-        "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites tests=\"{tests}\" failures=\"{failures}\" errors=\"{errors}\" time=\"{length:.3}\">\n\
-         <testsuite name=\"{name}\" tests=\"{tests}\" failures=\"{failures}\" errors=\"{errors}\" skipped=\"{skipped}\" time=\"{length:.3}\" timestamp=\"{started}\">\n<properties>\n",
-        tests = cases.len(),
-        started = Escaped(&run.started),
-    );
     let seed = run.seed.map(|seed| ("seed".to_owned(), seed.to_string()));
-    let command = Some(("command".to_owned(), run.command.clone()));
-    let coverage = Coverage::of(input.history);
-    let covered = ("coverage".to_owned(), coverage.summary().join(". "));
-    for (key, value) in seed
-        .iter()
-        .chain(&command)
-        .chain([&covered])
-        .chain(&run.settings)
-        .chain(&run.versions)
-    {
-        let _ = writeln!(
-            xml,
-            "<property name=\"{}\" value=\"{}\"/>",
-            Escaped(key),
-            Escaped(value)
+    let covered = Coverage::of(input.history).summary().join(". ");
+    let own = [("command", &run.command), ("coverage", &covered)]
+        .map(|(key, value)| (key.to_owned(), value.clone()));
+    let properties = seed.iter().chain(&own).chain(&run.settings).chain(&run.versions);
+    let suite = Suite {
+        name: &run.name,
+        seconds: run.length.as_seconds(),
+        started: Some(&run.started),
+        properties: properties.collect(),
+        output: &covered,
+    };
+    suite.xml(&cases)
+}
+
+/// A test suite of one case, such as an exploration of `crash`.
+pub(crate) fn junit_of_one(suite: &str, case: &str, seconds: f64, grade: Grade, lines: &[String]) -> String {
+    let (message, text) = (lines.first().cloned().unwrap_or_default(), lines.join("\n"));
+    let case = Case {
+        name: case.to_owned(),
+        seconds,
+        problem: (grade != Grade::Pass).then(|| (grade.junit_tag(), case.to_owned(), message, text.clone())),
+    };
+    let suite = Suite {
+        name: suite,
+        seconds,
+        started: None,
+        properties: Vec::new(),
+        output: &text,
+    };
+    suite.xml(&[case])
+}
+
+struct Suite<'a> {
+    name: &'a str,
+    seconds: f64,
+    started: Option<&'a str>,
+    properties: Vec<&'a (String, String)>,
+    output: &'a str,
+}
+
+impl Suite<'_> {
+    fn xml(&self, cases: &[Case]) -> String {
+        let number = |tag: &str| {
+            cases
+                .iter()
+                .filter(|case| case.problem.as_ref().is_some_and(|p| p.0 == tag))
+                .count()
+        };
+        let (failures, errors, skipped) = (number("failure"), number("error"), number("skipped"));
+        let (length, name) = (self.seconds, Escaped(self.name));
+        let started = self
+            .started
+            .map_or_else(String::new, |it| format!(" timestamp=\"{}\"", Escaped(it)));
+        let mut xml = format!(
+            "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites tests=\"{tests}\" failures=\"{failures}\" errors=\"{errors}\" time=\"{length:.3}\">\n\
+         <testsuite name=\"{name}\" tests=\"{tests}\" failures=\"{failures}\" errors=\"{errors}\" skipped=\"{skipped}\" time=\"{length:.3}\"{started}>\n<properties>\n",
+            tests = cases.len(),
         );
+        for (key, value) in &self.properties {
+            let _ = writeln!(
+                xml,
+                "<property name=\"{}\" value=\"{}\"/>",
+                Escaped(key),
+                Escaped(value)
+            );
+        }
+        xml.push_str("</properties>\n");
+        for case in cases {
+            case.write(&mut xml, self.name);
+        }
+        let _ = writeln!(xml, "<system-out>{}</system-out>", Escaped(self.output));
+        xml.push_str("</testsuite>\n</testsuites>\n");
+        xml
     }
-    xml.push_str("</properties>\n");
-    for case in &cases {
-        case.write(&mut xml, &run.name);
-    }
-    let _ = writeln!(xml, "<system-out>{}</system-out>", Escaped(&covered.1));
-    xml.push_str("</testsuite>\n</testsuites>\n");
-    xml
 }
 
 struct Case {
@@ -136,23 +168,15 @@ fn verdict_case(input: &ReportInput<'_>, brief: &Brief) -> Case {
     let seconds = input
         .analysis
         .map_or(0.0, |analysis| analysis.elapsed.as_secs_f64());
-    let unknown = |why: String| Some(("error", "unknown".to_owned(), why.clone(), why));
-    let problem = match input.analysis.map(|analysis| &analysis.verdict) {
-        Some(Verdict::Linearizable(_)) => None,
-        Some(Verdict::Illegal(found)) => {
-            let text = brief.lines().join("\n");
-            Some((
-                "failure",
-                anomaly_name(found.anomaly),
-                brief.headline.clone(),
-                text,
-            ))
-        }
-        Some(Verdict::Unknown(limit)) => unknown(match gave_up(limit) {
-            (headline, Some(explanation)) => format!("{headline}: {explanation}"),
-            (headline, None) => headline.to_owned(),
-        }),
-        None => unknown(NOT_CHECKED.to_owned()),
+    let problem = match counterexample(input) {
+        Some(found) => Some((
+            "failure",
+            anomaly_name(found.anomaly),
+            brief.headline.clone(),
+            brief.lines().join("\n"),
+        )),
+        None => undecided(input.analysis)
+            .map(|it| ("error", "unknown".to_owned(), it.message.clone(), it.message)),
     };
     Case {
         name: input.analysis.map_or_else(

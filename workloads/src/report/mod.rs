@@ -11,7 +11,7 @@
 //! - All text from the system under test, a node or the user passes through `escape` before it reaches a page.
 //! - The page's size depends on the number of faults, nodes and operations in the proof, but not on the length of the
 //!   history: operations are aggregated in time buckets.
-//! - The page, `junit.xml` and the summary agree on the verdict, because all use [`ReportInput::outcome`].
+//! - The page, `junit.xml` and the summary agree on the verdict, because all use one assessment.
 
 mod charts;
 mod context;
@@ -48,7 +48,9 @@ mod tests;
 use checker::history::{History, Nanos};
 use checker::{Analysis, Verdict};
 
-use crate::analysis::{Availability, Cause};
+use crate::analysis::{Availability, Cause, anomaly_name};
+use crate::finding::Signature;
+use crate::verdict::{Assessment, Doubt, DoubtKind, Validity};
 
 pub use crate::analysis::Finding;
 pub(crate) use crate::analysis::{count, percent};
@@ -59,7 +61,7 @@ pub(crate) use headline::Brief;
 pub(crate) use html::html_with;
 pub use html::{html, plot};
 pub use junit::junit;
-pub(crate) use junit::junit_with;
+pub(crate) use junit::{junit_of_one, junit_with};
 pub(crate) use log_digest::{LogDigest, Moments};
 pub use logs::LogExcerpt;
 pub(crate) use onset::OnsetDetails;
@@ -208,22 +210,19 @@ impl ReportInput<'_> {
     /// The worst verdict implied by the checker, the anomalies and the doubts: invalid, then unknown, then valid.
     #[must_use]
     pub fn outcome(&self) -> RunOutcome {
-        let judged = match self.analysis.map(|analysis| &analysis.verdict) {
-            Some(Verdict::Linearizable(_)) => RunOutcome::Valid,
-            Some(Verdict::Illegal(_)) => RunOutcome::Invalid,
-            Some(Verdict::Unknown(_)) | None => RunOutcome::Unknown,
-        };
-        judged.max(self.outcome_without_checker())
+        RunOutcome::of(&self.assessment())
     }
 
-    fn outcome_without_checker(&self) -> RunOutcome {
-        if !self.run.anomalies.is_empty() {
-            RunOutcome::Invalid
-        } else if !self.run.doubts.is_empty() {
-            RunOutcome::Unknown
-        } else {
-            RunOutcome::Valid
-        }
+    /// The assessment of a caller of the library, who has no known bugs, and only sentences for doubts.
+    fn assessment(&self) -> Assessment {
+        let violation = counterexample::counterexample(self).map(|found| anomaly_name(found.anomaly));
+        let anomalies = self.run.anomalies.iter().map(|it| &it.kind);
+        let findings = violation
+            .iter()
+            .chain(anomalies)
+            .map(|it| Signature::new(it).into());
+        let doubts = self.run.doubts.iter().map(|it| DoubtKind::Legacy.because(it));
+        Assessment::new(findings.collect(), doubts.chain(undecided(self.analysis)))
     }
 
     /// The time series of all operations.
@@ -256,7 +255,28 @@ impl ReportInput<'_> {
     }
 }
 
+/// The doubt, if the checker has no verdict.
+pub(crate) fn undecided(analysis: Option<&Analysis>) -> Option<Doubt> {
+    let message = match analysis.map(|analysis| &analysis.verdict) {
+        Some(Verdict::Linearizable(_) | Verdict::Illegal(_)) => return None,
+        Some(Verdict::Unknown(limit)) => match headline::gave_up(limit) {
+            (headline, Some(explanation)) => format!("{headline}: {explanation}"),
+            (headline, None) => headline.to_owned(),
+        },
+        None => headline::NOT_CHECKED.to_owned(),
+    };
+    Some(DoubtKind::CheckUndecided.because(message))
+}
+
 impl RunOutcome {
+    fn of(assessment: &Assessment) -> Self {
+        match assessment.validity() {
+            Validity::Valid => Self::Valid,
+            Validity::Invalid => Self::Invalid,
+            Validity::Unknown => Self::Unknown,
+        }
+    }
+
     fn word(self) -> &'static str {
         match self {
             Self::Valid => "Valid",

@@ -23,20 +23,22 @@ use super::node_logs;
 use super::signals::Signals;
 use super::suspicion;
 use crate::analysis::exercise::{DumpCheck, Exercised};
-use crate::analysis::findings::CheckedRun;
-use crate::analysis::{Conduct, Coverage, Diagnosis, Finding, Note, Plan, Role, diagnose, doubts, incidents};
-use crate::analysis::{consistency, rule};
+use crate::analysis::findings::{CheckedRun, PROVED_PART};
+use crate::analysis::{
+    Conduct, Coverage, Diagnosis, Finding, Note, Plan, Role, diagnose, incidents, shortfalls,
+};
+use crate::analysis::{consistency, rule, sessions};
 use crate::exercise::{Script, script_file};
-use crate::finding::{self, KnownBug};
+use crate::finding::{KnownBug, Signature};
 use crate::record::folder::write_whole;
-use crate::record::results::{Validity, Violation};
+use crate::record::results::Violation;
 use crate::record::{program_copy, results};
 use crate::report::{
     self, Brief, Details, FaultSpan, LogExcerpt, NodeReport, NodeState, OnsetDetails, ReportInput, RunInfo,
-    RunOutcome,
 };
 use crate::simulation;
 use crate::system::ProgramCommand;
+use crate::verdict::{Assessment, Doubt, DoubtKind, Grade, Validity};
 
 /// How long the check may continue after a signal.
 const MOMENT: Duration = Duration::from_millis(700);
@@ -129,16 +131,15 @@ impl Violation {
 }
 
 /// Everything that is concluded from a history.
-struct Assessment {
+struct Examined {
     metadata: RunMetadata,
     check: Check,
     conduct: Conduct,
     coverage: Coverage,
-    findings: Vec<finding::Finding>,
+    assessment: Assessment,
     /// For the workload `exercise`, the script of each finding.
     scripts: Vec<Script>,
     anomalies: Vec<Finding>,
-    doubts: Vec<String>,
     details: Details,
 }
 
@@ -160,244 +161,262 @@ pub(super) fn conclude(
             program_copy::open(dir)?.words.join(" ")
         );
     }
-    let assessment = assess(dir, &history, check_limit, program, signals)?;
-    let run = run_info(dir, &history, &assessment);
+    let checking = Checking {
+        dir,
+        history: &history,
+        limit: check_limit,
+        program,
+        signals,
+        interrupted: None,
+    };
+    let examined = checking.examine()?;
+    let run = run_info(dir, &history, &examined);
     let input = ReportInput {
         history: &history,
-        analysis: assessment.check.analysis(),
+        analysis: examined.check.analysis(),
         run: &run,
     };
-    let (outcome, brief) = (
-        assessment.details.outcome(&input),
-        Brief::with(&input, &assessment.details),
-    );
+    let (assessment, brief) = (&examined.assessment, Brief::with(&input, &examined.details));
     // Print first, so that a full disk cannot suppress the verdict.
-    print(&brief, outcome, &assessment);
-    match save(dir, input, &assessment, &brief) {
-        Err(error) if outcome == RunOutcome::Invalid => complain_unsaved(dir, &error),
+    print(&brief, &examined);
+    match save(dir, input, &examined, &brief) {
+        Err(error) if assessment.validity() == Validity::Invalid => complain_unsaved(dir, &error),
         saved => saved?,
     }
-    Ok(match outcome {
-        RunOutcome::Valid => 0,
-        RunOutcome::Invalid if assessment.details.follow_up.known.is_none() => 1,
-        // Known bugs do not fail a run, but it must still be conclusive.
-        RunOutcome::Invalid if assessment.doubts.is_empty() => 0,
-        RunOutcome::Invalid | RunOutcome::Unknown => 2,
-    })
+    Ok(assessment.grade().exit_code())
 }
 
-/// Checks the history, then looks for what else makes the run invalid or inconclusive, and for a cause.
-fn assess(
-    dir: &Path,
-    history: &Arc<History>,
-    check_limit: Duration,
-    program: Option<&ProgramCommand>,
-    signals: Option<&Signals>,
-) -> Result<Assessment> {
-    let options = |limit| CheckOptions {
-        time_limit: Some(limit),
-        ..CheckOptions::default()
-    };
-    let exercised = Exercised::of(history);
-    let mut details = Details {
-        dumps: exercised.as_ref().map(Exercised::check),
-        ..Details::default()
-    };
-    let mut rule_notes = Vec::new();
-    let (check, interrupted) = if let Some(dumps) = details.dumps {
-        (Check::Dumps(dumps), None)
-    } else {
-        let (mut analysis, interrupted) = checked(history, options(check_limit), program, signals)?;
-        if let Some(command) = program.filter(|_| interrupted.is_none()) {
-            rule_notes = rule::review_violation(command, history, &mut analysis);
-        }
-        (Check::Model(Box::new(analysis)), interrupted)
-    };
-    let analysis = check.analysis();
-    let verdict = analysis.map(|it| &it.verdict);
-    let (mut metadata, unread) = RunMetadata::of(history.header());
-    let conduct = Conduct::of(history);
-    let coverage = Coverage::of(history);
-    let failed_at = analysis.and_then(violation).map(|(_, at)| at);
-    // Reading the logs is slow, so skip it unless something went wrong.
-    let is_suspicious = failed_at.is_some() || conduct.cut_short.is_some() || !conduct.crashes.is_empty();
-    if is_suspicious {
-        details.logs = node_logs::digests(dir, history, &conduct, failed_at);
-    }
-    let last_log_line = |node: &str| details.crash_quote(node, &excerpt(dir, node, None).tail);
-    let (incidents, unrecovered) = incidents(history, &conduct, &coverage, last_log_line);
-    let mut anomalies: Vec<Finding> = incidents.into_iter().map(|incident| incident.finding).collect();
-
-    let mut doubts = doubts(&conduct, &coverage.adjust(&metadata.plan));
-    doubts.extend(Note::incomplete_faults(history));
-    doubts.extend(coverage.doubt().filter(|_| conduct.cut_short.is_none()));
-    // List a failure to recover first, since it explains missing operations and faults. List it last if a node exited
-    // or the run was cut short, since that explains more.
-    let is_root = conduct.cut_short.is_none() && conduct.crashes.is_empty() && conduct.suspect.is_empty();
-    let place = if is_root { 0 } else { doubts.len() };
-    doubts.splice(place..place, unrecovered);
-    doubts.extend(unread);
-    if let Some(exercised) = &exercised {
-        // These end the load, and so explain the faults that are missing.
-        let first = exercised.doubts();
-        doubts.retain(|it| !first.contains(it));
-        doubts.splice(..0, first);
-        rule_notes.extend(exercised.notes());
-    }
-    if history.operations().len() == 0 && doubts.is_empty() {
-        doubts.push("the history has no operations".to_owned());
-    }
-    if let Some(name) = &interrupted {
-        doubts.push(format!(
-            "the check was cut short: {name}. Repeat it with `workloads analyze {}`",
-            dir.display()
-        ));
-    }
-
-    if let (Some(violated), Some(analysis)) = (&conduct.violated, analysis) {
-        // After Ctrl-C, allow only a quick check.
-        let (limit, signals) = match interrupted {
-            Some(_) => (GLANCE, None),
-            None => (check_limit, signals),
-        };
-        let check = |part| Some(checked(&Arc::new(part), options(limit), program, signals).ok()?.0);
-        match suspicion::proved(history, analysis, violated, check) {
-            Some(sentence) => anomalies.push(Finding {
-                kind: "violation".into(),
-                sentence,
-            }),
-            None => doubts.extend(suspicion::left(analysis, violated)),
-        }
-    }
-    if let (Some(command), Some(Verdict::Linearizable(_)), []) = (program, verdict, &doubts[..]) {
-        let is_interrupted = || signals.and_then(Signals::came).is_some();
-        let review = rule::review_pass(command, history, check_limit, &is_interrupted)?;
-        doubts.extend(review.doubt);
-        rule_notes.extend(review.notes);
-    }
-    let has_findings = !anomalies.is_empty() || !doubts.is_empty();
-    if has_findings && !is_suspicious {
-        details.logs = node_logs::digests(dir, history, &conduct, None);
-    }
-    // The finding of a crash has its fatal line. The nodes survived their other errors.
-    let errors: Vec<String> = details
-        .logs
-        .values()
-        .filter(|_| conduct.crashes.is_empty())
-        .flat_map(|log| log.complaints.clone())
-        .collect();
-    details.diagnosis = diagnose(history, verdict, &conduct, &anomalies, &errors);
-    let known = &metadata.known_bugs;
-    let mut findings = Vec::new();
-    if let Some(diagnosis) = &mut details.diagnosis {
-        let run = CheckedRun {
-            history,
-            analysis,
-            conduct: &conduct,
-            coverage: &coverage,
-            anomalies: &anomalies,
-            diagnosis,
-            known,
-            program: program.filter(|_| interrupted.is_none()),
-            options: options(if interrupted.is_some() {
-                GLANCE
-            } else {
-                check_limit
-            }),
-        };
-        let unchecked;
-        (findings, unchecked) = run.findings();
-        doubts.extend(unchecked);
-        follow_up::add_experiments(dir, &mut findings, diagnosis);
-        super::control::apply(
-            dir,
-            known,
-            &coverage.situations,
-            signals,
-            &mut findings,
-            &mut doubts,
-        );
-    }
-    let simulation = simulation::Record::read(dir)?;
-    doubts.splice(..0, simulation.as_ref().and_then(|it| it.failure.clone()));
-    details.follow_up = follow_up::of(dir, &findings, known, &doubts);
-    details.follow_up.notes.splice(..0, rule_notes);
-    if findings.is_empty() {
-        details
-            .follow_up
-            .notes
-            .extend(node_logs::exception_note(dir, history));
-    }
-    if let Some(simulation) = simulation {
-        details
-            .follow_up
-            .notes
-            .push(simulation.note(!findings.is_empty()));
-        details.onset = simulation
-            .onset
-            .map(|it| OnsetDetails::read(it, dir, history.header()));
-        metadata.again = simulation.again;
-        metadata.notes.extend(simulation.notes);
-    }
-    Ok(Assessment {
-        scripts: exercised
-            .iter()
-            .flat_map(|it| findings.iter().map(move |finding| it.script(finding)))
-            .collect(),
-        findings,
-        details,
-        metadata,
-        check,
-        conduct,
-        coverage,
-        anomalies,
-        doubts,
-    })
+/// The check of one run.
+struct Checking<'a> {
+    dir: &'a Path,
+    history: &'a Arc<History>,
+    limit: Duration,
+    /// The program of a user's own workload.
+    program: Option<&'a ProgramCommand>,
+    signals: Option<&'a Signals>,
+    /// The signal that has ended the check of the model. Later checks are then quick ones.
+    interrupted: Option<String>,
 }
 
-fn print(brief: &Brief, outcome: RunOutcome, assessment: &Assessment) {
+impl Checking<'_> {
+    /// Checks the history, then looks for what else makes the run invalid or inconclusive.
+    fn examine(mut self) -> Result<Examined> {
+        let (dir, history) = (self.dir, self.history);
+        let (exercised, mut notes) = (Exercised::of(history), Vec::new());
+        let mut details = Details {
+            dumps: exercised.as_ref().map(Exercised::check),
+            ..Details::default()
+        };
+        let check = match details.dumps {
+            Some(dumps) => Check::Dumps(dumps),
+            None => Check::Model(Box::new(self.check_model(&mut notes)?)),
+        };
+        let analysis = check.analysis();
+        let (mut metadata, unread) = RunMetadata::of(history.header());
+        let (conduct, coverage) = (Conduct::of(history), Coverage::of(history));
+        let failed_at = analysis.and_then(violation).map(|(_, at)| at);
+        // Reading the logs is slow, so skip it unless something went wrong.
+        let is_suspicious = failed_at.is_some() || conduct.cut_short.is_some() || !conduct.crashes.is_empty();
+        if is_suspicious {
+            details.logs = node_logs::digests(dir, history, &conduct, failed_at);
+        }
+        let last_log_line = |node: &str| details.crash_quote(node, &excerpt(dir, node, None).tail);
+        let (incidents, unrecovered) = incidents(history, &conduct, &coverage, last_log_line);
+        let mut anomalies = Vec::from_iter(incidents.iter().map(|it| it.finding.clone()));
+
+        let mut assessment = Assessment::new(Vec::new(), unrecovered);
+        assessment.add_doubts(coverage_doubts(history, &conduct, &coverage, &metadata.plan));
+        assessment.add_doubts(unread.map(|why| DoubtKind::Unreadable.because(why)));
+        if let Some(exercised) = &exercised {
+            let (listed, own) = (assessment.listed_doubts(), exercised.doubts().into_iter());
+            let own = own.filter(|it| !listed.contains(it));
+            assessment.add_doubts(own.map(|it| DoubtKind::DumpsNotCompared.because(it)));
+            notes.extend(exercised.notes());
+        }
+        if history.operations().len() == 0 && assessment.doubts().is_empty() {
+            assessment.add_doubts([DoubtKind::TooFewOperations.because("the history has no operations")]);
+        }
+        if let Some(analysis) = analysis {
+            anomalies.extend(self.review_model(analysis, &conduct, &mut assessment, &mut notes)?);
+        }
+        if !is_suspicious && (!anomalies.is_empty() || !assessment.listed_doubts().is_empty()) {
+            details.logs = node_logs::digests(dir, history, &conduct, None);
+        }
+        // The finding of a crash has its fatal line. The nodes survived their other errors.
+        let errors: Vec<String> = details
+            .logs
+            .values()
+            .filter(|_| conduct.crashes.is_empty())
+            .flat_map(|log| log.complaints.clone())
+            .collect();
+        let verdict = analysis.map(|it| &it.verdict);
+        details.diagnosis = diagnose(history, verdict, &conduct, &anomalies, &errors);
+        let known = &metadata.known_bugs;
+        if let Some(diagnosis) = &mut details.diagnosis {
+            let run = CheckedRun {
+                history,
+                analysis,
+                conduct: &conduct,
+                incidents: &incidents,
+                has_proved_part: anomalies.len() > incidents.len(),
+                diagnosis,
+                known,
+                program: self.program.filter(|_| self.interrupted.is_none()),
+                options: self.options(),
+            };
+            let unchecked;
+            (assessment.findings, unchecked) = run.findings();
+            assessment.add_doubts(unchecked);
+            follow_up::add_experiments(dir, &mut assessment.findings, diagnosis);
+            super::control::apply(dir, known, &coverage.situations, self.signals, &mut assessment);
+        }
+        // A violation counts even if it has no diagnosis.
+        if assessment.findings.is_empty()
+            && (!anomalies.is_empty() || matches!(verdict, Some(Verdict::Illegal(_))))
+        {
+            assessment.findings.push(Signature::new(PROVED_PART).into());
+        }
+        let simulation = simulation::Record::read(dir)?;
+        let failure = simulation.as_ref().and_then(|it| it.failure.as_ref());
+        assessment.add_doubts(failure.map(|why| DoubtKind::SimulationFailed.because(why)));
+        let findings = &assessment.findings;
+        details.follow_up = follow_up::of(dir, findings, known, &assessment.listed_doubts());
+        details.follow_up.notes.splice(..0, notes);
+        if findings.is_empty() {
+            (details.follow_up.notes).extend(node_logs::exception_note(dir, history));
+        }
+        if let Some(simulation) = simulation {
+            (details.follow_up.notes).push(simulation.note(!findings.is_empty()));
+            details.onset = (simulation.onset).map(|it| OnsetDetails::read(it, dir, history.header()));
+            metadata.again = simulation.again;
+            metadata.notes.extend(simulation.notes);
+        }
+        details.assessment = Some(assessment.clone());
+        Ok(Examined {
+            scripts: exercised
+                .iter()
+                .flat_map(|it| findings.iter().map(move |finding| it.script(finding)))
+                .collect(),
+            assessment,
+            details,
+            metadata,
+            check,
+            conduct,
+            coverage,
+            anomalies,
+        })
+    }
+
+    fn options(&self) -> CheckOptions {
+        CheckOptions {
+            time_limit: Some(self.interrupted.as_ref().map_or(self.limit, |_| GLANCE)),
+            ..CheckOptions::default()
+        }
+    }
+
+    fn check_model(&mut self, notes: &mut Vec<String>) -> Result<Analysis> {
+        let mut analysis;
+        (analysis, self.interrupted) = checked(self.history, self.options(), self.program, self.signals)?;
+        if let Some(command) = self.program.filter(|_| self.interrupted.is_none()) {
+            notes.extend(rule::review_violation(command, self.history, &mut analysis));
+        }
+        Ok(analysis)
+    }
+
+    /// Adds the reasons not to rely on the checker's verdict. Returns the online checker's violation, if only a check
+    /// of its key proves that.
+    fn review_model(
+        &self,
+        analysis: &Analysis,
+        conduct: &Conduct,
+        assessment: &mut Assessment,
+        notes: &mut Vec<String>,
+    ) -> Result<Option<Finding>> {
+        assessment.add_doubts(report::undecided(Some(analysis)));
+        assessment.add_doubts(self.interrupted.as_ref().map(|signal| {
+            DoubtKind::Interrupted.because(format!(
+                "the check was cut short: {signal}. Repeat it with `workloads analyze {}`",
+                self.dir.display()
+            ))
+        }));
+        if let Some(violated) = &conduct.violated {
+            let signals = self.signals.filter(|_| self.interrupted.is_none());
+            let check = |part| {
+                Some(
+                    checked(&Arc::new(part), self.options(), self.program, signals)
+                        .ok()?
+                        .0,
+                )
+            };
+            if let Some(sentence) = suspicion::proved(self.history, analysis, violated, check) {
+                let kind = PROVED_PART.to_owned();
+                return Ok(Some(Finding { kind, sentence }));
+            }
+            assessment
+                .add_doubts(suspicion::left(analysis, violated).map(|it| DoubtKind::Unconfirmed.because(it)));
+        }
+        if let (Some(command), Verdict::Linearizable(_), []) =
+            (self.program, &analysis.verdict, assessment.doubts())
+        {
+            let is_interrupted = || self.signals.and_then(Signals::came).is_some();
+            let review = rule::review_pass(command, self.history, self.limit, &is_interrupted)?;
+            assessment.add_doubts(review.doubt.map(|it| DoubtKind::CheckCannotFail.because(it)));
+            notes.extend(review.notes);
+        }
+        Ok(None)
+    }
+}
+
+/// What the run should have tested, and has not.
+fn coverage_doubts(history: &History, conduct: &Conduct, coverage: &Coverage, plan: &Plan) -> Vec<Doubt> {
+    let mut doubts = shortfalls(conduct, &coverage.adjust(plan));
+    doubts.extend(Note::incomplete_faults(history).map(|it| DoubtKind::FaultHadNoEffect.because(it)));
+    if conduct.cut_short.is_none() {
+        doubts.extend(coverage.doubt().map(|it| DoubtKind::SituationMissed.because(it)));
+        doubts.extend(sessions::never_moved(history));
+    }
+    doubts
+}
+
+fn print(brief: &Brief, examined: &Examined) {
+    let outcome = examined.assessment.validity();
     let verdict = Vec::from_iter(brief.lines().iter().map(|line| one_line(line))).join("\n");
-    let coverage = assessment.coverage.summary().join("\n");
+    let coverage = examined.coverage.summary().join("\n");
     match outcome {
         // End with the next command.
-        RunOutcome::Invalid => nemesis::say!("\n{coverage}\n\n{verdict}"),
-        RunOutcome::Valid | RunOutcome::Unknown => nemesis::say!("\n{verdict}\n\n{coverage}"),
+        Validity::Invalid => nemesis::say!("\n{coverage}\n\n{verdict}"),
+        Validity::Valid | Validity::Unknown => nemesis::say!("\n{verdict}\n\n{coverage}"),
     }
-    let again = &assessment.metadata.again;
-    if !again.is_empty() && outcome != RunOutcome::Valid && assessment.details.follow_up.replay.is_none() {
+    let again = &examined.metadata.again;
+    if !again.is_empty() && outcome != Validity::Valid && examined.details.follow_up.replay.is_none() {
         nemesis::say!("reproduce with: {again}");
     }
 }
 
 /// Writes `results.json` and the reports.
-fn save(dir: &Path, input: ReportInput<'_>, assessment: &Assessment, brief: &Brief) -> Result<()> {
-    let Assessment {
+fn save(dir: &Path, input: ReportInput<'_>, examined: &Examined, brief: &Brief) -> Result<()> {
+    let Examined {
         metadata,
         check,
         conduct,
         coverage,
-        findings,
+        assessment,
         anomalies,
-        doubts,
         details,
         scripts,
-    } = assessment;
+    } = examined;
     for (index, script) in scripts.iter().enumerate() {
         write_whole(&dir.join(script_file(index)), &serde_json::to_vec_pretty(script)?)?;
     }
-    let (history, outcome) = (input.history, details.outcome(&input));
+    let (history, outcome) = (input.history, assessment.validity());
     let header = history.header();
     let mut notes = details.follow_up.notes.clone();
-    if let (RunOutcome::Valid, Some(analysis)) = (outcome, check.analysis()) {
+    if let (Validity::Valid, Some(analysis)) = (outcome, check.analysis()) {
         notes.extend(checker::internal::notes(history, analysis));
     }
     let results = Results {
         ordeal: results::VERSION,
-        valid: match outcome {
-            RunOutcome::Valid => Validity::Valid,
-            RunOutcome::Invalid => Validity::Invalid,
-            RunOutcome::Unknown => Validity::Unknown,
-        },
+        valid: outcome,
         sentence: brief.sentence(),
         test: metadata.test.clone(),
         started: header.started.clone(),
@@ -405,8 +424,9 @@ fn save(dir: &Path, input: ReportInput<'_>, assessment: &Assessment, brief: &Bri
         settings: metadata.settings.iter().cloned().collect(),
         versions: metadata.versions.iter().cloned().collect(),
         anomalies: anomalies.clone(),
-        findings: findings.clone(),
-        doubts: doubts.clone(),
+        findings: assessment.findings.clone(),
+        doubts: assessment.listed_doubts(),
+        reasons: Some(assessment.doubts().to_vec()),
         notes,
         violation: check
             .analysis()
@@ -509,23 +529,23 @@ fn checked(
 /// Jepsen's last line, which scripts look for.
 #[must_use]
 pub fn last_line(code: u8) -> &'static str {
-    match code {
-        0 => "Everything looks good! ヽ(‘ー`)ノ",
-        1 => "Analysis invalid! (ﾉಥ益ಥ）ﾉ ┻━┻",
-        _ => "Errors occurred during analysis, but no anomalies found. ಠ~ಠ",
-    }
+    Grade::of_exit_code(code).last_line()
 }
 
-/// The last line of the run or exploration in `dir`, which may have had known bugs despite its exit code 0.
+/// The last line of the run in `dir`, which may have had known bugs despite its exit code 0.
 pub(crate) fn closing_line(code: u8, dir: &Path) -> &'static str {
-    let has_findings = |name: &&str| {
-        let bytes = fs::read(dir.join(name)).unwrap_or_default();
-        serde_json::from_slice(&bytes).is_ok_and(|it: serde_json::Value| it["findings"][0].is_object())
+    let stored = || {
+        <results::Results>::read(dir)
+            .ok()
+            .map(|it| it.assessment().grade())
     };
-    match code == 0 && ["results.json", "crash.json"].iter().any(has_findings) {
-        true => "Only known bugs were found.",
-        false => last_line(code),
-    }
+    let grade = Grade::of_exit_code(code);
+    grade
+        .is_pass()
+        .then(stored)
+        .flatten()
+        .unwrap_or(grade)
+        .last_line()
 }
 
 /// Checks a recorded run again, given its directory or its `history.jsonl`.
@@ -564,13 +584,13 @@ pub(super) fn report_is_in(folder: &Path) {
     }
 }
 
-fn run_info(dir: &Path, history: &History, assessment: &Assessment) -> RunInfo {
-    let Assessment {
+fn run_info(dir: &Path, history: &History, examined: &Examined) -> RunInfo {
+    let Examined {
         metadata,
         conduct,
         details,
         ..
-    } = assessment;
+    } = examined;
     let header = history.header();
     let started = header.started.clone().unwrap_or_default();
     let window = details
@@ -639,9 +659,9 @@ fn run_info(dir: &Path, history: &History, assessment: &Assessment) -> RunInfo {
         nodes: nodes.collect(),
         node_states: node_states(conduct),
         faults: faults.collect(),
-        anomalies: assessment.anomalies.clone(),
-        cause: (assessment.details.diagnosis.as_ref()).map(|diagnosis| diagnosis.summary.clone()),
-        doubts: assessment.doubts.clone(),
+        anomalies: examined.anomalies.clone(),
+        cause: (details.diagnosis.as_ref()).map(|diagnosis| diagnosis.summary.clone()),
+        doubts: examined.assessment.listed_doubts(),
         notes,
         files,
     }

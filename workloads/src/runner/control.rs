@@ -17,10 +17,11 @@ use serde::{Deserialize, Serialize};
 use super::signals::Signals;
 use crate::cluster::kubernetes::Link;
 use crate::config::Settings;
-use crate::finding::{Control, Finding, KnownBug, Trigger};
+use crate::finding::{Control, KnownBug, Trigger};
 use crate::record::folder::write_whole;
 use crate::record::situation::Situations;
 use crate::simulation::guest;
+use crate::verdict::{Assessment, DoubtKind};
 
 /// The helper's subcommand.
 pub(crate) const HELPER: &str = "known-bug-control";
@@ -94,9 +95,9 @@ pub(super) fn apply(
     known: &[KnownBug],
     reached: &Situations,
     signals: Option<&Signals>,
-    findings: &mut Vec<Finding>,
-    doubts: &mut Vec<String>,
+    assessment: &mut Assessment,
 ) {
+    let findings = &assessment.findings;
     let triggered =
         (findings.iter().enumerate()).find_map(|(place, it)| Some((place, Trigger::of(it, known)?)));
     let Some((place, trigger)) = triggered.filter(|_| findings.iter().all(|it| it.known.is_some())) else {
@@ -105,7 +106,7 @@ pub(super) fn apply(
     let request = Request {
         folder: dir.to_owned(),
         trigger,
-        is_complete: doubts.is_empty(),
+        is_complete: assessment.doubts().is_empty(),
         reached: reached.clone(),
     };
     // After an error there is no `control.json`, and so no pass.
@@ -119,22 +120,21 @@ pub(super) fn apply(
     };
     match Control::read(dir) {
         Some(Control::Passed { evidence, not_checked }) => {
-            // The control did all that this run was to do, even if the known bug ended this one early.
-            doubts.clear();
-            findings[place].evidence.extend(evidence);
-            findings[place].not_checked = not_checked;
+            assessment.resolve_by_control();
+            let finding = &mut assessment.findings[place];
+            finding.evidence.extend(evidence);
+            finding.not_checked = not_checked;
         }
         Some(Control::Failed { finding, .. }) => {
-            findings.push(*finding);
+            assessment.findings.push(*finding);
             let _ = Control::failed_run(dir).map(|folder| FAILED.set(folder));
         }
-        Some(Control::Inconclusive { reason }) => doubts.insert(0, reason),
+        Some(Control::Inconclusive { reason }) => assessment.add_doubts([DoubtKind::ControlMissing.because(reason)]),
         Some(Control::Skipped) => {}
-        None => doubts.push(
+        None => assessment.add_doubts([DoubtKind::ControlMissing.because(
             "the known bug may hide another, and no control run without its trigger has finished. Repeat the run with \
-             `workloads run`"
-                .to_owned(),
-        ),
+             `workloads run`",
+        )]),
     }
 }
 

@@ -8,7 +8,7 @@ use nemesis::FaultPlan;
 
 use crate::analysis::Diagnosis;
 use crate::config::command_on;
-use crate::finding::{Control, Finding, KnownBug, fault_kind, principal, unseen};
+use crate::finding::{Control, Finding, KnownBug, fault_kind, principal, unseen_in_run};
 use crate::report::FollowUp;
 
 /// Adds what `reduce` has found out about the run in `dir`.
@@ -46,18 +46,13 @@ pub(super) fn add_experiments(dir: &Path, findings: &mut [Finding], diagnosis: &
 }
 
 pub(super) fn of(dir: &Path, findings: &[Finding], known: &[KnownBug], doubts: &[String]) -> FollowUp {
-    let mut notes = unseen(known, findings);
+    let mut notes = unseen_in_run(known, findings);
     let Some(principal) = principal(findings) else {
         return FollowUp {
             notes,
             ..FollowUp::default()
         };
     };
-    if principal.known.is_none() {
-        // The check ends at a new finding.
-        let missing = notes.iter_mut().filter(|it| it.starts_with("Known bug not seen"));
-        missing.for_each(|it| it.push_str(". The new finding may hide it"));
-    }
     for (place, other) in findings
         .iter()
         .enumerate()

@@ -57,7 +57,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 pub(crate) use analyze::analyze_with;
-pub(crate) use analyze::closing_line;
+use analyze::closing_line;
 pub use analyze::{analyze, last_line};
 pub(crate) use simulated::{guest_inputs, run_to_stop};
 
@@ -523,6 +523,7 @@ impl Run<'_> {
             concurrency: self.config.concurrency,
             threads: client_threads(None),
             follows_leader: self.config.system.sends_on(),
+            moves_sessions: Consistency::has_sessions(self.config.consistency.as_deref()),
             backoff: Arc::default(),
             first_process: 0,
             signals: signals.clone(),

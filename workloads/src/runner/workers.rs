@@ -62,6 +62,8 @@ pub(super) struct Workers {
     /// Whether only the leader serves, so that workers follow it. One worker stays at each node, to catch stale reads
     /// there.
     pub(super) follows_leader: bool,
+    /// Whether every other worker changes nodes after each operation, which a session guarantee needs for a test.
+    pub(super) moves_sessions: bool,
     /// Follows keys to their nodes, if the system has redirects.
     pub(super) router: Option<Arc<Router>>,
     /// Paces the search for the leader.
@@ -164,9 +166,14 @@ impl Workers {
     ) -> u64 {
         let stride = self.concurrency as u64;
         // One worker stays at each node, but at least half of the workers follow the leader.
-        let stays = worker < self.nodes.len().min(self.concurrency / 2);
+        let roams = self.moves_sessions && worker % 2 == 1;
+        let stays = roams || worker < self.nodes.len().min(self.concurrency / 2);
         // With fewer workers than nodes, workers rotate so that every node gets requests.
-        let step = self.concurrency.min(self.nodes.len());
+        let step = if roams {
+            1
+        } else {
+            self.concurrency.min(self.nodes.len())
+        };
         let (mut turn, mut leader) = (worker, worker);
         let mut seen = self.recorder.now();
         let mut process = self.first_process + worker as u64;

@@ -350,7 +350,7 @@ fn model_rejects_a_lost_repeated_or_reordered_effect() {
 
 #[test]
 fn known_bug_accepts_only_the_violations_with_its_words() {
-    use crate::analysis::{Conduct, Coverage, diagnose, findings::CheckedRun};
+    use crate::analysis::{Conduct, diagnose, findings::CheckedRun};
     let invariants =
         "def invariants(self, h): return [(it, h[:1]) for it in ['ran twice', 'ran twice', 'lost']]";
     let model = "def step(self, state, op): raise Reject('ran twice')";
@@ -361,8 +361,8 @@ fn known_bug_accepts_only_the_violations_with_its_words() {
             history: &history,
             analysis: Some(&analysis),
             conduct: &conduct,
-            coverage: &Coverage::of(&history),
-            anomalies: &[],
+            incidents: &[],
+            has_proved_part: false,
             diagnosis: &diagnose(&history, Some(&analysis.verdict), &conduct, &[], &[])
                 .expect("an invalid run"),
             known: &["invariant|no-order: ran twice=reported"

@@ -8,8 +8,9 @@ use serde::Serialize;
 
 use super::args::{Flags, HuntArgs};
 use crate::campaign::{Attempts, bound};
-use crate::config::{ClusterKind, Settings};
+use crate::config::{ClusterKind, Settings, fuse_error};
 use crate::crash::{FindingResult, Summary, unsupported};
+use crate::verdict::{Assessment, DoubtKind};
 
 /// The stage gets the hunt's budget divided by this.
 const SHARE: u32 = 5;
@@ -27,6 +28,10 @@ pub(super) struct CrashStage {
     states_checked: u64,
     findings: Vec<FindingResult>,
     report: PathBuf,
+    /// Why the stage is no pass, apart from its findings.
+    inconclusive: Option<String>,
+    #[serde(skip)]
+    pub(super) assessment: Assessment,
 }
 
 /// The command line of the stage, unless the system or the user's flags rule it out.
@@ -64,33 +69,53 @@ pub(super) fn arguments(args: &HuntArgs, typed: &Flags, config: &Settings) -> Op
 }
 
 impl CrashStage {
-    /// Runs the stage. If it reaches no verdict, the hunt's runs will show why.
+    /// Runs the stage, unless this machine cannot simulate disks.
     pub(super) fn run(arguments: &[String], attempts: &Attempts, out: &Path, budget: Duration) -> Result<()> {
+        if let Some(why) = fuse_error() {
+            nemesis::say!("  a power failure at each call: skipped ({why})");
+            return Ok(());
+        }
         let limit = budget.saturating_add(GRACE).min(bound(LIMITS.1, LIMITS.1));
         let spinner = crate::campaign::execute::spinner("  crash states");
         let ran = attempts.run(arguments, &out.join(FOLDER), limit, |line| {
             spinner.set_message(line.to_owned());
         })?;
         spinner.finish_and_clear();
-        let outcome = Self::read(out).map_or(ran.last_words, |stage| stage.line());
+        let outcome = Self::summary(out)
+            .and(Self::read(out))
+            .map_or(ran.last_words, |stage| stage.line());
         nemesis::say!("  a power failure at each call: {outcome}");
         Ok(())
     }
 
+    fn summary(out: &Path) -> Option<(PathBuf, Summary)> {
+        let folder = out.join(FOLDER).join("latest").canonicalize().ok()?;
+        Summary::read(&folder).ok()?.map(|summary| (folder, summary))
+    }
+
     /// The results of the stage of the hunt in `out`, if it had one.
     pub(super) fn read(out: &Path) -> Option<Self> {
-        let folder = out.join(FOLDER).join("latest").canonicalize().ok()?;
-        let Summary {
-            headline,
-            states_checked,
-            findings,
-            ..
-        } = Summary::read(&folder).ok()??;
+        let (folder, summary, assessment) = match Self::summary(out) {
+            Some((folder, summary)) => {
+                let assessment = summary.assessment();
+                (folder, summary, assessment)
+            }
+            None => {
+                let folder = out.join(FOLDER).canonicalize().ok()?;
+                let mut summary = Summary::default();
+                "it ended without a verdict".clone_into(&mut summary.headline);
+                let doubt = DoubtKind::CutShort
+                    .because(format!("{}; see why with `workloads crash`", summary.headline));
+                (folder, summary, Assessment::new(Vec::new(), [doubt]))
+            }
+        };
         Some(Self {
-            headline,
-            states_checked,
-            findings,
+            headline: summary.headline,
+            states_checked: summary.states_checked,
+            findings: summary.findings,
             report: folder.join("report.html"),
+            inconclusive: assessment.listed_doubts().pop(),
+            assessment,
         })
     }
 
@@ -99,10 +124,11 @@ impl CrashStage {
         let _ = std::fs::remove_dir_all(out.join(FOLDER));
     }
 
-    /// The hunt's verdict, if the stage has a finding.
-    pub(super) fn sentence(&self) -> Option<String> {
-        let first = self.findings.iter().find(|finding| finding.known.is_none())?;
-        Some(format!("INVALID: {}; see {}", first.cause, self.report.display()))
+    /// Its first new finding, or else why it is inconclusive.
+    pub(super) fn problem(&self) -> Option<String> {
+        let new = self.findings.iter().find(|finding| finding.known.is_none());
+        new.map(|it| format!("{}; see {}", it.cause, self.report.display()))
+            .or(self.inconclusive.clone())
     }
 
     pub(super) fn folder(&self) -> Option<PathBuf> {

@@ -12,6 +12,8 @@ use super::executed::Executed;
 use super::observe::Observation;
 use crate::campaign::{Trial, Verdict};
 use crate::config::schedule::STREAM;
+use crate::verdict::DoubtKind;
+use crate::verdict::search::Contribution;
 
 /// The search's random number generator. It is reseeded for each run, so a resumed hunt needs only its journal.
 pub(super) type Random = rand::rngs::ChaCha8Rng;
@@ -212,10 +214,17 @@ impl Entry {
         match &self.trial.verdict {
             _ if self.is_finding() => false,
             Verdict::Unknown(reasons) => {
-                self.executed
-                    .as_ref()
-                    .is_some_and(|executed| executed.is_history_valid)
-                    && (reasons.iter()).all(|reason| self.observation.missing_faults.contains(reason))
+                let Observation {
+                    doubts,
+                    faults,
+                    missing_faults,
+                    ..
+                } = &self.observation;
+                let lacks_only_faults = match doubts.is_empty() {
+                    true => reasons.iter().all(|reason| missing_faults.contains(reason)),
+                    false => !faults.is_empty() && doubts.iter().all(|it| *it == DoubtKind::FaultHadNoEffect),
+                };
+                lacks_only_faults && self.executed.as_ref().is_some_and(|it| it.is_history_valid)
             }
             verdict => *verdict == Verdict::Valid,
         }
@@ -227,13 +236,35 @@ impl Entry {
 
     /// Whether a user's rule was left undecided under the usual load, in a run that is otherwise conclusive. The rule
     /// may be broken, as opposed to waiting for a backlog.
-    pub(super) fn leaves_rule_open(&self) -> bool {
+    fn leaves_rule_open(&self) -> bool {
+        let is_undecided = match &self.observation.doubts[..] {
+            // In a journal without kinds, the only reason of such a run is its headline.
+            [] => self.trial.verdict == Verdict::Unknown(vec![self.trial.sentence.clone()]),
+            doubts => doubts == [DoubtKind::CheckUndecided],
+        };
         self.experiment.scenario.is_alone()
             && self.experiment.scenario != Scenario::Exercise
             && crate::workload::Workload::named(&self.experiment.workload).is_none()
-            && !self.is_finding()
             && self.executed.as_ref().is_some_and(|it| !it.is_history_valid)
-            && self.trial.verdict == Verdict::Unknown(vec![self.trial.sentence.clone()])
+            && is_undecided
+    }
+
+    pub(super) fn contribution(&self) -> Contribution {
+        if self.is_new_finding() {
+            Contribution::NewBug
+        } else if self.is_finding() {
+            Contribution::KnownBug
+        } else if self.is_broken() {
+            Contribution::Broken
+        } else if self.observation.unrecovered || self.observation.doubts.contains(&DoubtKind::Unrecovered) {
+            Contribution::Unrecovered
+        } else if self.leaves_rule_open() {
+            Contribution::RuleOpen
+        } else if self.has_passed() {
+            Contribution::Pass
+        } else {
+            Contribution::Inconclusive
+        }
     }
 
     /// How long its load lasted.

@@ -50,13 +50,15 @@ use super::{
 };
 use crate::config::Settings;
 use crate::record::folder::write_whole;
+use crate::verdict::Grade;
+use crate::verdict::search::End;
 use crash::CrashStage;
 use executed::Executed;
 use experiment::{Entry, Experiment, Faults, Scenario};
 use observe::{Behaviours, Observation};
 use search::{DEFAULT_RUN, DEFAULT_SHARE, Search};
 use space::Space;
-use summary::{End, Summary};
+use summary::Summary;
 use timeline::whole_millis;
 
 /// As long as no run has had a verdict, the hunt gives up after this many runs.
@@ -144,7 +146,7 @@ impl Hunt {
             nemesis::say!("{STOPPED}");
         }
         nemesis::say!("report: {}", out.join(page::PAGE).display());
-        Ok(summary.exit_code())
+        Ok(summary.grade.exit_code())
     }
 
     /// The settings that must match for a hunt to resume.
@@ -360,7 +362,8 @@ impl<'a> Session<'a> {
             true => BROKEN_AT_FIRST,
             false => BROKEN_IN_A_ROW,
         };
-        let has_crashed = CrashStage::read(self.out).is_some_and(|stage| stage.sentence().is_some());
+        let has_crashed =
+            CrashStage::read(self.out).is_some_and(|stage| stage.assessment.grade() == Grade::Fail);
         let is_over = !args.keep_going && (has_crashed || past.iter().any(Entry::is_new_finding))
             || args.runs.is_some_and(|runs| past.len() >= runs as usize);
         (is_over.then_some(End::Finished)).or((self.broken >= limit).then_some(End::Broken))
@@ -484,17 +487,18 @@ impl Strategy for Session<'_> {
         {
             return Ok(());
         }
-        let observation = ran
-            .folder
-            .as_ref()
-            .map(|folder| Observation::of(folder, &self.known));
+        let observation = (ran.folder.as_ref()).map(|folder| Observation::of(folder, &self.known));
+        let mut observation = observation.unwrap_or_default();
+        if let Some(results) = &ran.results {
+            observation.doubts = results.assessment().doubts().iter().map(|it| it.kind).collect();
+        }
         let planned = experiment.plan().map(|plan| plan.steps).unwrap_or_default();
         let entry = Entry {
             executed: (ran.folder.as_ref())
                 .and_then(|folder| Executed::read(folder, &planned, ran.code == Some(0))),
             experiment,
             trial: Trial::of(&config, ran, &self.out.join("runs")),
-            observation: observation.unwrap_or_default(),
+            observation,
             elapsed_s: self.elapsed().as_secs_f64(),
         };
         self.known.extend(&entry.observation.new);

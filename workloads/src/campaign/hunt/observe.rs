@@ -15,8 +15,9 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::faults::killed;
-use crate::analysis::{Conduct, Coverage, Entry, FaultRecord, Liveness, Note, Plan, Role, doubts};
+use crate::analysis::{Coverage, Entry, Note, Role};
 use crate::record::situation::Situations;
+use crate::verdict::DoubtKind;
 
 /// The most words in a template. Later ones are mostly values.
 const WORDS: usize = 12;
@@ -107,14 +108,17 @@ pub(super) struct Observation {
     pub(super) failover_ms: Option<u64>,
     /// The longest that the leader was isolated without a failover.
     pub(super) stalled_ms: Option<u64>,
-    /// Whether the system failed to recover although it promises to.
+    /// The kinds of its doubts.
+    pub(super) doubts: Vec<DoubtKind>,
+    /// Only in journals without `doubts`: whether the system failed to recover although it promises to.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) unrecovered: bool,
     /// Whether a node's log mentions a snapshot.
     pub(super) logs_snapshots: bool,
     /// How often each node sent each command to another.
     pub(super) commands: BTreeMap<String, BTreeMap<String, u64>>,
-    /// Those reasons for an unknown verdict that are due only to faults that had no effect. Empty if no fault took
-    /// effect.
+    /// Only in journals without `doubts`: the reasons that are due to faults that had no effect, beside one that had.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) missing_faults: Vec<String>,
 }
 
@@ -125,23 +129,7 @@ impl Observation {
         let Ok(history) = History::open(folder.join("history.jsonl"), &Default::default()) else {
             return observation;
         };
-        let conduct = Conduct::of(&history);
-        let coverage = Coverage::of(&history);
-        let liveness = Liveness::of(&history, &conduct, &coverage);
-        observation.situations = coverage.situations;
-        let plan = (history.header().other.get("plan")).and_then(|plan| Plan::deserialize(plan).ok());
-        let had_effect = conduct.faults.iter().any(|fault| fault.bit);
-        observation.missing_faults = missing_faults(conduct, plan.unwrap_or_default());
-        observation
-            .missing_faults
-            .extend(Note::incomplete_faults(&history).filter(|_| had_effect));
-        observation.unrecovered = matches!(
-            liveness,
-            Liveness::Doubtful {
-                is_excused: false,
-                ..
-            }
-        );
+        observation.situations = Coverage::of(&history).situations;
         let faults = observation.read_events(&history);
         observation.read_errors(&history, &faults);
         for node in &history.header().nodes {
@@ -251,19 +239,6 @@ impl Observation {
     }
 }
 
-/// The reasons for an unknown verdict that disappear when the faults that had no effect are removed from the plan.
-/// Empty if no fault took effect.
-fn missing_faults(mut conduct: Conduct, mut plan: Plan) -> Vec<String> {
-    let mut missing = doubts(&conduct, &plan);
-    conduct.faults.retain(|fault| fault.bit || !fault.healed);
-    let took_effect =
-        |fault: &FaultRecord, label: &str| fault.bit && (fault.family == label || fault.kind == label);
-    (plan.faults).retain(|label| conduct.faults.iter().any(|fault| took_effect(fault, label)));
-    let remaining = doubts(&conduct, &plan);
-    missing.retain(|doubt| !plan.faults.is_empty() && !remaining.contains(doubt));
-    missing
-}
-
 /// The first words of a line that are likely to be constant: no numbers, times, ids, addresses or paths.
 fn template(line: &str) -> String {
     let is_path = |token: &&str| token.matches('/').count() > 2;
@@ -326,40 +301,6 @@ mod tests {
         std::fs::write(folder.path().join("history.jsonl"), text + "\n").expect("written");
         let observation = Observation::of(folder.path(), &Behaviours::default());
         assert_eq!(observation.recovery_ms, Some(19_000));
-    }
-
-    #[test]
-    fn only_a_fault_without_effect_is_excused_and_only_beside_one_with_effect() {
-        let fault = |family: &str, bit| FaultRecord {
-            kind: family.to_owned(),
-            family: family.to_owned(),
-            description: family.to_owned(),
-            from_ns: 1,
-            to_ns: Some(2),
-            applied: bit,
-            bit,
-            seen: String::new(),
-            healed: true,
-            seen_healed: String::new(),
-        };
-        let excused = |kill_took_effect| {
-            let conduct = Conduct {
-                faults: vec![fault("kill", kill_took_effect), fault("pause", false)],
-                unread: 3,
-                ..Conduct::default()
-            };
-            let plan = Plan {
-                faults: vec!["kill".to_owned(), "pause".to_owned()],
-                ..Plan::default()
-            };
-            missing_faults(conduct, plan)
-        };
-        let reasons = excused(true);
-        assert!(
-            reasons.len() == 2 && reasons.iter().all(|reason| reason.starts_with("pause")),
-            "{reasons:?}"
-        );
-        assert_eq!(excused(false), Vec::<String>::new());
     }
 
     #[test]

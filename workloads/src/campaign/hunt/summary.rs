@@ -1,6 +1,6 @@
 //! The result of a hunt: its verdict, `hunt.json`, and the text for the terminal.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -17,21 +17,10 @@ use crate::analysis::count;
 use crate::campaign::bugs::Bugs;
 use crate::campaign::reduce::Reduced;
 use crate::campaign::{Tally, Verdict};
+use crate::verdict::search::{self, Conclusion, Contribution, End};
+use crate::verdict::{DoubtKind, Grade};
 
-/// A hunt passes only if at least one run in this many was valid.
-const VALID_OF: usize = 3;
-
-/// The state of the search.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum End {
-    Running,
-    Finished,
-    Interrupted,
-    /// It gave up, because run after run had no verdict.
-    Broken,
-}
-
-/// The verdict of a hunt.
+/// The verdict of a hunt, as `hunt.json` names it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Outcome {
@@ -39,6 +28,17 @@ pub(super) enum Outcome {
     Invalid,
     Unknown,
     Error,
+}
+
+impl From<Grade> for Outcome {
+    fn from(grade: Grade) -> Self {
+        match grade {
+            Grade::Pass | Grade::KnownOnly => Self::Valid,
+            Grade::Fail => Self::Invalid,
+            Grade::Inconclusive => Self::Unknown,
+            Grade::Broken => Self::Error,
+        }
+    }
 }
 
 /// An invalid run.
@@ -93,6 +93,8 @@ pub(super) struct Summary<'a> {
     pub(super) system: String,
     seed: u64,
     pub(super) verdict: Outcome,
+    #[serde(skip)]
+    pub(super) grade: Grade,
     pub(super) sentence: String,
     finished: bool,
     runs: usize,
@@ -155,12 +157,9 @@ impl<'a> Summary<'a> {
         let is_known = judged().next().is_some() && !rest.is_empty();
         let invalid = (1..).zip(past).filter(|(_, entry)| entry.is_new_finding());
         let findings: Vec<Finding> = invalid.map(|(run, entry)| Finding::of(run, entry, out)).collect();
-        let (verdict, sentence) = verdict(past, !space.sizes[0].all().is_empty(), end);
         let crash = CrashStage::read(out);
-        let (verdict, sentence) = match crash.as_ref().and_then(CrashStage::sentence) {
-            Some(found) if findings.is_empty() => (Outcome::Invalid, found),
-            _ => (verdict, sentence),
-        };
+        let (grade, sentence) = verdict(past, crash.as_ref(), !space.sizes[0].all().is_empty(), end);
+        let verdict = Outcome::from(grade);
         let found = past
             .iter()
             .filter(|entry| entry.trial.has_finding())
@@ -183,6 +182,7 @@ impl<'a> Summary<'a> {
             system,
             seed: args.seed,
             verdict,
+            grade,
             sentence,
             finished: matches!(end, End::Finished | End::Broken),
             runs: past.len(),
@@ -207,15 +207,6 @@ impl<'a> Summary<'a> {
             behaviours: behaviours.counts(),
             coverage,
             past,
-        }
-    }
-
-    pub(super) fn exit_code(&self) -> u8 {
-        match self.verdict {
-            Outcome::Valid => 0,
-            Outcome::Invalid => 1,
-            Outcome::Unknown => 2,
-            Outcome::Error => 255,
         }
     }
 
@@ -304,92 +295,95 @@ impl Finding {
     }
 }
 
-/// The verdict and its reason. Some plans are too harsh to give a conclusive run, so a few unknown runs still allow a
-/// pass.
-pub(super) fn verdict(past: &[Entry], has_faults: bool, end: End) -> (Outcome, String) {
-    // A run with a known bug counts neither for a pass nor against one.
-    let others = || past.iter().filter(|entry| !entry.is_finding());
-    let known = past.len() - others().count();
-    let valid = || past.iter().filter(|entry| entry.has_passed());
+/// The verdict and its reason.
+pub(super) fn verdict(
+    past: &[Entry],
+    stage: Option<&CrashStage>,
+    has_faults: bool,
+    end: End,
+) -> (Grade, String) {
+    let runs = past.iter().map(|it| {
+        (
+            it.contribution(),
+            it.observation.faults.keys().map(String::as_str).collect(),
+        )
+    });
+    let search = search::Search {
+        runs: runs.collect(),
+        crash_stage: stage.map(|it| &it.assessment),
+        has_faults,
+        end,
+    };
+    let (passes, known) = (
+        search.count(Contribution::Pass),
+        search.count(Contribution::KnownBug),
+    );
     let last_failure = past.iter().rfind(|entry| !entry.has_passed());
     let why = last_failure.map_or_else(String::new, |entry| entry.trial.verdict.describe(None));
-    let unknown = |reason: &str| (Outcome::Unknown, format!("UNKNOWN: {reason}"));
-    let decided = families(valid());
-    let undecided = Vec::from_iter(&families(others()) - &decided);
-    if let Some(first) = past.iter().find(|entry| entry.is_new_finding()) {
-        let anomaly = first.trial.anomaly.as_deref().unwrap_or("a violation");
-        (
-            Outcome::Invalid,
-            format!("INVALID: found {anomaly} after {:.1} s", first.elapsed_s),
-        )
-    } else if end == End::Broken
-        || end == End::Finished && !past.is_empty() && past.iter().all(Entry::is_broken)
-    {
-        let sentence =
-            format!("ERROR: the runs failed; check the system with `workloads doctor`. The last had {why}");
-        (Outcome::Error, sentence)
-    } else if end != End::Finished || past.is_empty() {
-        unknown("nothing was found so far, but the hunt is not finished")
-    } else if let Some(number) = past
-        .iter()
-        .position(|entry| entry.observation.unrecovered && !entry.is_finding())
-    {
-        unknown(&format!(
-            "run {} ended while the system had not recovered; repeat it with a longer --extend-to or --time-limit: {}",
-            number + 1,
-            past[number].trial.again
-        ))
-    } else if let Some(number) = past.iter().position(Entry::leaves_rule_open) {
-        unknown(&format!(
-            "run {} may have broken the rule. {}",
-            number + 1,
-            past[number].trial.sentence
-        ))
-    } else if known == past.len() {
-        unknown("every run met a known bug; leave out its fault or workload with --except")
-    } else if valid().count() * VALID_OF < others().count() {
-        unknown(&format!(
-            "only {} of {} runs were valid. The last of the others: {why}",
-            valid().count(),
+    let (conclusion, undecided) = (search.conclude(), search.undecided_faults().join(" or "));
+    let of_stage = stage.and_then(CrashStage::problem).unwrap_or_default();
+    let sentence = match conclusion {
+        Conclusion::Found(run) => {
+            let anomaly = past[run].trial.anomaly.as_deref().unwrap_or("a violation");
+            format!("INVALID: found {anomaly} after {:.1} s", past[run].elapsed_s)
+        }
+        Conclusion::FoundByCrashStage => format!("INVALID: {of_stage}"),
+        Conclusion::Broken => {
+            format!("ERROR: the runs failed; check the system with `workloads doctor`. The last had {why}")
+        }
+        Conclusion::Unfinished => {
+            "UNKNOWN: nothing was found so far, but the hunt is not finished".to_owned()
+        }
+        Conclusion::Unrecovered(run) => format!(
+            "UNKNOWN: run {} ended while the system had not recovered; repeat it with a longer --extend-to or \
+             --time-limit: {}",
+            run + 1,
+            past[run].trial.again
+        ),
+        Conclusion::RuleOpen(run) => format!(
+            "UNKNOWN: run {} may have broken the rule. {}",
+            run + 1,
+            past[run].trial.sentence
+        ),
+        Conclusion::CrashStageInconclusive => format!("UNKNOWN: the crash stage is inconclusive: {of_stage}"),
+        Conclusion::OnlyKnownBugs => {
+            "UNKNOWN: every run met a known bug; leave out its fault or workload with --except".to_owned()
+        }
+        Conclusion::TooFewPasses => format!(
+            "UNKNOWN: only {passes} of {} runs were valid. The last of the others: {why}",
             past.len()
-        ))
-    } else if has_faults && decided.is_empty() {
-        unknown("no run with faults was valid; increase --budget or --runs")
-    } else if undecided.len() > decided.len() {
-        unknown(&format!(
-            "every run with {} was inconclusive; increase --budget or --runs",
-            undecided.join(" or ")
-        ))
-    } else {
-        let mut sentence = format!(
-            "VALID: no {}violation in {} runs, of which {} were conclusive",
-            if others().any(|entry| entry.trial.has_finding()) {
-                "new "
-            } else {
-                ""
-            },
-            past.len() - known,
-            valid().count()
-        );
-        if known > 0 {
-            sentence += &format!(". {known} more met known bugs, and do not count as passes");
+        ),
+        Conclusion::NoPassWithFaults => {
+            "UNKNOWN: no run with faults was valid; increase --budget or --runs".to_owned()
         }
-        if !undecided.is_empty() {
-            sentence += &format!(". Every run with {} was inconclusive", undecided.join(" or "));
+        Conclusion::MostFaultsUndecided => {
+            format!("UNKNOWN: every run with {undecided} was inconclusive; increase --budget or --runs")
         }
-        (Outcome::Valid, sentence)
-    }
+        Conclusion::Passed => {
+            let has_known = past.iter().any(|it| !it.is_finding() && it.trial.has_finding());
+            let mut sentence = format!(
+                "VALID: no {}violation in {} runs, of which {passes} were conclusive",
+                if has_known { "new " } else { "" },
+                past.len() - known,
+            );
+            if known > 0 {
+                sentence += &format!(". {known} more met known bugs, and do not count as passes");
+            }
+            if !undecided.is_empty() {
+                sentence += &format!(". Every run with {undecided} was inconclusive");
+            }
+            if !of_stage.is_empty() {
+                sentence += &format!(". The crash stage was left unfinished: {of_stage}");
+            }
+            sentence
+        }
+    };
+    (conclusion.grade(), sentence)
 }
 
 /// A budget for a sweep that is expected to take `seconds`. It has a margin, since a larger budget has longer runs.
 fn advised_minutes(seconds: f64) -> f64 {
     (seconds * 1.15 / 60.0).ceil()
-}
-
-/// The families of the faults that took effect in these runs.
-fn families<'a>(runs: impl Iterator<Item = &'a Entry>) -> BTreeSet<&'a str> {
-    let faults = runs.flat_map(|entry| entry.observation.faults.keys());
-    faults.map(String::as_str).collect()
 }
 
 /// The name of a run in the progress display.
@@ -424,10 +418,11 @@ pub(super) fn line(number: usize, entry: &Entry) -> String {
 pub(super) fn result(entry: &Entry) -> String {
     match &entry.trial.verdict {
         Verdict::Unknown(_) if entry.is_finding() => entry.trial.anomaly.clone().unwrap_or_default(),
+        Verdict::Unknown(_) if entry.observation.doubts == [DoubtKind::CheckUndecided] => {
+            "unknown: the check reached no verdict".to_owned()
+        }
         Verdict::Unknown(reasons) => {
-            let first = reasons
-                .first()
-                .and_then(|reason| reason.trim_start_matches("Unknown: ").split([':', ';']).next());
+            let first = reasons.first().and_then(|reason| reason.split([':', ';']).next());
             let word = if entry.has_passed() {
                 "valid in part"
             } else {

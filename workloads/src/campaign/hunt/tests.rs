@@ -8,13 +8,18 @@ use nemesis::{Ability, FaultKind, FaultSpec, NodeId, Target};
 
 use super::executed::Suspect;
 use super::faults::{is_damage, killed, plain, target};
-use super::summary::{Outcome, verdict};
+use super::summary::Outcome;
 use super::*;
 use crate::campaign::tally::tests::trial;
 use crate::config::schedule::removes_leader;
 
 fn hunt(flags: &str) -> Result<Hunt> {
     crate::cli::hunt(format!("workloads hunt {flags}").split_whitespace()).expect("well-formed")
+}
+
+fn verdict(past: &[Entry], has_faults: bool, end: End) -> (Outcome, String) {
+    let (grade, sentence) = summary::verdict(past, None, has_faults, end);
+    (grade.into(), sentence)
 }
 
 /// A valid run of a system that fails over in half a second.
@@ -1142,4 +1147,33 @@ fn table_lists_the_settings_that_no_run_drew() {
     let past = simulate(&hunt, 25, |_| ());
     assert!(untested(&hunt, &past[..1]).contains("log_keep=20"));
     assert!(!untested(&hunt, &past).contains("log_keep=20"));
+}
+
+#[test]
+fn kinds_of_doubt_decide_what_an_unknown_run_contributes() {
+    use crate::verdict::DoubtKind::{
+        CheckUndecided, FaultHadNoEffect, TooFewOperations, Unrecovered, UnrecoveredWithExcuse,
+    };
+    use crate::verdict::search::Contribution;
+
+    let mut entry = runs("", 1).remove(0);
+    entry.trial.verdict = Verdict::Unknown(vec!["any words".to_owned()]);
+    entry.experiment.workload = "jobs".to_owned();
+    for (doubts, has_fault, expected) in [
+        (&[FaultHadNoEffect][..], true, Contribution::Pass),
+        (&[FaultHadNoEffect], false, Contribution::Inconclusive),
+        (
+            &[FaultHadNoEffect, TooFewOperations],
+            true,
+            Contribution::Inconclusive,
+        ),
+        (&[Unrecovered, FaultHadNoEffect], true, Contribution::Unrecovered),
+        (&[UnrecoveredWithExcuse], true, Contribution::Inconclusive),
+        (&[CheckUndecided], true, Contribution::RuleOpen),
+    ] {
+        entry.observation.doubts = doubts.to_vec();
+        entry.observation.faults = has_fault.then(|| ("kill".to_owned(), 1)).into_iter().collect();
+        entry.executed.as_mut().expect("it ran").is_history_valid = doubts != [CheckUndecided];
+        assert_eq!(entry.contribution(), expected, "{doubts:?}");
+    }
 }

@@ -6,7 +6,7 @@ use anyhow::Result;
 use nemesis::FaultSpec;
 
 use super::{RESULT, Reduced, Size, update_reports};
-use crate::absence::{Rate, Required};
+use crate::absence::{Outcome, Rate, Required};
 use crate::campaign::experiment::{Baseline, LiveRunner, Recipe, Subject, fingerprint};
 use crate::campaign::{Executor, forget};
 use crate::config::Settings;
@@ -34,7 +34,7 @@ pub(super) fn reduce(
     };
     let (trial, mut finding, mut recipe) = (with(&candidate), subject.finding.clone(), subject.recipe());
     let (mut runs, from, mut reached) = (0, script.faults().count(), Default::default());
-    let mut fails = |script: &Script, recipe: &Recipe| {
+    let mut run = |script: &Script, recipe: &Recipe| {
         write_whole(&candidate, &serde_json::to_vec(script)?)?;
         let mut label = format!(
             "requests: {}, faults: {}",
@@ -51,32 +51,48 @@ pub(super) fn reduce(
                     if run.outcome.is_failure() {
                         reached = run.reached;
                     }
-                    run.outcome.is_failure()
+                    run.outcome
                 }),
         )
     };
-    let (mut complete, mut rate) = (false, Rate::default());
-    if fails(&script, &recipe)? == Some(true) {
+    let (mut complete, mut rate, mut is_proved) = (false, Rate::default(), true);
+    if run(&script, &recipe)?.is_some_and(|it| it.is_failure()) {
         // Each script that is kept has failed once.
         rate = Rate { failed: 1, runs: 1 };
-        complete = minimize(&mut script, |it| fails(it, &recipe))?;
+        let mut requests = script.requests();
+        complete = minimize(&mut script, |candidate| {
+            // A candidate with all the requests differs in its faults. Only its pass shows that those are needed.
+            let is_control = candidate.requests() == requests;
+            let mut outcome = run(candidate, &recipe)?;
+            if is_control && outcome.as_ref().is_some_and(is_open) {
+                outcome = run(candidate, &recipe)?;
+                is_proved &= !outcome.as_ref().is_some_and(is_open);
+            }
+            let has_failed = outcome.map(|it| it.is_failure());
+            if has_failed == Some(true) {
+                requests = candidate.requests();
+            }
+            anyhow::Ok(has_failed)
+        })?;
         for name in subject.executed.params.keys() {
             let mut plain = recipe.clone();
             plain.params.remove(name);
-            match fails(&script, &plain)? {
-                Some(true) => recipe = plain,
+            match run(&script, &plain)? {
+                Some(outcome) if outcome.is_failure() => recipe = plain,
                 other => complete &= other.is_some(),
             }
         }
     }
     write_whole(&result, &serde_json::to_vec_pretty(&script)?)?;
-    while rate.runs < tries
-        && let Some(has_failed) = fails(&script, &recipe)?
-    {
-        rate = rate.plus(Rate {
-            failed: has_failed.into(),
-            runs: 1,
-        });
+    for _ in 0..2 * tries {
+        let Some(outcome) = (rate.runs < tries)
+            .then(|| run(&script, &recipe))
+            .transpose()?
+            .flatten()
+        else {
+            break;
+        };
+        rate = rate.plus(Rate::of([&outcome]));
     }
     if executor.attempts.interrupted() {
         return Ok(None);
@@ -112,7 +128,7 @@ pub(super) fn reduce(
             .extend(assignments(&recipe.params).map(|it| format!("[with {it}]")));
         finding.evidence.extend(lines.take(LISTED));
         // A part that was tried once is needed only if the script fails every time.
-        if complete && rate.failed == tries {
+        if complete && is_proved && rate.failed == tries {
             let labels = Vec::from_iter(script.faults().map(FaultSpec::label));
             finding.signature = finding.signature.needing(labels.iter().map(String::as_str));
         }
@@ -127,4 +143,9 @@ pub(super) fn reduce(
         update_reports(&subject.folder, config);
     }
     Ok(Some(reduced))
+}
+
+/// Whether a run says nothing about the finding.
+fn is_open(outcome: &Outcome) -> bool {
+    !outcome.is_failure() && !outcome.is_pass()
 }

@@ -5,11 +5,10 @@ use crate::record::situation::Situation;
 
 pub(super) const REPRODUCED: &str = "REPRODUCED: the bug is still there.";
 
-/// The exit code and its reason.
-pub(super) fn conclusion(decision: &Decision, before: Rate, now: Rate, waived: &[Waiver]) -> (u8, String) {
+pub(super) fn conclusion(decision: &Decision, before: Rate, now: Rate, waived: &[Waiver]) -> String {
     let why = match decision {
-        Decision::Back => return (1, REPRODUCED.to_owned()),
-        Decision::Gone => return (0, gone(before, now, waived)),
+        Decision::Back => return REPRODUCED.to_owned(),
+        Decision::Gone => return gone(before, now, waived),
         Decision::AnotherBug(other) => format!(
             "this finding did not come back, but there is another: {}. Fix that, or accept it with --known-bug",
             listed(other)
@@ -38,7 +37,7 @@ pub(super) fn conclusion(decision: &Decision, before: Rate, now: Rate, waived: &
              `reduce` or `replay`, may lower that number"
         ),
     };
-    (2, format!("UNKNOWN: {why}."))
+    format!("UNKNOWN: {why}.")
 }
 
 fn gone(before: Rate, now: Rate, waived: &[Waiver]) -> String {
@@ -80,7 +79,10 @@ mod tests {
             ),
         ] {
             let (before, now) = (Rate { failed: 3, runs: 3 }, Rate { failed: 0, runs });
-            let (exit, text) = conclusion(&decision, before, now, &[Waiver::ChangedFiles]);
+            let (exit, text) = (
+                decision.grade().exit_code(),
+                conclusion(&decision, before, now, &[Waiver::ChangedFiles]),
+            );
             assert!(exit == code && parts.iter().all(|it| text.contains(it)), "{text}");
         }
     }

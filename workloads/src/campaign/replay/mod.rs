@@ -273,12 +273,12 @@ impl<'a> Session<'a> {
             // Ctrl-C must stop a bisection, and not skip one commit.
             return Ok(if args.bisect { 130 } else { 2 });
         }
-        let (code, sentence) = conclusion(&decision, before, now, &args.waive);
-        for what in not_checked.iter().filter(|_| code == 0) {
+        let (grade, sentence) = (decision.grade(), conclusion(&decision, before, now, &args.waive));
+        for what in not_checked.iter().filter(|_| grade.is_pass()) {
             nemesis::say!("Not checked: {}", nemesis::out::one_line(what));
         }
         nemesis::say!("{}", nemesis::out::one_line(&sentence));
-        Ok(code)
+        Ok(grade.exit_code())
     }
 }
 

@@ -11,6 +11,7 @@ use clap::{Args, ValueEnum};
 use super::{Found, Severity, runs};
 use crate::config::latest;
 use crate::system::quoted;
+use crate::verdict::Grade;
 
 /// Flags of `annotate`.
 #[derive(Debug, Clone, Args)]
@@ -82,22 +83,14 @@ pub fn annotate(args: &AnnotateArgs) -> Result<()> {
 
 /// The annotations for a run: the verdict, then any other findings.
 fn annotations(run: &Found) -> Vec<Annotation> {
-    let annotation = |level, title: String, text: String| Annotation {
-        level: if run.has_only_known_bugs() {
-            "warning"
-        } else {
-            level
-        },
+    let grade = run.grade();
+    let annotation = |grade: Grade, title: String, text: String| Annotation {
+        level: grade.annotation_level(),
         title: format!("Ordeal: {title}"),
         text,
         file: run.file.clone(),
     };
     if let Some(crash) = &run.crash {
-        let level = match run.severity() {
-            Severity::Valid => "notice",
-            Severity::Illegal => "error",
-            Severity::Unknown | Severity::NoVerdict => "warning",
-        };
         let text = crash
             .notes
             .iter()
@@ -109,10 +102,10 @@ fn annotations(run: &Found) -> Vec<Annotation> {
             lines.extend(it.signature.iter().map(|it| format!("signature: {it}")));
             lines.extend(crash.command_line());
             let text = format!("{}\nreproduce with: workloads replay {folder}", lines.join("\n"));
-            let level = if it.known.is_some() { "warning" } else { "error" };
-            annotation(level, format!("finding {number} in {}", crash.system), text)
+            let grade = it.known.as_ref().map_or(grade, |_| Grade::KnownOnly);
+            annotation(grade, format!("finding {number} in {}", crash.system), text)
         });
-        let first = annotation(level, format!("crash test of {}", crash.system), text);
+        let first = annotation(grade, format!("crash test of {}", crash.system), text);
         return std::iter::once(first).chain(findings).collect();
     }
     let Some(results) = &run.results else {
@@ -120,7 +113,7 @@ fn annotations(run: &Found) -> Vec<Annotation> {
             "the run in {} ended without a verdict; see its node logs",
             run.path.display()
         );
-        return vec![annotation("error", "no verdict".into(), text)];
+        return vec![annotation(grade, "no verdict".into(), text)];
     };
     let again = |text: &str| {
         let mut lines = vec![text.to_owned()];
@@ -142,7 +135,7 @@ fn annotations(run: &Found) -> Vec<Annotation> {
         }
         lines.join("\n")
     };
-    let (level, what, text) = match run.severity() {
+    let (what, text) = match run.severity() {
         Severity::Illegal => {
             let what = results.analysis.anomaly().unwrap_or("invalid");
             let text = match &results.analysis.counterexample {
@@ -152,20 +145,16 @@ fn annotations(run: &Found) -> Vec<Annotation> {
                 }
                 _ => results.sentence.clone(),
             };
-            ("error", what, again(&text))
+            (what, again(&text))
         }
-        Severity::Valid => ("notice", "valid", results.sentence.clone()),
+        Severity::Valid => ("valid", results.sentence.clone()),
         Severity::Unknown | Severity::NoVerdict => {
             let doubts: String = results
                 .doubts
                 .iter()
                 .map(|doubt| format!("\n- {doubt}"))
                 .collect();
-            (
-                "warning",
-                "unknown",
-                again(&format!("{}{doubts}", results.sentence)),
-            )
+            ("unknown", again(&format!("{}{doubts}", results.sentence)))
         }
     };
     let test = if results.test.is_empty() {
@@ -173,15 +162,12 @@ fn annotations(run: &Found) -> Vec<Annotation> {
     } else {
         format!(" in {}", results.test)
     };
-    let anomalies = results.anomalies.iter().map(|anomaly| {
-        annotation(
-            "error",
-            format!("{}{test}", anomaly.kind),
-            again(&anomaly.sentence),
-        )
-    });
+    let anomalies = results
+        .anomalies
+        .iter()
+        .map(|anomaly| annotation(grade, format!("{}{test}", anomaly.kind), again(&anomaly.sentence)));
     let text = [&[text], &results.coverage.summary[..]].concat().join("\n");
-    let first = annotation(level, format!("{what}{test}"), text);
+    let first = annotation(grade, format!("{what}{test}"), text);
     std::iter::once(first).chain(anomalies).collect()
 }
 

@@ -2,14 +2,10 @@
 
 use super::indented;
 use crate::crash::{Summary, Verdict};
-use crate::report::{Escaped, markdown};
+use crate::report::{junit_of_one, markdown};
 use crate::system::quoted;
 
 impl Summary {
-    pub(super) fn has_only_known_bugs(&self) -> bool {
-        !self.findings.is_empty() && self.findings.iter().all(|finding| finding.known.is_some())
-    }
-
     /// A line with the command that was run, unless the results are too old to record it.
     pub(super) fn command_line(&self) -> Option<String> {
         let words = Vec::from_iter(self.arguments.iter().map(|word| quoted(word)));
@@ -44,17 +40,16 @@ impl Summary {
 
     /// A JUnit test suite of one case.
     pub(super) fn junit(&self) -> String {
-        let causes: String = self.findings.iter().map(|it| format!("\n{}", it.cause)).collect();
-        let (name, headline, causes) = (Escaped(&self.system), Escaped(&self.headline), Escaped(&causes));
-        let tag = match self.verdict {
-            Verdict::Valid => "system-out",
-            Verdict::Invalid if self.has_only_known_bugs() => "skipped",
-            Verdict::Invalid => "failure",
-            Verdict::Unknown => "error",
-        };
-        format!(
-            "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuite name=\"{name}\" tests=\"1\">\n\
-             <testcase classname=\"{name}\" name=\"crash\"><{tag}>{headline}{causes}</{tag}></testcase>\n</testsuite>\n"
+        let mut lines = vec![self.headline.clone()];
+        lines.extend(self.findings.iter().map(|it| it.cause.clone()));
+        // Without findings, the headline has the reason.
+        lines.extend(self.inconclusive.clone().filter(|_| !self.findings.is_empty()));
+        junit_of_one(
+            &self.system,
+            "crash",
+            self.seconds,
+            self.assessment().grade(),
+            &lines,
         )
     }
 }

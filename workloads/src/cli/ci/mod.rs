@@ -13,10 +13,11 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, bail};
 use serde::Deserialize;
 
-use crate::crash::{Summary, Verdict};
+use crate::crash::Summary;
 use crate::record::folder::results_below;
-use crate::record::results::{Results, Validity};
+use crate::record::results::Results;
 use crate::record::{origin, results};
+use crate::verdict::{Assessment, Grade, Validity};
 
 pub use annotate::{AnnotateArgs, Form, annotate};
 pub use bundle::{BundleArgs, bundle};
@@ -90,18 +91,18 @@ impl Found {
             .map(|pair| &*pair[1])
     }
 
-    fn has_only_known_bugs(&self) -> bool {
-        self.results.as_ref().is_some_and(Results::has_only_known_bugs)
-            || self.crash.as_ref().is_some_and(Summary::has_only_known_bugs)
+    /// `None` if the run reached no verdict.
+    fn assessment(&self) -> Option<Assessment> {
+        let of_run = self.results.as_ref().map(Results::assessment);
+        of_run.or_else(|| self.crash.as_ref().map(Summary::assessment))
+    }
+
+    fn grade(&self) -> Grade {
+        self.assessment().map_or(Grade::Broken, |it| it.grade())
     }
 
     fn severity(&self) -> Severity {
-        let of_crash = self.crash.as_ref().map(|crash| match crash.verdict {
-            Verdict::Valid => Validity::Valid,
-            Verdict::Invalid => Validity::Invalid,
-            Verdict::Unknown => Validity::Unknown,
-        });
-        match self.results.as_ref().map(|results| results.valid).or(of_crash) {
+        match self.assessment().map(|it| it.validity()) {
             None => Severity::NoVerdict,
             Some(Validity::Valid) => Severity::Valid,
             Some(Validity::Invalid) => Severity::Illegal,
@@ -140,6 +141,6 @@ fn runs(places: &[PathBuf]) -> Result<Vec<Found>> {
     paths.sort();
     paths.dedup();
     let mut runs = paths.into_iter().map(Found::at).collect::<Result<Vec<_>>>()?;
-    runs.sort_by_key(|run| (run.severity(), run.has_only_known_bugs()));
+    runs.sort_by_key(|run| (run.severity(), run.grade()));
     Ok(runs)
 }

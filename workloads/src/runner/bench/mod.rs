@@ -238,6 +238,7 @@ impl Bench<'_> {
             concurrency: usize::from(self.args.concurrency),
             threads: client_threads(self.args.client_threads),
             follows_leader: false,
+            moves_sessions: false,
             router: None,
             backoff: Arc::default(),
             first_process: 0,

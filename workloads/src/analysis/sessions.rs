@@ -1,0 +1,56 @@
+//! Whether a run has tested its session guarantee. A client that stays with one node sees its own writes even if the
+//! nodes replicate nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use checker::history::{History, Outcome};
+
+use super::consistency::Consistency;
+use crate::verdict::{Doubt, DoubtKind};
+
+/// A doubt, if several nodes served under a session model, but each session got all its results from one of them.
+pub(crate) fn never_moved(history: &History) -> Option<Doubt> {
+    let Ok(Consistency::Sessions(rule)) = Consistency::of(history.header()) else {
+        return None;
+    };
+    let mut homes = BTreeMap::new();
+    for operation in history.operations().filter(|it| it.outcome() == Outcome::Ok) {
+        let node = operation.node()?;
+        if *homes.entry(operation.process()).or_insert(node) != node {
+            return None;
+        }
+    }
+    (BTreeSet::from_iter(homes.values()).len() > 1).then(|| {
+        DoubtKind::SituationMissed.because(format!(
+            "no session got results from two nodes, so {} was not tested. Increase --time-limit or --concurrency",
+            rule.as_str()
+        ))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::analysis::made_up::{history, operation};
+
+    #[test]
+    fn session_model_needs_a_session_that_changed_nodes() {
+        let is_doubted = |model: &str, reads: &[(u64, &str, &str)]| {
+            let events = (1..).zip(reads).flat_map(|(at, (process, node, end))| {
+                let read = json!({"process": process, "f": "get", "key": "k", "node": node});
+                operation(at, at, &read, &json!({"type": end}))
+            });
+            never_moved(&history(&json!({"consistency": model}), events.collect())).is_some()
+        };
+        let apart = [(0, "n1", "ok"), (1, "n2", "ok"), (0, "n2", "fail")];
+        assert!(is_doubted("read-your-writes", &apart));
+        assert!(!is_doubted("linearizable", &apart));
+        assert!(!is_doubted(
+            "causal",
+            &[(0, "n1", "ok"), (1, "n2", "ok"), (0, "n2", "ok")]
+        ));
+        assert!(!is_doubted("causal", &[(0, "n1", "ok"), (1, "n1", "ok")]));
+    }
+}

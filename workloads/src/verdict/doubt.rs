@@ -1,0 +1,86 @@
+//! The reasons for which a run is inconclusive.
+
+use serde::{Deserialize, Serialize};
+
+/// One reason. Decisions use its kind; its message is only for people.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Doubt {
+    pub(crate) kind: DoubtKind,
+    pub(crate) message: String,
+}
+
+/// The kinds are in the order in which reports list them: each may explain those after it. Their names are stored in
+/// `results.json`, `crash.json` and the journal of a hunt.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum DoubtKind {
+    /// The guest of a simulated run failed.
+    SimulationFailed,
+    /// A known bug needs a control run, and none has passed.
+    ControlMissing,
+    /// The workload `exercise` compared too little.
+    DumpsNotCompared,
+    /// A node got a SIGKILL that Ordeal did not send.
+    KilledFromOutside,
+    /// The load ended before its time.
+    CutShort,
+    /// This version cannot read a part of the history.
+    Unreadable,
+    /// A node exited under a fault that may or may not explain that.
+    SuspectExit,
+    /// The run ended before the system was seen to recover, although it promises to.
+    Unrecovered,
+    /// The system did not recover, and need not have: it may wait for repair, or a node had exited.
+    UnrecoveredWithExcuse,
+    /// A fault was not healed, or the cluster was not ready after the last one.
+    NotHealed,
+    TooFewOperations,
+    /// No node reported being the leader, or all did.
+    LeaderUnknown,
+    FaultHadNoEffect,
+    /// The run lacks a failover, a membership change, or a session that changed nodes.
+    SituationMissed,
+    /// Final reads failed, or the replicas were not compared.
+    FinalStateUnread,
+    /// The checker or a user's rule reached no verdict.
+    CheckUndecided,
+    /// A signal ended the check or the exploration.
+    Interrupted,
+    /// A failure was seen, but not confirmed.
+    Unconfirmed,
+    /// The check passes even if the results are changed.
+    CheckCannotFail,
+    /// The budget of an exploration ended before it had tried enough states.
+    OutOfTime,
+    /// The check ended at a known bug.
+    HiddenByKnownBug,
+    /// The reason comes from another version of Ordeal or from a caller of the library. Nothing excuses it.
+    #[serde(other)]
+    Legacy,
+}
+
+impl DoubtKind {
+    pub(crate) fn because(self, message: impl Into<String>) -> Doubt {
+        Doubt {
+            kind: self,
+            message: message.into(),
+        }
+    }
+
+    /// Whether a run has this doubt merely because a bug stopped the system half-way.
+    pub(super) fn follows_from_a_stop(self) -> bool {
+        matches!(
+            self,
+            Self::DumpsNotCompared
+                | Self::CutShort
+                | Self::UnrecoveredWithExcuse
+                | Self::NotHealed
+                | Self::TooFewOperations
+                | Self::LeaderUnknown
+                | Self::FaultHadNoEffect
+                | Self::SituationMissed
+                | Self::FinalStateUnread
+                | Self::CheckUndecided
+        )
+    }
+}

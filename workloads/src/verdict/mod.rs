@@ -1,0 +1,89 @@
+//! The verdict of every command. It does no I/O and reads no clock.
+//!
+//! A run or an exploration is reduced to an [`Assessment`], whose [`Grade`] alone gives the exit code, the last line,
+//! the JUnit tag and the level of an annotation. Commands with many runs apply one of three policies, which answer
+//! different questions: did all runs pass ([`Grade::of_all`]), did a search find nothing ([`search`]), and is a bug
+//! gone (`absence`).
+//!
+//! Invariants:
+//! - Adding a doubt or a new finding never produces a pass.
+//! - A grade depends on the kinds of the doubts, and never on their messages.
+
+mod doubt;
+mod grade;
+pub(crate) mod search;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use doubt::{Doubt, DoubtKind};
+pub(crate) use grade::{Grade, Validity};
+
+use crate::finding::Finding;
+
+/// What one run or exploration has shown.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct Assessment {
+    pub(crate) findings: Vec<Finding>,
+    /// Causes come before their consequences.
+    doubts: Vec<Doubt>,
+}
+
+impl Assessment {
+    pub(crate) fn new(findings: Vec<Finding>, doubts: impl IntoIterator<Item = Doubt>) -> Self {
+        let mut assessment = Self {
+            findings,
+            doubts: Vec::new(),
+        };
+        assessment.add_doubts(doubts);
+        assessment
+    }
+
+    pub(crate) fn doubts(&self) -> &[Doubt] {
+        &self.doubts
+    }
+
+    pub(crate) fn add_doubts(&mut self, doubts: impl IntoIterator<Item = Doubt>) {
+        self.doubts.extend(doubts);
+        self.doubts.sort_by_key(|it| it.kind);
+    }
+
+    /// The messages that reports list. They leave out an undecided check, which is their headline.
+    pub(crate) fn listed_doubts(&self) -> Vec<String> {
+        let listed = self
+            .doubts
+            .iter()
+            .filter(|it| it.kind != DoubtKind::CheckUndecided);
+        listed.map(|it| it.message.clone()).collect()
+    }
+
+    /// Removes the doubts that the known bugs explain, after a control run without their trigger has passed.
+    pub(crate) fn resolve_by_control(&mut self) {
+        let has_stopped = (self.findings.iter()).any(|it| it.known.is_some() && it.signature.stops_the_run());
+        self.doubts.retain(|it| match it.kind {
+            DoubtKind::HiddenByKnownBug => false,
+            kind => !(has_stopped && kind.follows_from_a_stop()),
+        });
+    }
+
+    /// Known bugs do not fail a run, but it must still be conclusive.
+    pub(crate) fn grade(&self) -> Grade {
+        if self.findings.iter().any(|it| it.known.is_none()) {
+            Grade::Fail
+        } else if !self.doubts.is_empty() {
+            Grade::Inconclusive
+        } else if !self.findings.is_empty() {
+            Grade::KnownOnly
+        } else {
+            Grade::Pass
+        }
+    }
+
+    /// Unlike the grade, this counts known bugs as violations.
+    pub(crate) fn validity(&self) -> Validity {
+        match self.grade() {
+            Grade::Pass => Validity::Valid,
+            _ if self.findings.is_empty() => Validity::Unknown,
+            _ => Validity::Invalid,
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! The verdict of a hunt. Some plans are too harsh to give a conclusive run, so a few unknown runs still allow a pass.
+
+use std::collections::BTreeSet;
+
+use super::{Assessment, DoubtKind, Grade};
+
+/// A search passes only if at least one run in this many has passed.
+const PASSES_OF: usize = 3;
+
+/// What one run means for its search.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Contribution {
+    NewBug,
+    /// It met a known bug that may hide others, so it counts neither for a pass nor against one.
+    KnownBug,
+    Pass,
+    /// It ended while the system had not recovered.
+    Unrecovered,
+    /// It may have broken a user's rule.
+    RuleOpen,
+    Inconclusive,
+    Broken,
+}
+
+/// The state of a search.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum End {
+    Running,
+    Finished,
+    Interrupted,
+    /// It gave up, because run after run had no verdict.
+    Broken,
+}
+
+pub(crate) struct Search<'a> {
+    /// Each run, with the families of the faults that took effect in it.
+    pub(crate) runs: Vec<(Contribution, BTreeSet<&'a str>)>,
+    /// The exploration of crash states that came before the runs.
+    pub(crate) crash_stage: Option<&'a Assessment>,
+    pub(crate) has_faults: bool,
+    pub(crate) end: End,
+}
+
+/// The verdict of a search with its reason. A number is the index of a run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Conclusion {
+    Found(usize),
+    FoundByCrashStage,
+    Broken,
+    Unfinished,
+    Unrecovered(usize),
+    RuleOpen(usize),
+    CrashStageInconclusive,
+    OnlyKnownBugs,
+    TooFewPasses,
+    NoPassWithFaults,
+    MostFaultsUndecided,
+    Passed,
+}
+
+impl Conclusion {
+    pub(crate) fn grade(self) -> Grade {
+        match self {
+            Self::Found(_) | Self::FoundByCrashStage => Grade::Fail,
+            Self::Broken => Grade::Broken,
+            Self::Passed => Grade::Pass,
+            _ => Grade::Inconclusive,
+        }
+    }
+}
+
+impl Search<'_> {
+    pub(crate) fn conclude(&self) -> Conclusion {
+        let first = |wanted| self.runs.iter().position(|(it, _)| *it == wanted);
+        let is_all = |wanted| !self.runs.is_empty() && self.count(wanted) == self.runs.len();
+        let mut stage_doubts = self.crash_stage.iter().flat_map(|it| it.doubts());
+        let decided = self.faults(|it| it == Contribution::Pass);
+        if let Some(run) = first(Contribution::NewBug) {
+            Conclusion::Found(run)
+        } else if self.crash_stage.is_some_and(|it| it.grade() == Grade::Fail) {
+            Conclusion::FoundByCrashStage
+        } else if self.end == End::Broken || self.end == End::Finished && is_all(Contribution::Broken) {
+            Conclusion::Broken
+        } else if self.end != End::Finished || self.runs.is_empty() {
+            Conclusion::Unfinished
+        } else if let Some(run) = first(Contribution::Unrecovered) {
+            Conclusion::Unrecovered(run)
+        } else if let Some(run) = first(Contribution::RuleOpen) {
+            Conclusion::RuleOpen(run)
+        } else if stage_doubts.any(|it| it.kind != DoubtKind::OutOfTime) {
+            Conclusion::CrashStageInconclusive
+        } else if is_all(Contribution::KnownBug) {
+            Conclusion::OnlyKnownBugs
+        } else if self.count(Contribution::Pass) * PASSES_OF
+            < self.runs.len() - self.count(Contribution::KnownBug)
+        {
+            Conclusion::TooFewPasses
+        } else if self.has_faults && decided.is_empty() {
+            Conclusion::NoPassWithFaults
+        } else if self.undecided_faults().len() > decided.len() {
+            Conclusion::MostFaultsUndecided
+        } else {
+            Conclusion::Passed
+        }
+    }
+
+    pub(crate) fn count(&self, wanted: Contribution) -> usize {
+        self.runs.iter().filter(|(it, _)| *it == wanted).count()
+    }
+
+    /// The families of the faults that took effect, but in no run that passed.
+    pub(crate) fn undecided_faults(&self) -> Vec<&str> {
+        let tried = self.faults(|it| it != Contribution::KnownBug);
+        Vec::from_iter(&tried - &self.faults(|it| it == Contribution::Pass))
+    }
+
+    fn faults(&self, is_wanted: impl Fn(Contribution) -> bool) -> BTreeSet<&str> {
+        let runs = self.runs.iter().filter(|(it, _)| is_wanted(*it));
+        runs.flat_map(|(_, faults)| faults).copied().collect()
+    }
+}
