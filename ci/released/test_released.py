@@ -298,6 +298,15 @@ class Released(unittest.TestCase):
     def test_a_crash_finding_replays(self):
         self.repeat_command("crash-sqlite")
 
+    def test_crash_finding_of_a_disk_error_replays(self):
+        self.repeat_command("crash-errors")
+
+    def test_exercise_script_replays(self):
+        self.repeat_command("exercise-script")
+
+    def test_scan_run_keeps_its_proof_and_situations(self):
+        self.repeat_command("scan-situations")
+
     def test_a_run_of_a_users_workload_stays_invalid(self):
         self.repeat_command("own-booking")
 

@@ -8,3 +8,5 @@ mod at_846802c;
 mod at_96365427;
 #[path = "bccdf68d/workloads.rs"]
 mod at_bccdf68d;
+#[path = "c9009e75/workloads.rs"]
+mod at_c9009e75;

@@ -42,6 +42,7 @@ fn system_files_open_with_all_their_variants() {
         ("5551782", 21),
         ("bccdf68d", 33),
         ("96365427", 36),
+        ("c9009e75", 42),
     ] {
         let dir = folder();
         unpack(&format!("systems/{release}.tar.gz"), dir.path());
