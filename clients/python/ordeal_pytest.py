@@ -22,6 +22,20 @@ class OrdealWarning(UserWarning):
     """A note on a valid run, such as a result that its rule never checked."""
 
 
+def _warn(note: str) -> None:
+    """Issues a note. It is an error only under a filter that names its class or text, and not under `-W error`."""
+    try:
+        warnings.warn(note, OrdealWarning, stacklevel=3)
+    except OrdealWarning:
+        for action, text, category, _, _ in warnings.filters:
+            is_named = text.match(note) if text and text.pattern else category is OrdealWarning
+            if action == "error" and is_named and issubclass(OrdealWarning, category):
+                raise
+        with warnings.catch_warnings():
+            warnings.simplefilter("always", OrdealWarning)
+            warnings.warn(note, OrdealWarning, stacklevel=3)
+
+
 @dataclass(frozen=True)
 class Ordeal:
     """Runs tests of a system, and keeps their folders below `store`."""
@@ -49,7 +63,7 @@ class Ordeal:
             pytest.fail(f"The run is {verdict}, not {expect}.\n{results['sentence']}\nReport: {folder / 'report.html'}")
         if verdict == "valid":
             for note in [*results.get("notes", []), *re.findall(r"(?m)^warning: (.*)", done.stderr)]:
-                warnings.warn(note, OrdealWarning, stacklevel=2)
+                _warn(note)
         return results
 
 

@@ -3,13 +3,17 @@
 import re
 import subprocess
 import sysconfig
-from importlib import resources
+from importlib import metadata, resources
 from pathlib import Path
 
 import pytest
 
 SCRIPTS = Path(sysconfig.get_path("scripts"))
 FLAGS = "--nemesis none --time-limit 2s --rate 80 --arrivals burst:8 --concurrency 8 --seed 1"
+# Stands in for `workloads run --system FILE --store DIR`, and leaves a valid run with a note.
+STUB = """#!/bin/sh
+mkdir "$5/latest" && echo '{"notes": ["a job lags"]}' >"$5/latest/results.json"
+"""
 
 
 @pytest.fixture(autouse=True)
@@ -32,6 +36,26 @@ def test_valid_run_passes_and_warns_of_its_notes(ordeal):
     rule.write_text(rule.read_text().replace("op.expect(guests,", "op.expect(op.result,"))
     with pytest.warns(UserWarning, match="`guests` never mattered"):
         assert ordeal.run("booking/system.toml", FLAGS)["valid"] is True
+
+
+@pytest.mark.parametrize(
+    ("filters", "code"),
+    [("-W error", 0), ("-W error::UserWarning", 0), ("-W error -W error::ordeal_pytest.OrdealWarning", 1)],
+)
+def test_note_fails_a_test_only_if_a_filter_names_it(filters, code):
+    Path("workloads").write_text(STUB)
+    Path("workloads").chmod(0o755)
+    Path("test_it.py").write_text(
+        "def test_it(ordeal, monkeypatch):\n"
+        "    monkeypatch.setattr('shutil.which', lambda *_, **__: './workloads')\n"
+        "    ordeal.run('any')"
+    )
+    done = subprocess.run([SCRIPTS / "pytest", "--basetemp=tmp", *filters.split()], capture_output=True, text=True)
+    assert done.returncode == code and "OrdealWarning: a job lags" in done.stdout, done.stdout
+
+
+def test_plugin_name_is_not_that_of_the_other_ordeal():
+    assert [entry.name for entry in metadata.distribution("ordeal-suite").entry_points] == ["ordeal_pytest"]
 
 
 def test_race_fails_a_users_test_with_verdict_and_report():
