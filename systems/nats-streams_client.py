@@ -2,6 +2,8 @@
 #
 # A run has one stream. Each key is a subject in it, and an offset is a sequence number of the stream. A message
 # without a body is a marker (see `read`), which polls and receives skip.
+from __future__ import annotations
+
 import asyncio
 import json
 import sys

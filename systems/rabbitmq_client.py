@@ -1,4 +1,6 @@
 # The client program of rabbitmq.toml: rabbitmq_client.py ADDRESS ADDRESSES quorum|transient.
+from __future__ import annotations
+
 import os
 import sys
 from collections.abc import Iterator

@@ -14,7 +14,8 @@ UNUSABLE = {"migrate", "restore", "restore-asking", "pfdebug"}
 # Values by a word of the argument's name or token. Nothing may expire during a run, or block for long.
 VALUES = {
     "seconds milliseconds": "{90000000|90000000|80000000|0}",
-    "timeout": "0.001",
+    # Before 7.0.8, 0.001 s is rounded down to 0, which blocks for ever.
+    "timeout": "0.002",
     "block db": "1",
     "group": "g",
     "idle": "0",
@@ -93,7 +94,7 @@ def requests() -> None:
     for command in list(docs.values()):
         docs.update(command.get("subcommands", {}))
     names = sorted(set(docs) - UNUSABLE, key=lambda name: (docs[name]["group"], name))
-    for name, info in zip(names, send(["COMMAND", "INFO", *names])[0], strict=True):
+    for name, info in zip(names, send(["COMMAND", "INFO", *names])[0]):
         if "write" in info[2] and "{key}" in (text := template(name, docs[name].get("arguments", []))):
             print(name.upper().replace("|", " "), text)
 
@@ -112,12 +113,12 @@ def database(number: str, prefix: str) -> dict[str, Any]:
     _, keys, (has_field_expiry,) = send(["SELECT", number], ["KEYS", prefix + "*"], ["COMMAND", "INFO", "HPEXPIRETIME"])
     kinds, expiries = (send(*([command, key] for key in keys)) for command in ("TYPE", "PEXPIRETIME"))
     state = {}
-    for key, kind, expiry, held in zip(keys, kinds, expiries, send(*map(read, keys, kinds)), strict=True):
+    for key, kind, expiry, held in zip(keys, kinds, expiries, send(*map(read, keys, kinds))):
         state[key] = {kind: sorted(held) if kind == "set" else held, "expiry": expiry}
         if kind == "hash" and held:
             request = ["HPEXPIRETIME", key, "FIELDS", str(len(held)), *held]
             times = send(request)[0] if has_field_expiry else [-1] * len(held)
-            state[key][kind] = {it: {"value": held[it], "expiry": at} for it, at in zip(held, times, strict=True)}
+            state[key][kind] = {it: {"value": held[it], "expiry": at} for it, at in zip(held, times)}
     return state
 
 

@@ -69,7 +69,9 @@ runs:
         echo "root=$root" >>"$GITHUB_OUTPUT"
         # The programs embed files from all over the tree, so all of it is hashed.
         hash=$(cd "$root" && find . \( -name .git -o -path ./target -o -path ./store \) -prune -o -type f -print0 | sort -z | xargs -0 sha256sum | sha256sum | cut -c1-32)
-        echo "key=ordeal-$RUNNER_OS-$RUNNER_ARCH-$hash" >>"$GITHUB_OUTPUT"
+        # A program needs the C library that it was built with, or a newer one.
+        libc=$(getconf GNU_LIBC_VERSION 2>/dev/null || echo other)
+        echo "key=ordeal-$RUNNER_OS-$RUNNER_ARCH-${libc// /-}-$hash" >>"$GITHUB_OUTPUT"
         echo "target=$RUNNER_TEMP/ordeal-target" >>"$GITHUB_OUTPUT"
     - name: Restore Ordeal from the cache
       if: inputs.program == '' && inputs.archive == ''

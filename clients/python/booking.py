@@ -1,4 +1,6 @@
 """A show has at most 3 seats. `book` returns whether the guest got one, and `guests` lists who did."""
+from __future__ import annotations
+
 from collections.abc import Iterator
 from itertools import count
 from random import Random

@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """An example client program, for kvnode: kvnode.py HOST:PORT."""
+from __future__ import annotations
 
 import json
 import sys

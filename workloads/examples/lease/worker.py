@@ -1,4 +1,6 @@
 """Gives each order the next invoice number. Usage: worker.py REDIS_ADDRESS NAME fenced|unfenced"""
+from __future__ import annotations
+
 import socket
 import sys
 import time

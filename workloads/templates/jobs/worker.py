@@ -1,4 +1,6 @@
 """A worker that runs the jobs of a Redis list. Usage: worker.py REDIS_ADDRESS NAME LOSSY"""
+from __future__ import annotations
+
 import socket
 import sys
 import time
