@@ -23,12 +23,15 @@ class Subject:
     jars: tuple[str, ...]
     # The values of `--known-bug`, for a control that has another bug than its row.
     known_bugs: tuple[str, ...]
+    # The values of `--except`, for a control whose other bug no signature describes narrowly enough.
+    excepted: tuple[str, ...]
 
     @staticmethod
     def parse(fields: Json) -> "Subject":
         build = Build.parse(fields["install"]) if "install" in fields else None
         system, nodes, bug = (str(fields.get(key, "")) for key in ("system", "nodes", "bug"))
-        return Subject(build, system, nodes, bug, tuple(fields.get("jars", ())), tuple(fields.get("known_bugs", ())))
+        jars, known_bugs, excepted = (tuple(fields.get(key, ())) for key in ("jars", "known_bugs", "except"))
+        return Subject(build, system, nodes, bug, jars, known_bugs, excepted)
 
     def flags(self) -> list[str]:
         values = {"--system": self.system, "--nodes": self.nodes, "--bug": self.bug}
