@@ -1,6 +1,4 @@
 """A show has at most 3 seats. `book` returns whether the guest got one, and `guests` lists who did."""
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import count
 from random import Random
@@ -19,7 +17,7 @@ class Booking(Workload):
     def final(self, keys: list[str]) -> list[Call]:
         return [("guests", show, None) for show in keys]
 
-    def step(self, state: list[str] | None, op: Op) -> list[str] | None:
+    def step(self, state: "list[str] | None", op: Op) -> "list[str] | None":
         guests = state or []
         if op.f == "guests":
             op.expect(guests, f"the show's guests were {guests}")
