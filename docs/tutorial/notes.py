@@ -78,7 +78,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
         _, what, *rest = url.path.split("/")
         length = int(self.headers.get("Content-Length", 0))
         body = self.rfile.read(length)
-        if len(body) < length:
+        # http.server takes the end of a connection for the end of the headers, so a write must state its length.
+        if len(body) < length or (self.command != "GET" and "Content-Length" not in self.headers):
             return self.answer(400, error="the request was cut short")
         if what == "copy":
             with lock:

@@ -57,6 +57,8 @@ if __name__ == "__main__":
     db.execute(f"pragma synchronous = {synchronous}")
     # A disk error shows only when the result is fetched. Ignoring it would leave the old mode.
     db.execute(f"pragma journal_mode = {journal}").fetchall()
+    # A kill can leave a commit unsynced. Sync it before a client reads it.
+    db.execute("pragma wal_checkpoint").fetchall()
     db.execute("create table if not exists kv (key text primary key, value)")
     serve(Sqlite())
     db.close()
