@@ -21,7 +21,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [lint, test, compat, clients, guest, system]
+        part: [lint, readme, test, compat, clients, guest, system]
     runs-on: ubuntu-latest
     timeout-minutes: 45
     steps:
