@@ -125,6 +125,12 @@ pub(crate) enum Note {
         lasted_ms: u64,
         why: String,
     },
+    /// The load ended while a function had been failing at a node for this long, with no fault active.
+    Unrecovered {
+        node: String,
+        function: String,
+        lasted_ms: u64,
+    },
     /// A fault of a plan took so long to inject or undo that another could not start or end on time.
     Delayed { why: String },
     /// A node's reported role or term changed.
@@ -153,6 +159,8 @@ pub(crate) enum Note {
     CutShort { by: String },
     /// The final heal is complete. `not_ready` lists what had not recovered.
     Healed { not_ready: Vec<String> },
+    /// A node was not ready after the final heal.
+    Absent { node: String },
     /// The run is over.
     Over {
         unread: u64,

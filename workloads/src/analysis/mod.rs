@@ -47,7 +47,7 @@ pub(crate) use events::{Assertion, Entry, Isolation, Measurements, Note};
 pub use events::{Role, Standing, Violated};
 pub(crate) use faults::FaultLog;
 pub use faults::FaultRecord;
-pub(crate) use liveness::NEEDS_REPAIR;
+pub(crate) use liveness::{Evidence, FEWEST_FAILURES, Function, Missing, NEEDS_REPAIR, Reply, Request};
 pub(crate) use lost_file::disk_losses;
 pub(crate) use numbers::{count, percent};
 pub(crate) use operations::is_mutation;

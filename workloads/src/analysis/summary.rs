@@ -257,6 +257,8 @@ impl Reader {
             Note::Exercise(_)
             | Note::Incomplete { .. }
             | Note::Delayed { .. }
+            | Note::Unrecovered { .. }
+            | Note::Absent { .. }
             | Note::Unresponsive { .. } => {}
             Note::Ready {} => {
                 self.recovering.clear();

@@ -54,7 +54,7 @@ pub struct RunArgs {
     #[arg(long, value_delimiter = ',', value_name = "FAULT,...")]
     pub nemesis: Vec<String>,
     /// Duration of the load, such as 30, 30s or 1m30s. Without this flag the load is extended, up to 5m, if a slow
-    /// system needs that long for all faults
+    /// system needs that long for all faults. With or without it, the load waits for the system to recover at the end
     #[arg(long, default_value = "30s", value_parser = duration, value_name = "TIME")]
     pub time_limit: Duration,
     /// Number of nodes. Default: the first in [scope]; 1 if the system file does not tell nodes of each other; else 5

@@ -372,13 +372,23 @@ impl Settings {
 
     /// The value of `--bursts`, or its default. A guest is so fast that evenly spaced operations would never overlap.
     fn largest_burst(&self, options: &RunOptions) -> u32 {
-        let rate = self.phases.iter().map(|phase| phase.rate).reduce(f64::min);
         // Long gaps between the bursts would leave short faults without load.
-        let usual = ((rate.unwrap_or(self.rate) / 4.0) as u32)
+        let usual = ((self.slowest_rate() / 4.0) as u32)
             .max(4)
             .min(self.concurrency as u32);
         let is_usual = options.simulate && options.picks_arrivals && self.arrivals == Arrivals::Even;
         options.bursts.unwrap_or(if is_usual { usual } else { 1 })
+    }
+
+    /// Whether the user has specified the operations or their number, so that the run adds no reads between faults.
+    pub(crate) fn is_shaped(&self) -> bool {
+        self.ops.is_some() || !self.weights.is_empty() || !self.reserve.is_empty()
+    }
+
+    /// The rate of the slowest phase, or else of the whole load.
+    pub(crate) fn slowest_rate(&self) -> f64 {
+        let rates = self.phases.iter().map(|phase| phase.rate);
+        rates.reduce(f64::min).unwrap_or(self.rate)
     }
 
     /// The provisioner that starts the cluster.
@@ -428,6 +438,14 @@ impl Settings {
     /// # Errors
     /// When more clients are reserved than exist, the workload lacks a requested operation, or nothing is written.
     pub(crate) fn load(&self) -> Result<Box<dyn Load>, String> {
+        self.load_through(|load| load)
+    }
+
+    /// Like [`Self::load`], where the operations pass through `wrap` before they are timed.
+    pub(crate) fn load_through(
+        &self,
+        wrap: impl FnOnce(Box<dyn Load>) -> Box<dyn Load>,
+    ) -> Result<Box<dyn Load>, String> {
         let options = LoadOptions {
             choice: self.key_choice,
             ..LoadOptions::for_system(&self.system, self.seed, self.keys, self.operations_per_key)
@@ -458,7 +476,7 @@ impl Settings {
             .map_err(flawed("--reserve", joined(&self.reserve)))?;
         let load = self
             .timing()
-            .in_bursts(load, self.bursts)
+            .in_bursts(wrap(load), self.bursts)
             .map_err(flawed("--phases", joined(&self.phases)))?;
         if self.own.is_none() && !load.shares().iter().any(|(f, _)| is_write(f)) {
             return Err(

@@ -44,6 +44,11 @@ impl Watch {
         self.died.borrow().clone().filter(|_| self.stop.is_some())
     }
 
+    /// Whether a node has crashed or failed its liveness probe.
+    pub(super) fn has_failed(&self) -> bool {
+        self.died.borrow().is_some()
+    }
+
     /// Ends the load for this reason, unless the run is to keep going.
     pub(super) fn node_failed(&self, why: String) {
         self.died.send_replace(Some(why));

@@ -41,6 +41,7 @@ mod scheduling;
 mod sides;
 pub(crate) mod signals;
 mod simulated;
+mod steering;
 mod suspicion;
 mod takeover;
 mod timer;
@@ -72,13 +73,13 @@ use crate::cluster::kubernetes::Link;
 use crate::cluster::{Cluster, Member, Provisioner, StartPlan};
 use crate::config::schedule::Schedule;
 use crate::config::{RunConfig, RunOptions, Settings};
-use crate::generator::{FinalReads, Invocation};
+use crate::generator::{Arrivals, FinalReads, Invocation, Pace};
 use crate::record::folder::{RunDir, write_whole};
 use crate::record::recorder::Recorder;
 use crate::record::{notation, program_copy};
 use crate::simulation::guest;
 use crate::system::{Clients, Revisions, System};
-use crate::workload::{AnyWorkload, BROKER, Drain, Load};
+use crate::workload::{AnyWorkload, BROKER, Drain, Load, Timing};
 use analyze::{RunMetadata, conclude, report_is_in};
 use assertions::Assertions;
 use driver::Driver;
@@ -92,6 +93,7 @@ use progress::{Live, Tally};
 use pulse::Pulse;
 use rereads::Rereads;
 use signals::Signals;
+use steering::Steering;
 use workers::{Workers, client_threads};
 
 /// How long to retry a final heal that fails.
@@ -117,6 +119,8 @@ const BRIEF: Duration = Duration::from_millis(300);
 const LEAST_SHARE: f64 = 0.02;
 /// The highest rate, in operations per second, that [`LEAST_SHARE`] is applied to. A system may not reach a higher one.
 const GREATEST_RATE: f64 = 2500.0;
+/// The highest rate of a load that continues only to see the system recover.
+const RECOVERY_RATE: f64 = 200.0;
 /// The longest that final reads wait for a system to recover.
 const LONGEST_RECOVERY: Duration = Duration::from_secs(180);
 
@@ -384,14 +388,31 @@ impl Run<'_> {
         signals: &Signals,
         startup: Duration,
     ) -> Result<Option<Note>> {
-        let mut driver = self.fault_driver(workers, recording, startup);
+        let (load, steering) = self.steered_load();
+        let mut driver = self.fault_driver(workers, recording, startup, (&*load, &steering));
 
-        let load = self.load_under_faults(workers, &mut driver, recording).await?;
-        self.end_load(&*load, &mut driver, recording, signals);
+        let load = self
+            .load_under_faults(workers, load, &mut driver, recording)
+            .await?;
+        self.end_faults(&mut driver, recording, signals);
+        // A violation may be a known bug, and then the rest of the run still counts.
+        let is_decided = || {
+            recording.violation.borrow().is_some() && self.config.known_bugs().is_empty()
+                || recording.node_failure().is_some()
+        };
+        // Reset the signal first, so that a violation from now on still stops the load.
+        recording.stop.send_replace(false);
+        let load = match is_decided() || recording.cut_short(signals, true).is_some() {
+            true => load.load,
+            false => {
+                self.load_until_recovered(workers, load, steering, &mut driver, recording)
+                    .await?
+            }
+        };
+        recording.stop.send_replace(true);
+        self.end_load(&*load, &driver, recording, signals);
 
-        let violated = recording.violation.borrow().is_some();
-        // The violation may be a known bug, and then the rest of the run still counts.
-        let decided = violated && self.config.known_bugs().is_empty() || recording.node_failure().is_some();
+        let (violated, decided) = (recording.violation.borrow().is_some(), is_decided());
         let awaits_recovery = !decided && !self.config.families.is_empty() && driver.is_recovery_promised();
         let recovery = awaits_recovery.then_some(&driver.pacing);
         // The final reads go to every node.
@@ -540,7 +561,13 @@ impl Run<'_> {
         ))
     }
 
-    fn fault_driver(&self, workers: &Workers, recording: &Recording, startup: Duration) -> Driver<'_> {
+    fn fault_driver(
+        &self,
+        workers: &Workers,
+        recording: &Recording,
+        startup: Duration,
+        (load, steering): (&dyn Load, &Steering),
+    ) -> Driver<'_> {
         let context = driver::Context {
             config: self.config,
             cluster: self.cluster,
@@ -548,6 +575,10 @@ impl Run<'_> {
             recorder: recording.recorder.clone(),
             live: recording.live.clone(),
             observer: recording.observer.clone(),
+            history: self.dir.join("history.jsonl"),
+            faults: recording.faults.clone(),
+            steering: steering.clone(),
+            shares: load.shares(),
             is_experiment: self.is_live_experiment(),
             stop: recording.stop.clone(),
             events: Events::new(
@@ -592,9 +623,10 @@ impl Run<'_> {
     async fn load_under_faults(
         &self,
         workers: &mut Workers,
+        load: Box<dyn Load>,
         driver: &mut Driver<'_>,
         recording: &Recording,
-    ) -> Result<Box<dyn Load>> {
+    ) -> Result<Rereads> {
         let (client, signals, stop) = (workers.client.clone(), workers.signals.clone(), &recording.stop);
         let ready = || async {
             self.cluster
@@ -602,11 +634,9 @@ impl Run<'_> {
                 .await
                 .is_ok()
         };
-        // If the user specified the operations or their number, add no rereads.
         let config = self.config;
-        let is_shaped = config.ops.is_some() || !config.weights.is_empty() || !config.reserve.is_empty();
-        let rereads = !is_shaped && config.own.is_none();
-        let load = Rereads::new(self.load(config.longest_load()), driver.returned(), rereads);
+        let rereads = !config.is_shaped() && config.own.is_none();
+        let load = Rereads::new(load, driver.returned(), rereads);
         let load = checks::Checks::new(
             load,
             driver.check.clone(),
@@ -617,7 +647,7 @@ impl Run<'_> {
             let load = workers.work(load, stop.subscribe()).await;
             // The load has ended, so stop the faults too.
             stop.send_replace(true);
-            Ok(load?.inner.load)
+            Ok(load?.inner)
         };
         // A signal does not wait for a fault that is being applied.
         let faults = async {
@@ -629,15 +659,68 @@ impl Run<'_> {
         tokio::join!(load, faults).0
     }
 
-    /// Records the end of the load, and replaces `plan.json` with the faults as they were really injected.
-    fn end_load(&self, load: &dyn Load, driver: &mut Driver<'_>, recording: &Recording, signals: &Signals) {
+    /// Heals the faults that are still active, and continues the load beyond its limits until everything that worked
+    /// before them has been seen to work again.
+    async fn load_until_recovered(
+        &self,
+        workers: &mut Workers,
+        mut load: Rereads,
+        steering: Steering,
+        driver: &mut Driver<'_>,
+        recording: &Recording,
+    ) -> Result<Box<dyn Load>> {
+        if driver.must_recover() && driver.has_active_fault() {
+            // The final heal tries again, and reports the failure.
+            if self.heal_once().await.is_err() {
+                return Ok(load.load);
+            }
+            driver.healed_late();
+        }
+        if !driver.lacks_evidence() {
+            return Ok(load.load);
+        }
+        steering.restrict(load.load.shares().into_iter().map(|(f, _)| f).collect());
+        let timing = Timing {
+            limit: Duration::from_secs(u32::MAX.into()),
+            operations: None,
+            rate: self.config.slowest_rate().min(RECOVERY_RATE),
+            phases: Vec::new(),
+            pace: Pace::Closed,
+            arrivals: Arrivals::Even,
+            seed: 0,
+        };
+        load.resume(timing.of(Box::new(steering)).expect("it has no phases"));
+        // Each node must get requests.
+        workers.follows_leader = false;
+        let (signals, stop) = (workers.signals.clone(), &recording.stop);
+        let load = async {
+            let load = workers.work(load, stop.subscribe()).await;
+            stop.send_replace(true);
+            Ok(load?.load)
+        };
+        let wait = async {
+            tokio::select! {
+                () = driver.await_last_evidence() => {}
+                _ = signals.first() => { stop.send_replace(true); }
+            }
+        };
+        tokio::join!(load, wait).0
+    }
+
+    /// Ends the schedule, and replaces `plan.json` with the faults as they were really injected.
+    fn end_faults(&self, driver: &mut Driver<'_>, recording: &Recording, signals: &Signals) {
         let cut_short = recording.cut_short(signals, !self.config.stops_at_violation());
-        let timing = self.config.timing();
-        let rate = timing.due(GREATEST_RATE) / timing.at_least().as_secs_f64();
-        let executed = driver.finish(cut_short.is_some(), rate);
+        let executed = driver.finish(cut_short.is_some());
         if let Err(error) = write_whole(&self.dir.join("plan.json"), executed.to_json().as_bytes()) {
             nemesis::complain!("{error:#}");
         }
+    }
+
+    /// Records the end of the load.
+    fn end_load(&self, load: &dyn Load, driver: &Driver<'_>, recording: &Recording, signals: &Signals) {
+        let cut_short = recording.cut_short(signals, !self.config.stops_at_violation());
+        let timing = self.config.timing();
+        driver.record_measurements(timing.due(GREATEST_RATE) / timing.at_least().as_secs_f64());
         let over = Note::LoadOver { cut_short }.record(&recording.recorder, "load-over");
         if signals.came().is_none() {
             recording.live.say(&format!(
@@ -666,12 +749,15 @@ impl Run<'_> {
             && deadline.is_some_and(|it| it < Duration::from_nanos(recorder.now().0));
         if is_overdue {
             patience = BRIEF;
-        } else if decided {
+        } else if decided || recovery.is_some_and(|pacing| pacing.recovery.overdue.is_some()) {
             patience = patience.min(READY_AGAIN);
         }
         let (not_ready, healed) = self.heal(&workers.client, patience, recorder).await;
         // The run can no longer be valid, so do not wait long for unresponsive nodes.
         let hopeless = !not_ready.is_empty() && recovery.is_none();
+        for node in self.cluster.absent().iter().map(ToString::to_string) {
+            Note::Absent { node }.record(recorder, "absent");
+        }
         let ready = Note::Healed { not_ready }.record(recorder, "healed");
         // Read through every node, even if the load had fewer workers.
         workers.concurrency = workers.concurrency.max(node_count);
@@ -895,7 +981,7 @@ impl Run<'_> {
                 ..Plan::default()
             };
         }
-        let (load, timing) = (self.load(config.time_limit), config.timing());
+        let (load, timing) = (config.load().expect("checked with the settings"), config.timing());
         let planned = timing.due(GREATEST_RATE);
         let of = |share: f64| ((planned * share * LEAST_SHARE) as u64).max(FEWEST_OPERATIONS);
         let shares = load.shares();
@@ -942,13 +1028,17 @@ impl Run<'_> {
         }
     }
 
-    /// Creates the load, limited to `time_limit`.
-    fn load(&self, time_limit: Duration) -> Box<dyn Load> {
+    /// Creates the load at its longest, and the handle by which the fault driver steers it.
+    fn steered_load(&self) -> (Box<dyn Load>, Steering) {
         let config = Settings {
-            time_limit,
+            time_limit: self.config.longest_load(),
             ..self.config.clone()
         };
-        config.load().expect("checked with the settings")
+        let mut steering = None;
+        let load = config.load_through(|load| {
+            Box::new(steering.insert(Steering::new(load, config.own.is_some())).clone())
+        });
+        load.ok().zip(steering).expect("checked with the settings")
     }
 
     /// Undoes all faults, verifies the cluster, and waits up to `patience` until it is ready. Returns the problems

@@ -1,4 +1,4 @@
-//! Tracks recent writes and leaders, by which the fault driver paces itself.
+//! Tracks recent requests and leaders, by which the fault driver paces itself.
 //!
 //! All times are on the run's clock. Nodes are identified by their index in the cluster.
 
@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use checker::history::Nanos;
 use nemesis::NodeId;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use super::sides::Nodes;
-use crate::analysis::is_mutation;
+use crate::analysis::{Evidence, Function, Reply, Request, is_mutation};
 use crate::client::{Leader, Standing};
 use crate::generator::Invocation;
 use crate::system::{Outcome, is_lost};
@@ -23,6 +23,7 @@ const SLOW: Duration = Duration::from_millis(500);
 #[derive(Debug, Default)]
 pub(super) struct Observer {
     state: Mutex<State>,
+    evidence: Mutex<Evidence<'static>>,
     /// Ends the load when a node reports lost data.
     stop: Option<watch::Sender<bool>>,
 }
@@ -32,11 +33,25 @@ struct State {
     nodes: BTreeMap<usize, Writes>,
     /// Each worker's write in flight: its node, and its start time unless the client delays it on purpose.
     open: BTreeMap<usize, (usize, Option<Duration>)>,
+    /// Each worker's request in flight.
+    requests: BTreeMap<usize, Open>,
     leaders: Nodes,
     /// What each node last reported, even if it no longer responds.
     claims: BTreeMap<usize, Claim>,
     first_acknowledged: Option<Duration>,
     lost: bool,
+}
+
+/// A request in flight.
+#[derive(Debug)]
+struct Open {
+    node: usize,
+    function: Function<'static>,
+    since: Duration,
+    /// Whether its function is a user's own.
+    is_own: bool,
+    /// Whether it is sent to another node after any failure.
+    repeats: bool,
 }
 
 /// What a node reports about itself.
@@ -74,29 +89,83 @@ impl Observer {
     pub(super) fn new(stop: Option<watch::Sender<bool>>) -> Self {
         Self {
             state: Mutex::default(),
+            evidence: Mutex::default(),
             stop,
         }
     }
 
     pub(super) fn invoked(&self, worker: usize, node: usize, invocation: &Invocation, at: Nanos) {
-        if is_mutation(invocation.f, &invocation.value) {
-            self.write_invoked(worker, node, invocation, at);
-        }
+        self.own_invoked(worker, node, invocation, None, at);
     }
 
-    pub(super) fn write_invoked(&self, worker: usize, node: usize, invocation: &Invocation, at: Nanos) {
-        let delayed = invocation
-            .repeat
-            .as_ref()
-            .is_some_and(|repeat| repeat.lost.is_some());
-        let open = (node, (!delayed).then_some(Duration::from_nanos(at.0)));
-        self.state.lock().open.insert(worker, open);
+    /// Like [`Self::invoked`]. For a user's own function, `writes` says whether it is a write.
+    pub(super) fn own_invoked(
+        &self,
+        worker: usize,
+        node: usize,
+        invocation: &Invocation,
+        writes: Option<bool>,
+        at: Nanos,
+    ) {
+        let open = Open {
+            node,
+            function: Function {
+                name: invocation.f,
+                writes: writes.unwrap_or_else(|| is_mutation(invocation.f, &invocation.value)),
+            },
+            since: Duration::from_nanos(at.0),
+            is_own: writes.is_some(),
+            repeats: invocation.repeat.is_some(),
+        };
+        let state = &mut *self.state.lock();
+        if open.function.writes {
+            let delayed = (invocation.repeat.as_ref()).is_some_and(|repeat| repeat.lost.is_some());
+            state
+                .open
+                .insert(worker, (node, (!delayed).then_some(open.since)));
+        }
+        state.requests.insert(worker, open);
+    }
+
+    /// What the requests so far show about the system's recovery.
+    pub(super) fn evidence(&self) -> MutexGuard<'_, Evidence<'static>> {
+        self.evidence.lock()
+    }
+
+    /// Whether `node` has a request for `function` in flight, or any request that started before `slow`.
+    pub(super) fn is_occupied(&self, node: usize, function: Function<'_>, slow: Option<Duration>) -> bool {
+        let state = self.state.lock();
+        let mut open = state.requests.values().filter(|it| it.node == node);
+        open.any(|it| it.function == function || Some(it.since) < slow)
+    }
+
+    fn add_evidence(&self, open: &Open, node: usize, outcome: &Outcome, from: Nanos, to: Nanos) {
+        let function = open.function;
+        let reply = match outcome {
+            Outcome::Ok { .. } => Reply::Success,
+            Outcome::Mismatch { .. } => Reply::Answer,
+            Outcome::Fail { error } => Reply::of_error(function.name, error, open.is_own),
+            Outcome::Info { error } => Reply::of_error(function.name, error, false),
+        };
+        let redirect = (node != open.node && !open.repeats).then_some((open.node, Reply::Redirect));
+        for (node, reply) in redirect.into_iter().chain([(node, reply)]) {
+            self.evidence().add(&Request {
+                node,
+                function,
+                from,
+                to,
+                reply,
+            });
+        }
     }
 
     /// Records a completion. `node` is the one that responded, which after retries may not be the first one tried.
     pub(super) fn completed(&self, worker: usize, node: usize, outcome: &Outcome, from: Nanos, to: Nanos) {
-        let (from, to) = (Duration::from_nanos(from.0), Duration::from_nanos(to.0));
         let state = &mut *self.state.lock();
+        if let Some(open) = state.requests.remove(&worker) {
+            self.add_evidence(&open, node, outcome, from, to);
+        }
+        let (from, to) = (Duration::from_nanos(from.0), Duration::from_nanos(to.0));
         if matches!(outcome, Outcome::Info { error } | Outcome::Fail { error } if is_lost(error))
             && state.first_acknowledged.is_some_and(|first| first < from)
             && let Some(stop) = &self.stop

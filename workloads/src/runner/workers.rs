@@ -220,8 +220,9 @@ impl Workers {
                 .invoke(ProcessId(process), name, &invocation, intended);
             match self.client.is_own_write(invocation.f) {
                 None => self.observer.invoked(worker, node, &invocation, invoked),
-                Some(true) => self.observer.write_invoked(worker, node, &invocation, invoked),
-                Some(false) => {}
+                writes => self
+                    .observer
+                    .own_invoked(worker, node, &invocation, writes, invoked),
             }
             let is_unseen = is_sharded && worker < self.nodes.len() && invoked.0 > seen.0 + UNSEEN_NS;
             let router = self.router.as_deref().filter(|_| !is_unseen);

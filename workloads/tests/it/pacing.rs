@@ -226,3 +226,34 @@ fn plan_with_extend_to_finds_a_store_that_stays_read_only() {
         stuck.out
     );
 }
+
+#[test]
+fn load_outlasts_its_time_limit_until_the_store_has_recovered_or_is_overdue() {
+    let case = |variant: &str, code| {
+        let dir = folder();
+        let plan = dir.path().join("plan.json");
+        // The pause lets enough operations succeed after the first fault.
+        let steps = r#"{"seed":1,"length":"3s","steps":[
+            {"at":"300ms","fault":{"fault":"pause","target":"all"},"lasting":"100ms","recovery":"0s"},
+            {"at":"2500ms","fault":{"fault":"kill","target":"all"},"lasting":"500ms","recovery":"0s"}]}"#;
+        fs::write(&plan, steps).expect("written");
+        let flags = format!(
+            "--plan {} --time-limit 3s --recovery 200ms..6s --rate 50",
+            plan.display()
+        );
+        run(dir.path(), &format!("{FRAGILE}:{variant} {flags}"), code)
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let late = case("late", 0);
+            assert!(late.results["conduct"]["load_end_ns"].as_u64() > Some(5_000_000_000));
+            assert_eq!(late.plan.length.0, Duration::from_secs(3));
+        });
+        let stuck = case("read-only", 1);
+        assert_eq!(
+            stuck.results["anomalies"][0]["kind"], "no-recovery",
+            "{}",
+            stuck.out
+        );
+    });
+}

@@ -36,6 +36,19 @@ fn final_reads_wait_for_background_work() {
 }
 
 #[test]
+fn next_fault_cannot_repair_background_work_that_hangs() {
+    let flags =
+        "--workload briefly --nodes 2 --rate 40 --concurrency 2 --timeout 10s --nemesis pause-n1 --seed 1";
+    let line = format!("run --system {SYSTEM}:hung {flags}");
+    expect(
+        folder().path(),
+        &line,
+        1,
+        &["no background work was done", "never ran"],
+    );
+}
+
+#[test]
 fn run_of_a_blind_rule_is_unknown_also_when_analyzed_again() {
     let (dir, texts) = (folder(), ["may be unable to fail"]);
     expect(

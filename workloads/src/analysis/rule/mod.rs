@@ -2,6 +2,7 @@
 //! history: with changed results (`sensitivity.rs`), with only the last round of final reads (`settling.rs`), and with
 //! definite outcomes in place of indeterminate ones.
 
+mod backlog;
 mod edited;
 mod errors;
 mod mutation;
@@ -19,6 +20,7 @@ use checker::program::internal::{Violation, violations};
 use checker::{Analysis, Anomaly, Limit, Verdict};
 
 use crate::system::ProgramCommand;
+pub(crate) use backlog::Backlog;
 use edited::{Op, history_of, ops_of, usual_results};
 pub(crate) use sensitivity::MutationTest;
 pub(crate) use settling::Settling;

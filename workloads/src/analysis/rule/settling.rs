@@ -217,7 +217,7 @@ impl Rounds {
 }
 
 /// Sorts the lists in a result, because a set may be returned in any order.
-fn unordered(value: Value) -> Value {
+pub(super) fn unordered(value: Value) -> Value {
     match value {
         Value::List(elements) => {
             let mut elements = Vec::from_iter(elements.into_iter().map(unordered));

@@ -3,7 +3,10 @@
 //! A fault with a trigger waits for its event. Unless a plan is given, the driver provokes events that need a fault.
 
 mod actions;
+mod background;
+mod recovery;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -17,19 +20,21 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::events::Events;
+use super::faults::Watch;
 use super::named::NamedFaults;
 use super::observer::Observer;
 use super::pacing::{Action, Ended, JUST_NOW, Pacing, SETTLE, whole_millis};
 use super::progress::Live;
 use super::rereads::Returned;
+use super::steering::Steering;
 use super::takeover::Before;
 use super::waiting::Waiting;
 use super::{absent, checks};
-use crate::analysis::{Measurements, NEEDS_REPAIR, Note};
+use crate::analysis::rule::Backlog;
+use crate::analysis::{Measurements, Note};
 use crate::cluster::Cluster;
 use crate::config::schedule::Turn;
 use crate::config::{Settings, promises_recovery};
-use crate::finding::fault_kind;
 use crate::record::recorder::Recorder;
 use crate::simulation::guest;
 
@@ -52,9 +57,15 @@ pub(super) struct Context<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) nemesis: Arc<Mutex<Nemesis>>,
     pub(super) recorder: Arc<Recorder>,
+    /// The file that it writes.
+    pub(super) history: PathBuf,
     pub(super) live: Arc<Live>,
     pub(super) observer: Arc<Observer>,
     pub(super) events: Arc<Events>,
+    pub(super) faults: Watch,
+    pub(super) steering: Steering,
+    /// The functions of the load, with their shares.
+    pub(super) shares: Vec<(&'static str, f64)>,
     /// Whether `reduce` or `replay` made the plan, which may leave too little time after its last fault.
     pub(super) is_experiment: bool,
     /// Set to true when the load ends, on time or early.
@@ -78,12 +89,19 @@ pub(super) struct Driver<'a> {
     number: u64,
     /// Whether the extension of the load has been announced.
     announced: bool,
+    /// The rule of a user's own workload, while it can show background work between faults.
+    backlog: Option<Backlog>,
     pub(super) check: checks::Request,
 }
 
 impl<'a> Driver<'a> {
     pub(super) fn new(run: Context<'a>, pacing: Pacing<'a>, named: NamedFaults<'a>) -> Self {
+        let config = run.config;
+        let may_read = !config.is_shaped() && config.phases.is_empty();
+        let own =
+            (config.own.as_ref()).filter(|_| may_read && pacing.is_paced() && !config.families.is_empty());
         Self {
+            backlog: own.and_then(|own| Backlog::of(own)),
             run,
             pacing,
             waiting: Vec::new(),
@@ -103,6 +121,7 @@ impl<'a> Driver<'a> {
     pub(super) async fn carry_out<F: Future<Output = bool>>(&mut self, ready: impl Fn() -> F) {
         while !self.stopped() {
             let now = self.observe();
+            self.try_each_function(now);
             if let Some(place) = self.actions.iter().position(actions::Running::is_finished) {
                 self.finish_action(place).await;
                 if self.is_calm() {
@@ -167,11 +186,9 @@ impl<'a> Driver<'a> {
     async fn await_last_recovery(&mut self) {
         self.observe();
         let config = self.run.config;
-        let needs_repair =
-            (self.executed.iter()).any(|step| NEEDS_REPAIR.contains(&fault_kind(&step.fault.label())));
         if let Some(healed) = self.pacing.recovery.since
             && (self.run.is_experiment
-                || config.plan.is_some() && config.extend_to.is_some() && !needs_repair)
+                || config.plan.is_some() && config.extend_to.is_some() && !self.needs_repair())
             && self.is_recovery_promised()
             && self.await_writes(healed).await
         {
@@ -206,13 +223,14 @@ impl<'a> Driver<'a> {
         (self.executed.iter()).all(|step| promises_recovery(&self.run.config.system, &step.fault))
     }
 
-    /// Records the open faults and the measurements, and returns the plan as executed. Unless the load was `cut_short`,
+    /// Records the open faults, and returns the plan as executed. Unless the load was `cut_short`,
     /// required faults that did not run are recorded as skipped.
-    pub(super) fn finish(&mut self, cut_short: bool, rate: f64) -> FaultPlan {
+    pub(super) fn finish(&mut self, cut_short: bool) -> FaultPlan {
         let now = self.observe();
         self.run.events.save_commands();
         for ended in self.pacing.end_all(now) {
             self.record_end(&ended);
+            self.run.events.ended(&ended.effect);
         }
         for waiting in std::mem::take(&mut self.waiting) {
             self.outcomes
@@ -228,29 +246,23 @@ impl<'a> Driver<'a> {
         }
         let (pacing, config) = (&self.pacing, self.run.config);
         let why = match pacing.recovery.since {
-            Some(_) => "the load ended while the system was under a fault or recovering from one",
-            None => "the load ended before it was due",
+            _ if pacing.recovery.overdue.is_some() => "the system did not recover from an earlier one",
+            Some(_) => {
+                "the load ended while the system was under a fault or recovering from one; increase --time-limit"
+            }
+            None => "the load ended before it was due; increase --time-limit",
         };
         let mut skipped: Vec<&FaultSpec> = Vec::new();
         for fault in pacing.schedule.owed().filter(|_| !cut_short) {
             let had_turn = skipped.contains(&fault) || self.executed.iter().any(|step| step.fault == *fault);
             if !had_turn || !pacing.is_paced() {
-                self.refuse(fault, format!("{why}; increase --time-limit"));
+                self.refuse(fault, why.to_owned());
                 skipped.push(fault);
             }
         }
         for why in self.named.incomplete(now).into_iter().filter(|_| !cut_short) {
             Note::Incomplete { why }.record(&self.run.recorder, "incomplete");
         }
-        let millis = |duration: Duration| duration.as_millis() as u64;
-        Note::Measured(Measurements {
-            startup_ms: millis(pacing.cluster.startup),
-            recovery_ms: pacing.recovery.slowest.map(millis),
-            recovery_limit_ms: millis(pacing.recovery_limit()),
-            planned_rate: rate.ceil() as u64,
-            no_recovery_promised: !self.is_recovery_promised(),
-        })
-        .record(&self.run.recorder, "measured");
         let length = whole_millis(now).clamp(config.time_limit, config.longest_load());
         let mut plan = FaultPlan::calm(pacing.schedule.seed, length);
         plan.steps.clone_from(&self.executed);
@@ -270,6 +282,25 @@ impl<'a> Driver<'a> {
         plan
     }
 
+    /// Records the measurements of a load that was planned at `rate`.
+    pub(super) fn record_measurements(&self, rate: f64) {
+        let (pacing, millis) = (&self.pacing, |duration: Duration| duration.as_millis() as u64);
+        Note::Measured(Measurements {
+            startup_ms: millis(pacing.cluster.startup),
+            recovery_ms: pacing.recovery.slowest.map(millis),
+            recovery_limit_ms: millis(pacing.recovery_limit()),
+            planned_rate: rate.ceil() as u64,
+            no_recovery_promised: !self.is_recovery_promised(),
+        })
+        .record(&self.run.recorder, "measured");
+    }
+
+    /// Notes that the faults which outlasted the load have just been healed.
+    pub(super) fn healed_late(&mut self) {
+        self.run.observer.evidence().disturb();
+        self.pacing.recovery.since = Some(self.now());
+    }
+
     /// Whether no fault is active and no action is running.
     fn is_calm(&self) -> bool {
         self.pacing.is_calm() && self.actions.is_empty()
@@ -283,11 +314,18 @@ impl<'a> Driver<'a> {
     fn observe(&mut self) -> Duration {
         let now = self.now();
         self.pacing.observe(now);
+        if self.is_calm() {
+            self.run.observer.evidence().heal(self.run.recorder.now());
+        }
         now
     }
 
     /// Starts the next fault that is required or fits in the remaining time. Returns false if there is none.
     async fn start_next<F: Future<Output = bool>>(&mut self, ready: &impl Fn() -> F) -> bool {
+        let is_held = self.pacing.is_paced() && self.is_calm() && self.pacing.has_turn(self.now());
+        if is_held && !self.await_calm().await {
+            return false;
+        }
         let now = self.now();
         let Some(turn) = self.pacing.take_turn(now) else {
             return false;
@@ -512,7 +550,7 @@ impl<'a> Driver<'a> {
     /// Waits until all nodes are ready and, unless a plan is replayed, until the system has served for a while. A trigger
     /// that needs the driver interrupts the wait.
     async fn recover(&mut self, ready: impl Future<Output = bool>) {
-        let healed = self.now();
+        let healed = self.observe();
         self.pacing.recovery.since = Some(healed);
         let interruption = async {
             while !self.stopped()
@@ -544,6 +582,7 @@ impl<'a> Driver<'a> {
             }
             if self.pacing.is_check_due(healed) && self.await_writes(healed).await {
                 self.await_check().await;
+                self.await_evidence(false).await;
             }
         } else if self.await_writes(healed).await {
             self.pacing.recovered(healed, self.now());
@@ -648,6 +687,8 @@ impl<'a> Driver<'a> {
                 return None;
             }
             let before = Before::observe(&self.run.observer, self.now());
+            self.run.steering.want(&[]);
+            self.run.observer.evidence().disturb();
             Note::Begin {}.record(&self.run.recorder, fault.kind.name());
             let (nemesis, wanted) = (self.run.nemesis.clone(), fault.clone());
             let apply = move || {

@@ -125,6 +125,10 @@ pub(super) struct Recovery {
     pub(super) has_timed_out: bool,
     pub(super) slowest: Option<Duration>,
     pub(super) slowest_failover: Option<Duration>,
+    /// The longest that one function or node has failed with no fault active, and then recovered.
+    slowest_part: Option<Duration>,
+    /// The deadline by which a function or a node did not recover.
+    pub(super) overdue: Option<Duration>,
 }
 
 /// The policy for one run's faults.
@@ -209,11 +213,7 @@ impl<'a> Pacing<'a> {
             Action::Recover
         } else if now < self.next_start || self.is_paced() && awaits_trigger || !self.has_room(now) {
             Action::Wait
-        } else if self.is_paced()
-            && self.is_calm()
-            && !self.is_serving(now)
-            && self.schedule.turns.iter().any(|turn| self.is_wanted(turn, now))
-        {
+        } else if self.is_paced() && self.is_calm() && !self.is_serving(now) && self.has_turn(now) {
             Action::StartWhenServing
         } else {
             Action::Start
@@ -286,6 +286,11 @@ impl<'a> Pacing<'a> {
                 .iter()
                 .any(|active| now >= active.due || measures(active))
             && earlier != Some(&self.observer.acknowledged())
+    }
+
+    /// Whether any fault is still to start.
+    pub(super) fn has_turn(&self, now: Duration) -> bool {
+        self.schedule.turns.iter().any(|turn| self.is_wanted(turn, now))
     }
 
     fn is_wanted(&self, turn: &Turn, now: Duration) -> bool {
@@ -577,12 +582,18 @@ impl<'a> Pacing<'a> {
     pub(super) fn recovery_limit(&self) -> Duration {
         let given = self.config.recovery.and_then(|range| range.max);
         let least = given.unwrap_or(RECOVERY_LIMIT.max(self.config.system.ready_within()));
-        least.max(self.slowest().max(self.cluster.startup) * RECOVERY_FACTOR)
+        let slowest = self.slowest().max(self.recovery.slowest_part.unwrap_or_default());
+        least.max(slowest.max(self.cluster.startup) * RECOVERY_FACTOR)
     }
 
-    /// The recovery deadline, if the system has not served since the last heal.
+    /// Notes how long a function or a node failed before it recovered.
+    pub(super) fn returned(&mut self, after: Option<Duration>) {
+        self.recovery.slowest_part = self.recovery.slowest_part.max(after);
+    }
+
+    /// The recovery deadline, if the system has not served since the last heal, or a part of it has missed one.
     pub(super) fn recovery_deadline(&self) -> Option<Duration> {
-        Some(self.deadline_after(self.recovery.since?))
+        (self.recovery.overdue).or_else(|| Some(self.deadline_after(self.recovery.since?)))
     }
 
     /// The recovery deadline of a system or node that has made no progress since `since`.

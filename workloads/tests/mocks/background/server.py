@@ -1,10 +1,12 @@
 """Jobs that finish late, and a counter behind a lease: server.py FLAW.
 
 POST /OPERATION with a JSON body. FLAW is "none", "slow" (the jobs finish one by one, for a long time), "lossy" (job 5
-never finishes) or "unfenced" (a write needs no current lease).
+never finishes), "hung" (no job finishes between the first pause and the second) or "unfenced" (a write needs no current
+lease).
 """
 
 import json
+import signal
 import sys
 import threading
 import time
@@ -18,7 +20,7 @@ LEASE = 0.5
 class Service:
     def __init__(self) -> None:
         self.jobs: list[int] = []
-        self.polls = self.token = self.counter = 0
+        self.polls = self.token = self.counter = self.pauses = self.done = 0
         self.expiry = 0.0
 
     def submit(self, job: int) -> None:
@@ -26,7 +28,12 @@ class Service:
 
     def finished(self, _: None) -> list[int]:
         self.polls += 1
+        if FLAW == "hung" and self.pauses == 1:
+            return self.jobs[: self.done]
         return self.jobs[: self.polls] if FLAW == "slow" or self.polls < 3 else self.jobs
+
+    def resumed(self) -> None:
+        self.pauses, self.done = self.pauses + 1, len(self.jobs)
 
     def acquire(self, _: None) -> int | None:
         if time.monotonic() < self.expiry:
@@ -61,4 +68,5 @@ class Handler(BaseHTTPRequestHandler):
 
 
 lock, service = threading.Lock(), Service()
+signal.signal(signal.SIGCONT, lambda *_: service.resumed())
 ThreadingHTTPServer(("", 8000), Handler).serve_forever()

@@ -3,6 +3,9 @@
 //! A stall is a finding only if the requests that fail at its end are of a kind that succeeded earlier. Otherwise a
 //! mistake in the system file would look like a stall. Time in which the runner itself was starved does not count.
 
+mod evidence;
+mod stuck;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use checker::history::{History, Nanos, Operation, Outcome};
@@ -14,10 +17,14 @@ use super::incident::{Incident, is_write, last_write, node_of};
 use super::numbers::seconds;
 use super::summary::Conduct;
 use crate::finding::IncidentKind;
-use crate::system::{ErrorCode, is_elsewhere, is_reply};
+use crate::system::{is_elsewhere, is_reply};
+
+pub(crate) use evidence::{Evidence, Function, Missing, Reply, Request};
 
 /// Families of faults after which a correct system may refuse to serve until it is repaired.
 pub(crate) const NEEDS_REPAIR: [&str; 5] = ["damage", "wipe", "bit-flip", "disk-full", "disk-error"];
+/// Fewer failures of a function do not show that it has stopped working, however far apart they are.
+pub(crate) const FEWEST_FAILURES: u32 = 3;
 /// The shortest stall at the end of the load that makes a run inconclusive, in milliseconds.
 const SHORTEST_STALL_MS: u64 = 10_000;
 /// Such a stall must also last at least this multiple of the slowest recovery.
@@ -91,25 +98,23 @@ impl Liveness {
         let Some(run) = run else {
             return Self::Unremarkable;
         };
+        let load_end = Nanos(conduct.load_end_ns);
         let incident = || {
             run.stalled_cluster()
-                .or_else(|| run.stalled_nodes(Nanos(conduct.load_end_ns)))
+                .or_else(|| run.stalled_nodes(load_end))
+                .or_else(|| run.stuck_function(load_end))
         };
         match excuse.is_none().then(incident).flatten() {
             Some(incident) => {
-                let unready = conduct
-                    .not_ready
-                    .iter()
-                    .filter_map(|what| what.trim_start_matches("node ").split(' ').next());
-                let nodes = &history.header().nodes;
-                Self::Violated(
-                    incident
-                        .with_stuck(unready.filter(|name| nodes.iter().any(|it| it == name)))
-                        .into(),
-                )
+                let absent = Vec::from_iter(notes(history).filter_map(|(_, note)| match note {
+                    Note::Absent { node } => Some(node),
+                    _ => None,
+                }));
+                Self::Violated(incident.with_stuck(absent.iter().map(String::as_str)).into())
             }
             None => run
                 .doubt(excuse)
+                .or_else(|| run.unrecovered(excuse))
                 .or_else(|| run.stalled_shard(true))
                 .or_else(|| run.stalled_shard(false))
                 .map_or(Self::Unremarkable, |why| Self::Doubtful {
@@ -120,20 +125,28 @@ impl Liveness {
     }
 }
 
+fn notes(history: &History) -> impl Iterator<Item = (Nanos, Note)> {
+    let events = history.nemesis_events().iter();
+    events.filter_map(|event| match Entry::of(event) {
+        Entry::Note(note) => Some((event.time, note)),
+        _ => None,
+    })
+}
+
 /// The finding, if a node kept failing its liveness probe.
 fn unresponsive(history: &History) -> Option<Incident> {
-    history.nemesis_events().iter().find_map(|event| {
-        let Entry::Note(Note::Unresponsive { node, lasted_ms, why }) = Entry::of(event) else {
+    notes(history).find_map(|(at, note)| {
+        let Note::Unresponsive { node, lasted_ms, why } = note else {
             return None;
         };
-        let since = Nanos(event.time.0.saturating_sub(lasted_ms * 1_000_000));
+        let since = Nanos(at.0.saturating_sub(lasted_ms * 1_000_000));
         let failure = format!(
             "the liveness probe of {node} failed for {} with no fault active ({why})",
             seconds(lasted_ms)
         );
         let facts = vec![
             (since, format!("{node} began to fail its liveness probe")),
-            (event.time, failure.clone()),
+            (at, failure.clone()),
         ];
         Some(
             Incident::new(
@@ -149,13 +162,11 @@ fn unresponsive(history: &History) -> Option<Incident> {
 
 /// Whether the system answered as it should, even if that changed nothing.
 fn is_served(operation: Operation<'_>) -> bool {
-    let is_answer = |error: &str| {
-        error == "mismatch"
-            || crate::system::is_unconfirmed_ack(operation.f(), error)
-            || matches!(
-                ErrorCode::of(error),
-                Some(ErrorCode::InVain | ErrorCode::Compacted)
-            )
+    let is_answer = |error| {
+        matches!(
+            Reply::of_error(operation.f(), error, false),
+            Reply::Success | Reply::Answer
+        )
     };
     operation.outcome() == Outcome::Ok || operation.error().is_some_and(is_answer)
 }
@@ -176,13 +187,10 @@ impl<'a> Healed<'a> {
             .map(|fault| fault.to_ns.filter(|_| fault.healed))
             .collect();
         last_write(history, Nanos(u64::MAX))?;
-        let starved = history
-            .nemesis_events()
-            .iter()
-            .filter_map(|event| match Entry::of(event) {
-                Entry::Note(Note::Starved { lasted_ms }) => Some((event.time, lasted_ms)),
-                _ => None,
-            });
+        let starved = notes(history).filter_map(|(at, note)| match note {
+            Note::Starved { lasted_ms } => Some((at, lasted_ms)),
+            _ => None,
+        });
         Some(Self {
             history,
             at: Nanos(ends?.into_iter().max()?),
@@ -207,13 +215,17 @@ impl<'a> Healed<'a> {
         let last = *operations.iter().rfind(|operation| {
             operation.invoked_at() > since && !is_served(**operation) && worked.contains(operation.f())
         })?;
-        let lasted_ms = (last.invoked_at().0 - since.0) / 1_000_000;
-        let starved = self.starved.iter().filter(|(end, _)| *end > since);
         Some(Stall {
             since,
             last,
-            counted_ms: lasted_ms.saturating_sub(starved.map(|(_, ms)| ms).sum()),
+            counted_ms: self.counted_ms(since, last.invoked_at()),
         })
+    }
+
+    /// The time from `since` to `until`, without the time in which the runner was starved.
+    fn counted_ms(&self, since: Nanos, until: Nanos) -> u64 {
+        let starved = self.starved.iter().filter(|(end, _)| *end > since);
+        (until.0.saturating_sub(since.0) / 1_000_000).saturating_sub(starved.map(|(_, ms)| ms).sum())
     }
 
     fn stalled_writes(&self) -> Option<Stall<'a>> {
@@ -359,26 +371,51 @@ impl<'a> Healed<'a> {
     }
 
     fn doubt(&self, excuse: Option<&str>) -> Option<String> {
-        let (stall, limit_ms) = (self.stalled_writes()?, self.measured.recovery_limit_ms);
+        let stall = self.stalled_writes()?;
         let lasted_ms = (stall.last.invoked_at().0 - stall.since.0) / 1_000_000;
         if lasted_ms < self.doubtful_ms() {
             return None;
         }
-        let why = match excuse {
+        Some(format!(
+            "no write was acknowledged in the last {} of the load, with every fault healed; {}",
+            seconds(lasted_ms),
+            self.why_no_finding(excuse, lasted_ms - stall.counted_ms, "writes")
+        ))
+    }
+
+    /// The doubt, if the runner stopped waiting for a function that was still failing.
+    fn unrecovered(&self, excuse: Option<&str>) -> Option<String> {
+        notes(self.history).find_map(|(at, note)| {
+            let Note::Unrecovered {
+                node,
+                function,
+                lasted_ms,
+            } = note
+            else {
+                return None;
+            };
+            let counted_ms = self.counted_ms(Nanos(at.0.saturating_sub(lasted_ms * 1_000_000)), at);
+            Some(format!(
+                "no {function} succeeded at {node} in the last {} of the load, with every fault healed; {}",
+                seconds(lasted_ms),
+                self.why_no_finding(excuse, lasted_ms.saturating_sub(counted_ms), "such requests")
+            ))
+        })
+    }
+
+    /// Why a stall of `what` does not make the run invalid.
+    fn why_no_finding(&self, excuse: Option<&str>, starved_ms: u64, what: &str) -> String {
+        match excuse {
             Some(excuse) => format!("that is no finding, because {excuse}"),
-            None if stall.counted_ms < lasted_ms => format!(
+            None if starved_ms > 0 => format!(
                 "this machine was overloaded for {} of that time, so repeat the run on an idle one",
-                seconds(lasted_ms - stall.counted_ms)
+                seconds(starved_ms)
             ),
             None => format!(
-                "the run would be invalid if writes still failed after {}",
-                seconds(limit_ms)
+                "the run would be invalid if {what} still failed after {}",
+                seconds(self.measured.recovery_limit_ms)
             ),
-        };
-        Some(format!(
-            "no write was acknowledged in the last {} of the load, with every fault healed; {why}",
-            seconds(lasted_ms)
-        ))
+        }
     }
 }
 
@@ -417,10 +454,11 @@ mod tests {
         events.extend(notes.iter().map(|(at, note)| nemesis(*at, note)));
         for (process, &(at, node, f, error)) in operations.iter().enumerate() {
             let fields = json!({"process": process, "f": f, "key": node, "value": 1, "node": node});
-            let end = error.map_or(
-                json!({"type": "ok"}),
-                |error| json!({"type": "fail", "error": error}),
-            );
+            let end = match error {
+                None => json!({"type": "ok"}),
+                Some("timeout") => json!({"type": "info", "error": error}),
+                Some(_) => json!({"type": "fail", "error": error}),
+            };
             events.extend(operation(at, at, &fields, &end));
         }
         let history = history(&json!({}), events);
@@ -479,6 +517,54 @@ mod tests {
         let starved = |at| [(at, json!({"event": "starved", "lasted_ms": 20_000}))];
         assert_eq!(after_kill(&starved(40), &late), "doubt");
         assert_eq!(after_kill(&starved(2), &late), NO_RECOVERY);
+    }
+
+    /// After the kill, `f` fails at `node` every 20 s until second `until`, and all else succeeds.
+    fn with_failing(node: &str, f: &str, error: &'static str, until: u64, notes: &[(u64, Value)]) -> String {
+        let all = (4..=until)
+            .step_by(20)
+            .flat_map(|at| SERVED.map(|(_, node, f, _)| (at, node, f)));
+        let later = all.map(|it| {
+            (
+                it.0,
+                it.1,
+                it.2,
+                (it.1.starts_with(node) && it.2 == f).then_some(error),
+            )
+        });
+        let over = (until + 1, json!({"event": "load-over", "cut_short": null}));
+        let final_reads = ["n1", "n2"].map(|node| (until + 2, node, "scan", None));
+        after_kill(
+            &[notes, &[over]].concat(),
+            &Vec::from_iter(later.chain(final_reads)),
+        )
+    }
+
+    #[test]
+    fn function_that_fails_until_the_limit_is_named_with_its_node() {
+        assert_eq!(
+            with_failing("n2", "set", "503 read-only", 64, &[]),
+            "n2 has refused every set since the kill ended at 3.0 s"
+        );
+        assert_eq!(
+            with_failing("n2", "set", "timeout", 64, &[]),
+            "n2 has completed no set since the kill ended at 3.0 s"
+        );
+        assert_eq!(
+            with_failing("n", "get", "timeout", 64, &[]),
+            "No node has completed any get since the kill ended at 3.0 s"
+        );
+        assert_eq!(
+            with_failing("n2", "set", "sent to another node: 307", 64, &[]),
+            ""
+        );
+    }
+
+    #[test]
+    fn shorter_failure_is_a_doubt_only_if_the_runner_waited_for_it() {
+        assert_eq!(with_failing("n2", "set", "503", 44, &[]), "");
+        let note = json!({"event": "unrecovered", "node": "n2", "function": "set", "lasted_ms": 41_000});
+        assert_eq!(with_failing("n2", "set", "503", 44, &[(44, note)]), "doubt");
     }
 
     #[test]

@@ -1,0 +1,385 @@
+//! The evidence that what worked before a fault works after it. After each heal:
+//!
+//! 1. Each function that ever succeeded must succeed again at some node.
+//! 2. Each node that ever served a read or redirected a client must respond again.
+//! 3. A function that every node serves must succeed at each node again. A redirect suffices if (1) holds.
+//!
+//! The runner keeps this evidence to know what to wait for, and the analysis rebuilds it from the history.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use checker::history::Nanos;
+
+use crate::system::{ErrorCode, is_unconfirmed_ack, reply_status};
+
+/// How many answers stand for a success, if nothing has failed. Some functions rightly never succeed again.
+const FEW_ANSWERS: u32 = 3;
+/// The same after a failure. A node that cannot write may still report mismatches, so each failure cancels two answers.
+const MANY_ANSWERS: u32 = 20;
+/// After this many failures before the first fault, a node counts as one that does not serve the function.
+const REFUSALS: u32 = 5;
+
+/// What a request shows about its function.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reply {
+    Success,
+    /// A correct response that changed nothing, such as a mismatch.
+    Answer,
+    Redirect,
+    Failure,
+}
+
+impl Reply {
+    /// The reply to a request that ended with `error`. A user's own function may rightly be declined for good, as when
+    /// a show is sold out, so `may_decline` makes a definite failure an answer unless it is a server error.
+    pub(crate) fn of_error(f: &str, error: &str, may_decline: bool) -> Self {
+        match ErrorCode::of(error) {
+            Some(ErrorCode::Elsewhere) => Self::Redirect,
+            Some(ErrorCode::InVain | ErrorCode::Compacted) => Self::Answer,
+            Some(ErrorCode::Lost | ErrorCode::Unmatched) => Self::Failure,
+            None if is_unconfirmed_ack(f, error) => Self::Success,
+            None if error == "mismatch" => Self::Answer,
+            None if may_decline && reply_status(error).is_none_or(|(status, _)| status < 500) => Self::Answer,
+            None => Self::Failure,
+        }
+    }
+}
+
+/// A function. Transactions that write and those that only read count as two.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Function<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) writes: bool,
+}
+
+impl std::fmt::Display for Function<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match (self.name, self.writes) {
+            ("txn", true) => f.write_str("writing txn"),
+            ("txn", false) => f.write_str("read-only txn"),
+            (name, _) => f.write_str(name),
+        }
+    }
+}
+
+/// A completed request.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Request<'a> {
+    pub(crate) node: usize,
+    pub(crate) function: Function<'a>,
+    pub(crate) from: Nanos,
+    pub(crate) to: Nanos,
+    pub(crate) reply: Reply,
+}
+
+/// The requests of one function at one node since the last heal.
+#[derive(Debug, Clone, Copy, Default)]
+struct Streak {
+    /// The start of the last request that showed it to work.
+    worked: Option<Nanos>,
+    answers: u32,
+    /// The failures since then.
+    failures: u32,
+    first_failed: Nanos,
+    /// The start and end of the last of them.
+    last: (Nanos, Nanos),
+}
+
+impl Streak {
+    fn add(&mut self, request: &Request<'_>, reply: Reply) {
+        if self.worked > Some(request.from) {
+            return;
+        }
+        match reply {
+            Reply::Failure | Reply::Redirect => {
+                if self.failures == 0 {
+                    self.first_failed = request.to;
+                }
+                self.failures += 1;
+                self.answers = self.answers.saturating_sub(2);
+                self.last = (request.from.max(self.last.0), request.to);
+            }
+            Reply::Answer
+                if self.answers + 1 < [FEW_ANSWERS, MANY_ANSWERS][usize::from(self.failures > 0)] =>
+            {
+                self.answers += 1;
+            }
+            Reply::Answer | Reply::Success => {
+                *self = Self {
+                    worked: Some(request.from),
+                    ..Self::default()
+                };
+            }
+        }
+    }
+
+    /// Whether it has worked, and was not failing at `checkpoint`.
+    fn holds(&self, checkpoint: Nanos) -> bool {
+        self.worked.is_some() && (self.failures == 0 || self.first_failed > checkpoint)
+    }
+}
+
+/// One function at one node.
+#[derive(Debug, Clone, Copy, Default)]
+struct Pair {
+    /// The last calm period in which it succeeded.
+    period: Option<usize>,
+    has_succeeded: bool,
+    has_redirected: bool,
+    /// Here a redirect counts as a failure.
+    service: Streak,
+    /// Here it counts as a success.
+    response: Streak,
+}
+
+/// Which of the module's three conditions is not met.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Scope {
+    Function,
+    Node,
+    FunctionAtNode,
+}
+
+/// A function at a node, whose success would meet a condition that is not met yet.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Missing<'a> {
+    pub(crate) scope: Scope,
+    pub(crate) node: usize,
+    pub(crate) function: Function<'a>,
+    /// The last heal, or the last time after it that the condition was met.
+    pub(crate) since: Nanos,
+    /// The failures since then. There are none if it has not been tried.
+    pub(crate) failures: u32,
+    /// The start and end of the last of them.
+    pub(crate) last: (Nanos, Nanos),
+}
+
+/// What the requests of a run have shown so far. Nodes are identified by their index.
+#[derive(Debug, Default)]
+pub(crate) struct Evidence<'a> {
+    pairs: BTreeMap<(Function<'a>, usize), Pair>,
+    /// The number of the current or next calm period. The first lasts until the first fault.
+    period: usize,
+    is_disturbed: bool,
+    healed: Nanos,
+    /// For each function, the most nodes at which it has succeeded within one calm period. In different periods they
+    /// may have been the leader in turn.
+    reach: BTreeMap<Function<'a>, usize>,
+    /// The functions that some node did not serve before the first fault.
+    restricted: BTreeSet<Function<'a>>,
+}
+
+impl<'a> Evidence<'a> {
+    /// Notes that a fault starts.
+    pub(crate) fn disturb(&mut self) {
+        if std::mem::replace(&mut self.is_disturbed, true) {
+            return;
+        }
+        let mut counts = BTreeMap::new();
+        for ((function, _), pair) in &mut self.pairs {
+            if pair.period == Some(self.period) {
+                *counts.entry(*function).or_default() += 1;
+            } else if self.period == 0 && pair.service.failures > 0 {
+                self.restricted.insert(*function);
+            }
+            (pair.service, pair.response) = Default::default();
+        }
+        for (function, count) in counts {
+            let reach = self.reach.entry(function).or_default();
+            *reach = (*reach).max(count);
+        }
+        self.period += 1;
+    }
+
+    /// Notes that no fault is active at `at`.
+    pub(crate) fn heal(&mut self, at: Nanos) {
+        if std::mem::take(&mut self.is_disturbed) {
+            self.healed = at;
+        }
+    }
+
+    /// When the last fault was healed. `None` before the first fault, and while one is active.
+    pub(crate) fn healed(&self) -> Option<Nanos> {
+        (self.period > 0 && !self.is_disturbed).then_some(self.healed)
+    }
+
+    pub(crate) fn add(&mut self, request: &Request<'a>) {
+        let pair = self.pairs.entry((request.function, request.node)).or_default();
+        let reply = request.reply;
+        pair.has_succeeded |= reply == Reply::Success;
+        pair.has_redirected |= reply == Reply::Redirect;
+        if self.is_disturbed || request.from < self.healed {
+            return;
+        }
+        if reply == Reply::Success {
+            pair.period = Some(self.period);
+        }
+        pair.service.add(request, reply);
+        let response = if reply == Reply::Redirect {
+            Reply::Success
+        } else {
+            reply
+        };
+        pair.response.add(request, response);
+    }
+
+    /// Before the first fault: whether more requests for the function `name` at `node` may show that every node serves it.
+    pub(crate) fn is_untried(&self, node: usize, name: &str) -> bool {
+        let pairs = || {
+            self.pairs
+                .iter()
+                .filter(|((function, _), _)| function.name == name)
+        };
+        let is_refused =
+            |pair: &Pair| pair.has_redirected || !pair.has_succeeded && pair.service.failures >= REFUSALS;
+        let mut here = pairs().filter(|((_, at), _)| *at == node).peekable();
+        self.period == 0
+            && !pairs().any(|(_, pair)| is_refused(pair))
+            && (here.peek().is_none() || here.any(|(_, pair)| !pair.has_succeeded))
+    }
+
+    /// What has not been seen to work since the last heal, or was failing at `checkpoint` and has not worked since.
+    /// Later failures are ignored, because some function of a flaky system has always just failed.
+    pub(crate) fn missing(&self, checkpoint: Nanos) -> Vec<Missing<'a>> {
+        let Some(healed) = self.healed() else {
+            return Vec::new();
+        };
+        let nodes = BTreeSet::from_iter(self.pairs.keys().map(|(_, node)| *node));
+        let mut missing = Vec::new();
+        let mut push = |scope, (function, node), streak: &Streak, worked: Option<Nanos>| {
+            missing.push(Missing {
+                scope,
+                node,
+                function,
+                since: worked.unwrap_or(healed),
+                failures: streak.failures,
+                last: streak.last,
+            });
+        };
+        for function in BTreeSet::from_iter(self.pairs.keys().map(|(function, _)| *function)) {
+            let pairs = || self.pairs.range((function, 0)..=(function, usize::MAX));
+            if !pairs().any(|(_, pair)| pair.service.holds(checkpoint)) {
+                let worked = pairs().filter_map(|(_, pair)| pair.service.worked).max();
+                for (key, pair) in pairs().filter(|(_, pair)| pair.has_succeeded) {
+                    push(Scope::Function, *key, &pair.service, worked);
+                }
+            } else if self.reach.get(&function) == Some(&nodes.len()) && !self.restricted.contains(&function)
+            {
+                for (key, pair) in pairs().filter(|(_, pair)| !pair.response.holds(checkpoint)) {
+                    push(Scope::FunctionAtNode, *key, &pair.response, pair.response.worked);
+                }
+            }
+        }
+        for node in nodes {
+            let pairs = || self.pairs.iter().filter(|((_, at), _)| *at == node);
+            if !pairs().any(|(_, pair)| pair.response.holds(checkpoint)) {
+                let worked = pairs().filter_map(|(_, pair)| pair.response.worked).max();
+                // A former leader may refuse writes for good.
+                for (key, pair) in pairs() {
+                    if pair.has_redirected || pair.has_succeeded && !key.0.writes {
+                        push(Scope::Node, *key, &pair.response, worked);
+                    }
+                }
+            }
+        }
+        missing
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Reads a story: `kill` and `heal` are faults, and `0set+` is a set at node 0 that succeeds. `-` is a failure, `=` a
+    /// mismatch and `>` a redirect. Returns what is missing at the end, with `?` if it has not been tried.
+    fn missing(story: &str) -> String {
+        let mut evidence = Evidence::default();
+        for (at, word) in (0..).map(Nanos).zip(story.split_whitespace()) {
+            match word {
+                "kill" => evidence.disturb(),
+                "heal" => evidence.heal(at),
+                _ => evidence.add(&Request {
+                    node: word[..1].parse().expect("a node"),
+                    function: Function {
+                        name: &word[1..4],
+                        writes: &word[1..4] != "get",
+                    },
+                    from: at,
+                    to: at,
+                    reply: match &word[4..] {
+                        "+" => Reply::Success,
+                        "=" => Reply::Answer,
+                        ">" => Reply::Redirect,
+                        _ => Reply::Failure,
+                    },
+                }),
+            }
+        }
+        let missing = evidence.missing(Nanos(u64::MAX));
+        let named = |it: &Missing<'_>| {
+            let mark = if it.failures == 0 { "?" } else { "" };
+            format!("{}{}{mark}", it.node, it.function)
+        };
+        Vec::from_iter(BTreeSet::from_iter(missing.iter().map(named))).join(" ")
+    }
+
+    #[test]
+    fn function_that_every_node_served_is_due_at_each() {
+        let after = |rest: &str| missing(&format!("0get+ 1get+ 0cas+ 1cas+ kill heal 0get+ 1get+ {rest}"));
+        assert_eq!(after("0cas+ 1cas+"), "");
+        assert_eq!(after("0cas+ 1cas-"), "1cas");
+        assert_eq!(after("0cas+"), "1cas?");
+        assert_eq!(after("0cas+ 1cas+ 1cas-"), "1cas");
+        assert_eq!(after("0cas+ 1cas>"), "");
+        assert_eq!(after("0cas> 1cas>"), "0cas 1cas");
+    }
+
+    #[test]
+    fn followers_and_former_leaders_may_refuse_writes() {
+        let start = "0get+ 1get+ 0set+ 1set- kill 1set+ heal 0get+ 1get+";
+        assert_eq!(missing(&format!("{start} 0set- 1set+")), "");
+        assert_eq!(missing(&format!("{start} 0set- 1set-")), "0set 1set");
+        let split_brain = format!("{start} 0set+ 1set+ kill heal 0get+ 1get+ 0set- 1set+");
+        assert_eq!(missing(&split_brain), "");
+        assert_eq!(missing("0set+ 1set- kill heal 0set- 1set+"), "");
+    }
+
+    #[test]
+    fn later_calm_period_shows_that_every_node_serves_a_function() {
+        let story = "0cas+ 1cas= kill heal 0cas+ 1cas+ kill heal 0cas+ 1cas-";
+        assert_eq!(missing(story), "1cas");
+        assert_eq!(
+            missing(&story.replace("heal 0cas+ 1cas+", "0cas+ 1cas+ heal")),
+            ""
+        );
+    }
+
+    #[test]
+    fn node_that_redirected_must_respond_again() {
+        assert_eq!(missing("0set+ 1set> kill heal 0set+ 1set-"), "1set");
+        assert_eq!(missing("0set+ 1set> kill heal 0set+ 1set>"), "");
+    }
+
+    #[test]
+    fn mismatches_stand_for_a_success_only_if_they_outweigh_the_failures() {
+        let after = |rest: String| missing(&format!("0cas+ kill heal {rest}"));
+        assert_eq!(after("0cas= ".repeat(3)), "");
+        assert_eq!(after("0cas- 0cas= 0cas= ".repeat(100)), "0cas");
+        assert_eq!(after("0cas- 0cas= 0cas= 0cas= 0cas= ".repeat(9)), "");
+    }
+
+    #[test]
+    fn own_function_may_be_declined_but_not_with_a_server_error() {
+        let replies = [
+            "409 sold out",
+            "sold out",
+            "503 read-only",
+            "no rule matches: 404",
+        ];
+        assert_eq!(
+            replies.map(|error| Reply::of_error("book", error, true)),
+            [Reply::Answer, Reply::Answer, Reply::Failure, Reply::Failure]
+        );
+        assert_eq!(Reply::of_error("set", replies[0], false), Reply::Failure);
+    }
+}

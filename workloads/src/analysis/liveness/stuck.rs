@@ -1,0 +1,179 @@
+//! Finds in a history the functions that have stopped working, at one node or at all, and describes them.
+
+use std::collections::BTreeSet;
+
+use checker::history::{History, Nanos, Operation, Outcome};
+use nemesis::effect::ProcessChange;
+
+use super::evidence::{Evidence, Function, Missing, Reply, Request, Scope};
+use super::{FEWEST_FAILURES, Healed};
+use crate::analysis::events::Entry;
+use crate::analysis::faults::{FaultLog, Interval};
+use crate::analysis::incident::{Incident, is_write, node_of};
+use crate::analysis::numbers::seconds;
+use crate::finding::IncidentKind;
+use crate::record::notation::IS_WRITE;
+use crate::system::is_reply;
+
+/// The completed operations, in the order in which they ended.
+fn requests(history: &History) -> Vec<(Request<'_>, Operation<'_>)> {
+    let nodes = &history.header().nodes;
+    let requests = history.operations().filter_map(|operation| {
+        let may_decline = operation.outcome() == Outcome::Fail && operation.said(IS_WRITE).is_some();
+        let request = Request {
+            node: nodes.iter().position(|it| it == node_of(operation))?,
+            function: Function {
+                name: operation.f(),
+                writes: is_write(operation),
+            },
+            from: operation.invoked_at(),
+            to: operation.completed_at()?,
+            reply: match (operation.outcome(), operation.error()) {
+                (Outcome::Ok, _) => Reply::Success,
+                (_, error) => Reply::of_error(operation.f(), error.unwrap_or_default(), may_decline),
+            },
+        };
+        Some((request, operation))
+    });
+    let mut requests = Vec::from_iter(requests);
+    requests.sort_by_key(|(request, _)| request.to);
+    requests
+}
+
+/// What is missing after these requests and faults. Failures after `load_end` are ignored, because the final reads
+/// repeat the few requests that fail.
+fn missing<'a>(
+    requests: impl Iterator<Item = Request<'a>>,
+    faults: &[&Interval],
+    load_end: Nanos,
+) -> Vec<Missing<'a>> {
+    let edges = |it: &&Interval| {
+        [
+            (it.record.from_ns, false),
+            (it.record.to_ns.unwrap_or(u64::MAX), true),
+        ]
+    };
+    let mut edges = Vec::from_iter(faults.iter().flat_map(edges));
+    edges.sort_unstable();
+    let (mut evidence, mut edges, mut active) = (Evidence::default(), edges.into_iter().peekable(), 0);
+    let requests = requests.filter(|it| it.from <= load_end || it.reply != Reply::Failure);
+    for request in requests.map(Some).chain([None]) {
+        while let Some((at, is_end)) = edges.next_if(|(at, _)| request.is_none_or(|it| *at <= it.to.0)) {
+            active += if is_end { -1 } else { 1 };
+            match active {
+                0 => evidence.heal(Nanos(at)),
+                _ => evidence.disturb(),
+            }
+        }
+        request.inspect(|request| evidence.add(request));
+    }
+    evidence.missing(Nanos(u64::MAX))
+}
+
+/// The event from which a function has not worked, such as `it restarted at 4.2 s`. `node` is the subject of the sentence.
+fn onset(faults: &[&Interval], node: Option<&str>, worked: Nanos) -> Option<(Nanos, String)> {
+    let later = faults
+        .iter()
+        .filter_map(|it| Some((Nanos(it.record.to_ns?), *it)));
+    let mut later = Vec::from_iter(later.filter(|(end, _)| *end > worked));
+    later.sort_by_key(|(end, _)| *end);
+    let (end, fault) = *later.first()?;
+    let change = (fault.effect.processes.iter()).find(|(it, _)| Some(it.as_str()) == node);
+    let event = match change {
+        Some((_, ProcessChange::Pause)) => "it resumed from a pause".to_owned(),
+        Some(_) if fault.action.is_none() && fault.record.kind != "membership" => "it restarted".to_owned(),
+        _ => format!("the {} ended", fault.record.family),
+    };
+    Some((end, format!("{event} at {}", seconds(end.0 / 1_000_000))))
+}
+
+impl Healed<'_> {
+    /// The finding, if a function has failed for the recovery limit in a place where it must work.
+    pub(super) fn stuck_function(&self, load_end: Nanos) -> Option<Incident> {
+        let mut log = FaultLog::default();
+        for event in self.history.nemesis_events() {
+            log.read(event.time, &Entry::of(event));
+        }
+        let faults = Vec::from_iter(log.intervals().iter().filter(|it| it.record.applied));
+        let requests = requests(self.history);
+        let mut stuck = missing(requests.iter().map(|(request, _)| *request), &faults, load_end);
+        let counted_ms = |it: &Missing<'_>| self.counted_ms(it.since, it.last.0);
+        stuck
+            .retain(|it| it.failures >= FEWEST_FAILURES && counted_ms(it) >= self.measured.recovery_limit_ms);
+        let first = *stuck.iter().min_by_key(|it| it.since)?;
+
+        let name = |node: usize| self.history.header().nodes[node].as_str();
+        let is_everywhere = first.scope == Scope::Function && self.history.header().nodes.len() > 1;
+        let is_alike = |it: &&Missing<'_>| match is_everywhere {
+            true => it.scope == Scope::Function,
+            false => it.node == first.node,
+        };
+        let functions = BTreeSet::from_iter(stuck.iter().filter(is_alike).map(|it| it.function));
+        let concerned = requests.iter().filter(|(request, _)| {
+            functions.contains(&request.function) && (is_everywhere || request.node == first.node)
+        });
+        let worked = concerned
+            .clone()
+            .rfind(|(request, _)| request.reply == Reply::Success);
+        let worked_at = worked.map_or(Nanos(0), |(request, _)| request.from);
+        let later = concerned.filter(|(request, _)| request.from > worked_at.max(first.since));
+        let (last, failed) = *later.clone().rfind(|(request, _)| {
+            request.node == first.node && matches!(request.reply, Reply::Failure | Reply::Redirect)
+        })?;
+        let error = failed.error().unwrap_or("no response");
+        let is_refusal = (failed.outcome() == Outcome::Fail || is_reply(error))
+            && later.clone().all(|(request, _)| request.reply == Reply::Failure);
+
+        let (node, subject) = (name(first.node), (!is_everywhere).then(|| name(first.node)));
+        let list = |word| Vec::from_iter(functions.iter().map(ToString::to_string)).join(word);
+        // A node that has redirected clients since its last success may have stopped at any later fault.
+        let onset = onset(
+            &faults,
+            subject,
+            if first.scope == Scope::Node {
+                Nanos(first.since.0.saturating_sub(1))
+            } else {
+                worked_at
+            },
+        );
+        let since =
+            (onset.as_ref()).map_or_else(|| seconds(first.since.0 / 1_000_000), |(_, event)| event.clone());
+        let headline = match subject {
+            None => format!("No node has completed any {} since {since}", list(" or ")),
+            Some(node) if is_refusal => {
+                format!("{node} has refused every {} since {since}", list(" and "))
+            }
+            Some(node) => format!("{node} has completed no {} since {since}", list(" or ")),
+        };
+        let failure = format!("the last {} at {node} failed: {error}", last.function);
+        let outage = format!(
+            "{} such requests did not succeed in {}, with every fault healed (the slowest start or recovery took {})",
+            later.count(),
+            seconds(counted_ms(&first)),
+            seconds(self.slowest_ms()),
+        );
+        let sentence = format!("{headline}; {failure}").replacen("No node", "no node", 1);
+        let mut facts = Vec::from_iter(worked.map(|(request, _)| {
+            (
+                request.to,
+                format!("{} completed its last {}", name(request.node), request.function),
+            )
+        }));
+        facts.extend([
+            (self.at, "the last fault was healed".to_owned()),
+            (last.to, failure),
+            (last.to, outage),
+        ]);
+        let others = stuck.iter().filter(|it| !is_alike(it));
+        let others = BTreeSet::from_iter(others.map(|it| format!("{} at {}", it.function, name(it.node))));
+        if !others.is_empty() {
+            facts.push((
+                last.to,
+                format!("also failing: {}", Vec::from_iter(others).join(", ")),
+            ));
+        }
+        facts.sort_by_key(|(at, _)| *at);
+        let incident = Incident::new(IncidentKind::NoRecovery, headline, sentence, facts);
+        Some(incident.with_stuck(stuck.iter().map(|it| name(it.node))))
+    }
+}

@@ -1,0 +1,200 @@
+//! Waits for the evidence that what worked before a fault works after it: before the next fault, which could repair the
+//! system, and at the end of the load.
+
+use std::time::Duration;
+
+use checker::history::Nanos;
+use nemesis::internal::faults_if_calm;
+
+use super::{Driver, TICK};
+use crate::analysis::{FEWEST_FAILURES, Missing, NEEDS_REPAIR, Note};
+use crate::finding::fault_kind;
+
+/// The longest that the first fault waits for each function to be tried at each node. It also waits for no more than a
+/// tenth of the load.
+const CALM_START: Duration = Duration::from_secs(2);
+/// The least and the most time that the load gets to send a function that has not been tried.
+const GRACE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(5));
+/// How much longer it gets to repeat one that failed, since workers back off.
+const BACKOFF: Duration = Duration::from_millis(1250);
+/// A function with a lower share of the load is rare.
+const RARE: f64 = 0.025;
+/// How long a wait lasts before the user is told of it.
+const SILENCE: Duration = Duration::from_secs(3);
+
+fn duration(at: Nanos) -> Duration {
+    Duration::from_nanos(at.0)
+}
+
+fn nanos(at: Duration) -> Nanos {
+    Nanos(at.as_nanos() as u64)
+}
+
+impl Driver<'_> {
+    /// Whether the system must recover by itself from every fault so far.
+    pub(in crate::runner) fn must_recover(&self) -> bool {
+        self.is_recovery_promised() && !self.needs_repair() && !self.run.faults.has_failed()
+    }
+
+    pub(super) fn needs_repair(&self) -> bool {
+        (self.executed.iter()).any(|step| NEEDS_REPAIR.contains(&fault_kind(&step.fault.label())))
+    }
+
+    /// Whether a fault is active, including one that a user has injected or that lasts until the final heal.
+    pub(in crate::runner) fn has_active_fault(&self) -> bool {
+        (self.run.nemesis.try_lock_for(TICK)).is_some_and(|nemesis| faults_if_calm(&nemesis).is_none())
+    }
+
+    /// Before the first fault, asks the load for the functions that some node has not been sent yet. Returns whether
+    /// there are any.
+    pub(super) fn try_each_function(&self, now: Duration) -> bool {
+        if self.run.config.families.is_empty() {
+            return false;
+        }
+        let nodes = 0..self.pacing.cluster.clients;
+        let pairs = nodes.flat_map(|node| self.run.shares.iter().map(move |(f, _)| (node, *f)));
+        let evidence = self.run.observer.evidence();
+        let untried =
+            Vec::from_iter(pairs.filter(|(node, f)| *f != "watch" && evidence.is_untried(*node, f)));
+        drop(evidence);
+        // The first operations of a user's own workload may prepare the later ones.
+        let start = self.pacing.schedule.first.min(CALM_START) / 2;
+        let steers = (start..start + 2 * CALM_START).contains(&now) && self.run.config.own.is_none();
+        self.run.steering.want(if steers { &untried } else { &[] });
+        !untried.is_empty()
+    }
+
+    /// Holds the next fault until everything has been seen to work, or else stops the load. Returns whether the fault
+    /// may start.
+    pub(super) async fn await_calm(&mut self) -> bool {
+        let end = self.pacing.schedule.first + CALM_START.min(self.run.config.time_limit / 10);
+        while let now = self.observe()
+            && now < end
+            && self.try_each_function(now)
+            && !self.stopped()
+        {
+            self.sleep_until(now + TICK).await;
+        }
+        self.await_evidence(false).await;
+        self.await_background_work().await;
+        !self.stopped()
+    }
+
+    /// Whether the load must continue after its end, because something has not been seen to work since the last heal.
+    pub(in crate::runner) fn lacks_evidence(&mut self) -> bool {
+        let now = self.observe();
+        let is_missing = !self.missing(now).is_empty() || self.pacing.recovery.since.is_some();
+        is_missing && self.pacing.recovery.overdue.is_none() && self.must_recover()
+    }
+
+    /// Stops such a load once the evidence is complete, or the recovery limit has passed.
+    pub(in crate::runner) async fn await_last_evidence(&mut self) {
+        self.await_evidence(true).await;
+        self.run.stop.send_replace(true);
+    }
+
+    /// What is missing among the functions of the load, each with its share.
+    fn missing(&self, checkpoint: Duration) -> Vec<(Missing<'static>, f64)> {
+        let missing = self.run.observer.evidence().missing(nanos(checkpoint));
+        let with_share = |it: Missing<'static>| {
+            let known = self.run.shares.iter().find(|(f, _)| *f == it.function.name);
+            Some((it, known?.1))
+        };
+        missing.into_iter().filter_map(with_share).collect()
+    }
+
+    /// Waits for what is missing as long as the load keeps trying it, and stops the load at the recovery limit. The
+    /// wait that `is_last` also covers rare functions, and needs an acknowledged write.
+    pub(super) async fn await_evidence(&mut self, is_last: bool) {
+        let checkpoint = self.observe();
+        let (mut busy, mut is_announced, mut began) = (checkpoint, false, None);
+        while self.must_recover() && !self.has_active_fault() {
+            let now = self.observe();
+            let (missing, awaited) = self.awaited(checkpoint, &mut busy, is_last);
+            let failing = || missing.iter().filter(|it| it.failures >= FEWEST_FAILURES);
+            let longest = failing().min_by_key(|it| it.since);
+            began = began.or(longest.map(|it| duration(it.since)));
+            let write_deadline = self.pacing.recovery_deadline().filter(|_| is_last);
+            let deadlines = failing().filter_map(|it| self.deadline_of(it, checkpoint));
+            let overdue = deadlines.chain(write_deadline).find(|deadline| now > *deadline);
+            if overdue.is_some() || self.stopped() || awaited.is_empty() && write_deadline.is_none() {
+                match longest {
+                    Some(it) if overdue.is_some() || is_last => self.record_unrecovered(it, now),
+                    None if missing.iter().all(|it| it.failures == 0) => {
+                        self.pacing.returned(began.map(|began| now - began));
+                    }
+                    _ => {}
+                }
+                if overdue.is_some() {
+                    self.say("the recovery limit has passed; stopping the load");
+                    self.pacing.recovery.overdue = overdue;
+                    self.run.stop.send_replace(true);
+                }
+                break;
+            }
+            if let Some(it) = longest.filter(|_| now > checkpoint + SILENCE && !is_announced) {
+                let (node, limit) = (&self.pacing.cluster.nodes[it.node], self.pacing.recovery_limit());
+                self.say(&format!(
+                    "{} still fails at {node}; waiting up to {limit:.0?} for it to recover",
+                    it.function
+                ));
+                is_announced = true;
+            }
+            self.announce_extension(now);
+            self.run.steering.want(&awaited);
+            self.sleep_until(now + TICK).await;
+        }
+        self.run.steering.want(&[]);
+    }
+
+    /// What is missing, and the nodes and functions among it that the load may still try. `busy` is the last time that a
+    /// request in flight was in the way.
+    fn awaited(
+        &self,
+        checkpoint: Duration,
+        busy: &mut Duration,
+        is_last: bool,
+    ) -> (Vec<Missing<'static>>, Vec<(usize, &'static str)>) {
+        let (config, now, mut missing) = (self.run.config, self.now(), self.missing(checkpoint));
+        missing.retain(|(it, share)| {
+            let is_slow = it.function.name == "watch" || config.own.is_some() && *share < RARE;
+            is_last || it.failures > 0 || !is_slow
+        });
+        let is_blocked = |(it, share): &(Missing<'_>, f64)| {
+            let slow = (*share >= RARE).then(|| now.saturating_sub(GRACE.0));
+            self.run.observer.is_occupied(it.node, it.function, slow)
+        };
+        if missing.iter().any(is_blocked) {
+            *busy = now;
+        }
+        let draws = (config.concurrency + 4 * missing.len()) as f64;
+        let grace = (GRACE.0 + Duration::from_secs_f64(draws / config.slowest_rate())).min(GRACE.1);
+        let missing = Vec::from_iter(missing.into_iter().map(|(it, _)| it));
+        let awaited = missing.iter().filter(|it| {
+            let quiet = match it.failures {
+                0 => checkpoint,
+                _ => checkpoint.max(duration(it.last.1)) + BACKOFF,
+            };
+            now < (*busy).clamp(quiet, quiet + 2 * config.timeout) + grace
+        });
+        let awaited = awaited.map(|it| (it.node, it.function.name)).collect();
+        (missing, awaited)
+    }
+
+    /// When to give up on a function, once a request for it has failed after the recovery limit. A rare one may have
+    /// failed long ago, so it always gets some time after `checkpoint`.
+    fn deadline_of(&self, missing: &Missing<'_>, checkpoint: Duration) -> Option<Duration> {
+        let since = duration(missing.since);
+        let deadline = self.pacing.deadline_after(since).max(checkpoint + SILENCE);
+        (duration(missing.last.0) > since + self.pacing.recovery_limit()).then_some(deadline)
+    }
+
+    fn record_unrecovered(&self, missing: &Missing<'_>, now: Duration) {
+        let note = Note::Unrecovered {
+            node: self.pacing.cluster.nodes[missing.node].to_string(),
+            function: missing.function.to_string(),
+            lasted_ms: (now - duration(missing.since)).as_millis() as u64,
+        };
+        note.record(&self.run.recorder, "unrecovered");
+    }
+}

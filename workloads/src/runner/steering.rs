@@ -1,0 +1,200 @@
+//! Lets the fault driver ask the load for the operations that would show a recovery.
+//!
+//! They replace operations that the load would have drawn, so its rate and its limits still apply.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use checker::history::Nanos;
+use parking_lot::Mutex;
+
+use crate::generator::{Context, Generator, Invocation, Next, at_once};
+use crate::system::Outcome;
+use crate::workload::Load;
+
+/// The functions that are left to the load. A worker that is asked to watch would keep watching, and one that is asked
+/// to release would take another's lock.
+const UNSTEERED: [&str; 2] = ["watch", "release"];
+/// How far ahead a user's own workload is searched for a function.
+const LOOK_AHEAD: usize = 1000;
+/// How often a worker checks whether a paused load has resumed, in nanoseconds.
+const POLL_NS: u64 = 20_000_000;
+
+/// A load whose clones share one state.
+#[derive(Clone)]
+pub(super) struct Steering(Arc<Mutex<State>>);
+
+struct State {
+    load: Box<dyn Load>,
+    /// Whether it is a user's own, none of whose operations may be skipped.
+    is_own: bool,
+    /// The operations of such a load that a later one has overtaken.
+    overtaken: VecDeque<Invocation>,
+    /// If not empty, the only functions that may be drawn.
+    only: Vec<&'static str>,
+    /// The nodes and the functions to send to them, the next first.
+    wanted: VecDeque<(usize, &'static str)>,
+    draws: usize,
+    /// The driver's own reads, which go before all else, and the workers that have one in flight.
+    reads: VecDeque<Invocation>,
+    reading: BTreeSet<usize>,
+    is_paused: bool,
+}
+
+impl Steering {
+    pub(super) fn new(load: Box<dyn Load>, is_own: bool) -> Self {
+        Self(Arc::new(Mutex::new(State {
+            load,
+            is_own,
+            overtaken: VecDeque::new(),
+            only: Vec::new(),
+            wanted: VecDeque::new(),
+            draws: 0,
+            reads: VecDeque::new(),
+            reading: BTreeSet::new(),
+            is_paused: false,
+        })))
+    }
+
+    /// Prefers these functions at these nodes, until the next call.
+    pub(super) fn want(&self, wanted: &[(usize, &'static str)]) {
+        let state = &mut *self.0.lock();
+        state.wanted.retain(|it| wanted.contains(it));
+        for it in wanted.iter().filter(|(_, f)| !UNSTEERED.contains(f)) {
+            if !state.wanted.contains(it) {
+                state.wanted.push_front(*it);
+            }
+        }
+    }
+
+    /// Sends these reads next. After them the load continues, unless it is to `pause` until the next call.
+    pub(super) fn send(&self, reads: Vec<Invocation>, pause: bool) {
+        let state = &mut *self.0.lock();
+        (state.reads, state.is_paused) = (reads.into(), pause);
+    }
+
+    /// Whether some of those reads have not completed.
+    pub(super) fn is_sending(&self) -> bool {
+        let state = self.0.lock();
+        !state.reads.is_empty() || !state.reading.is_empty()
+    }
+
+    /// Draws no other functions than these from now on.
+    pub(super) fn restrict(&self, functions: Vec<&'static str>) {
+        let state = &mut *self.0.lock();
+        if state.load.shares().iter().any(|(f, _)| !functions.contains(f)) {
+            state.only = functions;
+        }
+    }
+}
+
+impl State {
+    fn steered(&mut self, context: Context) -> Option<Next> {
+        let place = self.wanted.iter().position(|(node, _)| *node == context.node)?;
+        // Every third operation is the load's own, since the wanted ones may depend on it.
+        let (node, f) = (!self.draws.is_multiple_of(3)).then(|| self.wanted.remove(place))??;
+        self.wanted.push_back((node, f));
+        if !self.is_own {
+            return Some(self.load.next_of(context, f)).filter(|next| matches!(next, Next::Invoke { .. }));
+        }
+        let mut place = self.overtaken.iter().position(|it| it.f == f);
+        while place.is_none()
+            && self.overtaken.len() < LOOK_AHEAD
+            && let Next::Invoke { invocation, .. } = self.load.next(context)
+        {
+            place = (invocation.f == f).then_some(self.overtaken.len());
+            self.overtaken.push_back(invocation);
+        }
+        Some(at_once(context, self.overtaken.remove(place?)?))
+    }
+}
+
+impl Generator for Steering {
+    fn next(&mut self, context: Context) -> Next {
+        let state = &mut *self.0.lock();
+        state.draws += 1;
+        if let Some(read) = state.reads.pop_front() {
+            state.reading.insert(context.worker);
+            at_once(context, read)
+        } else if state.is_paused {
+            let until = Nanos(context.now.0 + POLL_NS);
+            Next::Wait { until }
+        } else if let Some(next) = state.steered(context) {
+            next
+        } else if !state.only.is_empty() {
+            (state.load).next_of(context, state.only[state.draws / 3 % state.only.len()])
+        } else if let Some(invocation) = state.overtaken.pop_front() {
+            at_once(context, invocation)
+        } else {
+            state.load.next(context)
+        }
+    }
+
+    fn next_of(&mut self, context: Context, f: &'static str) -> Next {
+        self.0.lock().load.next_of(context, f)
+    }
+
+    fn update(&mut self, context: Context, invocation: &Invocation, outcome: &Outcome) {
+        let state = &mut *self.0.lock();
+        if !state.reading.remove(&context.worker) {
+            state.load.update(context, invocation, outcome);
+        }
+    }
+}
+
+impl Load for Steering {
+    fn final_reads(&self, node: usize) -> Vec<Invocation> {
+        self.0.lock().load.final_reads(node)
+    }
+
+    fn shares(&self) -> Vec<(&'static str, f64)> {
+        self.0.lock().load.shares()
+    }
+
+    fn parts(&self) -> Vec<(&'static str, &'static str, f64)> {
+        self.0.lock().load.parts()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use checker::history::Value;
+
+    use super::*;
+
+    /// Twelve numbered operations, of which only the tenth is `rare`.
+    struct Script(i64);
+
+    impl Generator for Script {
+        fn next(&mut self, context: Context) -> Next {
+            self.0 += 1;
+            let f = if self.0 == 10 { "rare" } else { "usual" };
+            match self.0 {
+                ..=12 => at_once(context, Invocation::new(f, "k", Value::Int(self.0))),
+                _ => Next::Done,
+            }
+        }
+    }
+
+    impl Load for Script {
+        fn final_reads(&self, _: usize) -> Vec<Invocation> {
+            Vec::new()
+        }
+
+        fn shares(&self) -> Vec<(&'static str, f64)> {
+            Vec::new()
+        }
+    }
+
+    #[test]
+    fn wanted_operation_of_an_own_workload_overtakes_others_and_none_is_lost() {
+        let mut steering = Steering::new(Box::new(Script(0)), true);
+        steering.want(&[(1, "rare")]);
+        let drawn = (0..).map_while(|turn| match steering.next(Context::at(0, 0, turn % 2)) {
+            Next::Invoke { invocation, .. } => Some(invocation.value),
+            _ => None,
+        });
+        let expected = [1, 10, 2, 3, 4, 5, 6, 7, 8, 9, 11, 12];
+        assert_eq!(Vec::from_iter(drawn), expected.map(Value::Int));
+    }
+}
