@@ -5,7 +5,7 @@
 use std::ffi::OsString;
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
-use std::os::unix::process::ExitStatusExt;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::Arc;
@@ -64,6 +64,8 @@ pub(crate) fn host(args: &HostArgs) -> Result<u8> {
         .args(&command[1..])
         .current_dir(&args.dir)
         .env("PYTHONPATH", python_path)
+        // A graceful stop signals the host's process group. That would end the program before it has closed its store.
+        .process_group(0)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
