@@ -3,18 +3,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use checker::history::{History, Operation, Outcome};
+use checker::history::{History, Nanos, Operation, Outcome};
 use nemesis::FaultSpec;
 use serde::{Serialize, Serializer};
 
 use super::events::{Entry, Note};
 use super::incident::Incident;
 use crate::exercise::{
-    Change, DUMP, Difference, Dump, EXERCISE, Ledger, Owner, Purpose, REQUEST, Request, Script,
+    Change, DUMP, Difference, Dump, EXERCISE, Failing, Ledger, Owner, Purpose, REQUEST, Request, Script,
+    Stuck, abridged,
 };
 use crate::finding::{Finding, IncidentKind, KnownBug, Signature};
 use crate::record::results::Validity;
 use crate::record::situation::Situation;
+
+/// The most requests and faults that a finding lists, and the most names that any other message does.
+const LISTED: usize = 40;
+/// A request hardly ever took effect if fewer than one in this many did.
+const RARELY: usize = 20;
 
 fn is_exercise(history: &History) -> bool {
     history.header().model.as_deref() == Some(EXERCISE)
@@ -62,6 +68,33 @@ pub(super) fn situations(history: &History) -> impl Iterator<Item = Situation> {
         f: request.name,
         kind: "ok".to_owned(),
     })
+}
+
+fn no_recovery(at: Nanos, stuck: &Stuck) -> Incident {
+    let Stuck { node, fault, .. } = stuck;
+    let (frame, headline) = match &stuck.failing {
+        Failing::Start => ("start", format!("{node} does not start after `{fault}`")),
+        Failing::Dump => (
+            "dump",
+            format!("The data of {node} is unreadable after `{fault}`"),
+        ),
+        Failing::Requests => ("requests", format!("{node} refuses all requests after `{fault}`")),
+        Failing::Request(name) => (name.as_str(), format!("{node} refuses `{name}` after `{fault}`")),
+    };
+    // The error of a start has a path and lines of the log.
+    let words = if stuck.failing == Failing::Start {
+        ""
+    } else {
+        &stuck.error
+    };
+    let facts = vec![(at, stuck.to_string())];
+    let mut incident = Incident::new(IncidentKind::NoRecovery, headline, stuck.to_string(), facts);
+    incident.signature = Some(
+        Signature::new(IncidentKind::NoRecovery.name())
+            .at(frame)
+            .with_message(words),
+    );
+    incident.with_stuck([node.as_str()])
 }
 
 pub(crate) struct Exercised<'a> {
@@ -113,7 +146,7 @@ impl<'a> Exercised<'a> {
         findings.sort_by_cached_key(|it| {
             known
                 .iter()
-                .any(|bug| Finding::from(exercised.signature(it)).fits(&bug.signature))
+                .any(|bug| Finding::from(exercised.ledger.signature(it)).fits(&bug.signature))
         });
         exercised.findings = findings;
         Some(exercised)
@@ -121,7 +154,10 @@ impl<'a> Exercised<'a> {
 
     pub(crate) fn check(&self) -> DumpCheck {
         DumpCheck {
-            valid: match (self.findings.is_empty(), self.doubts().is_empty()) {
+            valid: match (
+                self.findings.is_empty(),
+                self.ledger.stuck.is_empty() && self.doubts().is_empty(),
+            ) {
                 (false, _) => Validity::Invalid,
                 (true, false) => Validity::Unknown,
                 (true, true) => Validity::Valid,
@@ -131,18 +167,13 @@ impl<'a> Exercised<'a> {
         }
     }
 
-    fn signature(&self, difference: &Difference) -> Signature {
-        let signature =
-            Signature::new(IncidentKind::StateDiffers.name()).with_message(&difference.changes[0].words());
-        let Some((name, case)) = self.ledger.culprit(difference).zip(self.ledger.case(difference)) else {
-            return signature;
-        };
-        let labels = Vec::from_iter(case.faults.iter().map(FaultSpec::label));
-        signature.at(&name).needing(labels.iter().map(String::as_str))
-    }
-
-    pub(super) fn incidents(&self) -> Vec<Incident> {
-        self.findings.iter().map(|it| self.incident(it)).collect()
+    pub(crate) fn incidents(&self) -> Vec<Incident> {
+        let stuck = self.ledger.stuck.iter().map(|(at, it)| no_recovery(*at, it));
+        self.findings
+            .iter()
+            .map(|it| self.incident(it))
+            .chain(stuck)
+            .collect()
     }
 
     fn incident(&self, difference: &Difference) -> Incident {
@@ -187,13 +218,30 @@ impl<'a> Exercised<'a> {
                 "[the requests up to round {round}, which `workloads reduce` shrinks]"
             )],
         });
+        if lines.len() > LISTED {
+            let omitted = lines.len() - LISTED;
+            lines.splice(..omitted, [format!("[{omitted} earlier steps]")]);
+        }
+        let others = Vec::from_iter(
+            difference
+                .fields()
+                .into_iter()
+                .filter(|it| *it != difference.field()),
+        );
+        let result = match others.is_empty() {
+            true => result,
+            false => format!(
+                "{result}; these fields differ too: {}",
+                abridged(&others.join(", "))
+            ),
+        };
         let sentence = format!("{}: {result}", lines.join("; "));
         let facts = lines
             .into_iter()
             .map(|it| (between.0, it))
             .chain([(between.1, result)]);
         let mut incident = Incident::new(IncidentKind::StateDiffers, headline, sentence, facts.collect());
-        incident.signature = Some(self.signature(difference));
+        incident.signature = Some(self.ledger.signature(difference));
         incident
     }
 
@@ -211,7 +259,7 @@ impl<'a> Exercised<'a> {
         let symptom = finding.signature.symptom();
         self.findings
             .iter()
-            .find(|it| self.signature(it).symptom() == symptom)
+            .find(|it| self.ledger.signature(it).symptom() == symptom)
     }
 
     /// The names of the requests that were sent at least three times, and never had a known outcome.
@@ -227,6 +275,42 @@ impl<'a> Exercised<'a> {
         }
         outcomes.retain(|_, all| all.len() >= 3 && all.iter().all(|it| *it == Outcome::Info));
         outcomes.into_keys().collect()
+    }
+
+    /// The doubt, if most kinds of request in a search were hardly ever accepted in a sequence that was compared.
+    fn ineffective(&self) -> Option<String> {
+        setting(self.history, "script").is_none().then_some(())?;
+        let requests = || {
+            self.history
+                .operations()
+                .filter_map(|it| Some((request_of(it)?, it)))
+        };
+        let indeterminate = requests().filter(|(_, it)| it.outcome() == Outcome::Info);
+        let indeterminate = BTreeSet::from_iter(indeterminate.map(|((owner, _), _)| owner));
+        let is_searched = |owner: Owner| {
+            let round = self.ledger.rounds.get(owner.round);
+            round.is_some_and(|it| it.purpose == Purpose::Search && owner.sequence < it.sequences.len())
+        };
+        // For each name: how many were sent, how many took effect, and the last error.
+        let mut counts = BTreeMap::<String, (usize, usize, Option<&str>)>::new();
+        for ((owner, request), operation) in requests().filter(|((owner, _), _)| is_searched(*owner)) {
+            let (sent, effective, error) = counts.entry(request.name).or_default();
+            *sent += 1;
+            *effective += usize::from(operation.outcome() == Outcome::Ok && !indeterminate.contains(&owner));
+            *error = operation.error().or(*error);
+        }
+        let all = counts.len();
+        counts.retain(|_, (sent, effective, _)| *effective * RARELY < *sent);
+        let (example, error) = counts.iter().find_map(|(name, it)| Some((name, it.2?))).unzip();
+        (2 * counts.len() > all).then(|| {
+            format!(
+                "{} of {all} requests never or hardly ever took effect: {}.{} Correct them, or list them in `except` of \
+                 [exercise]",
+                counts.len(),
+                abridged(&Vec::from_iter(counts.keys().map(String::as_str)).join(", ")),
+                example.zip(error).map_or_else(String::new, |(name, it)| format!(" The last error of `{name}`: {it:.300}.")),
+            )
+        })
     }
 
     /// Whether the run had one node and no faults.
@@ -249,7 +333,7 @@ impl<'a> Exercised<'a> {
         } = &self.ledger;
         let mut doubts = Vec::from_iter(unstable.values().take(5).map(Change::advice));
         doubts.extend(Note::incomplete_faults(self.history));
-        doubts.extend(self.unanswered().iter().map(|name| {
+        doubts.extend(self.unanswered().iter().take(LISTED).map(|name| {
             format!(
                 "every `{name}` was indeterminate, so its effect was never compared. Read the node's log, increase \
                  --timeout, or list it in `except` of [exercise]"
@@ -273,6 +357,7 @@ impl<'a> Exercised<'a> {
                 .filter(|it| !compared.contains(&Some((*it).clone())));
             doubts.extend(missed.map(|it| format!("no data was compared across `{it}`")));
         }
+        doubts.extend(self.ineffective());
         doubts
     }
 
@@ -290,7 +375,7 @@ impl<'a> Exercised<'a> {
                 "Always refused ({} of {} requests): {}",
                 refused.len(),
                 accepted.len(),
-                refused.join(", ")
+                abridged(&refused.join(", "))
             )
         }));
         if self.only_tests_survival() {

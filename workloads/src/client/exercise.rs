@@ -1,17 +1,21 @@
 //! Sends the requests of `[exercise]`, and takes its dumps.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use checker::history::Value;
+use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 use super::{Client, bind_params, lost_outcome};
 use crate::exercise::{
-    DUMP, Dump, DumpRules, KEYS, LARGEST_DUMP, Owner, Pattern, REQUEST, Sequences, render, round_prefix,
+    DUMP, Dump, DumpRules, KEYS, LARGEST_DUMP, Owner, Pattern, REQUEST, Sequences, Yield, abridged, render,
+    round_prefix,
 };
 use crate::generator::Invocation;
 use crate::system::{
@@ -32,6 +36,9 @@ pub(crate) struct Exerciser {
     /// The working directory of shell commands.
     here: PathBuf,
     nodes: usize,
+    /// By the template of each dump request that is sent for each key.
+    yields: Mutex<BTreeMap<String, Yield>>,
+    has_queued: AtomicBool,
 }
 
 impl Exerciser {
@@ -42,20 +49,39 @@ impl Exerciser {
             system: system.clone(),
             here: here.to_owned(),
             nodes,
+            yields: Mutex::default(),
+            has_queued: AtomicBool::new(false),
         })
     }
 
-    fn pattern(&self, text: &str) -> Result<Pattern, String> {
-        (self.table).pattern(text, &self.system, self.nodes, self.system.client.is_some())
+    fn parser(&self) -> impl FnMut(&str) -> Result<Pattern, String> + use<> {
+        (self.table).parser(&self.system, self.nodes, self.system.client.is_some())
+    }
+
+    /// Whether the store has responded with 202, and so applies requests after its response.
+    pub(crate) fn has_queued(&self) -> bool {
+        self.has_queued.load(Ordering::Relaxed)
+    }
+
+    /// Why the dumps so far are incomplete, if one of their requests has only ever failed.
+    pub(crate) fn failing_dump_request(&self) -> Option<String> {
+        let Some(DumpSource::Requests(requests)) = &self.table.dump else {
+            return None;
+        };
+        let yields = self.yields.lock();
+        requests.iter().find_map(|(name, template)| {
+            let error = yields.get(template)?.failure()?;
+            Some(format!(
+                "the dump request `{name:.100}` has never returned any data, so its part of the state was not compared \
+                 ({error:.300}). Correct or remove it in `dump.requests` of [exercise]"
+            ))
+        })
     }
 
     /// The generator of requests. A program that lists them may ask `member`.
     pub(crate) async fn sequences(&self, member: &Member, seed: u64) -> anyhow::Result<Sequences> {
-        let parse = |all: &[String]| {
-            all.iter()
-                .map(|it| self.pattern(it))
-                .collect::<Result<Vec<_>, _>>()
-        };
+        let mut parser = self.parser();
+        let mut parse = |all: &[String]| all.iter().map(|it| parser(it)).collect::<Result<Vec<_>, _>>();
         let lines =
             |text: String| Vec::from_iter(text.lines().filter(|it| !it.trim().is_empty()).map(str::to_owned));
         let listed = match &self.table.requests {
@@ -74,8 +100,8 @@ impl Exerciser {
             let invocation = Invocation::new(REQUEST, prefix, Value::from(text.as_str()));
             return session.invoke_verbatim(node, &invocation, false).await;
         }
-        let mut call = match call_of(client.driver, &text) {
-            Ok(call) => call,
+        let (mut call, method) = match call_of(client.driver, &text) {
+            Ok(it) => (it.call, it.method),
             Err(why) => return Outcome::fail(why),
         };
         if let Call::Http { headers, .. } = &mut call {
@@ -83,8 +109,17 @@ impl Exerciser {
             headers.retain(|(name, _)| !own.keys().any(|it| it.eq_ignore_ascii_case(name)));
             headers.extend(own.iter().map(|(name, it)| (name.clone(), it.fill(&params))));
         }
-        match tokio::time::timeout(client.patience, client.exchange(node, call)).await {
-            Ok(Ok(answer)) => outcome(answer, client.driver),
+        let exchange = async {
+            match method {
+                Some(method) => client.http.exchange_as(method, client.current(node), call).await,
+                None => client.exchange(node, call).await,
+            }
+        };
+        match tokio::time::timeout(client.patience, exchange).await {
+            Ok(Ok(answer)) => {
+                self.has_queued.fetch_or(answer.status == 202, Ordering::Relaxed);
+                outcome(answer, client.driver)
+            }
             Ok(Err(lost)) => lost_outcome(lost.sent, lost.error),
             Err(_) => Outcome::info("timeout"),
         }
@@ -98,7 +133,7 @@ impl Exerciser {
         template: &str,
         (round, sequences): (usize, usize),
     ) -> Result<Json, String> {
-        let pattern = self.pattern(template)?;
+        let pattern = self.parser()(template)?;
         if !pattern.has_key() {
             return result(
                 self.send(client, node, &round_prefix(round), &pattern.for_key(1))
@@ -108,13 +143,13 @@ impl Exerciser {
         let mut all = json!({});
         for (sequence, key) in (0..sequences).flat_map(|it| (1..=KEYS).map(move |key| (it, key))) {
             let prefix = Owner { round, sequence }.prefix();
-            all[format!("{prefix}{key}")] = match self
-                .send(client, node, &prefix, &pattern.for_key(key))
-                .await
-            {
-                Outcome::Fail { error } if error.starts_with(REFUSED) || client.is_program() => Json::Null,
-                outcome => result(outcome)?,
+            let response = match self.send(client, node, &prefix, &pattern.for_key(key)).await {
+                Outcome::Fail { error } if error.starts_with(REFUSED) || client.is_program() => Err(error),
+                outcome => Ok(result(outcome)?),
             };
+            (self.yields.lock().entry(template.to_owned()).or_default())
+                .add(response.as_ref().map_err(String::as_str));
+            all[format!("{prefix}{key}")] = response.unwrap_or_default();
         }
         Ok(all)
     }
@@ -202,11 +237,15 @@ impl Exerciser {
         match tokio::time::timeout(SHELL_LIMIT, run).await {
             Ok(Ok((status, output, _))) if status.success() => Ok(output),
             Ok(Ok((status, _, errors))) => Err(format!(
-                "`{text}` failed with {status}: {:.300}",
+                "`{}` failed with {status}: {:.300}",
+                abridged(&text),
                 errors.trim().lines().last().unwrap_or_default()
             )),
             Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err(format!("`{text}` did not finish within {SHELL_LIMIT:?}")),
+            Err(_) => Err(format!(
+                "`{}` did not finish within {SHELL_LIMIT:?}",
+                abridged(&text)
+            )),
         }
     }
 }

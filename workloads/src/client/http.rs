@@ -139,6 +139,18 @@ impl Http {
         request.build().map_err(|error| error.to_string())
     }
 
+    /// Like [`Transport::exchange`], with any method in place of the call's own.
+    pub(super) async fn exchange_as(
+        &self,
+        method: reqwest::Method,
+        node: SocketAddr,
+        call: Call,
+    ) -> Result<Answer, Lost> {
+        let mut request = self.request(node, call).map_err(Lost::unsent)?;
+        *request.method_mut() = method;
+        self.answer(node, request).await
+    }
+
     async fn answer(&self, node: SocketAddr, request: reqwest::Request) -> Result<Answer, Lost> {
         let sent = self.client(node).map_err(Lost::unsent)?.execute(request).await;
         let mut response = sent.map_err(|error| lost(&error))?;

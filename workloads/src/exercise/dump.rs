@@ -7,7 +7,8 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value as Json, json};
 use sha2::{Digest, Sha256};
 
-use super::keys::{Owner, keys_in};
+use super::keys::{Owner, keys_in, without_keys};
+use crate::finding::{IncidentKind, Signature};
 
 /// The largest dump, in bytes.
 pub(crate) const LARGEST_DUMP: usize = 4 << 20;
@@ -62,6 +63,11 @@ impl Change {
         field.replace(['/', '*'], " ") + part
     }
 
+    /// The signature of a difference in its field, after any request.
+    pub(crate) fn signature(&self) -> Signature {
+        Signature::new(IncidentKind::StateDiffers.name()).with_message(&self.words())
+    }
+
     /// What to tell the user if no request has caused it.
     pub(crate) fn advice(&self) -> String {
         let (Self { path, from, to }, field) = (self, self.field());
@@ -81,6 +87,32 @@ impl Change {
     pub(crate) fn is_ignored(&self, ignore: &[String]) -> bool {
         std::iter::successors(Some(self.path.as_str()), |it| Some(it.rsplit_once('/')?.0))
             .any(|it| is_listed(ignore, it))
+    }
+}
+
+/// What a dump request for each key has returned. A refusal may only mean that the key does not exist.
+#[derive(Debug, Default)]
+pub(crate) struct Yield {
+    /// The first response, which is for an empty store: `None` inside for a refusal.
+    blank: Option<Option<String>>,
+    has_data: bool,
+    last_error: Option<String>,
+}
+
+impl Yield {
+    pub(crate) fn add(&mut self, response: Result<&Json, &str>) {
+        if self.has_data {
+            return;
+        }
+        let text = response.ok().map(|it| without_keys(&it.to_string()));
+        let blank = self.blank.get_or_insert_with(|| text.clone());
+        self.has_data = text.is_some() && text != *blank;
+        self.last_error = response.err().map(str::to_owned).or(self.last_error.take());
+    }
+
+    /// Its last error, if it has been refused and has never shown any data.
+    pub(crate) fn failure(&self) -> Option<&str> {
+        self.last_error.as_deref().filter(|_| !self.has_data)
     }
 }
 

@@ -17,13 +17,57 @@ const LONGEST_OPENING: usize = 24;
 const MOST_OPENINGS: usize = 1000;
 
 pub(crate) struct Sequences {
-    start: Vec<Pattern>,
+    start: Vec<(String, Pattern)>,
     templates: Vec<(String, Pattern)>,
     /// The fewest requests that have led to each kind of state.
     openings: BTreeMap<Features, Vec<Request>>,
     /// One for each opening.
     weights: Vec<f64>,
     random: ChaCha12Rng,
+}
+
+/// How often each of the names occurs.
+fn counts<'a>(names: impl Iterator<Item = &'a String>) -> BTreeMap<String, usize> {
+    let mut counts = BTreeMap::new();
+    names.for_each(|it| *counts.entry(it.clone()).or_default() += 1);
+    counts
+}
+
+/// A different name for each different template, since a known bug accepts a request by its name. Those that share their first
+/// words also get a slash and a word that only they have, or else a number.
+fn names(start: &[Pattern], others: &[Pattern]) -> Vec<String> {
+    let short = Vec::from_iter(others.iter().map(|it| it.name(0)));
+    let shared = counts(short.iter());
+    let longer = others
+        .iter()
+        .zip(&short)
+        .map(|(it, name)| it.name(if shared[name] > 1 { 2 } else { 0 }));
+    let mut names = Vec::from_iter(start.iter().map(|it| it.name(0)).chain(longer));
+    let all = Vec::from_iter(start.iter().chain(others));
+    // A template may be listed twice, to make it more frequent.
+    let mut groups = BTreeMap::<String, BTreeMap<&Pattern, Vec<usize>>>::new();
+    for (place, (name, pattern)) in names.iter().zip(&all).enumerate() {
+        groups
+            .entry(name.clone())
+            .or_default()
+            .entry(pattern)
+            .or_default()
+            .push(place);
+    }
+    for (name, group) in groups.into_iter().filter(|(_, group)| group.len() > 1) {
+        let mut group = Vec::from_iter(group.into_iter().map(|(it, places)| (places, it.words())));
+        group.sort();
+        let uses = counts(group.iter().flat_map(|(_, words)| words));
+        for (number, (places, words)) in (1..).zip(&group) {
+            let own = words
+                .iter()
+                .find(|it| uses[*it] == 1)
+                .cloned()
+                .unwrap_or(format!("{number}"));
+            places.iter().for_each(|it| names[*it] = format!("{name}/{own}"));
+        }
+    }
+    names
 }
 
 impl Sequences {
@@ -34,12 +78,16 @@ impl Sequences {
         except: &[String],
         seed: u64,
     ) -> Result<Self, String> {
-        let short = Vec::from_iter(all.iter().map(|it| it.name(0)));
-        let named = all.iter().zip(&short).map(|(pattern, name)| {
-            let is_shared = short.iter().filter(|it| *it == name).count() > 1;
-            (pattern.name(if is_shared { 2 } else { 0 }), pattern.clone())
-        });
-        let templates = Vec::from_iter(named.filter(|(name, _)| !except.contains(name)));
+        let names = names(&start, all);
+        let (start_names, names) = names.split_at(start.len());
+        let start = start_names.iter().cloned().zip(start).collect();
+        let is_excepted = |name: &String| {
+            except
+                .iter()
+                .any(|it| it == name || name.split('/').next() == Some(it))
+        };
+        let named = names.iter().cloned().zip(all.iter().cloned());
+        let templates = Vec::from_iter(named.filter(|(name, _)| !is_excepted(name)));
         if templates.is_empty() {
             return Err("there is no request to send".to_owned());
         }
@@ -73,9 +121,9 @@ impl Sequences {
         let mut length = 1 + self.below(longest);
         if requests.is_empty() {
             length += 2;
-            for pattern in &self.start {
+            for (name, pattern) in &self.start {
                 for key in (1..=keys).filter(|key| *key == 1 || pattern.has_key()) {
-                    requests.push(request(pattern.name(0), pattern.draw(&[key], &mut self.random)));
+                    requests.push(request(name.clone(), pattern.draw(&[key], &mut self.random)));
                 }
             }
         } else {

@@ -1,5 +1,6 @@
-//! Compares the dumps of a run, and groups the differences into findings.
+//! Compares the dumps of a run.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use checker::history::{Nanos, Outcome};
@@ -9,16 +10,15 @@ use serde_json::Value as Json;
 
 use super::dump::{Change, Dump, Features, MISSING, add_features};
 use super::keys::{Owner, keys_in, round_prefix, without_keys};
-use super::script::{Case, Purpose, Request, Round, Script};
-
-/// The most sequences that confirm a fix.
-const MOST_ORIGINALS: usize = 20;
+use super::script::{Purpose, Request, Round};
+use super::witness::Stuck;
 
 /// An event of a history besides requests and dumps.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "step", rename_all = "kebab-case")]
 pub(crate) enum Mark {
-    /// Round 0 has no requests. The sequences from the number `sequences` on are markers, one for each value of `after`.
+    /// Round 0 has no requests. The sequences from the number `sequences` on are markers, one for each value of `after`,
+    /// and then probes.
     Round {
         purpose: Purpose,
         faults: Vec<FaultSpec>,
@@ -26,6 +26,7 @@ pub(crate) enum Mark {
     },
     /// The latest dumps have settled.
     Compare(Comparison),
+    Stuck(Stuck),
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -56,6 +57,19 @@ impl Difference {
         self.changes[0].field()
     }
 
+    pub(crate) fn fields(&self) -> BTreeSet<String> {
+        self.changes.iter().map(Change::field).collect()
+    }
+
+    pub(super) fn with(&self, changes: Vec<Change>) -> Self {
+        Self {
+            comparison: self.comparison.clone(),
+            node: self.node.clone(),
+            changes,
+            ..*self
+        }
+    }
+
     pub(crate) fn has_key(&self) -> bool {
         Owner::of(&self.changes[0].path).is_some()
     }
@@ -69,12 +83,16 @@ impl Difference {
 pub(crate) struct Ledger {
     pub(crate) rounds: Vec<Round>,
     pub(crate) differences: Vec<Difference>,
+    /// What has not recovered from a fault, and when that was concluded.
+    pub(crate) stuck: Vec<(Nanos, Stuck)>,
     /// The changes that controls have shown, by their fields.
     pub(crate) unstable: BTreeMap<String, Change>,
     /// The labels of the faults across which the effect of some request was compared. `None` stands for no fault.
     pub(crate) compared: BTreeSet<Option<String>>,
-    /// See [`Script::marker`].
+    /// See [`super::Script::marker`].
     pub(crate) marker: Vec<Request>,
+    /// Whether some dump has named a key.
+    pub(crate) has_keys: bool,
     /// Whether some dump has had the keys of an earlier round.
     pub(crate) has_earlier_keys: bool,
     /// The sequences that later rounds do not compare, because they have differed or may still change.
@@ -101,6 +119,9 @@ impl Ledger {
             self.unreliable.insert(owner);
             self.excluded.extend([Some(owner.sequence), None]);
         }
+        if self.is_probe(owner.sequence) {
+            return;
+        }
         match self
             .rounds
             .last_mut()
@@ -110,6 +131,10 @@ impl Ledger {
             None if self.marker_owner.replace(owner) == Some(owner) => self.marker.push(request),
             None => self.marker = vec![request],
         }
+    }
+
+    fn is_probe(&self, sequence: usize) -> bool {
+        (self.rounds.last()).is_some_and(|it| sequence > it.sequences.len() + it.faults.len())
     }
 
     /// Returns a change since the node's last dump.
@@ -153,6 +178,7 @@ impl Ledger {
             }
             Mark::Compare(comparison) if !self.rounds.is_empty() => self.compare(comparison, at),
             Mark::Compare(_) => {}
+            Mark::Stuck(stuck) => self.stuck.push((at, stuck.clone())),
         }
         self.since.clear();
     }
@@ -162,7 +188,13 @@ impl Ledger {
         if comparison.follows_requests {
             self.expected = self.latest.get(&comparison.writer).cloned().unwrap_or_default();
         }
-        let mut owners = self.expected.entries.keys().filter_map(|it| Owner::of(it));
+        let mut owners = self
+            .expected
+            .entries
+            .keys()
+            .filter_map(|it| Owner::of(it))
+            .peekable();
+        self.has_keys |= owners.peek().is_some();
         self.has_earlier_keys = self.has_earlier_keys || owners.any(|it| it.round < round);
         if round == 0 {
             let entries = self.expected.entries.iter();
@@ -172,7 +204,7 @@ impl Ledger {
         }
         if self
             .affected(&self.expected)
-            .any(|it| !self.excluded.contains(&it))
+            .any(|it| !self.excluded.contains(&it) && !it.is_some_and(|it| self.is_probe(it)))
         {
             let fault = self.rounds[round].faults.get(comparison.after.wrapping_sub(1));
             self.compared.insert(
@@ -285,9 +317,12 @@ impl Ledger {
         };
         let fault = self.rounds[round].faults.get(comparison.after.wrapping_sub(1));
         let is_upgrade = !comparison.follows_requests && fault.is_some_and(|it| it.kind.name() == "upgrade");
-        let (mut found, mut behind) = (BTreeMap::<_, Difference>::new(), None);
-        let others = self.latest.iter().filter(|(node, _)| *node != writer);
-        for (node, dump) in [(writer, own)].into_iter().chain(others) {
+        let (mut found, mut behind, mut has_changed_key) = (BTreeMap::<_, Difference>::new(), None, false);
+        let (others, mut first_nodes) = (
+            self.latest.iter().filter(|(node, _)| *node != writer),
+            BTreeMap::new(),
+        );
+        for (place, (node, dump)) in [(writer, own)].into_iter().chain(others).enumerate() {
             let mut is_level = None;
             for change in expected.changes(dump) {
                 let owner = Owner::of(&change.path);
@@ -295,18 +330,23 @@ impl Ledger {
                 let group = (sequence, owner.is_some());
                 // A new version may report more fields, but no more keys.
                 let is_key = owner.is_some() && dump.entries.contains_key(&change.path);
-                if owner.is_some_and(|it| !self.is_compared(it))
-                    || is_upgrade && change.from == MISSING && !is_key
-                    || self.excluded.contains(&sequence)
-                    || found.get(&group).is_some_and(|it| it.node != *node)
-                {
+                if is_upgrade && change.from == MISSING && !is_key {
+                    continue;
+                }
+                has_changed_key |= owner.is_some();
+                if owner.is_some_and(|it| !self.is_compared(it)) || self.excluded.contains(&sequence) {
+                    continue;
+                }
+                let first_node = first_nodes.entry((group, change.field()));
+                if matches!(&first_node, Entry::Occupied(it) if *it.get() != place) {
                     continue;
                 }
                 if !*is_level.get_or_insert_with(|| has_caught_up(node, dump)) {
                     behind.get_or_insert((node.clone(), change));
                     continue;
                 }
-                let difference = found.entry(group).or_insert_with(|| Difference {
+                first_node.or_insert(place);
+                let difference = found.entry((group, place)).or_insert_with(|| Difference {
                     round,
                     sequence,
                     comparison: comparison.clone(),
@@ -317,135 +357,23 @@ impl Ledger {
                 difference.changes.push(change);
             }
         }
-        // A count or a digest of all keys differs as soon as one key does.
-        if found.values().chain(&self.differences).any(Difference::has_key) {
-            found.remove(&(None, false));
+        // A count or a digest of all keys differs as soon as one key does, and between replicas it may do so for good.
+        let have_diverged =
+            || (self.differences.iter()).any(|it| it.has_key() && it.node != it.comparison.writer);
+        let is_explained =
+            has_changed_key && found.values().chain(&self.differences).any(Difference::has_key);
+        if is_explained || have_diverged() {
+            found.retain(|_, it| it.has_key());
         }
         (found.into_values().collect(), behind)
     }
 
-    /// Markers are never compared, and the keys of earlier rounds only during the search.
+    /// Markers and probes are never compared, and the keys of earlier rounds only during the search.
     fn is_compared(&self, owner: Owner) -> bool {
         match self.rounds.get(owner.round..) {
             Some([own, ..]) if owner.sequence >= own.sequences.len() => false,
             Some([_, .., last]) => last.purpose == Purpose::Search && !self.unreliable.contains(&owner),
             _ => true,
         }
-    }
-
-    /// What led to a difference of a sequence.
-    pub(crate) fn case(&self, difference: &Difference) -> Option<Case> {
-        let (round, comparison) = (&self.rounds[difference.round], &difference.comparison);
-        let end = comparison.after + usize::from(comparison.follows_requests);
-        let requests = round.sequences[difference.sequence?]
-            .iter()
-            .filter(|it| it.after < end);
-        Some(Case {
-            faults: round.faults.iter().take(comparison.after).cloned().collect(),
-            requests: requests.cloned().collect(),
-        })
-    }
-
-    /// The name of the last request that a difference needs, if it is shrunk.
-    pub(crate) fn culprit(&self, difference: &Difference) -> Option<String> {
-        (self.rounds[difference.round].purpose == Purpose::Shrunk).then_some(())?;
-        Some(self.case(difference)?.requests.pop()?.name)
-    }
-
-    /// The simplest difference of each kind. A shrunk one stands for all that have its field, its last request and
-    /// its power failure, and any other for all that have its field.
-    pub(crate) fn findings(&self) -> Vec<Difference> {
-        let mut all = self.differences.clone();
-        // The keys of earlier rounds show the same bugs, but have no short script.
-        let scripted = all
-            .iter()
-            .filter(|it| it.sequence.is_some())
-            .flat_map(|it| &it.changes);
-        let scripted = BTreeSet::from_iter(scripted.map(Change::field));
-        all.retain_mut(|it| {
-            if it.sequence.is_none() && it.has_key() {
-                it.changes.retain(|change| !scripted.contains(&change.field()));
-            }
-            it.changes
-                .retain(|change| !self.unstable.contains_key(&change.field()));
-            !it.changes.is_empty()
-        });
-        all.sort_by_cached_key(|it| (self.culprit(it).is_none(), self.case(it).map(|case| case.size())));
-        let mut kinds = Vec::<(String, Option<String>, bool)>::new();
-        all.retain(|difference| {
-            let (case, own) = (self.case(difference), self.culprit(difference));
-            let has = |name: &String| match &own {
-                Some(own) => own == name,
-                None => case.iter().flat_map(|it| &it.requests).any(|it| it.name == *name),
-            };
-            let mut faults = self.rounds[difference.round]
-                .faults
-                .iter()
-                .take(difference.comparison.after);
-            let loses_power = faults.any(|it| super::as_kill(it).is_some());
-            let is_new = !kinds.iter().any(|(field, name, needs_power)| {
-                name.iter().all(has) && difference.has(field) && (loses_power || !needs_power)
-            });
-            kinds.extend(is_new.then(|| (difference.field(), own.clone(), loses_power && own.is_some())));
-            is_new
-        });
-        all
-    }
-
-    /// The failing sequences of the search, without the requests that findings name. One that still fails has another bug.
-    pub(crate) fn without_culprits(&self) -> Vec<Case> {
-        let culprits = BTreeSet::from_iter(self.differences.iter().filter_map(|it| self.culprit(it)));
-        let searched =
-            (self.differences.iter()).filter(|it| self.rounds[it.round].purpose == Purpose::Search);
-        let strip = |mut case: Case| {
-            let before = case.requests.len();
-            case.requests.retain(|it| !culprits.contains(&it.name));
-            (1..before).contains(&case.requests.len()).then_some(case)
-        };
-        searched.filter_map(|it| strip(self.case(it)?)).collect()
-    }
-
-    /// The script that repeats a difference, or else the whole run.
-    pub(crate) fn script(&self, difference: Option<&Difference>) -> Script {
-        let last = difference.map_or(self.rounds.len().saturating_sub(1), |it| it.round);
-        let rounds = match difference.and_then(|it| self.case(it)) {
-            Some(case) if self.rounds[last].purpose != Purpose::Search => {
-                vec![case.into_round(self.rounds[last].purpose)]
-            }
-            _ => self
-                .rounds
-                .iter()
-                .take(last + 1)
-                .filter(|it| it.purpose != Purpose::Control)
-                .cloned()
-                .collect(),
-        };
-        let marker = self.marker.clone();
-        Script {
-            rounds,
-            marker,
-            shrink: false,
-        }
-    }
-
-    /// The sequences of the search that a shrunk difference stands for.
-    pub(crate) fn originals(&self, shrunk: &Difference) -> Option<Script> {
-        let (name, mut rounds) = (self.culprit(shrunk)?, Vec::<Round>::new());
-        let cases = (self.differences.iter())
-            .filter(|it| self.rounds[it.round].purpose == Purpose::Search && it.has(&shrunk.field()))
-            .filter_map(|it| self.case(it))
-            .filter(|case| case.requests.iter().any(|it| it.name == name));
-        for case in cases.take(MOST_ORIGINALS) {
-            match rounds.iter_mut().find(|it| it.faults == case.faults) {
-                Some(round) => round.sequences.push(case.requests),
-                None => rounds.push(case.into_round(Purpose::Search)),
-            }
-        }
-        let marker = self.marker.clone();
-        (!rounds.is_empty()).then_some(Script {
-            rounds,
-            marker,
-            shrink: true,
-        })
     }
 }

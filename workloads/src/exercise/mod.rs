@@ -5,8 +5,10 @@
 //! - Each sequence of each round has its own keys, so the key in a field's path identifies the requests behind it.
 //! - A run and the analysis of its history feed a [`Ledger`] with the same events, and so reach the same differences.
 //! - A sequence is not compared after a request with an unknown outcome, nor after its first difference.
+//! - A finding stands only for differences in its own fields, and once it is shrunk, only for those with its request.
 
 mod dump;
+mod findings;
 mod generate;
 mod keys;
 mod ledger;
@@ -15,14 +17,16 @@ mod script;
 mod shrink;
 #[cfg(test)]
 mod tests;
+mod witness;
 
-pub(crate) use dump::{Change, Dump, DumpRules, LARGEST_DUMP};
+pub(crate) use dump::{Change, Dump, DumpRules, LARGEST_DUMP, Yield};
 pub(crate) use generate::Sequences;
 pub(crate) use keys::{KEYS, Owner, round_prefix};
 pub(crate) use ledger::{Comparison, Difference, Ledger, Mark};
-pub(crate) use pattern::{Pattern, ValueSets, render};
-pub(crate) use script::{Case, Purpose, REDUCED_SCRIPT, Request, Round, Script, script_file};
+pub(crate) use pattern::{Parser, Pattern, ValueSets, render};
+pub(crate) use script::{Case, Purpose, REDUCED_SCRIPT, Request, Round, Script, abridged, script_file};
 pub(crate) use shrink::{Shrinker, as_kill, minimize};
+pub(crate) use witness::{Failing, Response, Scope, Stuck, WITNESSES, Witnesses};
 
 /// The name of the workload, and of the model in its histories.
 pub(crate) const EXERCISE: &str = "exercise";

@@ -3,7 +3,7 @@
 //! Drawing makes the choices. It leaves `{prefix}`, `{id}`, `{blob:SIZE}` and `{base64:TEXT}` for [`render`], so that a request
 //! stays short and can be repeated on other keys.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -26,11 +26,16 @@ const BUILT_IN: [(&str, &str); 3] = [
 ];
 const DEEPEST: usize = 32;
 const LARGEST_BLOB: usize = 16 << 20;
+/// The most bytes of a list of templates, with every use of a set of values written out.
+const LARGEST_EXPANSION: usize = 1 << 20;
+/// The most bytes of a request as it is sent, and the most blobs and encoded parts in it.
+const LARGEST_REQUEST: usize = 64 << 20;
+const MOST_ENCODINGS: usize = 1000;
 
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Pattern(Vec<Part>);
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Part {
     Text(String),
     Key,
@@ -59,12 +64,41 @@ fn is_name(text: &str) -> bool {
     text.starts_with(char::is_alphabetic) && text.chars().all(|it| it.is_alphanumeric() || it == '_')
 }
 
-impl Pattern {
-    pub(crate) fn parse(text: &str, values: &ValueSets) -> Result<Self, String> {
-        Self::nested(text, values, 0).map_err(|why| format!("`{text:.200}`: {why}"))
+/// Parses templates, which share a limit on their size.
+pub(crate) struct Parser {
+    values: ValueSets,
+    /// The bytes that may still be parsed.
+    room: usize,
+}
+
+impl Parser {
+    pub(crate) fn new(values: ValueSets) -> Self {
+        Self {
+            values,
+            room: LARGEST_EXPANSION,
+        }
     }
 
-    fn nested(mut text: &str, values: &ValueSets, depth: usize) -> Result<Self, String> {
+    pub(crate) fn parse(&mut self, text: &str) -> Result<Pattern, String> {
+        let mut parse = || {
+            self.spend(text)?;
+            let pattern = self.nested(text, 0)?;
+            check_size(&pattern.largest()).map(|()| pattern)
+        };
+        parse().map_err(|why| format!("`{text:.200}`: {why}"))
+    }
+
+    fn spend(&mut self, text: &str) -> Result<(), String> {
+        self.room = self.room.checked_sub(text.len() + 1).ok_or_else(|| {
+            format!(
+                "the templates exceed {} MiB with their `values` written out; use fewer levels of `values`, or {{blob:SIZE}}",
+                LARGEST_EXPANSION >> 20
+            )
+        })?;
+        Ok(())
+    }
+
+    fn nested(&mut self, mut text: &str, depth: usize) -> Result<Pattern, String> {
         if depth > DEEPEST {
             return Err("it is nested too deeply; does a set of `values` contain itself?".to_owned());
         }
@@ -76,48 +110,78 @@ impl Pattern {
         while let Some((before, rest)) = split_at(text, '{') {
             let (inner, rest) =
                 split_at(rest, '}').ok_or("a { is never closed; write \\{ for a single brace")?;
-            parts.extend([plain(before), Self::group(inner, values, depth + 1)?]);
+            parts.extend([plain(before), self.group(inner, depth + 1)?]);
             text = rest;
         }
         parts.push(plain(text));
-        Ok(Self(parts))
+        Ok(Pattern(parts))
     }
 
-    fn group(inner: &str, values: &ValueSets, depth: usize) -> Result<Part, String> {
-        let parse = |text: &str| Self::nested(text, values, depth);
-        let choice = |all: &[&str]| {
-            all.iter()
-                .map(|it| parse(it))
-                .collect::<Result<_, _>>()
-                .map(Part::Choice)
+    fn choice(&mut self, options: &[&str], depth: usize) -> Result<Part, String> {
+        let options = options.iter().map(|it| self.nested(it, depth));
+        options.collect::<Result<_, _>>().map(Part::Choice)
+    }
+
+    /// The choice that `{name}` stands for.
+    fn set(&mut self, name: &str, depth: usize) -> Result<Part, String> {
+        let set = match (self.values.get(name), BUILT_IN.iter().find(|it| it.0 == name)) {
+            (Some(set), _) if set.is_empty() => return Err(format!("`values.{name:.100}` is empty")),
+            (Some(set), _) => set.clone(),
+            (None, Some(set)) => vec![set.1.to_owned()],
+            (None, None) if name == "id" => return Ok(Part::Text("{id}".to_owned())),
+            (None, None) => {
+                return Err(format!(
+                    "unknown placeholder {{{name:.100}}}; use key, prefix, id, word, number or blob, or define `values.{name:.100}`"
+                ));
+            }
         };
+        set.iter().try_for_each(|it| self.spend(it))?;
+        self.choice(&Vec::from_iter(set.iter().map(String::as_str)), depth)
+    }
+
+    fn group(&mut self, inner: &str, depth: usize) -> Result<Part, String> {
         let (mut options, mut last) = (Vec::new(), inner);
         while let Some((option, rest)) = split_at(last, '|') {
             options.push(option);
             last = rest;
         }
         options.push(last);
-        match options[..] {
-            [name, "base64"] if is_name(name) => Ok(Part::Braces("base64:", parse(&format!("{{{name}}}"))?)),
-            [text, "base64"] => Ok(Part::Braces("base64:", parse(text)?)),
-            [_, _, ..] => choice(&options),
-            ["key"] => Ok(Part::Key),
-            ["prefix"] => Ok(Part::Prefix),
-            [name] if is_name(name) => match (values.get(name), BUILT_IN.iter().find(|it| it.0 == name)) {
-                (Some(set), _) if set.is_empty() => Err(format!("`values.{name}` is empty")),
-                (Some(set), _) => choice(&Vec::from_iter(set.iter().map(String::as_str))),
-                (None, Some(set)) => choice(&[set.1]),
-                (None, None) if name == "id" => Ok(Part::Text("{id}".to_owned())),
-                (None, None) => Err(format!(
-                    "unknown placeholder {{{name}}}; use key, prefix, id, word, number or blob, or define `values.{name}`"
-                )),
-            },
+        let (label, text) = match options[..] {
+            [name, "base64"] if is_name(name) => {
+                return Ok(Part::Braces(
+                    "base64:",
+                    self.nested(&format!("{{{name}}}"), depth)?,
+                ));
+            }
+            [text, "base64"] => ("base64:", text),
+            [_, _, ..] => return self.choice(&options, depth),
+            ["key"] => return Ok(Part::Key),
+            ["prefix"] => return Ok(Part::Prefix),
+            [name] if is_name(name) => return self.set(name, depth),
             // Doubled braces are single ones, as in the rest of a system file.
             _ => match inner.strip_prefix('{').and_then(|it| split_at(it, '}')) {
-                Some((doubled, "")) => Ok(Part::Braces("", parse(doubled)?)),
-                _ => Ok(Part::Braces("", parse(inner)?)),
+                Some((doubled, "")) => ("", doubled),
+                _ => ("", inner),
             },
-        }
+        };
+        Ok(Part::Braces(label, self.nested(text, depth)?))
+    }
+}
+
+impl Pattern {
+    /// The request that is the largest when it is sent.
+    fn largest(&self) -> String {
+        let largest = |part: &Part| match part {
+            Part::Text(text) => text.clone(),
+            Part::Key | Part::Prefix => "{prefix}".to_owned(),
+            Part::Choice(options) if options.len() == 1 => options[0].largest(),
+            Part::Choice(options) => {
+                let all = options.iter().map(Self::largest);
+                all.max_by_key(|it| rendered_size(it)).unwrap_or_default()
+            }
+            Part::Braces(label, inner) => format!("{{{label}{}}}", inner.largest()),
+        };
+        self.0.iter().map(largest).collect()
     }
 
     /// A request whose keys are drawn from the numbers in `keys`.
@@ -153,6 +217,21 @@ impl Pattern {
         })
     }
 
+    /// The short words that each of its requests has.
+    pub(super) fn words(&self) -> BTreeSet<String> {
+        let words = |part: &Part| match part {
+            Part::Text(text) => {
+                let all = text.split(|it: char| !it.is_alphanumeric());
+                all.filter(|it| it.len() <= 40 && is_name(it))
+                    .map(str::to_owned)
+                    .collect()
+            }
+            Part::Braces(_, inner) => inner.words(),
+            _ => BTreeSet::new(),
+        };
+        self.0.iter().flat_map(words).collect()
+    }
+
     /// Its words before the first placeholder, and `more` of the later ones: `XGROUP-CREATE`.
     pub(super) fn name(&self, more: usize) -> String {
         let mut texts = self.0.iter().filter_map(|part| match part {
@@ -165,8 +244,48 @@ impl Pattern {
         let first = texts.next().into_iter().flatten().take(6);
         match Vec::from_iter(first.chain(texts.flatten().take(more))) {
             words if words.is_empty() => "request".to_owned(),
-            words => words.join("-"),
+            words => format!("{:.200}", words.join("-")),
         }
+    }
+}
+
+/// About how many bytes [`render`] makes of a drawn request.
+fn rendered_size(text: &str) -> usize {
+    // For each open brace, its place and the size before it.
+    let (mut open, mut size) = (Vec::new(), 0_usize);
+    for (at, byte) in text.bytes().enumerate() {
+        if byte == b'{' {
+            open.push((at + 1, size));
+        } else if byte == b'}'
+            && let Some((start, before)) = open.pop()
+        {
+            let inner = &text[start..at];
+            if let Some(blob) = inner.strip_prefix("blob:") {
+                size = before.saturating_add(blob.parse().unwrap_or(0).min(LARGEST_BLOB));
+            } else if inner.starts_with("base64:") {
+                size = size.saturating_add((size - before) / 3);
+            }
+        }
+        size = size.saturating_add(1);
+    }
+    size
+}
+
+/// Refuses a drawn request that is too large to send.
+pub(super) fn check_size(text: &str) -> Result<(), String> {
+    if !text.contains("{b") && text.len() <= LARGEST_REQUEST {
+        Ok(())
+    } else if text.matches("{blob:").count() + text.matches("{base64:").count() > MOST_ENCODINGS {
+        Err(format!(
+            "a request may have at most {MOST_ENCODINGS} blobs and base64 parts"
+        ))
+    } else if rendered_size(text) > LARGEST_REQUEST {
+        Err(format!(
+            "a request may have at most {} MiB; use smaller blobs",
+            LARGEST_REQUEST >> 20
+        ))
+    } else {
+        Ok(())
     }
 }
 

@@ -1,10 +1,23 @@
 //! Rounds of requests and faults, and the files that `--script` reads.
 
+use std::io::Read;
 use std::path::Path;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use nemesis::FaultSpec;
 use serde::{Deserialize, Serialize};
+
+use super::pattern::check_size;
+use crate::finding::Signature;
+
+/// The limits of a script: its bytes, its rounds and its faults, and the sequences of a round.
+const LARGEST_SCRIPT: u64 = 64 << 20;
+const MOST_STEPS: usize = 10_000;
+const MOST_SEQUENCES: usize = u16::MAX as usize;
+/// The most bytes of a request's name, and of a fault as text.
+const LONGEST_NAME: usize = 1000;
+/// The most characters that a message quotes of a request or an error.
+const QUOTED: usize = 300;
 
 /// The result of `reduce`, in the run's folder.
 pub(crate) const REDUCED_SCRIPT: &str = "reduced/script.json";
@@ -68,7 +81,34 @@ pub(crate) struct Script {
     pub(crate) shrink: bool,
 }
 
+impl Request {
+    /// Whether it acts on the keys of its sequence.
+    pub(crate) fn has_key(&self) -> bool {
+        self.text.contains("{prefix}") || self.text.contains("{id}")
+    }
+}
+
+/// The start and the end of a long text.
+pub(crate) fn abridged(text: &str) -> String {
+    let end = text.char_indices().rev().nth(QUOTED / 3).map_or(0, |(at, _)| at);
+    match text.chars().nth(QUOTED) {
+        Some(_) => format!("{text:.*} ... {}", QUOTED * 2 / 3, &text[end..]),
+        None => text.to_owned(),
+    }
+}
+
 impl Case {
+    /// The same for two cases that send the same requests around the same faults.
+    pub(crate) fn id(&self) -> String {
+        serde_json::json!([self.faults, self.requests]).to_string()
+    }
+
+    /// The signature, with its faults as those that the bug needs.
+    pub(crate) fn needed_by(&self, signature: Signature) -> Signature {
+        let labels = Vec::from_iter(self.faults.iter().map(FaultSpec::label));
+        signature.needing(labels.iter().map(String::as_str))
+    }
+
     pub(crate) fn into_round(self, purpose: Purpose) -> Round {
         Round {
             purpose,
@@ -85,7 +125,7 @@ impl Round {
         for after in 0..=self.faults.len() {
             for (sequence, requests) in self.sequences.iter().enumerate() {
                 for request in requests.iter().filter(|it| it.after == after) {
-                    lines.push(request.text.replace("{prefix}", &prefix(sequence)));
+                    lines.push(abridged(&request.text.replace("{prefix}", &prefix(sequence))));
                 }
             }
             lines.extend(self.faults.get(after).map(|fault| format!("[{fault}]")));
@@ -97,21 +137,58 @@ impl Round {
 impl Script {
     pub(crate) fn read(path: &Path) -> Result<Self> {
         let read = || {
-            let script: Self = serde_json::from_slice(&std::fs::read(path)?)?;
-            let fits = |round: &Round| {
-                round
-                    .sequences
-                    .iter()
-                    .flatten()
-                    .all(|it| it.after <= round.faults.len())
-            };
+            let (file, mut bytes) = (std::fs::File::open(path)?, Vec::new());
+            let is_small = file.metadata()?.len() <= LARGEST_SCRIPT
+                && file.take(LARGEST_SCRIPT + 1).read_to_end(&mut bytes)? as u64 <= LARGEST_SCRIPT;
             ensure!(
-                script.rounds.iter().all(fits),
-                "`after` of a request exceeds the faults of its round"
+                is_small,
+                "it is larger than {} MiB; remove some rounds",
+                LARGEST_SCRIPT >> 20
             );
-            anyhow::Ok(script)
+            Self::parse(&bytes)
         };
         read().with_context(|| format!("cannot read the script {}", path.display()))
+    }
+
+    pub(super) fn parse(bytes: &[u8]) -> Result<Self> {
+        let script: Self = serde_json::from_slice(bytes).map_err(|it| anyhow!(abridged(&it.to_string())))?;
+        ensure!(
+            script.rounds.len().max(script.faults().count()) <= MOST_STEPS,
+            "it has more than {MOST_STEPS} rounds or faults; remove some"
+        );
+        let check = |request: &Request| {
+            ensure!(
+                request.name.len() <= LONGEST_NAME,
+                "the name of a request is longer than {LONGEST_NAME} bytes"
+            );
+            check_size(&request.text).map_err(|why| anyhow!("`{}`: {why}", abridged(&request.text)))
+        };
+        script.marker.iter().try_for_each(check).context("marker")?;
+        for (number, round) in (1..).zip(&script.rounds) {
+            let (count, mut requests) = (round.sequences.len(), round.sequences.iter().flatten());
+            // A round of trials has three times as many as one of the search.
+            let most = if round.purpose == Purpose::Search {
+                MOST_SEQUENCES
+            } else {
+                3 * MOST_SEQUENCES
+            };
+            ensure!(
+                count <= most,
+                "round {number} has {count} sequences; split it into rounds of at most {most}"
+            );
+            ensure!(
+                round.faults.iter().all(|it| it.to_string().len() <= LONGEST_NAME),
+                "a fault of round {number} is longer than {LONGEST_NAME} bytes"
+            );
+            ensure!(
+                requests.clone().all(|it| it.after <= round.faults.len()),
+                "`after` of a request exceeds the faults of round {number}"
+            );
+            requests
+                .try_for_each(check)
+                .with_context(|| format!("round {number}"))?;
+        }
+        Ok(script)
     }
 
     pub(crate) fn faults(&self) -> impl Iterator<Item = &FaultSpec> {

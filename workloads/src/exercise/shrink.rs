@@ -26,12 +26,17 @@ pub(crate) fn as_kill(fault: &FaultSpec) -> Option<FaultSpec> {
 }
 
 impl Case {
-    pub(super) fn size(&self) -> (usize, usize, usize) {
+    pub(crate) fn size(&self) -> (usize, usize, usize) {
         let harsher = self
             .faults
             .iter()
             .filter(|it| !matches!(it.kind, FaultKind::Kill { .. }));
         (self.faults.len(), harsher.count(), self.requests.len())
+    }
+
+    /// Its first `length` requests, with all its faults.
+    pub(crate) fn start(&self, length: usize) -> Self {
+        self.keeping(|index, _| index < length)
     }
 
     fn keeping(&self, keep: impl Fn(usize, &Request) -> bool) -> Self {

@@ -26,7 +26,7 @@ fn kill() -> FaultSpec {
 #[test]
 fn templates_draw_each_choice_and_keep_json() {
     let drawn = |text: &str| {
-        let pattern = Pattern::parse(text, &ValueSets::new()).expect(text);
+        let pattern = Parser::new(ValueSets::new()).parse(text).expect(text);
         let mut random = ChaCha12Rng::seed_from_u64(1);
         Vec::from_iter(BTreeSet::from_iter(
             (0..99).map(|_| render(&pattern.draw(&[1], &mut random), "r1s2k")),
@@ -58,7 +58,10 @@ fn malformed_templates_are_refused() {
         ("{none}", "empty"),
     ] {
         assert!(
-            Pattern::parse(text, &values).expect_err(text).contains(why),
+            Parser::new(values.clone())
+                .parse(text)
+                .expect_err(text)
+                .contains(why),
             "{text}"
         );
     }
@@ -314,7 +317,7 @@ fn sequences_reuse_what_led_to_a_state() {
         SET,
         [json!({"r1s0k1": 1}), json!({"r1s0k1": 1})],
     );
-    let all = ["GET {key}", "DEL {key}"].map(|it| Pattern::parse(it, &ValueSets::new()).expect(it));
+    let all = ["GET {key}", "DEL {key}"].map(|it| Parser::new(ValueSets::new()).parse(it).expect(it));
     let mut sequences = Sequences::new(Vec::new(), &all, &["DEL".to_owned()], 1).expect("one is left");
     sequences.learn(ledger.reached());
     let first = BTreeSet::from_iter((0..99).map(|_| sequences.draw().remove(0).name));
@@ -381,5 +384,83 @@ fn upgrade_may_add_fields_but_not_keys() {
             );
         }
         assert_eq!(ledger.differences.len(), count);
+    }
+}
+
+#[test]
+fn different_templates_have_different_names() {
+    let templates = [
+        "PUT /{key}/in/out/add",
+        "PUT /{key}/in/out/remove",
+        "DEL {key} 1",
+        "DEL {key} 2",
+        "GET {key}",
+        "GET {key}",
+    ];
+    let all = templates.map(|it| Parser::new(ValueSets::new()).parse(it).expect(it));
+    let names = |except: &str| {
+        let mut sequences = Sequences::new(Vec::new(), &all, &[except.to_owned()], 1).expect("some are left");
+        Vec::from_iter(BTreeSet::from_iter(
+            (0..99).flat_map(|_| sequences.draw()).map(|it| it.name),
+        ))
+        .join(" ")
+    };
+    assert_eq!(names("DEL"), "GET PUT-in-out/add PUT-in-out/remove");
+    assert_eq!(names("PUT-in-out/add"), "DEL/1 DEL/2 GET PUT-in-out/remove");
+}
+
+#[test]
+fn dump_request_fails_unless_it_has_shown_data() {
+    let (data, echo) = ([json!("r0s0k1"), json!("a")], json!("r1s2k1"));
+    for (responses, expected) in [
+        (vec![Err("400"), Err("400")], Some("400")),
+        (vec![Err("404"), Ok(&data[1]), Err("404")], None),
+        (vec![Ok(&data[0]), Err("500"), Ok(&echo)], Some("500")),
+        (vec![Ok(&data[0]), Ok(&echo)], None),
+    ] {
+        let mut found = Yield::default();
+        responses.iter().for_each(|it| found.add(*it));
+        assert_eq!(found.failure(), expected, "{responses:?}");
+    }
+}
+
+#[test]
+fn oversized_templates_are_refused_briefly() {
+    let mut values = ValueSets::from([("v0".to_owned(), vec!["ha".to_owned()])]);
+    values.extend((1..10).map(|it| (format!("v{it}"), vec![format!("{{v{}}}", it - 1).repeat(10)])));
+    let nested = |inner: &str| (0..20).fold(inner.to_owned(), |inner, _| format!("{{{inner}|base64}}"));
+    for (text, why) in [
+        ("{v9}".to_owned(), "1 MiB"),
+        ("x".repeat(2 << 20), "1 MiB"),
+        (format!("{{{}}}", "x".repeat(99_999)), "unknown placeholder"),
+        ("{a|{blob:16000000}}".repeat(5), "64 MiB"),
+        (nested("{blob:1000000}"), "64 MiB"),
+        ("{blob:1}".repeat(1001), "1000 blobs"),
+    ] {
+        let error = Parser::new(values.clone()).parse(&text).expect_err(why);
+        assert!(error.contains(why) && error.len() < 600, "{error:.999}");
+    }
+    assert!(Parser::new(values).parse("{v3} {{blob:16000000}|base64}").is_ok());
+}
+
+#[test]
+fn oversized_scripts_are_refused_briefly() {
+    let long = "x".repeat(99_999);
+    let round = |name: &str, text: &str| json!({"rounds": [{"sequences": [[{"name": name, "text": text}]]}]});
+    for (script, why) in [
+        (
+            json!({"rounds": [{"sequences": vec![json!([]); 70_000]}]}),
+            "70000 sequences",
+        ),
+        (json!({"rounds": vec![json!({}); 10_001]}), "10000 rounds"),
+        (json!({"rounds": [], long.as_str(): 1}), "line 1 column"),
+        (round(&long, ""), "name of a request"),
+        (round("", &"{blob:16000000}".repeat(999)), "64 MiB"),
+    ] {
+        let error = format!(
+            "{:#}",
+            Script::parse(script.to_string().as_bytes()).expect_err(why)
+        );
+        assert!(error.contains(why) && error.len() < 600, "{error:.999}");
     }
 }

@@ -7,8 +7,8 @@ use nemesis::Span;
 use serde::Deserialize;
 
 use super::problem::Problem;
-use super::{Body, Call, DriverKind, System, Template, check};
-use crate::exercise::{DUMP, EXERCISE, Pattern, REQUEST, ValueSets};
+use super::{Body, Call, DriverKind, Method, System, Template, check};
+use crate::exercise::{DUMP, EXERCISE, Parser, Pattern, REQUEST, ValueSets};
 
 /// The fields are documented in `docs/schema/system.schema.json`.
 #[derive(Debug, Clone, Deserialize)]
@@ -55,14 +55,13 @@ pub(crate) enum DumpSource {
 }
 
 impl ExerciseTable {
-    /// Parses a template, and checks that the system's driver can send it.
-    pub(crate) fn pattern(
+    /// A function that parses templates, and checks that the system's driver can send them.
+    pub(crate) fn parser(
         &self,
-        text: &str,
         system: &System,
         nodes: usize,
         is_program: bool,
-    ) -> Result<Pattern, String> {
+    ) -> impl FnMut(&str) -> Result<Pattern, String> + use<> {
         let mut values = ValueSets::from([("nodes".to_owned(), vec![nodes.to_string()])]);
         values.extend(
             system
@@ -71,11 +70,14 @@ impl ExerciseTable {
                 .map(|(name, it)| (name.clone(), vec![it.clone()])),
         );
         values.extend(self.values.clone());
-        let pattern = Pattern::parse(text, &values)?;
-        if !is_program {
-            call_of(system.driver, &pattern.for_key(1)).map_err(|why| format!("`{text:.200}`: {why}"))?;
+        let (mut parser, driver) = (Parser::new(values), system.driver);
+        move |text| {
+            let pattern = parser.parse(text)?;
+            if !is_program {
+                call_of(driver, &pattern.for_key(1)).map_err(|why| format!("`{text:.200}`: {why}"))?;
+            }
+            Ok(pattern)
         }
-        Ok(pattern)
     }
 
     pub(super) fn check(&self, system: &System, is_program: bool, has_replica: bool) -> Result<(), Problem> {
@@ -118,34 +120,51 @@ impl ExerciseTable {
                 "`position` must be a path in the dump, such as \"/index\"",
             );
         }
-        texts
-            .into_iter()
-            .try_for_each(|text| match self.pattern(text, system, 1, is_program) {
-                Ok(_) => Ok(()),
-                Err(why) => fail(text.lines().next().unwrap_or_default(), &why),
-            })
+        let mut parse = self.parser(system, 1, is_program);
+        texts.into_iter().try_for_each(|text| match parse(text) {
+            Ok(_) => Ok(()),
+            Err(why) => fail(text.lines().next().unwrap_or_default(), &why),
+        })
     }
 }
 
+/// A request of `[exercise]`, as a driver sends it.
+pub(crate) struct ExerciseCall {
+    pub(crate) call: Call,
+    /// The HTTP method, which replaces that of `call`: [`Method`] has only four.
+    pub(crate) method: Option<reqwest::Method>,
+}
+
 /// What a driver sends for a request.
-pub(crate) fn call_of(driver: DriverKind, text: &str) -> Result<Call, &'static str> {
-    const HTTP: &str = "write METHOD /PATH, and then any body; the method is GET, PUT, POST or DELETE";
+pub(crate) fn call_of(driver: DriverKind, text: &str) -> Result<ExerciseCall, &'static str> {
+    const HTTP: &str =
+        "write METHOD /PATH, and then any body; the method is in upper case, such as GET or PATCH";
+    let command = |words| ExerciseCall {
+        call: Call::Command(words),
+        method: None,
+    };
     match driver {
         DriverKind::Http | DriverKind::Https => {
             let (method, rest) = text.trim().split_once(" /").ok_or(HTTP)?;
             let (path, body) = rest.split_once(char::is_whitespace).unwrap_or((rest, ""));
             let is_json = body.trim_start().starts_with(['{', '[']);
-            Ok(Call::Http {
-                method: serde_json::from_value(method.trim().into()).map_err(|_| HTTP)?,
+            let method = Some(method.trim()).filter(|it| !it.contains(char::is_lowercase));
+            let method = method.and_then(|it| it.parse().ok()).ok_or(HTTP)?;
+            let call = Call::Http {
+                method: Method::Get,
                 path: format!("/{path}"),
                 query: Vec::new(),
                 headers: Vec::from_iter(
                     is_json.then(|| ("Content-Type".to_owned(), "application/json".to_owned())),
                 ),
                 body: (!body.is_empty()).then(|| Body::Text(body.to_owned())),
+            };
+            Ok(ExerciseCall {
+                call,
+                method: Some(method),
             })
         }
-        DriverKind::Postgres => Ok(Call::Command(vec![text.to_owned()])),
+        DriverKind::Postgres => Ok(command(vec![text.to_owned()])),
         _ => {
             let (mut words, mut rest) = (Vec::new(), text.trim());
             while let Some(first) = rest.chars().next() {
@@ -157,7 +176,7 @@ pub(crate) fn call_of(driver: DriverKind, text: &str) -> Result<Call, &'static s
                 rest = after.trim_start();
             }
             (!words.is_empty())
-                .then_some(Call::Command(words))
+                .then(|| command(words))
                 .ok_or("the request is empty")
         }
     }

@@ -75,6 +75,65 @@ fn pass_requires_a_stable_dump_that_changes() {
 }
 
 #[test]
+fn graceful_stop_lets_an_embedded_store_close() {
+    let dir = folder();
+    system(dir.path(), "", "type");
+    let path = dir.path().join("c.py");
+    let client = fs::read_to_string(&path).expect("read");
+    fs::write(path, client + "    open(sys.argv[1], 'w').close()\n").expect("written");
+    let out = exits(dir.path(), &RUN.replace("kill-all", "stop"), 1);
+    assert!(out.contains("state-differs needs stop"), "{out}");
+}
+
+/// A server in memory. `PATCH /KEY` stores a key, and `GET /KEY` finds it. With `once`, it cannot start again.
+const SERVER: &str = r#"
+import http.server, os, sys
+if sys.argv[3] == "once":
+    os.mkdir(sys.argv[2] + "/lock")
+keys = set()
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_PATCH(self):
+        keys.add(self.path)
+        self.do_GET()
+    def do_GET(self):
+        self.send_response(200 if self.path in keys | {"/"} else 404)
+        self.end_headers()
+        self.wfile.write(b"1")
+http.server.HTTPServer((sys.argv[1], 8000), Handler).serve_forever()
+"#;
+
+#[test]
+fn http_store_is_checked_for_its_start_and_its_dump_requests() {
+    for (mode, dump, code, expected) in [
+        ("once", "/{key}", 1, "Signature: crash"),
+        (
+            "again",
+            "/typo/{key}",
+            2,
+            "the dump request `keys` has never returned any data",
+        ),
+        (
+            "again",
+            "/{key}",
+            1,
+            "Signature: state-differs needs kill at PATCH",
+        ),
+    ] {
+        let dir = folder();
+        let file = format!(
+            r#"name = "s"
+            node = {{ program = "python3", command = ["{{program}}", "{{here}}/s.py", "{{address}}", "{{data}}", "{mode}"], port = 8000 }}
+            ready.path = "/"
+            exercise = {{ sequences = 3, settle = "20ms", requests = ["PATCH /{{key}}"], dump.requests.keys = "GET {dump}" }}"#
+        );
+        fs::write(dir.path().join("s.py"), SERVER).expect("written");
+        fs::write(dir.path().join("s.toml"), file).expect("written");
+        let out = exits(dir.path(), &format!("{RUN} --nodes 1"), code);
+        assert!(out.contains(expected), "{out}");
+    }
+}
+
+#[test]
 fn script_without_faults_says_that_it_compared_nothing() {
     let dir = folder();
     system(dir.path(), "", "type");

@@ -1,0 +1,209 @@
+//! Groups the differences of a run into findings, and writes their scripts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::dump::Change;
+use super::keys::Owner;
+use super::ledger::{Difference, Ledger};
+use super::script::{Case, Purpose, Request, Round, Script};
+use super::shrink::as_kill;
+use crate::finding::Signature;
+
+/// The most sequences that confirm a fix.
+const MOST_ORIGINALS: usize = 20;
+
+/// What a finding stands for.
+struct Kind {
+    fields: BTreeSet<String>,
+    culprit: Option<String>,
+    needs_power_failure: bool,
+}
+
+impl Ledger {
+    /// What led to a difference of a sequence.
+    pub(crate) fn case(&self, difference: &Difference) -> Option<Case> {
+        let (round, comparison) = (&self.rounds[difference.round], &difference.comparison);
+        let end = comparison.after + usize::from(comparison.follows_requests);
+        let requests = round.sequences[difference.sequence?]
+            .iter()
+            .filter(|it| it.after < end);
+        Some(Case {
+            faults: round.faults.iter().take(comparison.after).cloned().collect(),
+            requests: requests.cloned().collect(),
+        })
+    }
+
+    /// The name of the last request that a difference needs, if it is shrunk.
+    pub(crate) fn culprit(&self, difference: &Difference) -> Option<String> {
+        (self.rounds[difference.round].purpose == Purpose::Shrunk).then_some(())?;
+        Some(self.case(difference)?.requests.pop()?.name)
+    }
+
+    /// Each field of each shrunk difference, with its culprit.
+    pub(crate) fn culprits(&self) -> BTreeSet<(String, String)> {
+        let shrunk = self
+            .differences
+            .iter()
+            .filter_map(|it| Some((it, self.culprit(it)?)));
+        let pairs =
+            shrunk.flat_map(|(it, name)| it.fields().into_iter().map(move |field| (field, name.clone())));
+        pairs.collect()
+    }
+
+    /// The differences that the search has found.
+    pub(crate) fn searched(&self) -> impl Iterator<Item = &Difference> {
+        (self.differences.iter()).filter(|it| self.rounds[it.round].purpose == Purpose::Search)
+    }
+
+    pub(crate) fn signature(&self, difference: &Difference) -> Signature {
+        let signature = difference.changes[0].signature();
+        match self.culprit(difference).zip(self.case(difference)) {
+            Some((name, case)) => case.needed_by(signature.at(&name)),
+            None => signature,
+        }
+    }
+
+    /// The differences without their unstable fields, and with one for each sequence of an earlier round.
+    fn stable_differences(&self) -> Vec<Difference> {
+        let mut all = Vec::new();
+        for difference in &self.differences {
+            let mut by_owner = BTreeMap::<_, Vec<Change>>::new();
+            for change in difference
+                .changes
+                .iter()
+                .filter(|it| !self.unstable.contains_key(&it.field()))
+            {
+                by_owner
+                    .entry(Owner::of(&change.path))
+                    .or_default()
+                    .push(change.clone());
+            }
+            all.extend(by_owner.into_values().map(|changes| difference.with(changes)));
+        }
+        all
+    }
+
+    /// The requests that preceded a difference, on its keys.
+    fn requests(&self, difference: &Difference) -> Vec<Request> {
+        let earlier = || {
+            let owner = Owner::of(&difference.changes[0].path)?;
+            self.rounds
+                .get(owner.round)?
+                .sequences
+                .get(owner.sequence)
+                .cloned()
+        };
+        self.case(difference)
+            .map(|it| it.requests)
+            .or_else(earlier)
+            .unwrap_or_default()
+    }
+
+    /// The simplest difference of each kind, with the changes that no earlier one stands for. A shrunk one stands for
+    /// its fields after its culprit and its power failure, and any other for its fields after any request.
+    pub(crate) fn findings(&self) -> Vec<Difference> {
+        let mut all = self.stable_differences();
+        all.sort_by_cached_key(|it| {
+            // Fields that also differ alone are separate bugs.
+            let unshrunk = self
+                .culprit(it)
+                .is_none()
+                .then(|| (it.sequence.is_none() && it.has_key(), it.fields().len()));
+            (unshrunk, self.case(it).map(|case| case.size()))
+        });
+        let mut kinds = Vec::<Kind>::new();
+        all.retain_mut(|difference| {
+            let (requests, culprit) = (self.requests(difference), self.culprit(difference));
+            let mut faults = self.rounds[difference.round]
+                .faults
+                .iter()
+                .take(difference.comparison.after);
+            let loses_power = faults.any(|it| as_kill(it).is_some());
+            let unexplained = |has: &dyn Fn(&String) -> bool| {
+                let applies =
+                    |it: &&Kind| it.culprit.iter().all(has) && (loses_power || !it.needs_power_failure);
+                let explained = BTreeSet::from_iter(kinds.iter().filter(applies).flat_map(|it| &it.fields));
+                Vec::from_iter(
+                    difference
+                        .changes
+                        .iter()
+                        .filter(|it| !explained.contains(&it.field()))
+                        .cloned(),
+                )
+            };
+            let mut changes = unexplained(&|name| requests.iter().any(|it| it.name == *name));
+            // A shrunk sequence needs its last request, even if it has the culprit of another finding too.
+            if changes.is_empty() && culprit.is_some() {
+                changes = unexplained(&|name| Some(name) == culprit.as_ref());
+                if changes.len() < difference.changes.len() {
+                    changes.clear();
+                }
+            }
+            if !changes.is_empty() {
+                kinds.push(Kind {
+                    fields: difference.fields(),
+                    needs_power_failure: loses_power && culprit.is_some(),
+                    culprit,
+                });
+            }
+            difference.changes = changes;
+            !difference.changes.is_empty()
+        });
+        all
+    }
+
+    /// The failing sequences of the search, without the requests that findings name. One that still fails has another bug.
+    pub(crate) fn without_culprits(&self) -> Vec<Case> {
+        let culprits = BTreeSet::from_iter(self.differences.iter().filter_map(|it| self.culprit(it)));
+        let strip = |mut case: Case| {
+            let before = case.requests.len();
+            case.requests.retain(|it| !culprits.contains(&it.name));
+            (1..before).contains(&case.requests.len()).then_some(case)
+        };
+        self.searched().filter_map(|it| strip(self.case(it)?)).collect()
+    }
+
+    /// The script that repeats a difference, or else the whole run.
+    pub(crate) fn script(&self, difference: Option<&Difference>) -> Script {
+        let last = difference.map_or(self.rounds.len().saturating_sub(1), |it| it.round);
+        let rounds = match difference.and_then(|it| self.case(it)) {
+            Some(case) if self.rounds[last].purpose != Purpose::Search => {
+                vec![case.into_round(self.rounds[last].purpose)]
+            }
+            _ => self
+                .rounds
+                .iter()
+                .take(last + 1)
+                .filter(|it| it.purpose != Purpose::Control)
+                .cloned()
+                .collect(),
+        };
+        let marker = self.marker.clone();
+        Script {
+            rounds,
+            marker,
+            shrink: false,
+        }
+    }
+
+    /// The sequences of the search that a shrunk difference stands for.
+    pub(crate) fn originals(&self, shrunk: &Difference) -> Option<Script> {
+        let (name, mut rounds) = (self.culprit(shrunk)?, Vec::<Round>::new());
+        let cases = (self.searched())
+            .filter(|it| it.has(&shrunk.field()))
+            .filter_map(|it| self.case(it))
+            .filter(|case| case.requests.iter().any(|it| it.name == name));
+        for case in cases.take(MOST_ORIGINALS) {
+            match rounds.iter_mut().find(|it| it.faults == case.faults) {
+                Some(round) => round.sequences.push(case.requests),
+                None => rounds.push(case.into_round(Purpose::Search)),
+            }
+        }
+        let marker = self.marker.clone();
+        (!rounds.is_empty()).then_some(Script {
+            rounds,
+            marker,
+            shrink: true,
+        })
+    }
+}

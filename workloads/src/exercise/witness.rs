@@ -1,0 +1,256 @@
+//! Tracks which requests have worked, so that each can be required to work again after a fault.
+//!
+//! Most requests are accepted only in some states. A witness is a sequence that ended with an accepted request, and a
+//! probe repeats it on new keys.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use checker::history::Outcome;
+use serde::{Deserialize, Serialize};
+
+use super::keys::{Owner, without_keys};
+use super::script::Request;
+
+/// The most witnesses that are kept of one request.
+pub(crate) const WITNESSES: usize = 3;
+/// A request has worked once it has this many. One alone may owe its success to chance.
+const ENOUGH: usize = 2;
+/// The most texts and errors that are remembered of one request.
+const REMEMBERED: usize = 1000;
+
+/// The result of sending a request.
+#[derive(Debug)]
+pub(crate) struct Response {
+    pub(crate) owner: Owner,
+    pub(crate) request: Request,
+    pub(crate) outcome: Outcome,
+    /// Empty if it was accepted.
+    pub(crate) error: String,
+}
+
+/// What a request acts on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Scope {
+    /// The keys of its sequence.
+    Keys,
+    /// State that all sequences share, so that a probe may find it changed.
+    Store,
+}
+
+/// What has failed ever since a fault.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Failing {
+    Start,
+    Dump,
+    /// Every request that had worked.
+    Requests,
+    /// The request of this name.
+    Request(String),
+}
+
+/// Something that worked before a fault, and did not work again within the recovery limit.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Stuck {
+    pub(crate) node: String,
+    pub(crate) failing: Failing,
+    /// The label of the fault.
+    pub(crate) fault: String,
+    pub(crate) error: String,
+    /// The recovery limit.
+    pub(crate) lasted_ms: u64,
+}
+
+impl fmt::Display for Stuck {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            node, fault, error, ..
+        } = self;
+        match &self.failing {
+            Failing::Start => write!(f, "{node} has not become ready")?,
+            Failing::Dump => write!(f, "{node} had a readable dump, but every dump has failed")?,
+            Failing::Requests => write!(f, "{node} accepted requests, but has refused them all")?,
+            Failing::Request(name) => write!(f, "{node} accepted `{name}`, but has refused every one")?,
+        }
+        write!(
+            f,
+            " for {} s since `{fault}`: {error}",
+            self.lasted_ms as f64 / 1000.0
+        )
+    }
+}
+
+/// A request that has worked, and is no longer accepted.
+#[derive(Debug)]
+pub(crate) struct Refusal {
+    pub(crate) name: String,
+    pub(crate) error: String,
+    /// Whether it began at a fault, with an error that the request had never got before.
+    pub(crate) is_new: bool,
+}
+
+/// What is known of the requests with one name.
+#[derive(Debug, Default)]
+struct Record {
+    /// The shortest ones, each from a different sequence.
+    witnesses: Vec<(Owner, Vec<Request>)>,
+    /// The texts without a key that were accepted. Only one that is accepted twice can be repeated.
+    texts: BTreeSet<String>,
+    /// The [kinds](kind_of) of its errors while it worked.
+    errors: BTreeSet<String>,
+    /// Its last error, if it has not been accepted since a fault or a new error. That is empty until it has been sent.
+    unconfirmed: Option<String>,
+    /// The kind of the new error that made it unconfirmed, if it was not a fault that did.
+    novelty: Option<String>,
+    is_abandoned: bool,
+}
+
+/// An error without its keys, ids and times.
+fn kind_of(error: &str) -> String {
+    let error = without_keys(error);
+    let mut words = Vec::from_iter(error.split(|it: char| !it.is_alphanumeric()));
+    // A number of three digits may be a status.
+    words.retain(|it| it.len() == 3 || it.len() > 1 && !it.contains(|it: char| it.is_ascii_digit()));
+    format!("{:.300}", words.join(" "))
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Witnesses(BTreeMap<(Scope, String), Record>);
+
+impl Witnesses {
+    /// `earlier` are the requests that preceded it in its sequence, or `None` for a marker or a probe.
+    pub(crate) fn observe(&mut self, response: &Response, earlier: Option<&[Request]>) {
+        let Response {
+            owner,
+            request,
+            outcome,
+            error,
+        } = response;
+        let scope = if request.has_key() {
+            Scope::Keys
+        } else {
+            Scope::Store
+        };
+        let record = self.0.entry((scope, request.name.clone())).or_default();
+        if *outcome != Outcome::Ok {
+            // A request that has timed out once is not expected to time out for good.
+            let kind = if *outcome == Outcome::Fail {
+                kind_of(error)
+            } else {
+                String::new()
+            };
+            let (is_usual, has_worked) = (
+                *outcome == Outcome::Fail && record.errors.contains(&kind),
+                record.has_worked(),
+            );
+            match (&mut record.unconfirmed, scope) {
+                (Some(_), Scope::Store) if is_usual => record.unconfirmed = None,
+                (Some(last), _) => last.clone_from(error),
+                (None, Scope::Keys) if has_worked && !is_usual => {
+                    (record.unconfirmed, record.novelty) = (Some(error.clone()), Some(kind));
+                }
+                (None, _) => record.remember(Some(kind)),
+            }
+            return;
+        }
+        let novelty = record.novelty.take();
+        record.remember(novelty);
+        record.unconfirmed = None;
+        let Some(earlier) = earlier else { return };
+        if scope == Scope::Store && !record.texts.contains(&request.text) {
+            record
+                .texts
+                .extend((record.texts.len() < REMEMBERED).then(|| request.text.clone()));
+            return;
+        }
+        let is_longer = |last: &(Owner, Vec<Request>)| last.1.len() <= earlier.len();
+        if record.witnesses.get(WITNESSES - 1).is_some_and(is_longer)
+            || record.witnesses.iter().any(|it| it.0 == *owner)
+        {
+            return;
+        }
+        let needed = earlier.iter().filter(|it| scope == Scope::Store || it.has_key());
+        let witness = needed.chain([request]).map(|it| Request {
+            after: 0,
+            ..it.clone()
+        });
+        record.witnesses.push((*owner, witness.collect()));
+        record.witnesses.sort_by_key(|it| it.1.len());
+        record.witnesses.truncate(WITNESSES);
+    }
+
+    /// Called after a fault.
+    pub(crate) fn require_again(&mut self) {
+        for record in self.0.values_mut().filter(|it| it.has_worked()) {
+            record.unconfirmed.get_or_insert_default();
+            // An error that began before the fault is not due to it.
+            let novelty = record.novelty.take();
+            record.remember(novelty);
+        }
+    }
+
+    fn of(&self, scope: Scope) -> impl Iterator<Item = (&String, &Record)> {
+        let all = self
+            .0
+            .iter()
+            .filter(move |(key, record)| key.0 == scope && record.has_worked());
+        all.map(|(key, record)| (&key.1, record))
+    }
+
+    /// The number of requests that have worked.
+    pub(crate) fn count(&self, scope: Scope) -> usize {
+        self.of(scope).count()
+    }
+
+    pub(crate) fn has_unconfirmed(&self, scope: Scope) -> bool {
+        self.of(scope).any(|(_, it)| it.unconfirmed.is_some())
+    }
+
+    /// A witness of each unconfirmed request. On shared state, any other request may be what it needs first.
+    pub(crate) fn probes(&self, scope: Scope, attempt: usize) -> Vec<Vec<Request>> {
+        let due = (self.of(scope))
+            .filter(|(_, it)| it.unconfirmed.is_some() || scope == Scope::Store && attempt > 0);
+        due.map(|(_, it)| it.witnesses[attempt % it.witnesses.len()].1.clone())
+            .collect()
+    }
+
+    pub(crate) fn refusals(&self, scope: Scope) -> Vec<Refusal> {
+        let refusal = |(name, record): (&String, &Record)| {
+            let error = record.unconfirmed.as_ref()?;
+            let is_unusual = match scope {
+                Scope::Keys => !record.errors.contains(&kind_of(error)),
+                Scope::Store => record.errors.is_empty(),
+            };
+            Some(Refusal {
+                name: name.clone(),
+                is_new: is_unusual && !error.is_empty() && record.novelty.is_none(),
+                error: if error.is_empty() {
+                    "an earlier request got no response"
+                } else {
+                    error
+                }
+                .to_owned(),
+            })
+        };
+        self.of(scope).filter_map(refusal).collect()
+    }
+
+    /// Stops requiring the unconfirmed requests, which have been reported.
+    pub(crate) fn give_up(&mut self, scope: Scope) {
+        for (_, record) in self.0.iter_mut().filter(|(key, _)| key.0 == scope) {
+            record.is_abandoned |= record.unconfirmed.is_some();
+        }
+    }
+}
+
+impl Record {
+    fn remember(&mut self, kind: Option<String>) {
+        let has_room = self.errors.len() < REMEMBERED;
+        self.errors.extend(kind.filter(|it| has_room && !it.is_empty()));
+    }
+
+    fn has_worked(&self) -> bool {
+        self.witnesses.len() >= ENOUGH && !self.is_abandoned
+    }
+}

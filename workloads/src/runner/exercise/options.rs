@@ -1,0 +1,88 @@
+//! The settings of a session, as plain values.
+
+use std::time::Duration;
+
+use nemesis::{FaultKind, FaultSpec, Target};
+
+use crate::config::{Settings, promises_recovery};
+use crate::exercise::as_kill;
+use crate::finding::KnownBug;
+use crate::system::ExerciseTable;
+
+/// The default number of sequences in a round.
+const SEQUENCES: usize = 30;
+/// The default of `settle`, for a server and for an embedded store.
+const SETTLE: (Duration, Duration) = (Duration::from_secs(3), Duration::from_millis(20));
+/// The least time that nodes get to catch up.
+const CATCH_UP: Duration = Duration::from_secs(30);
+/// The least time that a store gets to work again after a fault, unless `--recovery` overrides it.
+const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Options {
+    pub(super) nodes: Vec<String>,
+    pub(super) sequences: usize,
+    /// The faults of the search, in the order of their turns.
+    pub(super) faults: Vec<FaultSpec>,
+    /// The fault that follows an operator action.
+    pub(super) restart: Option<FaultSpec>,
+    /// The faults from which the system promises no recovery.
+    pub(super) unpromised: Vec<FaultSpec>,
+    /// How many upgrades lead to the newest version.
+    pub(super) upgrades: usize,
+    pub(super) known: Vec<KnownBug>,
+    pub(super) is_script: bool,
+    pub(super) time_limit: Duration,
+    /// The time limit while some fault has not had a round.
+    pub(super) longest_load: Duration,
+    pub(super) ops: Option<u64>,
+    pub(super) settle: Duration,
+    /// Whether the system file sets `settle`.
+    pub(super) has_settle: bool,
+    pub(super) catch_up: Duration,
+    pub(super) recovery_limit: Duration,
+}
+
+impl Options {
+    pub(super) fn new(config: &Settings, table: &ExerciseTable, nodes: Vec<String>) -> Self {
+        let (system, known) = (&config.system, config.known_bugs().to_vec());
+        let mut faults = config.families.concat();
+        // A known bug that needs a power failure would hide those that a kill shows.
+        if !known.is_empty() && config.script.is_none() && faults.iter().all(|it| it.kind.name() != "kill") {
+            let kill = faults.iter().find_map(as_kill);
+            faults.splice(..0, kill);
+        }
+        let restart = faults
+            .iter()
+            .find(|it| ["kill", "stop"].contains(&it.kind.name()));
+        let restart = restart.cloned().or(system.uses_disk().then(stop_all));
+        let all = faults.iter().chain(&restart);
+        let usual_settle = if system.is_embedded() { SETTLE.1 } else { SETTLE.0 };
+        Self {
+            nodes,
+            sequences: table.sequences.map_or(SEQUENCES, |it| it.get().into()),
+            unpromised: all.filter(|it| !promises_recovery(system, it)).cloned().collect(),
+            faults,
+            restart,
+            upgrades: system.deployment.upgrades.len(),
+            known,
+            is_script: config.script.is_some(),
+            time_limit: config.time_limit,
+            longest_load: config.longest_load(),
+            ops: config.ops,
+            settle: table.settle.map_or(usual_settle, |it| it.0),
+            has_settle: table.settle.is_some(),
+            catch_up: system.ready_within().max(CATCH_UP),
+            recovery_limit: (config.recovery.and_then(|it| it.max))
+                .unwrap_or(system.ready_within().max(RECOVERY_LIMIT)),
+        }
+    }
+}
+
+pub(super) fn stop_all() -> FaultSpec {
+    FaultKind::Stop { target: Target::All }.into()
+}
+
+pub(super) fn is_upgrade(fault: &FaultSpec) -> bool {
+    matches!(fault.kind, FaultKind::Upgrade { .. })
+}

@@ -1,0 +1,114 @@
+//! Requires that what worked before a fault works after it.
+
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+
+use super::round::Session;
+use super::testbed::Testbed;
+use crate::config::rebuilds;
+use crate::exercise::{Failing, Mark, Scope, Stuck, WITNESSES};
+
+/// The shortest and the longest time between two attempts, once each witness has been tried.
+const RETRY: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(5));
+
+impl<T: Testbed> Session<T> {
+    /// Sends probes until each unconfirmed request of `scope` has been accepted again.
+    pub(super) async fn confirm_requests(&mut self, scope: Scope) -> Result<()> {
+        let started = self.testbed.now();
+        for attempt in 0.. {
+            if !self.witnesses.has_unconfirmed(scope) {
+                return Ok(());
+            }
+            let elapsed = self.testbed.now() - started;
+            if attempt >= WITNESSES {
+                self.testbed.sleep((elapsed / 2).clamp(RETRY.0, RETRY.1)).await;
+                self.find_writer().await?;
+            }
+            self.probe(self.writer, scope, attempt).await?;
+            if attempt >= WITNESSES && elapsed >= self.options.recovery_limit {
+                break;
+            }
+        }
+        self.report_refusals(scope).await
+    }
+
+    async fn probe(&mut self, node: usize, scope: Scope, attempt: usize) -> Result<()> {
+        let (probes, first) = (self.witnesses.probes(scope, attempt), self.keys.1 + self.probes);
+        self.probes += probes.len();
+        self.send(node, (first..).zip(probes).collect()).await
+    }
+
+    /// Reports the requests that the writer still refuses at the recovery limit.
+    async fn report_refusals(&mut self, scope: Scope) -> Result<()> {
+        let (mut refusals, writer) = (self.witnesses.refusals(scope), self.writer);
+        let node = self.options.nodes[writer].clone();
+        for other in (0..self.options.nodes.len()).filter(|it| *it != writer) {
+            self.probe(other, scope, 0).await?;
+            let left = self.witnesses.refusals(scope);
+            // A former leader looks the same as a node that is stuck.
+            if let Some(moved) = refusals
+                .iter()
+                .find(|it| left.iter().all(|own| own.name != it.name))
+            {
+                bail!(
+                    "{node} now refuses every `{}` ({:.300}), but {} accepts it. If only the leader \
+                     accepts requests, add [leader] to the system file",
+                    moved.name,
+                    moved.error,
+                    self.options.nodes[other]
+                );
+            }
+        }
+        let is_total = refusals.len() > 1 && refusals.len() == self.witnesses.count(scope);
+        self.witnesses.give_up(scope);
+        // The others may fail only because they depend on these.
+        if refusals.iter().any(|it| it.is_new) {
+            refusals.retain(|it| it.is_new);
+        }
+        for refusal in refusals {
+            let findings = self.ledger.stuck.len();
+            let doubt = match refusal.is_new {
+                true if is_total && scope == Scope::Keys => {
+                    bail!(self.stuck(node, Failing::Requests, &refusal.error))
+                }
+                true => self.stuck(node.clone(), Failing::Request(refusal.name), &refusal.error),
+                false => format!(
+                    "{node} now refuses every `{}`, even in sequences that it had accepted: {:.300}. If that is \
+                     correct, add `clear` to [exercise], or list the request in `except`",
+                    refusal.name, refusal.error
+                ),
+            };
+            if self.ledger.stuck.len() == findings {
+                self.doubts.push(doubt);
+            }
+        }
+        Ok(())
+    }
+
+    /// Records that something has failed since the last fault, unless it may. Returns the reason for unknown.
+    pub(super) fn stuck(&mut self, node: String, failing: Failing, error: &str) -> String {
+        let fault = self.injected.last().expect("it follows a fault");
+        let stuck = Stuck {
+            fault: fault.label(),
+            error: format!("{error:.1000}"),
+            lasted_ms: self.options.recovery_limit.as_millis() as u64,
+            node,
+            failing,
+        };
+        let excuse = if rebuilds(fault) && stuck.node != self.options.nodes[self.writer] {
+            "a replica without its data may wait for repair"
+        } else if self
+            .injected
+            .iter()
+            .any(|it| self.options.unpromised.contains(it))
+        {
+            "`no_recovery` of [scope] covers one of the faults"
+        } else {
+            let doubt = format!("the load ended early, because {} has not recovered", stuck.node);
+            self.mark(&Mark::Stuck(stuck));
+            return doubt;
+        };
+        format!("{stuck}; that is no finding, because {excuse}")
+    }
+}

@@ -1,0 +1,116 @@
+//! Chooses the rounds of a run: those of a script, or random ones.
+
+use std::time::Duration;
+
+use anyhow::Result;
+
+use super::options::{is_upgrade, stop_all};
+use super::round::{Session, control};
+use super::testbed::Testbed;
+use crate::exercise::{IDLE, LARGEST_DUMP, Request, Round, Script, Sequences};
+
+/// The most sequences of the last round.
+const CLOSING: usize = 10;
+
+impl<T: Testbed> Session<T> {
+    pub(super) async fn follow(&mut self, script: Script) -> Result<()> {
+        self.play(&control(Vec::new()), Duration::ZERO).await?;
+        self.marker = script.marker;
+        for round in &script.rounds {
+            self.play(round, Duration::ZERO).await?;
+        }
+        if script.shrink {
+            self.shrink().await?;
+        }
+        Ok(())
+    }
+
+    /// Gives each fault a round in turn. A last round without faults shows that the store still works.
+    pub(super) async fn search(&mut self, generator: &mut Sequences) -> Result<()> {
+        self.play(&control(Vec::new()), Duration::ZERO).await?;
+        let count = if generator.are_separate() {
+            self.options.sequences
+        } else {
+            1
+        };
+        let (turns, mut sent) = (self.options.faults.len().max(1), 0);
+        for (pass, turn) in (0..).map(|number: usize| (number / turns, number % turns)) {
+            let options = &self.options;
+            let limit = if pass == 0 {
+                options.longest_load
+            } else {
+                options.time_limit
+            };
+            // A dump of the whole store grows with each round.
+            let is_full = pass > 0 && self.dump_size > LARGEST_DUMP / 2;
+            let is_over = self.testbed.now() > limit || is_full || options.ops.is_some_and(|ops| sent >= ops);
+            // Without keys, a difference would show in all later rounds, and hide any other.
+            let is_spoilt = !self.ledger.differences.is_empty() && !self.ledger.has_keys;
+            if is_over && sent > 0 || is_spoilt || !self.ledger.unstable.is_empty() {
+                break;
+            }
+            let round = self.draw_round(generator, count, (pass, turn));
+            sent += round.sequences.iter().map(|it| it.len() as u64).sum::<u64>();
+            self.play(&round, Duration::ZERO).await?;
+            generator.learn(self.ledger.reached());
+            self.control_unowned_fields().await?;
+        }
+        if !self.injected.is_empty() && self.ledger.unstable.is_empty() {
+            let closing = Round {
+                sequences: (0..count.min(CLOSING)).map(|_| generator.draw()).collect(),
+                ..Round::default()
+            };
+            self.play(&closing, Duration::ZERO).await?;
+        }
+        Ok(())
+    }
+
+    /// In every second pass, another fault also interrupts the sequences.
+    fn draw_round(&self, generator: &mut Sequences, count: usize, (pass, turn): (usize, usize)) -> Round {
+        let (faults, mut round) = (&self.options.faults, Round::default());
+        if pass % 2 == 1 {
+            let any = faults.get(generator.below(faults.len().max(1)));
+            round.faults.extend(any.filter(|it| !is_upgrade(it)).cloned());
+        }
+        for _ in 0..count {
+            let mut requests = generator.draw();
+            let cut = generator.below(requests.len());
+            requests[cut..]
+                .iter_mut()
+                .for_each(|it| it.after = round.faults.len());
+            // One request for the whole store, such as a checkpoint, can hide the differences of all sequences.
+            if count > 1 && (pass + turn) % 2 == 1 {
+                requests.retain(Request::has_key);
+            }
+            round.sequences.push(requests);
+        }
+        if let Some(fault) = faults.get(turn) {
+            let is_newest = is_upgrade(fault) && pass >= self.options.upgrades;
+            round
+                .faults
+                .push(if is_newest { stop_all() } else { fault.clone() });
+            round
+                .faults
+                .extend(fault.kind.action().and(self.options.restart.clone()));
+        }
+        round
+    }
+
+    /// Repeats the faults of each new difference that belongs to no key, to see whether it needs any request.
+    pub(super) async fn control_unowned_fields(&mut self) -> Result<()> {
+        let mut rounds = Vec::new();
+        for difference in self.ledger.differences.iter().filter(|it| !it.has_key()) {
+            for change in &difference.changes {
+                if self.controlled.insert(change.field()) && !rounds.contains(&difference.round) {
+                    rounds.push(difference.round);
+                }
+            }
+        }
+        for round in rounds {
+            let mut faults = self.ledger.rounds[round].faults.clone();
+            faults.retain(|it| !is_upgrade(it));
+            self.play(&control(faults), IDLE).await?;
+        }
+        Ok(())
+    }
+}
