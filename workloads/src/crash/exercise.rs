@@ -1,12 +1,13 @@
 //! The load of `[exercise]`. The result of each write is the dump after it, and a recovered dump must be one of those.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use anyhow::Result;
 use checker::history::Value;
 
 use super::workload::{Observed, Past, Read, Step, Symptom, Violation, Workload};
-use crate::exercise::{Change, DUMP, Dump, Owner, REQUEST, Sequences};
+use crate::exercise::{Change, DUMP, Dump, Owner, REQUEST, Sequences, abridged};
 use crate::generator::Invocation;
 use crate::system::Durability;
 
@@ -14,9 +15,13 @@ use crate::system::Durability;
 pub(super) const ROUND: (usize, usize) = (1, 30);
 /// The writes before each of the two restarts. The others are the growth.
 const STRETCH: usize = 25;
+/// A request has no effect if it was sent this often, and never changed the dump.
+const OFTEN: usize = 10;
 
 pub(super) struct Exercise {
     writes: OnceLock<Vec<Invocation>>,
+    /// The name of each request, by its text.
+    names: OnceLock<BTreeMap<String, String>>,
     fewest_writes: usize,
 }
 
@@ -24,19 +29,93 @@ impl Exercise {
     pub(super) fn new(fewest_writes: usize) -> Self {
         Self {
             writes: OnceLock::new(),
+            names: OnceLock::new(),
             fewest_writes,
         }
     }
+
+    fn name(&self, write: &Invocation) -> Option<&String> {
+        self.names.get()?.get(write.value.as_str()?)
+    }
+
+    /// The doubt, if most kinds of request never changed the dump.
+    fn ineffective(&self, past: Past<'_>) -> Option<String> {
+        let mut effects = BTreeMap::<&str, Vec<bool>>::new();
+        for (write, dumps) in past.writes.iter().skip(1).zip(past.results.windows(2)) {
+            effects
+                .entry(self.name(write)?)
+                .or_default()
+                .push(dumps[0] != dumps[1]);
+        }
+        let all = effects.len();
+        effects.retain(|_, it| it.len() >= OFTEN && !it.contains(&true));
+        (2 * effects.len() > all).then(|| {
+            format!(
+                "{} of {all} requests never changed the dump: {}. Check them with `workloads run --workload exercise`",
+                effects.len(),
+                abridged(&Vec::from_iter(effects.into_keys()).join(", "))
+            )
+        })
+    }
 }
 
-/// A field in which two recorded dumps differ.
-pub(super) fn change(from: &Value, to: &Value) -> Option<Change> {
+fn changes(from: &Value, to: &Value) -> Vec<Change> {
     let [from, to] = [from, to].map(|value| {
         let mut dump = Dump::default();
         dump.advance(&value.to_json());
         dump
     });
-    from.changes(&to).into_iter().next()
+    from.changes(&to)
+}
+
+/// A field in which two recorded dumps differ.
+pub(super) fn change(from: &Value, to: &Value) -> Option<Change> {
+    changes(from, to).into_iter().next()
+}
+
+/// Whether one of the changes is at `path`, inside it or around it.
+fn touches(changes: &[Change], path: &str) -> bool {
+    changes.iter().any(|it| {
+        it.path
+            .split('/')
+            .zip(path.split('/'))
+            .all(|(own, other)| own == other)
+    })
+}
+
+/// Whether a write is on the keys of `path`, or that has none.
+fn is_related(write: &Invocation, path: &str) -> bool {
+    Owner::of(path).is_none_or(|owner| owner.prefix() == write.key)
+}
+
+/// A wrong field of a dump that the store never had, and the place of the write whose effect on it is wrong. That is the
+/// interrupted write if only its fields are wrong, else the first whose effect is missing, else the last to change it.
+fn blame(
+    writes: &[Invocation],
+    dumps: &[Value],
+    last: usize,
+    found: &Value,
+) -> Option<(Change, Option<usize>)> {
+    let wrong = changes(&dumps[last], found);
+    let interrupted = dumps
+        .get(last + 1)
+        .map(|it| changes(&dumps[last], it))
+        .unwrap_or_default();
+    let Some(change) = wrong.iter().find(|it| !touches(&interrupted, &it.path)) else {
+        return Some((wrong.into_iter().next()?, Some(last + 1)));
+    };
+    let differs = |from: &Value, to: &Value| from != to && touches(&changes(from, to), &change.path);
+    let related = (1..=last)
+        .rev()
+        .filter(|it| is_related(&writes[*it], &change.path));
+    // Each comparison reads a whole dump.
+    let changers = Vec::from_iter(
+        related
+            .filter(|it| differs(&dumps[it - 1], &dumps[*it]))
+            .take(OFTEN),
+    );
+    let missing = changers.iter().find(|it| !differs(&dumps[**it - 1], found));
+    Some((change.clone(), missing.or(changers.first()).copied()))
 }
 
 fn violation(symptom: Symptom, what: &str, Change { path, from, to }: Change) -> Violation {
@@ -52,7 +131,7 @@ fn violation(symptom: Symptom, what: &str, Change { path, from, to }: Change) ->
 impl Workload for Exercise {
     /// The first write is only a dump, so that the state before the first request is known.
     fn draw_from(&self, mut sequences: Sequences) {
-        let mut writes = vec![Invocation::new(DUMP, "", Value::Nil)];
+        let (mut writes, mut names) = (vec![Invocation::new(DUMP, "", Value::Nil)], BTreeMap::new());
         for number in 0.. {
             if number >= ROUND.1 && writes.len() >= self.fewest_writes {
                 break;
@@ -62,14 +141,17 @@ impl Workload for Exercise {
                 sequence: number % ROUND.1,
             }
             .prefix();
-            writes.extend(
-                sequences
-                    .draw()
-                    .iter()
-                    .map(|it| Invocation::new(REQUEST, &prefix, Value::from(it.text.as_str()))),
-            );
+            for request in sequences.draw() {
+                writes.push(Invocation::new(
+                    REQUEST,
+                    &prefix,
+                    Value::from(request.text.as_str()),
+                ));
+                names.insert(request.text, request.name);
+            }
         }
         self.writes.get_or_init(|| writes);
+        self.names.get_or_init(|| names);
     }
 
     fn steps(&self) -> Vec<Step> {
@@ -105,23 +187,35 @@ impl Workload for Exercise {
         ) else {
             return Ok(None);
         };
-        let (symptom, what) = match (dumps.iter().rposition(|it| it == found), promise) {
+        let (symptom, what, blamed) = match (dumps.iter().rposition(|it| it == found), promise) {
             (_, Durability::Opens) | (Some(_), Durability::Prefix) => return Ok(None),
             (Some(place), _) if place >= last => return Ok(None),
-            (Some(_), _) => (Symptom::LostWrite, "the dump is an earlier one"),
+            (Some(place), _) => {
+                let (lost, mut wrong) = (changes(found, &dumps[place + 1]), changes(&dumps[last], found));
+                wrong.sort_by_key(|it| !touches(&lost, &it.path));
+                let blamed = wrong.into_iter().next().map(|it| (it, Some(place + 1)));
+                (Symptom::LostWrite, "the dump is an earlier one", blamed)
+            }
             (None, _) => (
                 Symptom::WrongData,
                 "the dump is neither the one before the last request nor the one after it",
+                blame(past.writes, dumps, last, found),
             ),
         };
-        Ok(change(&dumps[last], found).map(|change| {
-            let is_related =
-                |it: &&Invocation| Owner::of(&change.path).is_none_or(|owner| owner.prefix() == it.key);
-            let texts = past.writes.iter().filter(is_related);
-            let texts =
-                Vec::from_iter(texts.filter_map(|it| Some(it.value.as_str()?.replace("{prefix}", &it.key))));
+        Ok(blamed.map(|(change, place)| {
+            let texts = past.writes.iter().filter(|it| is_related(it, &change.path));
+            let texts = Vec::from_iter(
+                texts.filter_map(|it| Some(abridged(&it.value.as_str()?.replace("{prefix}", &it.key)))),
+            );
             let unowned = Owner::of(&change.path).is_none().then(|| change.field());
             let mut violation = violation(symptom, what, change);
+            violation.request = place.and_then(|it| self.name(&past.writes[it])).cloned();
+            violation.text.extend(
+                violation
+                    .request
+                    .iter()
+                    .map(|it| format!(". It was written by `{it}`")),
+            );
             violation.text += &format!(
                 ". Its last requests: {}",
                 texts[texts.len().saturating_sub(4)..].join("; ")
@@ -146,10 +240,101 @@ impl Workload for Exercise {
             .results
             .windows(2)
             .all(|pair| pair[0] == pair[1])
-            .then(|| doubt.to_owned()))
+            .then(|| doubt.to_owned())
+            .or_else(|| self.ineffective(past)))
     }
 
     fn own_reads(&self) -> Option<Arc<[&'static str]>> {
         Some(Arc::from([DUMP]))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value as Json, json};
+
+    use super::*;
+    use crate::exercise::DumpRules;
+
+    fn dump(entry: &Json) -> Value {
+        Value::from(
+            DumpRules::default()
+                .read(json!({"r1s0k1": entry}), 1)
+                .since(&Dump::default()),
+        )
+    }
+
+    /// The workload, its writes and their dumps, for requests of these names that each lead to an entry.
+    fn load(steps: &[(&str, Json)]) -> (Exercise, Vec<Invocation>, Vec<Value>) {
+        let exercise = Exercise::new(0);
+        exercise.names.get_or_init(|| {
+            steps
+                .iter()
+                .map(|it| (it.0.to_owned(), it.0.to_owned()))
+                .collect()
+        });
+        let writes = steps
+            .iter()
+            .map(|it| Invocation::new(REQUEST, "r1s0k", Value::from(it.0)));
+        (
+            exercise,
+            writes.collect(),
+            steps.iter().map(|it| dump(&it.1)).collect(),
+        )
+    }
+
+    #[test]
+    fn violation_names_the_request_whose_effect_is_wrong() {
+        let (exercise, writes, results) = load(&[
+            ("", json!({})),
+            ("set", json!({"value": "a"})),
+            ("append", json!({"value": "ab"})),
+            ("upper", json!({"value": "AB"})),
+            ("label", json!({"value": "AB", "label": 1})),
+            ("move", json!({"value": "AB", "label": 1, "from": 1, "to": 1})),
+        ]);
+        let past = Past {
+            writes: &writes,
+            acknowledged: 5,
+            results: &results,
+            ..Past::default()
+        };
+        for (recovered, expected) in [
+            (json!({"value": "AB", "label": 1}), None),
+            (json!({"value": "AB"}), Some("label")),
+            (json!({"value": "a", "label": 1}), Some("append")),
+            (
+                json!({"value": "?", "label": 1, "from": 1, "to": 1}),
+                Some("upper"),
+            ),
+            (json!({"value": "AB", "label": 1, "to": 1}), Some("move")),
+        ] {
+            let observed = vec![((DUMP, String::new(), Value::Nil), dump(&recovered))];
+            let violation = exercise
+                .check(past, &observed, Durability::Acknowledged)
+                .expect("checked");
+            assert_eq!(
+                violation.map(|it| it.request).as_ref().map(Option::as_deref),
+                expected.map(Some),
+                "{recovered}"
+            );
+        }
+    }
+
+    #[test]
+    fn load_is_doubted_if_most_requests_change_nothing() {
+        for (names, is_doubted) in [(&["set", "put", "patch"][..], true), (&["set", "put"], false)] {
+            let steps = (0..=OFTEN).flat_map(|round| names.iter().map(move |name| (*name, json!(round))));
+            let (exercise, writes, results) = load(&Vec::from_iter(steps));
+            let past = Past {
+                writes: &writes,
+                results: &results,
+                ..Past::default()
+            };
+            assert_eq!(
+                exercise.doubt(past, &Vec::new()).expect("checked").is_some(),
+                is_doubted
+            );
+        }
     }
 }
