@@ -15,6 +15,8 @@ use crate::system::Durability;
 pub(super) const ROUND: (usize, usize) = (1, 30);
 /// The writes before each of the two restarts. The others are the growth.
 const STRETCH: usize = 25;
+/// A load of this many writes is expected to reach each part of the dump.
+pub(super) const TYPICAL_WRITES: usize = 2 * STRETCH;
 /// A request has no effect if it was sent this often, and never changed the dump.
 const OFTEN: usize = 10;
 
