@@ -123,6 +123,10 @@ fn read(path: &Path, meta: &fs::Metadata) -> io::Result<Option<Node>> {
                 }
             }
             pages.resize(bytes.len() as u64);
+            let reserved = meta.len().div_ceil(PAGE as u64)..meta.blocks() * 512 / PAGE as u64;
+            if !reserved.is_empty() {
+                pages.reserve(reserved);
+            }
             Kind::File(pages)
         }
         _ => return Ok(None),
