@@ -53,6 +53,8 @@ pub enum Spoil {
     Empty,
     /// The file loses its second half.
     Halve,
+    /// The file loses its last byte.
+    Clip,
     /// Every byte changes, and differently in different files.
     Garble,
     /// The file or directory loses its names.
@@ -68,6 +70,9 @@ pub fn spoiled(image: &Image, inodes: &[u64], how: Spoil) -> Option<Image> {
             (Spoil::Remove, _) => spoiled.set_entry(&image.entry_of(&path)?, None),
             (Spoil::Empty, _) => spoiled.change_file(inode, |file| file.resize(0)),
             (Spoil::Halve, _) => spoiled.change_file(inode, |file| file.resize(file.length() / 2)),
+            (Spoil::Clip, _) => {
+                spoiled.change_file(inode, |file| file.resize(file.length().saturating_sub(1)))
+            }
             (Spoil::Garble, Ok(intact)) => {
                 for offset in intact.page_numbers().map(|number| number * PAGE as u64) {
                     let mut bytes = intact.read(offset, PAGE);

@@ -163,6 +163,7 @@ impl Subject for CommandSubject {
             (after, Spoil::Empty),
             (after, Spoil::Garble),
             (after, Spoil::Halve),
+            (after, Spoil::Clip),
         ];
         // A check of names alone is enough only if no crash can leave a file incomplete under its final name.
         if spoiled(after, &exposed_files(timeline), Spoil::Empty).is_none() {

@@ -293,7 +293,11 @@ impl<'a> ErrorExplorer<'a> {
             return Ok(false);
         };
         let load = &run.recording.load;
-        if run.site.is_probe(error) && load.failure.is_some() {
+        // A program that stops at once has checked the count.
+        if run.site.is_probe(error)
+            && load.failure.is_some()
+            && run.injection.progress.lock().later.is_empty()
+        {
             return Ok(true);
         }
         let mut found = self.check(tester, &run, (error, false), Attempt::Cached)?;

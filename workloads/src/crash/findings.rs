@@ -266,8 +266,7 @@ impl FailureGroup {
         self.origins.extend(other.origins);
         let (own, theirs) = (&mut self.signature, other.signature);
         if !theirs.sites.is_subset(&own.sites) && own.sites.len() <= OTHER_SITES && other.code != self.code {
-            self.code
-                .push(format!("the same failure shows where {}:", other.cause.sentence));
+            self.code.push(format!("also, {}:", other.cause.sentence));
             self.code.extend(other.code);
         }
         own.sites.extend(theirs.sites.clone());

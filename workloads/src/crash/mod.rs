@@ -3,7 +3,7 @@
 //! A [`Subject`] is a store (`system.rs`) or a command (`command.rs`). Its load is recorded once. `timeline.rs` lists the
 //! states between the calls, and `points.rs` and `rounds.rs` order them. `explore.rs` tests each and minimises the
 //! failures, which `cause.rs` words and `findings.rs` groups. `second.rs` does the same for the calls of a recovery.
-//! With `--errors`, `errors.rs` takes the place of `explore.rs`.
+//! `sites.rs` splits the findings by the code that made their calls. With `--errors`, `errors.rs` takes the place of `explore.rs`.
 //! The method follows ALICE (Pillai et al., OSDI 2014) and PACE (Alagappan et al., OSDI 2016).
 
 mod args;
@@ -277,19 +277,21 @@ impl Crash {
         let (timeline, known) = (plan.timeline, &self.profile.known_bugs);
         let is_traceable =
             |it: &FailureGroup| it.cause.is_reduced && it.recovery.is_none() && it.rerun.is_none();
-        let is_wanted = plan.enough.is_none() || known.iter().any(|bug| !bug.signature.sites.is_empty());
+        let needs_sites = known.iter().any(|bug| !bug.signature.sites.is_empty());
         let traceable = explored.findings.iter().filter(|it| is_traceable(it));
         let Some(last) = (traceable.flat_map(|it| it.failures.values()))
             .map(|it| it.cause.point)
             .max()
-            .filter(|_| is_wanted && !left.is_zero())
+            .filter(|_| (needs_sites || plan.enough.is_none()) && !left.is_zero())
         else {
             return Ok(Vec::new());
         };
         let (tracer, folder) = (Tracer::new().map(Arc::new), dir.join("2"));
         let rerun = &Rerun {
             tracer: tracer.as_ref().ok().cloned(),
-            limit: (self.args.budget / 4).max(LEAST_RERUN).min(left),
+            limit: (self.args.budget / if needs_sites { 1 } else { 4 })
+                .max(LEAST_RERUN)
+                .min(left),
             writes: plan.timeline.past(last).writes.len() + store::CLIENTS,
         };
         std::fs::create_dir_all(&folder)?;
@@ -329,6 +331,16 @@ impl Crash {
             });
         }
         findings::locate(&mut explored.findings, timeline, &second, &stacks);
+        // The growth mostly repeats the calls of the script.
+        let load = &timeline.recording.load;
+        let script = (load.growth.as_ref()).map(|growth| load.sent.partition_point(|at| *at < growth.start));
+        if was_cut_short
+            && script.is_none_or(|writes| recording.load.sent.len() < writes)
+            && explored.findings.iter().any(sites::accepts_unlocated)
+        {
+            let doubt = "there was no time to see whether every failure comes from the call sites of a known bug; increase --budget";
+            explored.doubt.get_or_insert(doubt.to_owned());
+        }
         if was_cut_short {
             notes.push(
                 "stacks may be missing, because their recording ran out of time; increase --budget"

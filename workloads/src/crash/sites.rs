@@ -138,6 +138,11 @@ pub(super) fn doubt(groups: &[FailureGroup]) -> Option<String> {
     ))
 }
 
+/// Whether a known bug that lists call sites has accepted a state whose call site is not known.
+pub(super) fn accepts_unlocated(group: &FailureGroup) -> bool {
+    group.unlocated > 0 && is_known_by_site(group)
+}
+
 /// What the known bugs have accepted besides the call sites that they list.
 pub(super) fn notes(groups: &[FailureGroup], known: &[KnownBug]) -> Vec<String> {
     let broad = known.iter().filter(|bug| bug.signature.sites.is_empty());
@@ -153,9 +158,7 @@ pub(super) fn notes(groups: &[FailureGroup], known: &[KnownBug]) -> Vec<String> 
             )
         })
     });
-    let unlocated = groups
-        .iter()
-        .filter(|it| it.unlocated > 0 && is_known_by_site(it));
+    let unlocated = groups.iter().filter(|it| accepts_unlocated(it));
     let unlocated = unlocated.map(|it| {
         format!(
             "not checked: the call sites of {} of the failing states of `{}`, which have no stack",
