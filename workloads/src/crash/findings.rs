@@ -11,7 +11,6 @@ use nemesis::fault::FilePattern;
 use super::cause::{Cause, describe};
 use super::names::{RandomNames, common, pattern};
 use super::recording::Recording;
-use super::sites;
 use super::stacks::Stacks;
 use super::timeline::Timeline;
 use super::workload::{Symptom, Violation};
@@ -254,7 +253,7 @@ impl FailureGroup {
         }
         let is_related = self.cause.continues(&other.cause)
             || self.cause.is_milder_than(&other.cause) && effect(self) == effect(other);
-        is_related && sites::may_join(self, other)
+        is_related && may_join(self, other)
     }
 
     /// Takes over the failures of `other`, which is the same bug.
@@ -340,11 +339,39 @@ pub(super) fn locate(
     }
 }
 
+/// The call sites that these bugs list.
+pub(super) fn listed(known: &[KnownBug]) -> BTreeSet<String> {
+    known.iter().flat_map(|bug| bug.signature.sites.clone()).collect()
+}
+
+/// Whether a group is accepted only by known bugs that list call sites.
+pub(super) fn is_known_by_site(group: &FailureGroup) -> bool {
+    !group.known.is_empty() && group.known.iter().all(|bug| !bug.signature.sites.is_empty())
+}
+
+/// Drops the known bugs that list call sites, unless they list all those of the group.
+pub(super) fn require_listed(group: &mut FailureGroup) {
+    let sites = &group.signature.sites;
+    let are_listed = sites.is_subset(&listed(&group.known));
+    group.known.retain(|bug| {
+        let named = &bug.signature.sites;
+        named.is_empty() || sites.is_empty() || are_listed && !named.is_disjoint(sites)
+    });
+}
+
+/// Whether `other` may become a part of `one` without changing which call sites are accepted.
+fn may_join(one: &FailureGroup, other: &FailureGroup) -> bool {
+    match is_known_by_site(one) {
+        true => other.signature.sites.is_subset(&listed(&one.known)),
+        false => !one.known.is_empty() || !is_known_by_site(other),
+    }
+}
+
 /// Joins the groups that are one bug, and sorts them.
 pub(super) fn merged(mut groups: Vec<FailureGroup>) -> Vec<FailureGroup> {
     // An unreduced failure may duplicate any other finding, so keep one only if there is nothing else.
     groups.sort_by_key(|group| (!group.cause.is_reduced, group.cause.order()));
-    groups.iter_mut().for_each(sites::require_listed);
+    groups.iter_mut().for_each(require_listed);
     groups.truncate(groups.partition_point(|group| group.cause.is_reduced).max(1));
     for includes in [FailureGroup::explains, FailureGroup::has_the_origin_of] {
         for place in (0..groups.len()).rev() {

@@ -7,26 +7,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 
 use super::cause::Cause;
-use super::findings::{Failure, FailureGroup};
+use super::findings::{Failure, FailureGroup, is_known_by_site, listed, require_listed};
 use super::stacks::CallSite;
 use crate::finding::{KnownBug, Signature};
 
 /// The call site of every failure during a recovery, which has no stacks.
 pub(super) const RECOVERY: &str = "recovery";
 
-/// The call sites that these bugs list.
-fn listed(known: &[KnownBug]) -> BTreeSet<String> {
-    known.iter().flat_map(|bug| bug.signature.sites.clone()).collect()
-}
-
 /// Whether these bugs list a call site of the group.
 pub(super) fn is_listed(group: &FailureGroup, known: &[KnownBug]) -> bool {
     !group.signature.sites.is_disjoint(&listed(known))
-}
-
-/// Whether a group is accepted only by known bugs that list call sites.
-fn is_known_by_site(group: &FailureGroup) -> bool {
-    !group.known.is_empty() && group.known.iter().all(|bug| !bug.signature.sites.is_empty())
 }
 
 /// The failures of one line of code, and a lost call for each chain of its callers.
@@ -91,24 +81,6 @@ pub(super) fn split(
         groups.push(group);
     }
     Ok(groups)
-}
-
-/// Drops the known bugs that list call sites, unless they list all those of the group.
-pub(super) fn require_listed(group: &mut FailureGroup) {
-    let sites = &group.signature.sites;
-    let are_listed = sites.is_subset(&listed(&group.known));
-    group.known.retain(|bug| {
-        let named = &bug.signature.sites;
-        named.is_empty() || sites.is_empty() || are_listed && !named.is_disjoint(sites)
-    });
-}
-
-/// Whether `other` may become a part of `one` without changing which call sites are accepted.
-pub(super) fn may_join(one: &FailureGroup, other: &FailureGroup) -> bool {
-    match is_known_by_site(one) {
-        true => other.signature.sites.is_subset(&listed(&one.known)),
-        false => !one.known.is_empty() || !is_known_by_site(other),
-    }
 }
 
 /// One mishandled error shows at several calls and with several errors, and its signature names only the first. So a

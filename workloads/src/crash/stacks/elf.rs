@@ -6,6 +6,10 @@ pub(super) fn number(bytes: &[u8], at: u64, size: usize) -> Option<u64> {
     Some(bytes.iter().rfold(0, |sum, byte| sum << 8 | u64::from(*byte)))
 }
 
+pub(super) fn hex(text: &str) -> Option<u64> {
+    u64::from_str_radix(text.trim_start_matches("0x"), 16).ok()
+}
+
 pub(super) fn tail(bytes: &[u8], at: u64) -> Option<&[u8]> {
     bytes.get(usize::try_from(at).ok()?..)
 }

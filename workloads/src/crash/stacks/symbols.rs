@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::process::Command;
 
-use super::elf::Elf;
+use super::elf::{Elf, hex};
 use super::go::LineTable;
 use super::stack::Frame;
 use super::unwind::function_at;
@@ -84,10 +84,6 @@ fn named(module: &str, elf: &Elf<'_>, addresses: &BTreeSet<u64>) -> BTreeMap<u64
 pub(super) fn output(command: &mut Command) -> String {
     let output = command.env("LC_ALL", "C").env_remove("DEBUGINFOD_URLS").output();
     String::from_utf8_lossy(&output.map(|it| it.stdout).unwrap_or_default()).into_owned()
-}
-
-pub(super) fn hex(text: &str) -> Option<u64> {
-    u64::from_str_radix(text.trim_start_matches("0x"), 16).ok()
 }
 
 /// Reads addr2line's output: an address, then a function and a `FILE:LINE` for each frame. Keeps what has lines.

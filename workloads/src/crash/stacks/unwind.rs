@@ -16,9 +16,8 @@ use nix::errno::Errno;
 use nix::libc;
 use parking_lot::Mutex;
 
-use super::elf::Elf;
+use super::elf::{Elf, hex};
 use super::go::LineTable;
-use super::symbols::hex;
 
 const MOST_FRAMES: usize = 48;
 const IS_ARM: bool = cfg!(target_arch = "aarch64");
