@@ -17,9 +17,9 @@ const UNCAUGHT: [&str; 8] = [
     "UnhandledPromiseRejection",
     "Uncaught ",
 ];
-const TRACEBACK: &str = "Traceback (most recent call last):";
+pub(super) const TRACEBACK: &str = "Traceback (most recent call last):";
 /// How Python joins the tracebacks of chained exceptions.
-const CHAINS: [&str; 2] = ["During handling of the above", "The above exception was"];
+pub(super) const CHAINS: [&str; 2] = ["During handling of the above", "The above exception was"];
 /// What a Python server logs when a client gives up, or when it is stopped.
 const ROUTINE: [&str; 3] = ["BrokenPipeError", "ConnectionResetError", "KeyboardInterrupt"];
 

@@ -3,7 +3,6 @@
 use std::fs::File;
 use std::io::{Cursor, Read, Seek, SeekFrom};
 use std::path::Path;
-use std::time::Duration;
 
 use checker::history::Nanos;
 use nemesis::internal::RESTART_LINE;
@@ -11,7 +10,7 @@ use nemesis::node::EndStatus;
 use regex_lite::Regex;
 
 use crate::finding::{Death, EARLIER_ERROR};
-use crate::report::{LogDigest, LogExcerpt, Moments};
+use crate::report::{FAILURES, LogDigest, LogExcerpt, Moments, SURVIVED, log_ending};
 
 /// How much of the end of a log is read: enough for a dump of all threads.
 const MOST_BYTES: u64 = 1 << 20;
@@ -25,11 +24,6 @@ const ABORTS: [&str; 5] = [
 ];
 /// The marks of a panic that a process may survive.
 const PANICS: [&str; 4] = [" panicked at ", "\"panic\"", "PANIC", "Assertion"];
-/// Words with which a line reports a failure, even without a log level.
-const FAILURES: [&str; 6] = ["fail", "fatal", "cannot", "could not", "unable", "refus"];
-
-/// A process that lives this long after it has caught an exception did not die of it.
-const SURVIVED: Duration = Duration::from_secs(2);
 
 pub(crate) struct ExitLog {
     /// The most severe of its last errors.
@@ -53,7 +47,7 @@ impl ExitLog {
             .ok()
             .filter(|read| *read > 0)?;
         Some(Self {
-            is_stale: age.is_ok_and(|it| it > SURVIVED),
+            is_stale: age.is_ok_and(|it| it > SURVIVED.unsigned_abs()),
             ..Self::of(&String::from_utf8_lossy(&bytes))?
         })
     }
@@ -77,7 +71,8 @@ impl ExitLog {
 
     /// The line that best says why the process exited.
     pub(crate) fn line(self) -> Option<String> {
-        self.reason.or(self.last_line)
+        let ending = self.ending(None).and_then(|it| it.reason.or(it.last_line));
+        ending.or(self.reason).or(self.last_line)
     }
 
     /// Whether the process died of a panic. A wrapper script may have replaced its `status`.
@@ -86,85 +81,62 @@ impl ExitLog {
         self.has_aborted || status != Some(EndStatus::Exited(0)) && self.reason.as_ref().is_some_and(is_panic)
     }
 
-    /// What follows the last Python traceback, if the process has survived that exception.
-    fn after_handled_exception(&self, status: Option<EndStatus>) -> Option<&str> {
-        let (before, trace) = self.text.rsplit_once("Traceback (most recent call last):\n")?;
-        let frames = trace.split_inclusive('\n').take_while(|it| it.starts_with(' '));
-        let (frames, rest) = trace.split_at(frames.map(str::len).sum());
-        let after = rest.split_once('\n').map_or("", |(_, after)| after);
-        // A traceback begins at the frame that caught it.
-        let outermost = frames.lines().next()?;
-        let is_caught = !outermost.ends_with("<module>") && !outermost.ends_with("_run_module_as_main");
-        let has_survived = self.is_stale
-            || before.contains(frames)
-            || matches!(status, Some(EndStatus::Signaled(signal)) if signal != nix::libc::SIGABRT)
-            || FAILURES.iter().any(|word| after.to_lowercase().contains(word));
-        (is_caught && has_survived).then_some(after)
-    }
-
-    /// The log up to the first line of an uncaught Python exception, if it ends with further lines of that message.
-    fn up_to_uncaught_exception(&self, status: Option<EndStatus>) -> Option<&str> {
-        if status != Some(EndStatus::Exited(1)) || self.is_stale {
-            return None;
-        }
-        let pattern = r"in (?:<module>|_run_module_as_main)\n(?: .*\n)*\S.*((?:\n.*){1,3})$";
-        let more = Regex::new(pattern)
-            .expect("a valid pattern")
-            .captures(&self.text)?
-            .get(1)?;
-        // A program that has caught the exception may log another reason for its exit.
-        let is_reason = FAILURES
-            .iter()
-            .any(|word| more.as_str().to_lowercase().contains(word))
-            || ["ERROR", "CRITICAL"]
-                .iter()
-                .any(|level| more.as_str().contains(level));
-        (!is_reason).then(|| &self.text[..more.start()])
+    /// The log without the errors that did not end the process.
+    fn ending(&self, status: Option<EndStatus>) -> Option<Self> {
+        Self::of(&log_ending(&self.text, status, self.is_stale))
     }
 
     pub(super) fn death(&self, status: Option<EndStatus>) -> Death {
-        let part = self
-            .after_handled_exception(status)
-            .or_else(|| self.up_to_uncaught_exception(status));
-        if let Some(rest) = part.and_then(Self::of) {
-            return rest.death(status);
-        }
+        let Some(log) = self.ending(status) else {
+            return Death::default();
+        };
         // A process that aborts has usually just said why.
-        let was_signalled = matches!(status, Some(EndStatus::Signaled(signal)) if signal != nix::libc::SIGABRT || self.reason.is_none());
+        let was_signalled = matches!(status, Some(EndStatus::Signaled(signal)) if signal != nix::libc::SIGABRT || log.reason.is_none());
         Death::of(
-            &self.text,
-            self.reason.as_deref(),
-            self.last_line.as_deref(),
+            &log.text,
+            log.reason.as_deref(),
+            log.last_line.as_deref(),
             was_signalled,
         )
     }
 
     /// Like [`Self::quote`], but agrees with the signature on which line was fatal.
     pub(super) fn quote_for(&self, status: Option<EndStatus>) -> String {
-        match (self.death(status).fatal, &self.reason) {
-            (None, Some(error)) => format!("{EARLIER_ERROR}: {error}"),
-            (Some(last), Some(error)) if !error.ends_with(&last) => {
-                format!("last log line: {last}; {EARLIER_ERROR}: {error}")
-            }
-            _ => self.quote(),
-        }
+        self.quote_of(self.death(status).fatal.as_deref())
     }
 
     /// A clause that quotes why the process exited.
     pub(crate) fn quote(&self) -> String {
-        let is_failure = |line: &str| {
+        let is_failure = |line: &&str| {
             !line.starts_with([' ', '\t']) && FAILURES.iter().any(|word| line.to_lowercase().contains(word))
         };
-        match (&self.reason, &self.last_line) {
-            // The earlier error may be unrelated to the exit.
-            (Some(reason), Some(last))
-                if !self.has_panicked(None) && !reason.ends_with(last) && is_failure(last) =>
-            {
-                format!("last log line: {last}; {EARLIER_ERROR}: {reason}")
+        let Some(log) = self.ending(None) else {
+            return self.quote_of(None);
+        };
+        // The earlier error may be unrelated to the exit.
+        let last = log.last_line.as_deref();
+        let failure = last.filter(|it| !log.has_panicked(None) && is_failure(it));
+        self.quote_of(failure.or(log.reason.as_deref()).or(last))
+    }
+
+    /// Quotes the `fatal` line, and then the most severe error before it.
+    fn quote_of(&self, fatal: Option<&str>) -> String {
+        let place = |line: &str| self.text.rfind(&line[..line.floor_char_boundary(100)]);
+        match (fatal, self.reason.as_deref(), self.last_line.as_deref()) {
+            (None, Some(error), _) => format!("{EARLIER_ERROR}: {error}"),
+            (Some(fatal), Some(error), _) if error.ends_with(fatal) => format!("it logged: {error}"),
+            (Some(fatal), error, last) => {
+                let lead = if last == Some(fatal) {
+                    "last log line"
+                } else {
+                    "it logged"
+                };
+                let earlier = error.filter(|it| place(it) < place(fatal));
+                let earlier = earlier.map(|error| format!("; {EARLIER_ERROR}: {error}"));
+                format!("{lead}: {fatal}{}", earlier.unwrap_or_default())
             }
-            (Some(reason), _) => format!("it logged: {reason}"),
-            (None, Some(last)) => format!("last log line: {last}"),
-            (None, None) => "it logged nothing".to_owned(),
+            (None, None, Some(last)) => format!("last log line: {last}"),
+            (None, None, None) => "it logged nothing".to_owned(),
         }
     }
 }
@@ -295,6 +267,104 @@ mod tests {
                 log.death(Some(status)).finding("status").signature.to_string(),
                 signature
             );
+        }
+    }
+
+    fn traceback(frames: &[&str], message: &str) -> String {
+        let frames = frames
+            .iter()
+            .map(|it| format!("  File \"s.py\", line 3, in {it}\n    call()\n"));
+        format!(
+            "Traceback (most recent call last):\n{}{message}\n",
+            String::from_iter(frames)
+        )
+    }
+
+    #[track_caller]
+    fn assert_signature(text: &str, code: i32, signature: &str) {
+        let (log, status) = (after_restart(text), Some(EndStatus::Exited(code)));
+        let death = log.death(status);
+        assert_eq!(death.finding("status").signature.to_string(), signature, "{text}");
+        let quote = log.quote_for(status);
+        let first = quote.split(EARLIER_ERROR).next().expect("a part");
+        assert!(first.contains(&death.fatal.unwrap_or_default()), "{quote}");
+    }
+
+    #[test]
+    fn harmless_error_before_the_real_one_is_not_fatal() {
+        let work = "INFO served\n".repeat(3);
+        let harmless = [
+            traceback(&["serve"], "PeerException: gone"),
+            format!(
+                "ERROR request failed\n{}",
+                traceback(&["serve"], "ValueError: bad request")
+            ),
+            format!("{}{work}", traceback(&["<module>"], "ImportError: no speedups")),
+            format!(
+                "Exception in thread T:\n{}",
+                traceback(&["_bootstrap_inner"], "OSError: gone")
+            ),
+            "java.io.IOException: reset\n\tat org.db.Peer.read(Peer.java:2)\n".to_owned(),
+            format!("thread 'http' panicked at a.rs:1:1:\nhang-up\n{work}"),
+            format!("CRITICAL disk is nearly full\n{work}"),
+            "2026-11-20T22:40:01Z FATAL no such user\n2026-11-20T22:40:09Z WARN slow\n".to_owned(),
+            "http: panic serving 10.0.0.1: nil map\n".to_owned(),
+        ];
+        let uncaught = traceback(&["<module>", "load"], "store.Corrupt: bad header");
+        for earlier in harmless {
+            for (real, signature) in [
+                ("ERROR no manifest\nINFO bye", "crash: no manifest"),
+                ("cannot lock the log", "crash: cannot lock the log"),
+                (&uncaught, "crash at load: store Corrupt bad header"),
+            ] {
+                assert_signature(&format!("{earlier}{real}"), 1, signature);
+            }
+        }
+        let handled = traceback(&["serve"], "PeerException: gone");
+        for intro in ["", "-----\nException occurred during processing of request\n"] {
+            assert_signature(&format!("{intro}{handled}bad checksum"), 3, "crash: bad checksum");
+        }
+        assert_signature(&format!("ERROR client hung up\n{work}"), 3, "crash: status");
+    }
+
+    #[test]
+    fn exception_handled_at_exit_is_not_fatal() {
+        let uncaught = traceback(&["<module>", "load"], "ValueError: bad header");
+        for (real, signature) in [
+            (&*uncaught, "crash at load: ValueError bad header"),
+            ("FATAL no manifest\n", "crash: no manifest"),
+            ("ERROR no manifest\n", "crash: no manifest"),
+        ] {
+            for (intro, function) in [
+                ("", "close_metrics"),
+                ("WARNING no metrics\n", "report"),
+                ("Exception ignored in atexit callback\n", "report"),
+                ("ERROR cannot push metrics, ignoring\n", "report"),
+            ] {
+                let handled = traceback(&[function], "OSError: unreachable");
+                assert_signature(&format!("{real}{intro}{handled}INFO bye"), 1, signature);
+            }
+        }
+    }
+
+    #[test]
+    fn error_stays_fatal_through_a_long_shutdown() {
+        let shutdown = format!(
+            "INFO shutting down\n{}ERROR exiting",
+            "INFO component done\n".repeat(9)
+        );
+        for (real, signature) in [
+            ("FATAL no manifest", "crash: no manifest"),
+            (
+                "thread 'core' panicked at src/log.rs:7:1:\nlog reverted\nERROR raft core failed",
+                "crash at src/log.rs: log reverted",
+            ),
+            (
+                "ERROR cannot start\njava.io.EOFException\n\tat org.db.Log.load(Log.java:2)",
+                "crash at org.db.Log.load: java io EOFException",
+            ),
+        ] {
+            assert_signature(&format!("{real}\n{shutdown}"), 1, signature);
         }
     }
 

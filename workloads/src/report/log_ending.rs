@@ -1,0 +1,258 @@
+//! Cuts from the log of a process that has died the errors that did not end it: those that it survived, and those of its
+//! cleanup.
+
+use jiff::SignedDuration;
+use jiff::tz::TimeZone;
+use nemesis::node::EndStatus;
+
+use super::exceptions::{CHAINS, TRACEBACK};
+use super::log_line::{Severity, severity, template};
+use super::logs::stamp_in;
+
+/// Words with which a line reports a failure, even without a log level.
+pub(crate) const FAILURES: [&str; 6] = ["fail", "fatal", "cannot", "could not", "unable", "refus"];
+/// A process that lives this long after an error did not die of it.
+pub(crate) const SURVIVED: SignedDuration = SignedDuration::from_secs(2);
+/// The same for one that logs this many lines of ordinary work.
+const WORK_LINES: usize = 3;
+/// How many of the last entries are examined.
+const MOST_ENTRIES: usize = 400;
+/// How many entries before an error of the cleanup the real error may be.
+const CLEANUP_ENTRIES: usize = 8;
+const ROUTINE: [&str; 9] = [
+    "INFO",
+    "DEBUG",
+    "[INF]",
+    " I | ",
+    "\"info\"",
+    "=info",
+    "[info]",
+    "\"s\":\"I\"",
+    "[Note]",
+];
+/// Words that announce an exit.
+const EXITS: [&str; 6] = ["shut", "stop", "exit", "bye", "abort", "terminat"];
+/// Words of a cleanup, in a message or in a function's name.
+const CLEANUP: [&str; 7] = [
+    "clos", "clean", "flush", "final", "teardown", "release", "__del__",
+];
+/// Words with which a program introduces an exception that it has dealt with.
+const HANDLED: [&str; 6] = [
+    "ignor",
+    "retry",
+    "continu",
+    "skip",
+    "harmless",
+    "occurred during processing",
+];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    /// It reports no error.
+    Plain,
+    Error,
+    /// An exception that a handler has printed, or that has ended only a thread.
+    Caught,
+    /// A line of the highest level, or the panic of one thread.
+    Fatal,
+    /// A Python exception that has reached the top of the program.
+    Uncaught,
+    /// A panic, a failed assertion or a signal, which ends the process whatever follows.
+    Abort,
+}
+
+/// A line with its continuation, such as a stack trace.
+#[derive(Debug)]
+struct Entry<'a> {
+    text: &'a str,
+    /// Its first line or, of a Python traceback, the last.
+    message: &'a str,
+    kind: Kind,
+}
+
+fn has(text: &str, words: &[&str]) -> bool {
+    let text = text.to_lowercase();
+    words.iter().any(|word| text.contains(word))
+}
+
+impl<'a> Entry<'a> {
+    fn new(text: &'a str) -> Self {
+        let first = text.lines().next().unwrap_or_default();
+        // A traceback begins at the frame that caught it.
+        if let Some((_, last)) = text.rsplit_once(TRACEBACK) {
+            let outermost = last.trim_start().lines().next().unwrap_or_default();
+            let is_top = outermost.ends_with("<module>") || outermost.ends_with("_run_module_as_main");
+            return Self {
+                text,
+                message: text.trim_end().lines().last().unwrap_or(first),
+                kind: if is_top { Kind::Uncaught } else { Kind::Caught },
+            };
+        }
+        let name = first.split([' ', ':']).next().unwrap_or_default();
+        let kind = match severity(first) {
+            // Python introduces some tracebacks like this.
+            _ if first.starts_with("Exception ") && has(first, &HANDLED) => Kind::Plain,
+            _ if first.starts_with("thread 'main' ") || first.contains("in thread \"main\"") => Kind::Abort,
+            Some(Severity::Panic) if has(first, &["http: panic serving", "recovered"]) => Kind::Caught,
+            Some(Severity::Panic) if first.starts_with("thread '") => Kind::Fatal,
+            Some(Severity::Panic) => Kind::Abort,
+            Some(Severity::Fatal) if name.ends_with("Error") || name.ends_with("Exception") => Kind::Caught,
+            Some(Severity::Fatal) => Kind::Fatal,
+            Some(Severity::Error) => Kind::Error,
+            None if has(first, &FAILURES) && !is_routine(first) => Kind::Error,
+            Some(Severity::Warning) | None => Kind::Plain,
+        };
+        Self {
+            text,
+            message: first,
+            kind,
+        }
+    }
+
+    /// Whether it gives a reason for an exit, and does not merely announce one.
+    fn is_reason(&self) -> bool {
+        match self.kind {
+            Kind::Plain => false,
+            Kind::Error => has(self.message, &FAILURES) || !has(self.message, &EXITS),
+            _ => true,
+        }
+    }
+
+    fn is_bare(&self) -> bool {
+        severity(self.message).is_none() && !is_routine(self.message) && !self.is_cleanup()
+    }
+
+    fn is_cleanup(&self) -> bool {
+        let outermost = self.text.lines().find_map(|line| line.split_once(", in "));
+        let words = outermost.map_or(self.message, |(_, function)| function);
+        has(words, &EXITS) || has(words, &CLEANUP)
+    }
+}
+
+/// Whether a line has the level `info` or `debug`.
+fn is_routine(line: &str) -> bool {
+    let head = &line[..line.floor_char_boundary(80)];
+    ROUTINE.iter().any(|mark| head.contains(mark))
+}
+
+fn entries(log: &str) -> Vec<Entry<'_>> {
+    let (mut starts, mut at, mut is_open) = (Vec::new(), 0, false);
+    for whole in log.split_inclusive('\n') {
+        let line = whole.trim_end();
+        if !line.is_empty() && !line.starts_with([' ', '\t']) {
+            let is_chain = CHAINS.iter().any(|it| line.starts_with(it));
+            let continues = ["Caused by: ", "note: run with", "stack backtrace:"];
+            if !(is_open || is_chain || continues.iter().any(|it| line.starts_with(it))) {
+                starts.push(at);
+            }
+            // After these, the next line that is not indented belongs to the same entry.
+            let is_header = line.starts_with("Exception in thread ") || line.contains(" panicked at ");
+            is_open = is_chain || line.ends_with(TRACEBACK) || is_header && line.ends_with(':');
+        }
+        at += whole.len();
+    }
+    let ends = starts.iter().skip(1).copied().chain([log.len()]);
+    Vec::from_iter((starts.iter().zip(ends)).map(|(start, end)| Entry::new(&log[*start..end])))
+}
+
+/// Removes a last exception that a cleanup has caught after the real error, with the line that introduces it. Returns
+/// whether there was one.
+fn remove_cleanup(entries: &mut Vec<Entry<'_>>) -> bool {
+    let last = entries.iter().rposition(|it| it.kind != Kind::Plain);
+    let Some(place) = last.filter(|it| *it > 0 && entries[*it].kind == Kind::Caught) else {
+        return false;
+    };
+    let (before, intro) = (
+        &entries[place.saturating_sub(CLEANUP_ENTRIES)..place],
+        &entries[place - 1],
+    );
+    let follows_end = before[..before.len() - 1]
+        .iter()
+        .any(|it| matches!(it.kind, Kind::Uncaught | Kind::Fatal));
+    let is_excused = matches!(intro.kind, Kind::Plain | Kind::Error)
+        && (follows_end
+            || has(intro.message, &HANDLED)
+            || severity(intro.message) == Some(Severity::Warning));
+    let start = place - usize::from(is_excused);
+    let has_reason = before[..before.len() - usize::from(is_excused)]
+        .iter()
+        .any(Entry::is_reason);
+    let is_cleanup = is_excused || intro.kind == Kind::Uncaught || entries[place].is_cleanup();
+    let is_removed = has_reason && is_cleanup || is_excused && has(intro.message, &HANDLED);
+    if is_removed {
+        entries.drain(start..=place);
+    }
+    is_removed
+}
+
+/// Whether `later` shows ordinary work, or the passing of time, before it announces an exit.
+fn goes_on(entry: &Entry<'_>, later: &[Entry<'_>]) -> bool {
+    let until = later
+        .iter()
+        .position(|it| it.kind != Kind::Caught && it.is_cleanup());
+    let work = later[..until.unwrap_or(later.len())].iter();
+    let stamp = |it: &Entry<'_>| stamp_in(it.message, &TimeZone::UTC);
+    let span = stamp(entry).zip(work.clone().rev().find_map(stamp));
+    // Without a level, the lines may be the rest of the error's message.
+    let is_work = |it: &&Entry<'_>| it.kind == Kind::Plain && (is_routine(it.message) || stamp(it).is_some());
+    span.is_some_and(|(from, to)| to.duration_since(from) > SURVIVED)
+        || work.filter(is_work).count() >= WORK_LINES
+}
+
+/// The part of `log` that can say why its process died. `is_stale` says that it lived on after its last line.
+pub(crate) fn log_ending(log: &str, status: Option<EndStatus>, is_stale: bool) -> String {
+    let mut all = entries(log);
+    all.retain(|it| it.text.contains(char::is_alphanumeric));
+    while remove_cleanup(&mut all) {}
+    let is_killed = matches!(status, Some(EndStatus::Signaled(signal)) if signal != nix::libc::SIGABRT);
+    let mut start = all.len().saturating_sub(MOST_ENTRIES);
+    // A dump of all threads can be longer than that.
+    start = all
+        .iter()
+        .position(|it| it.kind == Kind::Abort)
+        .map_or(start, |it| it.min(start));
+    for (place, entry) in all.iter().enumerate().skip(start) {
+        let later = &all[place + 1..];
+        let is_repeated = || {
+            let alike = |it: &Entry<'_>| it.kind == entry.kind && template(it.text) == template(entry.text);
+            // A failing attempt may be repeated until the process gives up, but an exception is logged only once.
+            let earlier = &all[place.saturating_sub(MOST_ENTRIES)..place];
+            entry.kind == Kind::Caught && earlier.iter().any(alike)
+        };
+        let has_survived = match entry.kind {
+            Kind::Plain => continue,
+            Kind::Abort => false,
+            Kind::Fatal => goes_on(entry, later),
+            Kind::Uncaught => {
+                later.iter().any(|it| it.is_reason() && !it.is_cleanup())
+                    || status.is_some_and(|it| it != EndStatus::Exited(1)) && goes_on(entry, later)
+            }
+            Kind::Caught if later.iter().any(Entry::is_reason) => true,
+            // A last line without a level may give a reason too.
+            Kind::Caught if entry.text.contains(TRACEBACK) && later.last().is_some_and(Entry::is_bare) => {
+                true
+            }
+            Kind::Caught | Kind::Error => is_stale || is_killed || is_repeated() || goes_on(entry, later),
+        };
+        let is_last =
+            later.is_empty() || entry.kind == Kind::Uncaught && status == Some(EndStatus::Exited(1));
+        match entry.kind {
+            _ if has_survived => start = place + 1,
+            // An exception has any name, and its message any number of lines.
+            Kind::Uncaught | Kind::Caught if is_last && entry.text.contains(TRACEBACK) => {
+                return entry.text.trim_end().to_owned();
+            }
+            Kind::Abort | Kind::Fatal if !later.iter().any(|it| it.kind == Kind::Uncaught) => break,
+            _ => {}
+        }
+    }
+    // Ordinary work says nothing about an exit.
+    let rest = &all[start..];
+    let is_work = |it: &Entry<'_>| is_stale || is_routine(it.message);
+    if rest.iter().all(|it| it.kind == Kind::Plain) && rest.last().is_some_and(is_work) {
+        return String::new();
+    }
+    String::from_iter(rest.iter().map(|it| it.text))
+        .trim_end()
+        .to_owned()
+}
