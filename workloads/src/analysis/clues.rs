@@ -1,11 +1,13 @@
-//! Facts about the operations of a proof that help to find its cause, and claim none.
+//! Facts about a failure that claim no cause.
 
 use std::collections::BTreeSet;
 
 use checker::history::{History, Nanos, Operation, Outcome};
 
+use super::faults::FaultRecord;
 use super::operations::{describe, mutates};
-use super::timeline::Timeline;
+use super::summary::Conduct;
+use super::timeline::{Harm, Timeline};
 use super::versions::keys;
 
 /// Describes a write that was never acknowledged, that a node returned, and that a read of the `proof` then found gone
@@ -61,4 +63,41 @@ pub(super) fn restarts(
         })
     };
     history.header().nodes.iter().filter_map(of_node).collect()
+}
+
+/// The operator actions, membership changes, version changes and damage since `nodes` were last healthy before a failure;
+/// empty stands for all. A node was healthy when it last started and then served, since a running node can hide damaged
+/// files. Of each family, only the last fault on these nodes and the last on others are returned.
+pub(super) fn lasting_faults(
+    history: &History,
+    conduct: &Conduct,
+    timeline: &Timeline<'_>,
+    nodes: &BTreeSet<String>,
+    (from, to): (Nanos, Nanos),
+) -> Vec<FaultRecord> {
+    let is_involved = |node: &String| nodes.is_empty() || nodes.contains(node);
+    let healthy_at = |node: &String| {
+        let own = (history.operations())
+            .filter(|it| it.node() == Some(node.as_str()) && it.outcome() == Outcome::Ok);
+        let served = own.filter(|it| it.completed_at() <= Some(from)).last()?;
+        Some(timeline.last_stop(node, served.invoked_at())?.record.from_ns)
+    };
+    let involved = history.header().nodes.iter().filter(|it| is_involved(it));
+    let since = involved.map(healthy_at).min().flatten().unwrap_or(0);
+    let mut seen = BTreeSet::new();
+    let is_listed = |fault: &&FaultRecord| {
+        // An action that failed has no injection, but may have done a part of its work.
+        let injection = timeline.faults.iter().find(|it| it.record == **fault);
+        let is_own = injection.is_none_or(|it| it.nodes.is_empty() || it.nodes.iter().any(is_involved));
+        let lasts = matches!(&*fault.kind, "action" | "membership" | "upgrade" | "downgrade")
+            || is_own && injection.is_some_and(|it| it.harm == Harm::Damage);
+        lasts
+            && fault.applied
+            && fault.from_ns <= to.0
+            && fault.to_ns.is_none_or(|end| end >= since)
+            && seen.insert((fault.family.clone(), is_own))
+    };
+    let mut faults = Vec::from_iter(conduct.faults.iter().rev().filter(is_listed).cloned());
+    faults.reverse();
+    faults
 }

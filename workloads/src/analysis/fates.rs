@@ -1,21 +1,25 @@
 //! What became of each acknowledged write that a read missed: whether it was lost, or only hidden.
 //!
-//! Reads at a node that is cut off from the majority prove neither: it may miss a committed write, or show one that
-//! will be rolled back.
+//! A write is lost only if it is still missing after recovery, and nodes disagree only if they still do after time to
+//! catch up. Reads at a node that is cut off from the majority prove nothing: it may miss a committed write, or show one
+//! that will be rolled back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use checker::history::{History, Nanos, OpId, Operation, Outcome};
+use checker::history::{History, Nanos, OpId, Operation};
 
-use super::operations::mutates;
+use super::summary::Conduct;
 use super::timeline::Timeline;
 use super::versions::{Key, Read, keys};
+
+/// How long a node has to catch up with a write, after its acknowledgement and the node's last rejoin, in nanoseconds.
+const CATCH_UP_NS: u64 = 5_000_000_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fate {
     /// It never appeared again, and the system went on without it.
     Lost,
-    /// Some nodes have it and others went on without it.
+    /// Some nodes have it, and others still lack it after time to catch up.
     Diverged,
     /// It was overwritten, or its key was not read again, before its fate could be determined.
     Undecided,
@@ -33,33 +37,57 @@ pub(super) struct MissedWrite<'a> {
     pub(super) first_miss: Operation<'a>,
     /// The last moment before that miss at which the system may still have had it.
     pub(super) present_at: Nanos,
-    /// Whether a read showed later elements of its collection without it, which a node that merely lags never does.
-    pub(super) left_gap: bool,
-    /// Whether the node of the first miss returned it afterwards.
-    pub(super) caught_up: bool,
-    /// When a node first returned it that missed it later, which a node that merely lags never does.
-    pub(super) retracted_after: Option<Nanos>,
-    /// Whether an undecided write is probably lost. That takes two things: it was missed more than once or after a
-    /// restart, and it was missed at the leader or at a majority of the nodes.
+    /// Whether it is undecided, but looks lost: a cut-off node acknowledged it, or the leader or a majority missed it.
     pub(super) is_suspect: bool,
+    /// Whether a node missed it after a restart, and from then on the leader or a majority did.
+    is_missed_after_restart: bool,
+    /// Whether a later write was applied to a state without it.
+    is_built_over: bool,
+    /// For each node whose final reads all miss it, whether the node has had time to catch up.
+    lagging: Vec<bool>,
     /// The operations that show its fate: the write, its first and last miss, the last read that returned it and, for
     /// a register, the older write that the first miss returned.
     pub(super) witnesses: Vec<Operation<'a>>,
 }
 
-/// Every missed write, by invocation. The final reads start at `load_end`. A system that does not promise `real_time`
-/// order is allowed to hide writes, so for it only the lost ones are returned.
+/// The writes that the final reads miss so far, and that further reads may yet show.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Backlog {
+    /// Each write counts once for each node that lacks it.
+    pub(crate) missing: usize,
+    /// Whether some node has not had time to catch up.
+    pub(crate) is_recent: bool,
+}
+
+impl Backlog {
+    /// It is empty once a loss is shown that no delay explains.
+    pub(crate) fn of(history: &History) -> Self {
+        let conduct = Conduct::of(history);
+        let all = missed_writes(history, &Timeline::of(history, &conduct), &conduct, true);
+        let came_back = all.iter().any(|it| it.fate == Fate::Hidden);
+        let is_proved = |it: &MissedWrite<'_>| it.is_built_over || it.is_missed_after_restart && !came_back;
+        let has_loss = all.iter().any(|it| it.fate == Fate::Lost && is_proved(it));
+        let mut lagging = all.iter().filter(|_| !has_loss).flat_map(|it| &it.lagging);
+        Self {
+            missing: lagging.clone().count(),
+            is_recent: lagging.any(|had_time| !had_time),
+        }
+    }
+}
+
+/// Every missed write, by invocation. A system that does not promise `real_time` order is allowed to hide writes, so for
+/// it only the lost ones are returned.
 pub(super) fn missed_writes<'a>(
     history: &'a History,
     timeline: &Timeline<'_>,
-    load_end: Nanos,
+    conduct: &Conduct,
     real_time: bool,
 ) -> Vec<MissedWrite<'a>> {
     // A transaction counts once, with the worst fate of its writes.
     let mut by_id: BTreeMap<OpId, MissedWrite<'a>> = BTreeMap::new();
     for key in keys(history) {
         for place in key.missed() {
-            let missed = trace(&key, place, timeline, load_end);
+            let missed = trace(&key, place, timeline, conduct);
             let id = missed.write.id();
             if by_id.get(&id).is_none_or(|known| missed.fate < known.fate) {
                 by_id.insert(id, missed);
@@ -70,13 +98,14 @@ pub(super) fn missed_writes<'a>(
     if !real_time {
         all.retain(|missed| missed.fate == Fate::Lost);
     }
-    // An overwrite hides the fate of a register write. If no missed write ever reappeared, count the suspects as lost.
-    let came_back =
-        |missed: &MissedWrite<'_>| missed.fate == Fate::Hidden && !timeline.is_isolated(missed.first_miss);
-    if !all.iter().any(came_back) {
-        for missed in all.iter_mut().filter(|missed| missed.is_suspect) {
+    // Later writes soon cover a loss at a restart. It differs from a slow recovery in that no missed write returns.
+    let came_back = (all.iter()).any(|it| it.fate == Fate::Hidden && !timeline.is_isolated(it.first_miss));
+    for missed in all.iter_mut().filter(|it| it.fate == Fate::Undecided) {
+        if missed.is_missed_after_restart && !came_back {
             missed.fate = Fate::Lost;
         }
+        missed.is_suspect &=
+            missed.fate == Fate::Undecided && (!came_back || timeline.is_cut_off(missed.write));
     }
     all
 }
@@ -86,10 +115,10 @@ pub(super) fn missed_writes<'a>(
 pub(super) fn proved_divergence<'a>(
     history: &'a History,
     timeline: &Timeline<'_>,
-    load_end: Nanos,
+    conduct: &Conduct,
     proof: &[Operation<'_>],
 ) -> Vec<MissedWrite<'a>> {
-    let mut all = missed_writes(history, timeline, load_end, true);
+    let mut all = missed_writes(history, timeline, conduct, true);
     all.retain(|missed| missed.fate == Fate::Diverged);
     let is_proved = all
         .iter()
@@ -98,8 +127,8 @@ pub(super) fn proved_divergence<'a>(
     if is_proved { all } else { Vec::new() }
 }
 
-fn trace<'a>(key: &Key<'a>, place: usize, timeline: &Timeline<'_>, load_end: Nanos) -> MissedWrite<'a> {
-    let write = key.writes[place].operation;
+fn trace<'a>(key: &Key<'a>, place: usize, timeline: &Timeline<'_>, conduct: &Conduct) -> MissedWrite<'a> {
+    let (write, load_end) = (key.writes[place].operation, Nanos(conduct.load_end_ns));
     let start = |read: &Read<'_>| read.operation.invoked_at();
     let is_connected = |read: &&Read<'_>| start(read) >= load_end || !timeline.is_isolated(read.operation);
     let all_misses: Vec<&Read<'a>> = key.reads.iter().filter(|read| key.misses(read, place)).collect();
@@ -120,8 +149,7 @@ fn trace<'a>(key: &Key<'a>, place: usize, timeline: &Timeline<'_>, load_end: Nan
     // An overwritten write is not lost just because some nodes end with an even older value.
     let final_reads = key.reads.iter().filter(|read| start(read) >= load_end);
     let final_nodes = BTreeSet::from_iter(final_reads.map(|read| read.operation.node()));
-    let is_kept =
-        finals.len() * 2 <= final_nodes.len() || is_sole_writer && final_nodes.contains(&write.node());
+    let is_kept = finals.len() < final_nodes.len();
 
     let seen_after = |miss: &Read<'_>| {
         let later = |sighting: &&&Read<'_>| sighting.operation.completed_at() > Some(start(miss));
@@ -138,41 +166,43 @@ fn trace<'a>(key: &Key<'a>, place: usize, timeline: &Timeline<'_>, load_end: Nan
             && finals.get(&node) != Some(&true)
             && seen_after(gap).is_some_and(|other| other != node)
     });
-    // If the cluster kept a later write of the node that was cut off, it may have kept this one too.
-    let kept_successor = || {
-        let sources = key
-            .reads
-            .iter()
-            .filter(is_connected)
-            .flat_map(|read| &read.sources);
-        let mut later = sources
-            .filter(|source| **source > place)
-            .map(|source| key.writes[*source].operation);
-        later.any(|it| it.outcome() == Outcome::Ok && it.node() == write.node() && timeline.is_cut_off(it))
+    // One read may be stale, so a node must miss the write twice.
+    let had_time = |node: Option<&str>| {
+        let own = Vec::from_iter(misses.iter().filter(|it| it.operation.node() == node));
+        let [_, .., last] = own[..] else { return false };
+        let rejoin = node.and_then(|node| timeline.last_rejoin(node, start(last)));
+        (write.completed_at().max(rejoin)).is_some_and(|since| since.0 + CATCH_UP_NS <= start(last).0)
     };
+    let lagging = finals.iter().filter(|(_, has)| !**has);
+    let lagging = Vec::from_iter(lagging.map(|(node, _)| had_time(*node)));
+    let is_at_leader = |read: &&Read<'_>| {
+        let leader = timeline.leader_at(start(read));
+        leader.is_some_and(|leader| Some(&*leader.node) == read.operation.node())
+    };
+    // A node that has not recovered may hold the only copy.
+    let has_recovered = conduct.not_ready.is_empty() && conduct.crashes.is_empty()
+        || misses.iter().any(|it| start(it) >= load_end && is_at_leader(it));
+    let is_elsewhere = ends_with(true) || is_kept && gap.is_none();
     let fate = match misses.last() {
-        _ if ends_with(true) && ends_with(false) || gap_at_one_node => Fate::Diverged,
-        Some(last) if seen_after(last).is_some() => Fate::Hidden,
-        Some(_) if ends_with(false) && is_kept && gap.is_none() => Fate::Diverged,
-        Some(_) if ends_with(false) || gap.is_some() => Fate::Lost,
-        Some(_)
-            if sightings.is_empty() && timeline.is_cut_off(write) && !is_sole_writer && !kept_successor() =>
-        {
-            Fate::Lost
-        }
+        _ if gap_at_one_node || is_elsewhere && lagging.contains(&true) => Fate::Diverged,
+        Some(last) if ends_with(true) || seen_after(last).is_some() => Fate::Hidden,
+        Some(_) if gap.is_some() || ends_with(false) && !is_kept && has_recovered => Fate::Lost,
         // The write was seen after its first miss, so it survived. The later misses are put down to a lagging node.
         Some(_) if seen_after(misses[0]).is_some() => Fate::Hidden,
         None if !timeline.is_isolated(write) || !sightings.is_empty() => Fate::Hidden,
         _ => Fate::Undecided,
     };
 
-    let nodes: BTreeSet<_> = misses.iter().map(|read| read.operation.node()).collect();
-    let must_have_it = |read: &&Read<'_>| {
-        let leader = timeline.leader_at(start(read));
-        leader.is_some_and(|leader| Some(&*leader.node) == read.operation.node())
+    let is_widespread = |misses: &[&Read<'_>]| {
+        let nodes = BTreeSet::from_iter(misses.iter().map(|read| read.operation.node()));
+        timeline.is_majority(nodes.len()) && !is_sole_writer || misses.iter().any(is_at_leader)
     };
-    let mut stops = timeline.faults.iter().filter(|fault| fault.stops_nodes());
-    let follows_restart = stops.any(|fault| fault.overlaps(write.invoked_at(), first_miss.invoked_at()));
+    let has_restarted = |read: &&Read<'_>| {
+        let stop = (read.operation.node()).and_then(|node| timeline.last_stop(node, start(read)));
+        stop.is_some_and(|it| it.overlaps(write.invoked_at(), first_miss.invoked_at()))
+    };
+    let recovered = misses.iter().position(has_restarted);
+    let is_missed_after_restart = recovered.is_some_and(|first| is_widespread(&misses[first..]));
     let before_miss = sightings.iter().map(|read| start(read));
     let before_miss = before_miss.filter(|at| *at < first_miss.invoked_at());
     let older = misses
@@ -190,34 +220,24 @@ fn trace<'a>(key: &Key<'a>, place: usize, timeline: &Timeline<'_>, load_end: Nan
             .chain(sightings.last())
             .map(|read| read.operation),
     );
-    // A node may forward writes and serve reads itself, so only reads are compared.
-    let is_read = |read: &&&Read<'_>| !mutates(read.operation);
-    let last_misses: BTreeMap<_, _> = (all_misses.iter().filter(is_read))
-        .map(|read| (read.operation.node(), start(read)))
-        .collect();
-    let retracted = sightings.iter().filter(is_read).filter(|read| {
-        let last_miss = last_misses.get(&read.operation.node()).copied();
-        read.operation.completed_at() < last_miss
-    });
     MissedWrite {
-        retracted_after: retracted.map(|read| start(read)).min(),
         witnesses,
         write,
         fate,
         misses: all_misses.iter().map(|read| read.operation).collect(),
         first_miss,
         present_at: before_miss.fold(write.invoked_at(), Nanos::max),
-        caught_up: sightings
-            .iter()
-            .any(|it| it.operation.node() == first_miss.node() && start(it) > first_miss.invoked_at()),
-        left_gap: key.is_collection && gap.is_some(),
         is_suspect: fate == Fate::Undecided
-            && (misses.len() > 1 || follows_restart)
-            && (timeline.is_majority(nodes.len()) && !is_sole_writer || misses.iter().any(must_have_it)),
+            && (misses.len() > 1 && is_widespread(&misses)
+                || ends_with(false) && !is_kept
+                || sightings.is_empty() && timeline.is_cut_off(write)),
+        is_missed_after_restart,
+        is_built_over: gap.is_some(),
+        lagging,
     }
 }
 
-/// Whether each node's last final read shows the write at `place`.
+/// Whether any of each node's final reads shows the write at `place`.
 fn final_states<'a>(
     key: &Key<'a>,
     place: usize,
@@ -229,16 +249,12 @@ fn final_states<'a>(
     let mut finals: Vec<(&Read<'a>, bool)> = misses.iter().map(|read| (*read, false)).collect();
     finals.extend(sightings.iter().map(|read| (*read, true)));
     finals.retain(|(read, _)| start(read) >= load_end);
-    // A node that returns a newer value afterwards may only have been catching up.
+    // A node that has also returned a newer value was only catching up, or served a stale read.
     let has_moved_on = |miss: &Read<'_>| {
-        let mut later = key
-            .reads
-            .iter()
-            .filter(|read| Some(start(read)) > miss.operation.completed_at());
-        later.any(|read| read.operation.node() == miss.operation.node() && !key.misses(read, place))
+        let mut finals = key.reads.iter().filter(|read| start(read) >= load_end);
+        finals.any(|read| read.operation.node() == miss.operation.node() && !key.misses(read, place))
     };
     finals.retain(|(read, has)| *has || !has_moved_on(read));
-    finals.sort_by_key(|(read, _)| start(read));
     finals
         .iter()
         .map(|(read, has)| (read.operation.node(), *has))

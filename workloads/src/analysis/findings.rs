@@ -143,6 +143,7 @@ impl Search<'_> {
     /// Returns whether the violation is known. The anomalies in `alike` cannot be told apart.
     fn add_violation(&mut self, found: &Counterexample, diagnosis: &Diagnosis, alike: &[&str]) -> bool {
         let mut finding = Finding::from(diagnosis.signature.clone());
+        finding.may_be.clone_from(&diagnosis.may_be);
         if found.anomaly == Anomaly::Invariant {
             finding = with_message(finding.signature, &rule(&found.sentence, found.key.as_ref()));
         } else if self.run.program.is_some()

@@ -45,6 +45,7 @@ pub(crate) use diagnosis::{Diagnosis, OPERATORS, anomaly_name, diagnose};
 pub(crate) use disk_loss::DiskLoss;
 pub(crate) use events::{Assertion, Entry, Isolation, Measurements, Note};
 pub use events::{Role, Standing, Violated};
+pub(crate) use fates::Backlog;
 pub(crate) use faults::FaultLog;
 pub use faults::FaultRecord;
 pub(crate) use liveness::{Evidence, FEWEST_FAILURES, Function, Missing, NEEDS_REPAIR, Reply, Request};

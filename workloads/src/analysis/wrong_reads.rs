@@ -7,7 +7,7 @@ use checker::history::{History, Nanos, Operation, Outcome, Value};
 
 use super::fates::{Fate, missed_writes};
 use super::summary::Conduct;
-use super::timeline::Timeline;
+use super::timeline::{Injection, Timeline};
 use super::versions::{Key, Read, keys};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,7 +32,7 @@ impl Wrong {
             Self::FailedWrite => &["failed-write-visible"],
             Self::Duplicate => &["duplicate"],
             Self::Stale => &["stale-read"],
-            Self::StaleOrLost => &["missing-write", "stale-read", "lost-write", "divergence"],
+            Self::StaleOrLost => &["stale-read", "missing-write", "lost-write", "divergence"],
         }
     }
 }
@@ -70,7 +70,7 @@ pub(super) fn wrong_reads<'a>(
             between,
         });
     };
-    for missed in missed_writes(history, &timeline, Nanos(conduct.load_end_ns), real_time) {
+    for missed in missed_writes(history, &timeline, conduct, real_time) {
         let wrong = match missed.fate {
             Fate::Lost => Wrong::Lost,
             Fate::Diverged => Wrong::Diverged,
@@ -81,9 +81,8 @@ pub(super) fn wrong_reads<'a>(
     }
     let outages = (timeline.faults.iter())
         .filter(|it| real_time && it.stops_nodes() && timeline.is_majority(it.nodes.len()));
-    let outages = Vec::from_iter(outages.map(|it| Nanos(it.record.from_ns)));
-    for (outage, reads) in rollbacks(&keys, &outages) {
-        add(Wrong::Lost, outage, reads[0], reads);
+    for (from, reads) in rollbacks(&keys, &Vec::from_iter(outages)) {
+        add(Wrong::Lost, from, reads[0], reads);
     }
     let failed = history.operations().filter(|it| it.outcome() == Outcome::Fail);
     let failed = BTreeSet::from_iter(failed.filter_map(|it| Some((it.key(), elements(it.input()).pop()?))));
@@ -124,10 +123,12 @@ fn elements(value: Value) -> Vec<Value> {
     }
 }
 
-/// The outages that set registers back, with the reads that show it. Later writes soon cover such a loss, and stale
+/// For each outage that set registers back, when the first missed write began, and the reads that show it.
+/// Later writes soon cover such a loss, and stale
 /// reads look like it. It differs from them in two ways: none of the missed writes returns, and several reads find
 /// their key empty, or further behind than any stale read of the run.
-fn rollbacks<'a>(keys: &[Key<'a>], outages: &[Nanos]) -> Vec<(Nanos, Vec<Operation<'a>>)> {
+fn rollbacks<'a>(keys: &[Key<'a>], outages: &[&Injection]) -> Vec<(Nanos, Vec<Operation<'a>>)> {
+    let start = |outage: &Injection| Nanos(outage.record.from_ns);
     let (mut usual_lag, mut survived, mut suspects) = (1, BTreeSet::new(), Vec::new());
     for key in keys
         .iter()
@@ -140,30 +141,31 @@ fn rollbacks<'a>(keys: &[Key<'a>], outages: &[Nanos]) -> Vec<(Nanos, Vec<Operati
                 continue;
             };
             let span = oldest.invoked_at()..read.operation.invoked_at();
-            let Some(outage) = outages.iter().rfind(|at| span.contains(at)) else {
+            let Some(fault) = outages.iter().rfind(|it| span.contains(&start(it))) else {
                 usual_lag = usual_lag.max(missed.len());
                 continue;
             };
+            let outage = start(fault);
             let mut later = key.reads[place..].iter().flat_map(|it| &it.sources);
             if later
-                .any(|write| missed.contains(&write) && key.writes[*write].operation.invoked_at() < *outage)
+                .any(|write| missed.contains(&write) && key.writes[*write].operation.invoked_at() < outage)
             {
                 survived.insert(outage);
             }
-            suspects.push((outage, read, missed.len()));
+            // The other nodes also respond before the recovery.
+            if read.operation.node().is_none_or(|it| fault.nodes.contains(it)) {
+                suspects.push((outage, read, missed.len(), oldest.invoked_at()));
+            }
         }
     }
-    suspects.retain(|(outage, read, lag)| {
+    suspects.retain(|(outage, read, lag, _)| {
         !survived.contains(outage) && *lag > if read.sources.is_empty() { 1 } else { usual_lag }
     });
-    let reads = |outage| {
-        Vec::from_iter(
-            suspects
-                .iter()
-                .filter(|it| it.0 == outage)
-                .map(|it| it.1.operation),
-        )
-    };
-    let each = outages.iter().map(|outage| (*outage, reads(outage)));
+    let each = outages.iter().filter_map(|outage| {
+        let own = suspects.iter().filter(|it| it.0 == start(outage));
+        // The loss may have happened at any outage since the earliest write.
+        let from = own.clone().map(|it| it.3).min()?;
+        Some((from, Vec::from_iter(own.map(|it| it.1.operation))))
+    });
     each.filter(|(_, reads)| reads.len() > 1).collect()
 }

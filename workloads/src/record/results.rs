@@ -32,6 +32,9 @@ pub struct Results<Figures = IgnoredAny, A = Analysis, C = Conduct, V = Coverage
     pub(crate) valid: Validity,
     /// The verdict in a sentence.
     pub sentence: String,
+    /// The lines that an invalid run printed below that sentence. Empty in older results.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) proof: Vec<String>,
     pub(crate) test: String,
     pub(crate) started: Option<String>,
     pub(crate) seed: Option<u64>,
@@ -68,13 +71,13 @@ pub struct Finding {
     pub sentence: String,
 }
 
-/// The likely cause of a violation.
+/// The name of a violation, and its cause if one is shown.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Cause {
     /// A short name: `stale-read`, `lost-after-power-failure`, `divergence`, `crash`, ...
     pub class: String,
-    /// A human-readable description of the kind of bug that would explain the violation.
+    /// The kind of bug in words, or `cannot tell from this run`.
     pub sentence: String,
 }
 

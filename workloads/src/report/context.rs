@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::escape::shortened;
 use super::scale::seconds;
 use super::{Details, FaultSpan, ReportInput};
-use crate::analysis::{DEPENDENCIES, Diagnosis, OWN_NODES};
+use crate::analysis::{DEPENDENCIES, Diagnosis, OPERATORS, OWN_NODES};
 
 /// The maximum number of active faults listed, apart from the blamed one.
 const MOST_FAULTS: usize = 6;
@@ -52,6 +52,24 @@ pub(super) fn faults(faults: &[FaultSpan], moments: &[Nanos], diagnosis: Option<
             active.len() - lines.len()
         ));
     }
+    lines
+}
+
+/// The operator actions and other lasting faults before a failure, except those that are `listed` already.
+pub(super) fn earlier_faults(
+    input: &ReportInput<'_>,
+    diagnosis: &Diagnosis,
+    listed: &[String],
+) -> Vec<String> {
+    let lasts = |span: &&FaultSpan| {
+        (diagnosis.lasting_faults.iter())
+            .any(|it| it.from_ns == span.from.0 && it.description == span.description)
+    };
+    let mut lines = Vec::from_iter(input.run.faults.iter().filter(lasts).map(described));
+    lines.retain(|line| !listed.iter().any(|it| it.ends_with(line)));
+    lines.drain(..lines.len().saturating_sub(MOST_FAULTS));
+    let operator = (input.history.header().other.get(OPERATORS)).and_then(|roles| roles[0].as_str());
+    lines.extend(operator.map(|role| format!("the operator role `{role}`, during the whole run")));
     lines
 }
 

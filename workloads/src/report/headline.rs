@@ -1,4 +1,5 @@
-//! The verdict at a glance: what broke, the proof, the faults and log lines around it, the cause, and the next command.
+//! The verdict at a glance: what broke, the proof, the faults and log lines around it, any cause that is shown, and
+//! the next command.
 //!
 //! The page, the summary, `junit.xml` and the terminal all show one [`Brief`]. A headline names only what was
 //! observed.
@@ -17,7 +18,7 @@ use super::scale::{clock, duration, seconds};
 use super::{Details, Finding, FollowUp, ReportInput, RunOutcome, context, count};
 use crate::analysis::consistency::Consistency;
 use crate::analysis::exercise::DumpCheck;
-use crate::analysis::{Conduct, Coverage, Violated, incidents};
+use crate::analysis::{Cause, Conduct, Coverage, Violated, incidents};
 use crate::verdict::Grade;
 
 /// The maximum number of operations listed. A longer counterexample shows its first and last ones.
@@ -36,6 +37,8 @@ pub(crate) struct Brief {
     pub(super) facts: Vec<Fact>,
     /// What follows the facts, in order: the explanation, the faults, the cause, other findings or reasons.
     pub(super) sections: Vec<Section>,
+    /// How many of the sections belong to the proof.
+    proof_sections: usize,
     /// The command that repeats the finding.
     pub(super) replay: Option<String>,
     /// Whether all findings are known bugs.
@@ -75,6 +78,7 @@ impl Brief {
             model: None,
             facts: Vec::new(),
             sections: Vec::new(),
+            proof_sections: 0,
             replay: details.follow_up.replay.clone(),
             is_known: details.follow_up.known.is_some(),
         };
@@ -88,11 +92,8 @@ impl Brief {
         }
         let roles = run.settings.iter().filter(|(name, _)| name == super::ROLES);
         brief.add("Roles", roles.map(|(_, roles)| roles.clone()));
-        brief.add("Cause", run.cause.iter().map(|cause| cause.sentence.clone()));
-        if let Some(diagnosis) = &details.diagnosis {
-            let label = if diagnosis.has_cause() { "Because" } else { "Clues" };
-            brief.add(label, diagnosis.facts().iter().map(|fact| shortened(fact, 600)));
-        }
+        brief.cause(input, details);
+        brief.proof_sections = brief.sections.len();
         brief.add("Experiments", details.follow_up.needs.clone());
         brief.add("Also found", findings.map(|finding| finding.sentence.clone()));
         // An invalid run stops early, so the reasons that would make it inconclusive are irrelevant.
@@ -101,6 +102,27 @@ impl Brief {
         }
         brief.follow_up(&details.follow_up);
         brief
+    }
+
+    /// Adds the cause if it is shown, and else the lost files that fit the failure.
+    fn cause(&mut self, input: &ReportInput<'_>, details: &Details) {
+        let diagnosis = details.diagnosis.as_ref();
+        // A caller of the library may state a cause of its own.
+        let is_stated = |cause: &&Cause| diagnosis.is_none_or(|it| it.has_cause() || it.summary != **cause);
+        let cause = input.run.cause.iter().filter(is_stated);
+        self.add("Cause", cause.map(|it| it.sentence.clone()));
+        let Some(diagnosis) = diagnosis else { return };
+        match diagnosis.proof_of_cause() {
+            Some(fact) => self.add("Because", [shortened(fact, 600)]),
+            None => self.add(
+                "Lost in the power failure",
+                diagnosis.files.iter().map(|it| shortened(&it.sentence(), 600)),
+            ),
+        }
+        if diagnosis.signature.what == "failed-write-visible" {
+            let hint = "check whether a rule of the system file calls an unknown outcome `fail`";
+            self.add("Hint", [hint.to_owned()]);
+        }
     }
 
     fn follow_up(&mut self, follow_up: &FollowUp) {
@@ -175,11 +197,13 @@ impl Brief {
     ) {
         let diagnosis = details.diagnosis.as_ref();
         self.add("Whole run", diagnosis.iter().flat_map(|it| it.extent.clone()));
-        self.add(
-            "Active faults",
-            context::faults(&input.run.faults, moments, diagnosis),
-        );
+        let active = context::faults(&input.run.faults, moments, diagnosis);
+        self.add("Active faults", active.clone());
         let Some(diagnosis) = diagnosis else { return };
+        self.add(
+            "Active earlier",
+            context::earlier_faults(input, diagnosis, &active),
+        );
         if let Some(headline) = &diagnosis.headline {
             self.headline.clone_from(headline);
         }
@@ -321,10 +345,29 @@ impl Brief {
     /// The whole brief as lines of plain text.
     pub(crate) fn lines(&self) -> Vec<String> {
         let mut lines = vec![self.first_line()];
+        lines.extend(self.body(&self.sections));
+        lines.extend(
+            self.replay
+                .iter()
+                .map(|command| format!("reproduce with: {command}")),
+        );
+        lines
+    }
+
+    /// `proof` of `results.json`: the lines below the headline of an invalid run, up to its cause.
+    pub(crate) fn proof(&self) -> Vec<String> {
+        match self.outcome {
+            RunOutcome::Invalid => self.body(&self.sections[..self.proof_sections]),
+            RunOutcome::Valid | RunOutcome::Unknown => Vec::new(),
+        }
+    }
+
+    fn body(&self, sections: &[Section]) -> Vec<String> {
+        let mut lines = Vec::new();
         let width = self.facts.iter().map(|fact| fact.time.len()).max().unwrap_or(0);
         let fact = |fact: &Fact| format!("{:>3}. {:width$}  {}", fact.number, fact.time, fact.text);
         lines.extend(self.facts.iter().map(fact));
-        for Section { label, lines: list } in &self.sections {
+        for Section { label, lines: list } in sections {
             if let [only] = &list[..] {
                 lines.push(format!("{label}: {only}"));
             } else {
@@ -332,11 +375,6 @@ impl Brief {
                 lines.extend(list.iter().map(|line| format!("  - {line}")));
             }
         }
-        lines.extend(
-            self.replay
-                .iter()
-                .map(|command| format!("reproduce with: {command}")),
-        );
         lines
     }
 }

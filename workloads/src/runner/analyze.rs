@@ -418,6 +418,7 @@ fn save(dir: &Path, input: ReportInput<'_>, examined: &Examined, brief: &Brief) 
         ordeal: results::VERSION,
         valid: outcome,
         sentence: brief.sentence(),
+        proof: brief.proof(),
         test: metadata.test.clone(),
         started: header.started.clone(),
         seed: header.seed,

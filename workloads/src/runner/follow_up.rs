@@ -29,17 +29,7 @@ pub(super) fn add_experiments(dir: &Path, findings: &mut [Finding], diagnosis: &
             .iter()
             .all(|step| needs.contains(fault_kind(&step.fault.label())))
     {
-        let mut kinds = Vec::from_iter(plan.steps.iter().map(|step| step.fault.kind.name().to_owned()));
-        // A held fsync ends in a power failure, which has no step of its own.
-        if plan
-            .steps
-            .iter()
-            .any(|step| matches!(step.fault.kind, nemesis::FaultKind::HoldFsync { .. }))
-        {
-            kinds.push("power-failure".to_owned());
-        }
-        kinds.extend(needs.get("torn-write").cloned());
-        diagnosis.narrow(&kinds);
+        diagnosis.narrow(needs, explained.signature.file.as_deref());
     }
     let finding = &mut findings[place];
     (finding.signature, finding.evidence) = (explained.signature, explained.evidence);

@@ -11,6 +11,7 @@ mod assertions;
 mod attempts;
 mod backoff;
 pub mod bench;
+mod catch_up;
 mod checks;
 pub(crate) mod control;
 mod convergence;
@@ -100,8 +101,6 @@ use workers::{Workers, client_threads};
 const HEALING: Duration = Duration::from_secs(5);
 /// The interval between those retries.
 const HEAL_AGAIN: Duration = Duration::from_secs(1);
-/// How long a healed cluster needs to settle: longer than an election or a lease.
-const SETTLED: Duration = Duration::from_secs(1);
 /// How long a node may go without a successful final read. The final reads as a whole get this long, or as long as the
 /// load if that is longer, since a long load writes more keys.
 const FINAL_READS: Duration = Duration::from_secs(20);
@@ -412,14 +411,14 @@ impl Run<'_> {
         recording.stop.send_replace(true);
         self.end_load(&*load, &driver, recording, signals);
 
-        let (violated, decided) = (recording.violation.borrow().is_some(), is_decided());
+        let decided = is_decided();
         let awaits_recovery = !decided && !self.config.families.is_empty() && driver.is_recovery_promised();
         let recovery = awaits_recovery.then_some(&driver.pacing);
         // The final reads go to every node.
         workers.follows_leader = false;
         let final_reads = |node| load.final_reads(node);
         let over = tokio::select! {
-            over = self.heal_and_read(workers, final_reads, recovery, violated, decided) => Some(over?),
+            over = self.heal_and_read(workers, final_reads, recovery, &recording.violation, decided) => Some(over?),
             _ = signals.first() => None,
         };
         Ok(over)
@@ -739,7 +738,7 @@ impl Run<'_> {
         workers: &mut Workers,
         last: impl Fn(usize) -> Vec<Invocation>,
         recovery: Option<&Pacing<'_>>,
-        violated: bool,
+        violation: &watch::Receiver<Option<Violated>>,
         decided: bool,
     ) -> Result<Note> {
         let (recorder, node_count) = (&workers.recorder.clone(), workers.nodes.len());
@@ -826,10 +825,8 @@ impl Run<'_> {
         if is_drained && reads.unread() > 0 && drain(workers).await? {
             reads = workers.work(reading(FINAL_READS), never.clone()).await?;
         }
-        if violated {
-            // A deposed leader may not have stepped down yet. Read again after it has, to distinguish a stale read from
-            // a lost write.
-            tokio::time::sleep(SETTLED).await;
+        let mut catch_up = catch_up::CatchUp::new(violation.clone(), self.dir.join("history.jsonl"));
+        while catch_up.needs_round(recorder).await? {
             reads = workers.work(again(&reads), never.clone()).await?;
         }
         let patience = if hopeless || is_overdue {

@@ -86,15 +86,22 @@ const fn preset(workload: &'static str, nemesis: &'static str) -> Preset {
 
 /// The anomalies caused by reading without a quorum.
 const STALE: &[&str] = &["stale-read", "reads-go-backwards"];
-/// The anomalies caused by losing an acknowledged write. Replicas diverge if only some of them lose it.
-const LOST: &[&str] = &["lost-write", "lost-after-power-failure", "divergence"];
+/// The anomalies caused by losing an acknowledged write. Replicas diverge if only some of them lose it. In a
+/// register, a loss that is soon overwritten shows only as a stale read.
+const LOST: &[&str] = &[
+    "lost-write",
+    "lost-after-power-failure",
+    "divergence",
+    "stale-read",
+];
 /// Like [`LOST`], for bugs that openraft may detect before any client does. The node that lacks acknowledged state
 /// then exits, with the reason in its log.
 const LOST_OR_STOPPED: &[&str] = &["lost-write", "lost-after-power-failure", "divergence", "crash"];
 /// The anomalies caused by applying a request twice.
 const DUPLICATE: &[&str] = &["duplicate"];
 /// The anomalies caused by diverging replicas. A write that one skipped is lost when it becomes the leader.
-const APART: &[&str] = &["divergence", "lost-write"];
+/// If a later write repairs the replica, it has only served stale reads.
+const APART: &[&str] = &["divergence", "lost-write", "stale-read"];
 
 /// Each row is `name: workload, faults => anomalies`. Other fields of the preset may follow the faults.
 macro_rules! bugs {

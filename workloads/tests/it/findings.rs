@@ -58,6 +58,38 @@ fn replicas_are_compared_through_an_operation() {
 }
 
 #[test]
+fn replica_diverges_only_if_it_does_not_catch_up() {
+    const LAGGING: &str = "--system workloads/tests/mocks/lagging.toml";
+    let case = |variant: &str, class: &str| {
+        let dir = folder();
+        let run = run(
+            dir.path(),
+            &format!("{LAGGING}{variant} --nemesis none --seed 1"),
+            1,
+        );
+        assert_eq!(run.results["cause"]["class"], class, "{}", run.out);
+        assert!(!run.out.contains("Cause:"), "{}", run.out);
+    };
+    std::thread::scope(|threads| {
+        threads.spawn(|| case(":frozen", "divergence"));
+        case("", "stale-read");
+    });
+}
+
+#[test]
+fn hunt_prints_the_proof_of_its_finding() {
+    let dir = folder();
+    let store = fragile_with(dir.path(), "[variant.stale.params]\nmode = 'stale'");
+    let flags = format!("hunt {store}:stale --no-reduce --nemesis none --rate 50 --seed 1");
+    let output = workloads(dir.path()).args(flags.split(' ')).output();
+    let (code, out, errors) = said(&output.expect("starts"));
+    assert!(
+        code == Some(1) && out.contains("<- misses the write in line"),
+        "{out}{errors}"
+    );
+}
+
+#[test]
 fn clients_follow_the_leader_and_some_stay_behind() {
     let dir = folder();
     let flags = "--system workloads/tests/mocks/picky.toml --workload register --nemesis none --concurrency 15 \

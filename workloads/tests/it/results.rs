@@ -255,7 +255,7 @@ fn verdict_proves_a_loss_with_a_lost_write_and_quotes_the_nodes_involved() {
         "- lost",
         "misses the write in line 2",
         "evicting on n1",
-        "Cause:",
+        "Signature:",
     ];
     assert!(
         parts
@@ -263,9 +263,18 @@ fn verdict_proves_a_loss_with_a_lost_write_and_quotes_the_nodes_involved() {
             .is_sorted(),
         "{text}"
     );
-    for part in ["earlier on", "later on", "on n2", "Explanation"] {
+    for part in ["earlier on", "later on", "on n2", "Explanation", "Cause:"] {
         assert!(!text.contains(part), "{part} in {text}");
     }
+    crate::schema::results(&run.join("results.json")).expect("as the schema says");
+    let results: Value =
+        serde_json::from_slice(&fs::read(run.join("results.json")).expect("read")).expect("JSON");
+    assert_eq!(results["diagnosis"]["cause"], "cannot-tell");
+    assert!(
+        results["proof"]
+            .to_string()
+            .contains("misses the write in line 2")
+    );
 }
 
 /// The summary and exit code of a run with these events. Each node has logged one text at its start and one later.

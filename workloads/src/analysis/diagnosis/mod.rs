@@ -1,9 +1,9 @@
 //! The diagnosis of an invalid run, from all of its operations, faults and lost files.
 //!
-//! `symptom.rs` finds what broke, `scope.rs` the nodes and faults involved, and `predicates.rs` the causes that fit.
-//! A cause is stated only if a fact points to it and no other fits. Otherwise it is `cannot-tell`.
+//! `symptom.rs` finds what broke, `scope.rs` the nodes and faults involved, and `causes.rs` what the run or experiments
+//! show of its cause. Without that, the cause is `cannot-tell`.
 
-mod predicates;
+mod causes;
 mod scope;
 mod symptom;
 #[cfg(test)]
@@ -16,19 +16,20 @@ use checker::transactions::AnomalyKind;
 use checker::{Analysis, Anomaly, Counterexample, Verdict};
 use serde::Serialize;
 
-use self::predicates::{Evidence, PREDICATES, Support};
+use self::causes::{Candidate, Evidence, Interpreter, cuts_power};
 use self::symptom::Symptom;
 use super::balances::{Discrepancy, WrongBalance, wrong_balance};
 use super::cause::CauseKind;
 use super::clues;
 use super::consistency::Consistency;
 use super::fates::{Fate, MissedWrite, missed_writes, proved_divergence};
+use super::faults::FaultRecord;
 use super::lost_file::DecisiveFile;
 use super::numbers::count;
 use super::operations::{describe, mutates};
 use super::summary::Conduct;
 use super::timeline::Timeline;
-use crate::finding::{EARLIER_ERROR, IncidentKind, Signature};
+use crate::finding::{EARLIER_ERROR, IncidentKind, Signature, fault_kind, file_pattern};
 use crate::record::results::{Cause, Finding};
 
 /// The field of a history's header that lists the roles with `operator = true`.
@@ -46,8 +47,13 @@ pub(crate) struct Diagnosis {
     /// Its symptom as a part of a signature.
     #[serde(skip)]
     pub(crate) signature: Signature,
-    /// The causes that the facts and experiments do not exclude.
+    /// The other anomalies that a stale read can be, because no later read shows the missed write's fate.
+    #[serde(skip)]
+    pub(crate) may_be: BTreeSet<String>,
+    /// The stated cause, or else those that experiments could show.
     candidates: Vec<Candidate>,
+    #[serde(skip)]
+    interpreter: Interpreter,
     #[serde(skip)]
     symptom: Symptom,
     /// A headline from the whole run, if that is more informative than the counterexample.
@@ -67,9 +73,9 @@ pub(crate) struct Diagnosis {
     /// The nodes involved. Empty stands for all.
     #[serde(skip)]
     pub(crate) nodes: BTreeSet<String>,
-    /// Facts that any cause must explain.
+    /// The earlier faults whose effect outlasts them, such as operator actions.
     #[serde(skip)]
-    clues: Vec<String>,
+    pub(crate) lasting_faults: Vec<FaultRecord>,
     /// The last restart of each node of the proof.
     #[serde(skip)]
     pub(crate) restarts: Vec<String>,
@@ -81,13 +87,6 @@ pub(crate) struct Diagnosis {
     hidden: Option<Extent>,
     undecided: Option<Extent>,
     first_wrong_read: Option<WrongRead>,
-}
-
-#[derive(Debug, Clone, Serialize)]
-struct Candidate {
-    cause: CauseKind,
-    #[serde(flatten)]
-    support: Support,
 }
 
 /// A write with the fate that the headline names, and the operations that show it.
@@ -185,10 +184,9 @@ pub(crate) fn diagnose(
         && run.is_about_values()
         && (run.is_workload("set") || !Consistency::is_eventual(history.header()))
     {
-        let load_end = Nanos(conduct.load_end_ns);
-        run.missed = missed_writes(history, &timeline, load_end, real_time);
+        run.missed = missed_writes(history, &timeline, conduct, real_time);
         if !real_time && run.missed.is_empty() {
-            run.missed = proved_divergence(history, &timeline, load_end, &run.proof);
+            run.missed = proved_divergence(history, &timeline, conduct, &run.proof);
         }
         // A system that hides writes may also have hidden this one.
         if real_time && run.with_fate(Fate::Hidden).next().is_none() {
@@ -267,15 +265,13 @@ impl<'a> Observations<'a> {
         // With other symptoms, writes can look missing although they were applied.
         let is_about_writes = matches!(symptom, Lost | Diverged | Stale | Missing | Watch);
         let extent = |fate| Extent::of(self.with_fate(fate)).filter(|_| is_about_writes);
-        let fitting = PREDICATES
-            .iter()
-            .filter_map(|&(cause, fits)| fits(&evidence).map(|support| Candidate { cause, support }));
         let class = self.class(&evidence);
-        // Without a later read, a stale read looks the same. Experiments must not take it for a lost write.
+        // A read that saw a rolled-back write shows neither a loss nor a stale read.
         let is_unproven = symptom == Missing
             && evidence.power_failures().is_empty()
-            && (self.counterexample)
-                .is_some_and(|it| matches!(it.anomaly, Anomaly::LostWrite | Anomaly::ResurrectedValue));
+            && Signature::new(&class) == Signature::new("lost-write")
+            && self.is_about_values();
+        let failure = (scope.from, scope.to);
         // Without real-time order, a write and a read that misses it prove nothing.
         let example = self.example(&evidence).filter(|_| real_time);
         let shown = example
@@ -283,6 +279,7 @@ impl<'a> Observations<'a> {
             .flat_map(|it| &it.proof)
             .map(|id| self.history.operation(*id));
         let operations = Vec::from_iter(shown.chain(self.proof.iter().copied()));
+        let may_be = self.alternatives(&class, &evidence);
         let mut diagnosis = Diagnosis {
             signature: Signature::new(if is_unproven { "missing-write" } else { &class }),
             cause: CauseKind::CannotTell,
@@ -290,15 +287,23 @@ impl<'a> Observations<'a> {
                 class,
                 sentence: String::new(),
             },
-            candidates: fitting.collect(),
+            may_be,
+            candidates: Vec::new(),
+            interpreter: evidence.for_experiments(),
             symptom,
             headline: None,
             explanation: None,
             extent: Vec::new(),
             example,
-            failure: (scope.from, scope.to),
+            failure,
             nodes: scope.nodes.clone(),
-            clues: self.clues(symptom),
+            lasting_faults: clues::lasting_faults(
+                self.history,
+                self.conduct,
+                self.timeline,
+                &scope.nodes,
+                failure,
+            ),
             restarts: clues::restarts(self.history, self.timeline, &operations),
             fault: None,
             files: evidence.files.clone(),
@@ -309,7 +314,22 @@ impl<'a> Observations<'a> {
             undecided: extent(Fate::Undecided),
             first_wrong_read: self.first_wrong_read(is_about_writes),
         };
-        diagnosis.conclude();
+        let shown = evidence.unsynced_file();
+        let fault = match shown {
+            Some(_) => evidence.power_failures().first().copied(),
+            None => evidence.only_fault().filter(|only| {
+                !symptom.is_node_failure() || diagnosis.lasting_faults.iter().all(|it| *it == only.record)
+            }),
+        };
+        diagnosis.fault = fault.map(|it| BlamedFault {
+            description: it.record.description.clone(),
+            from_ns: it.record.from_ns,
+            to_ns: it.record.to_ns,
+        });
+        diagnosis.state(shown);
+        if !diagnosis.has_cause() {
+            diagnosis.candidates = self.candidates(&diagnosis);
+        }
         diagnosis.describe_writes(self.noun());
         if let Some(balance) = self.balance.as_ref().filter(|_| symptom != Isolation) {
             diagnosis.describe_balance(balance, self.noun());
@@ -324,17 +344,45 @@ impl<'a> Observations<'a> {
         diagnosis
     }
 
-    fn clues(&self, symptom: Symptom) -> Vec<String> {
-        let mut clues = Vec::new();
-        if symptom == Symptom::FailedButApplied {
-            clues.push("check whether a rule of the system file calls an unknown outcome `fail`".to_owned());
+    /// The causes that experiments could show, each with the last fault that it would need.
+    fn candidates(&self, diagnosis: &Diagnosis) -> Vec<Candidate> {
+        let mut candidates: Vec<Candidate> = Vec::new();
+        let faults = self.timeline.faults.iter().rev().map(|it| &it.record);
+        for fault in faults.filter(|it| it.from_ns <= diagnosis.evident_at().0) {
+            let (kind, at) = (fault_kind(&fault.family), Nanos(fault.from_ns));
+            for cause in diagnosis.interpreter.causes(kind, &diagnosis.files) {
+                if candidates.iter().all(|it| it.cause != cause) {
+                    let fact = format!("it followed the {kind} fault at {at}");
+                    candidates.push(Candidate { cause, fact });
+                }
+            }
         }
-        let operator = (self.history.header().other.get(OPERATORS)).and_then(|roles| roles[0].as_str());
-        clues
-            .extend(operator.map(|role| {
-                format!("the role `{role}` performs an operator's actions during the whole run")
-            }));
-        clues
+        candidates
+    }
+
+    /// What else a stale read can be. Releases gave it these names, so their signatures must fit it.
+    fn alternatives(&self, class: &str, evidence: &Evidence<'_>) -> BTreeSet<String> {
+        let is_missing = evidence.symptom == Symptom::Missing;
+        let mut misses = self.missed.iter().flat_map(|it| &it.misses);
+        let may_be_lost =
+            self.missed.iter().any(|it| it.is_suspect) || is_missing && !evidence.power_failures().is_empty();
+        let may_diverge = misses.any(|it| it.invoked_at().0 >= self.conduct.load_end_ns)
+            || is_missing && !self.conduct.replicas.is_empty();
+        let names = [
+            (is_missing && class == "stale-read", "missing-write"),
+            (may_be_lost, "lost-write"),
+            (may_diverge, "divergence"),
+        ];
+        let is_stale = is_missing || evidence.symptom == Symptom::Stale;
+        let is_renamed = is_stale && self.counterexample.is_some_and(|it| !self.keeps_name(it.anomaly));
+        let names = names.iter().filter(|(fits, _)| *fits && is_renamed);
+        names.map(|(_, name)| (*name).to_owned()).collect()
+    }
+
+    fn keeps_name(&self, anomaly: Anomaly) -> bool {
+        !self.is_about_values()
+            || anomaly == Anomaly::PhantomValue
+            || matches!(anomaly, Anomaly::Isolation(kind) if kind != AnomalyKind::StaleRead)
     }
 
     /// The violation's name: the checker's, unless the whole run shows it to be something else.
@@ -342,18 +390,22 @@ impl<'a> Observations<'a> {
         let Some(found) = self.counterexample else {
             return self.findings[0].kind.clone();
         };
-        let keeps_name = !self.is_about_values()
-            || found.anomaly == Anomaly::PhantomValue
-            || matches!(found.anomaly, Anomaly::Isolation(kind) if kind != AnomalyKind::StaleRead);
+        let is_undecided = self.with_fate(Fate::Undecided).next().is_some();
+        let follows_outage = !evidence.power_failures().is_empty();
+        let claims_more = matches!(
+            found.anomaly,
+            Anomaly::LostWrite | Anomaly::ResurrectedValue | Anomaly::Divergence
+        );
         let name = match evidence.symptom {
-            _ if keeps_name => return anomaly_name(found.anomaly),
+            _ if self.keeps_name(found.anomaly) => return anomaly_name(found.anomaly),
             Symptom::AppliedTwice => "duplicate",
             Symptom::FailedButApplied => "failed-write-visible",
             Symptom::Diverged => "divergence",
             Symptom::Stale => "stale-read",
-            Symptom::Lost | Symptom::Missing if !evidence.power_failures().is_empty() => {
-                "lost-after-power-failure"
-            }
+            Symptom::Missing if is_undecided && follows_outage => "stale-read",
+            // Where single writes cannot be followed, a miss after the restart of all that had the state must do.
+            Symptom::Lost | Symptom::Missing if follows_outage => "lost-after-power-failure",
+            Symptom::Missing if claims_more && self.rollback.is_none() => "stale-read",
             Symptom::Lost => "lost-write",
             _ => return anomaly_name(found.anomaly),
         };
@@ -374,7 +426,7 @@ impl<'a> Observations<'a> {
             |it: &MissedWrite<'_>| proof.contains(&it.write.id()) && !proof.is_disjoint(&ids(&it.misses));
         let fits =
             |it: &&MissedWrite<'_>| writes.contains(&it.write.id()) || writes.is_empty() && is_proved(it);
-        let rank = |it: &&MissedWrite<'_>| (it.is_suspect, !is_proved(it), it.first_miss.completed_at());
+        let rank = |it: &&MissedWrite<'_>| (!is_proved(it), it.first_miss.completed_at());
         let missed = self.with_fate(fate).filter(fits).min_by_key(rank)?;
         Some(Example {
             write: missed.write.id(),
@@ -412,56 +464,31 @@ impl<'a> Observations<'a> {
 }
 
 impl Diagnosis {
-    /// Excludes causes by experiment. `needed` has the kinds of fault that the failure needs: it came back with only
-    /// these, and neither with weaker ones nor without faults. It is empty if the failure needs no fault.
-    /// A power failure that must tear a write is both `power-failure` and `torn-write`.
-    pub(crate) fn narrow(&mut self, needed: &[String]) {
-        let needs = |kind: &str| needed.iter().any(|needed| needed == kind);
-        let needs_restart = ["kill", "restart", "crash-loop", "stop"].into_iter().any(needs);
-        let is_loss = self.symptom == Symptom::Lost;
-        self.candidates.retain_mut(|Candidate { cause, support }| {
-            let is_faultless = support.faults.is_empty();
-            let is_needed = support.faults.iter().any(|fault| needs(&fault.kind));
-            let (fits, is_shown) = match cause {
-                _ if is_faultless => (true, false),
-                CauseKind::BadRecovery => (!needs("power-failure") && (is_needed || needs_restart), is_loss),
-                CauseKind::LostInFailover => (
-                    !needs("power-failure") && (is_needed || needs_restart || needs("pause")),
-                    false,
-                ),
-                // The loss of the torn file's data may be enough, so no other file's cause is shown either.
-                CauseKind::TornWrite if !needs("torn-write") => {
-                    support.is_decisive = false;
-                    (is_needed, false)
-                }
-                _ => (is_needed, true),
-            };
-            support.is_decisive |= is_shown;
-            fits
-        });
-        self.conclude();
+    /// States the cause that experiments have shown, or withdraws one that they refute. `needed` has the kinds of fault
+    /// that the failure needs: it came back with only these, and neither with weaker ones nor without faults. `file` is the
+    /// pattern of the file whose loss it needs.
+    pub(crate) fn narrow(&mut self, needed: &BTreeSet<String>, file: Option<&str>) {
+        let count = self.files.len();
+        let is_needed = |it: &DecisiveFile| file.is_none_or(|file| file == file_pattern(&it.file.path));
+        self.files.retain(|it| cuts_power(needed) && is_needed(it));
+        if self.has_cause() && self.files.len() == count {
+            return;
+        }
+        let kinds = Vec::from_iter(needed.iter().map(String::as_str)).join(" and ");
+        let files = self.files.iter().map(|it| format!("; {}", it.sentence()));
+        let fact = format!(
+            "experiments show that it needs {kinds}{}",
+            String::from_iter(files)
+        );
+        let cause = self.interpreter.cause(needed, &self.files);
+        self.fault = self.fault.take().filter(|_| !needed.is_empty());
+        self.state(cause.map(|cause| Candidate { cause, fact }));
     }
 
-    /// States the cause if a single one is left, and blames a fault if all that are left need it.
-    /// A wrong response may need no fault, so it must have a fact that points to one.
-    fn conclude(&mut self) {
-        self.cause = match &self.candidates[..] {
-            [only] if only.support.is_decisive => only.cause,
-            _ => CauseKind::CannotTell,
-        };
+    fn state(&mut self, shown: Option<Candidate>) {
+        self.cause = shown.as_ref().map_or(CauseKind::CannotTell, |it| it.cause);
         self.summary.sentence = self.cause.sentence().to_owned();
-        let needs_fault =
-            self.symptom.is_node_failure() || self.candidates.iter().any(|it| it.support.is_decisive);
-        let mut faults = self.candidates.iter().map(|it| it.support.faults.first());
-        let fault = faults
-            .next()
-            .flatten()
-            .filter(|first| needs_fault && faults.all(|other| other == Some(first)));
-        self.fault = fault.map(|fault| BlamedFault {
-            description: fault.description.clone(),
-            from_ns: fault.from_ns,
-            to_ns: fault.to_ns,
-        });
+        self.candidates = Vec::from_iter(shown);
     }
 
     /// When the symptom had certainly arisen. If reads can be stale, the first miss of a write does not date its loss.
@@ -481,15 +508,10 @@ impl Diagnosis {
         self.cause != CauseKind::CannotTell
     }
 
-    /// The facts that the cause rests on or, if there is none, those that any cause must explain.
-    pub(crate) fn facts(&self) -> Vec<String> {
-        let facts = self.candidates.iter().map(|it| it.support.fact.clone());
-        let clues = self.clues.iter().filter(|_| !self.has_cause()).cloned();
-        let mut seen = BTreeSet::new();
-        clues
-            .chain(facts)
-            .filter(|fact| seen.insert(fact.clone()))
-            .collect()
+    /// The fact that shows the cause, if there is one.
+    pub(crate) fn proof_of_cause(&self) -> Option<&str> {
+        let stated = self.candidates.iter().find(|it| it.cause == self.cause)?;
+        Some(&stated.fact)
     }
 
     fn describe_writes(&mut self, noun: &str) {
@@ -518,11 +540,6 @@ impl Diagnosis {
                 Some(format!("Lost {} {of_all}", count(lost.count)))
             }
             (_, Some(diverged)) if self.symptom == Symptom::Diverged => {
-                if let [node] = Vec::from_iter(&diverged.missed_by)[..] {
-                    self.clues.push(format!(
-                        "{node} has diverged, unless it was still catching up at the final reads"
-                    ));
-                }
                 Some(format!("Nodes disagree on {} {of_all}", count(diverged.count)))
             }
             _ => None,

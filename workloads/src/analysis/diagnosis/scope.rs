@@ -1,6 +1,4 @@
 //! The scope of a failure: its interval, the nodes involved, and the faults that can have affected them.
-//!
-//! The predicates see no other fault, so a fault outside the scope cannot change a cause.
 
 use std::collections::BTreeSet;
 
@@ -28,8 +26,6 @@ pub(super) struct Scope<'a> {
     pub(super) nodes: BTreeSet<String>,
     /// The acknowledged writes that went missing together, by invocation.
     pub(super) writes: Vec<Operation<'a>>,
-    /// The revision that was returned twice, if only that shows their loss.
-    pub(super) revision: Option<i64>,
     pub(super) faults: Vec<&'a Injection>,
     /// Those of the faults that restarted every node that is sure to have had the state.
     pub(super) restarts: Vec<&'a Injection>,
@@ -165,17 +161,5 @@ impl<'a> Scope<'a> {
                 && (self.writes.len() < SEVERAL || keys.contains(&write.key()))
         });
         all.count() <= self.writes.len() * CLUSTER_RATIO
-    }
-
-    pub(super) fn with_harm(&self, harm: Harm) -> impl Iterator<Item = &'a Injection> {
-        self.faults
-            .iter()
-            .copied()
-            .filter(move |fault| fault.harm == harm)
-    }
-
-    /// Whether the faults did no more than slow the nodes down.
-    pub(super) fn is_quiet(&self) -> bool {
-        self.faults.iter().all(|fault| fault.harm == Harm::Slowness)
     }
 }

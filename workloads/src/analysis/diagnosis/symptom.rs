@@ -1,6 +1,6 @@
 //! What broke in an invalid run, and where. Nothing here says why.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use checker::Anomaly;
 use checker::broker::BrokerAnomaly as Broker;
@@ -17,7 +17,6 @@ use crate::analysis::events::{Entry, Note};
 use crate::analysis::fates::{Fate, MissedWrite};
 use crate::analysis::revision_order::{self, given_twice};
 use crate::analysis::timeline::{Harm, Injection};
-use crate::analysis::versions::keys;
 use crate::finding::IncidentKind;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,7 +76,6 @@ impl<'a> Observations<'a> {
             }
             (_, Some(loss)) => (Lost, loss),
             _ if self.counterexample.is_none() && self.missed.is_empty() => self.node_failure(),
-            _ if self.skipped_write().is_some() => (Diverged, self.proof_scope()),
             _ if self.with_fate(Fate::Hidden).next().is_some() => (Stale, self.proof_scope()),
             _ => (self.disappearance(Fate::Undecided))
                 .map_or_else(|| (named, self.proof_scope()), |scope| (Missing, scope)),
@@ -154,7 +152,7 @@ impl<'a> Observations<'a> {
             let [first, second] = given_twice(self.history)?;
             let mut scope = Scope::between(self.timeline, first, first.invoked_at(), second);
             scope.tied = [&scope.restarts[..], &scope.takeovers].concat();
-            (scope.writes, scope.revision) = (vec![first], first.told_rev());
+            scope.writes = vec![first];
             // Without such a fault, both writes may have survived.
             (!scope.tied.is_empty()).then_some(scope)
         };
@@ -228,36 +226,6 @@ impl<'a> Observations<'a> {
             .unwrap_or(self.proof[0]);
         Scope::between(self.timeline, earlier, earlier.invoked_at(), last)
             .with_writes(self.history, Vec::from_iter(message))
-    }
-
-    /// In a system with one log, a lagging node lacks every entry from some point on. So a node that lacks one entry
-    /// and has later ones has skipped it, unless a restart set it back.
-    fn skipped_write(&self) -> Option<&MissedWrite<'a>> {
-        let writes = self.history.operations().filter(is_acknowledged_write);
-        let mut seen = BTreeSet::new();
-        let are_unique = writes.filter_map(Operation::told_rev).all(|it| seen.insert(it));
-        if self.conduct.replicas.is_empty() || !are_unique {
-            return None;
-        }
-        let mut returned = Vec::new();
-        for key in keys(self.history) {
-            let revision = |source: &usize| key.writes[*source].operation.told_rev();
-            let gets = key
-                .reads
-                .iter()
-                .filter(|read| read.operation.f() == "get" && !read.operation.output().is_nil());
-            returned.extend(gets.map(|it| (it.operation, it.sources.iter().filter_map(revision).max())));
-        }
-        self.missed.iter().find(|MissedWrite { write, misses, .. }| {
-            let read = misses[misses.len() - 1];
-            let is_ahead = |(earlier, revision): &(Operation<'_>, _)| {
-                *revision > write.told_rev()
-                    && earlier.node() == read.node()
-                    && earlier.completed_at() < Some(read.invoked_at())
-            };
-            let scope = Scope::of_nodes(self.timeline, read.node(), write.invoked_at(), read.invoked_at());
-            write.told_rev().is_some() && scope.is_quiet() && returned.iter().any(is_ahead)
-        })
     }
 
     /// The symptom of a run in which no read was wrong.

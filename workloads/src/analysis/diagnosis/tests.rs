@@ -36,23 +36,17 @@ impl Run {
         diagnosis
     }
 
-    /// Expects that no cause is stated, and that exactly these fit.
+    /// Expects that no cause is stated.
     #[track_caller]
-    fn expect_open(&mut self, causes: &[CauseKind]) -> Diagnosis {
-        let diagnosis = self.expect(CauseKind::CannotTell);
-        assert_eq!(candidates(&diagnosis), causes);
-        diagnosis
+    fn expect_open(&mut self) -> Diagnosis {
+        self.expect(CauseKind::CannotTell)
     }
-}
-
-fn candidates(diagnosis: &Diagnosis) -> Vec<CauseKind> {
-    diagnosis.candidates.iter().map(|it| it.cause).collect()
 }
 
 /// The cause, once experiments have shown that the failure needs these kinds of fault.
 fn narrowed(diagnosis: &Diagnosis, needed: &[&str]) -> CauseKind {
     let mut diagnosis = diagnosis.clone();
-    diagnosis.narrow(&Vec::from_iter(needed.iter().map(|&kind| kind.to_owned())));
+    diagnosis.narrow(&needed.iter().map(|&kind| kind.to_owned()).collect(), None);
     diagnosis.cause
 }
 
@@ -106,7 +100,8 @@ fn stale_miss_before_a_fault_does_not_date_a_divergence() {
     run.append(5900, "n1", "b", 1).get(5950, "n2", "b", Value::Null);
     run.stop("kill", &["n1"], (6000, 7000)).load_over(19_000);
     run.get(20_000, "n1", "b", Value::Null)
-        .get(20_010, "n2", "b", "1,");
+        .get(20_010, "n2", "b", "1,")
+        .get(21_000, "n1", "b", Value::Null);
     let finding = finding_before(&mut run, 6000);
     assert_eq!(finding.signature.to_string(), "divergence");
     assert_eq!(Vec::from_iter(finding.circumstances.nearest_faults), ["kill"]);
@@ -176,7 +171,7 @@ fn signature_says_lost_only_if_a_later_read_shows_it() {
     };
     assert_eq!(
         [read_once, three_lost(1)].map(signature),
-        ["missing-write", "lost-write"]
+        ["stale-read", "lost-write"]
     );
 }
 
@@ -230,22 +225,22 @@ fn lost_writes_are_counted_over_all_keys_and_blamed_on_the_fault_that_follows_th
 }
 
 #[test]
-fn the_lost_file_decides_between_data_names_failed_syncs_and_recovery() {
+fn lost_file_shows_unsynced_data_or_an_unsynced_name() {
     for (lost, cause) in [
         (&[("log", "file", 900, 5900)][..], CauseKind::UnsyncedData),
         (
             &[("manifest", "rename", 4000, 4000), ("log", "writes", 5999, 5999)],
             CauseKind::UnsyncedName,
         ),
-        (&[("log", "failed-sync", 5000, 5900)], CauseKind::IgnoredDiskError),
-        (&[("log", "writes", 5999, 5999)], CauseKind::BadRecovery),
+        (&[("log", "failed-sync", 5000, 5900)], CauseKind::CannotTell),
+        (&[("log", "writes", 5999, 5999)], CauseKind::CannotTell),
     ] {
         let mut run = three_lost(1);
         run.stop("power-failure", &["n1"], (6000, 7000))
             .lose(6001, "n1", lost);
         let diagnosis = run.expect(cause);
         let named = diagnosis.files.first().map(|decisive| &*decisive.file.path);
-        assert_eq!(named, (cause != CauseKind::BadRecovery).then_some(lost[0].0));
+        assert_eq!(named, (lost[0].2 != 5999).then_some(lost[0].0));
     }
 }
 
@@ -262,48 +257,40 @@ fn unsynced_file_is_not_blamed_if_a_synced_one_can_hold_the_writes() {
         run
     };
     synced_at(5600).expect(CauseKind::UnsyncedData);
-    let open = synced_at(5900).expect_open(&[CauseKind::UnsyncedData, CauseKind::BadRecovery]);
+    let open = synced_at(5900).expect_open();
     assert_eq!(narrowed(&open, &["kill"]), CauseKind::BadRecovery);
     assert_eq!(narrowed(&open, &["power-failure"]), CauseKind::UnsyncedData);
 }
 
 #[test]
-fn the_nodes_that_a_fault_hit_decide_between_a_restart_and_a_failover() {
+fn experiments_tell_a_restart_from_a_failover_by_the_nodes_that_the_fault_hit() {
     let led = || {
         let mut run = three_lost(3);
         run.role(0, "n1", "leader", 1);
         run
     };
-    led()
-        .stop("kill", &["n1", "n2", "n3"], (6000, 7000))
-        .expect(CauseKind::BadRecovery);
-    for kind in ["kill", "pause", "power-failure"] {
+    let shown = |run: &mut Run, kind| narrowed(&run.expect_open(), &[kind]);
+    let all = ["n1", "n2", "n3"];
+    assert_eq!(
+        shown(led().stop("kill", &all, (6000, 7000)), "kill"),
+        CauseKind::BadRecovery
+    );
+    for kind in ["kill", "pause"] {
         let mut run = led();
         run.stop(kind, &["n1"], (6000, 9000))
             .role(7000, "n2", "leader", 2);
-        let diagnosis = run.expect(CauseKind::LostInFailover);
-        assert!(diagnosis.facts()[0].ends_with("n2 took over from n1"));
-        assert_eq!(
-            diagnosis.first_wrong_read.expect("a read").leader.as_deref(),
-            Some("n2")
-        );
+        assert_eq!(shown(&mut run, kind), CauseKind::LostInFailover);
+        let read = run.expect_open().first_wrong_read.expect("a read");
+        assert_eq!(read.leader.as_deref(), Some("n2"));
     }
-    led().expect(CauseKind::CannotTell);
-    // The new leader also loses a write without any fault, so the failover was a coincidence.
-    let mut run = led();
-    run.stop("kill", &["n1"], (6000, 9000))
-        .role(7000, "n2", "leader", 2);
-    run.append(15_000, "n2", "a", 3).expect(CauseKind::CannotTell);
-    led()
-        .stop("kill", &["n1"], (21_000, 22_000))
-        .expect(CauseKind::CannotTell);
-    led()
-        .stop("kill", &["n3"], (6000, 7000))
-        .expect(CauseKind::CannotTell);
-    // Without a leader, n1 may have been a replica, or have had the only copy.
-    three_lost(3)
-        .stop("kill", &["n1"], (6000, 7000))
-        .expect_open(&[CauseKind::BadRecovery, CauseKind::LostInFailover]);
+    for run in [
+        led().stop("kill", &["n1"], (21_000, 22_000)),
+        led().stop("kill", &["n3"], (6000, 7000)),
+        // Without a leader, n1 may have been a replica, or have had the only copy.
+        three_lost(3).stop("kill", &["n1"], (6000, 7000)),
+    ] {
+        assert_eq!(shown(run, "kill"), CauseKind::CannotTell);
+    }
 }
 
 #[test]
@@ -316,9 +303,8 @@ fn a_write_that_appears_again_was_only_hidden() {
         run.get(30, node, "k", 1).get(40, node, "k", 2);
         run
     };
-    let diagnosis = stale_at("n2").expect(CauseKind::StaleRead);
+    let diagnosis = stale_at("n2").expect_open();
     assert_eq!((fates(&diagnosis), diagnosis.headline), ([0, 0, 1, 0], None));
-    stale_at("n1").expect_open(&[CauseKind::StaleRead]);
 }
 
 #[test]
@@ -329,8 +315,8 @@ fn an_isolated_node_proves_neither_a_loss_nor_a_survival() {
     run.set(2000, "n2", "k", 2)
         .get(5001, "n1", "k", 1)
         .set(5100, "n2", "k", 3);
-    assert_eq!(fates(&run.expect(CauseKind::StaleRead)), [0, 0, 1, 0]);
-    // The old leader returns a write that only it has, and that the majority never gets.
+    assert_eq!(fates(&run.expect_open()), [0, 0, 1, 0]);
+    // The old leader returns a write that only it has. It is overwritten before the others could get it.
     let mut run = Run::new("kv", 3);
     run.set(10, "n1", "k", 1)
         .stop("pause", &["n1"], (100, 5000))
@@ -339,13 +325,73 @@ fn an_isolated_node_proves_neither_a_loss_nor_a_survival() {
         .get(2100, "n3", "k", 1)
         .get(3000, "n1", "k", 2)
         .set(7000, "n2", "k", 3);
-    assert_eq!(fates(&run.expect(CauseKind::LostInFailover)), [1, 0, 0, 0]);
-    // A second such write, which it still has at the end, belongs to the same failure.
-    run.set(300, "n1", "j", 1)
-        .load_over(8000)
-        .get(8100, "n1", "j", 1)
-        .get(8200, "n2", "j", Value::Null);
-    assert_eq!(fates(&run.expect(CauseKind::LostInFailover)), [1, 1, 0, 0]);
+    let diagnosis = run.expect_open();
+    assert_eq!(
+        (fates(&diagnosis), &*diagnosis.summary.class),
+        ([0, 0, 0, 1], "stale-read")
+    );
+    // A second such write is still missing after the recovery.
+    run.set(300, "n1", "j", 1).load_over(8000);
+    for node in ["n1", "n2", "n3"] {
+        run.get(8100, node, "j", Value::Null);
+    }
+    let diagnosis = run.expect_open();
+    assert_eq!(
+        (fates(&diagnosis), &*diagnosis.summary.class),
+        ([1, 0, 0, 1], "lost-write")
+    );
+}
+
+#[test]
+fn followers_that_serve_their_copy_during_an_outage_have_lost_nothing() {
+    let mut run = Run::new("kv", 3);
+    run.set(10, "n2", "k", 1).set(90, "n2", "k", 2);
+    run.stop("kill", &["n1"], (100, 2000));
+    for (at, node) in [(500, "n2"), (600, "n3"), (2100, "n2"), (2110, "n3")] {
+        run.get(at, node, "k", 1);
+    }
+    run.set(3000, "n3", "k", 3).get(3100, "n2", "k", 3);
+    let finding = finding_before(&mut run, 3000);
+    assert_eq!(finding.signature.to_string(), "stale-read");
+    // Releases printed the first two for it.
+    for (released, fits) in [
+        ("lost-write needs kill", true),
+        ("missing-write", true),
+        ("divergence", false),
+    ] {
+        assert_eq!(
+            finding.fits(&released.parse().expect("a signature")),
+            fits,
+            "{released}"
+        );
+    }
+    // The restarted node misses it too.
+    assert_eq!(fates(&run.get(2050, "n1", "k", 1).expect_open()), [1, 0, 0, 0]);
+}
+
+#[test]
+fn frozen_majority_has_not_lost_what_the_primary_has_overwritten() {
+    let mut run = Run::new("kv", 3);
+    run.set(10, "n2", "k", 1)
+        .get(20, "n3", "k", Value::Null)
+        .set(30, "n3", "k", 2)
+        .load_over(100);
+    for at in [200, 5200] {
+        run.get(at, "n1", "k", 2)
+            .get(at, "n2", "k", Value::Null)
+            .get(at, "n3", "k", Value::Null);
+    }
+    assert_eq!(fates(&run.expect_open()), [0, 2, 0, 0]);
+}
+
+#[test]
+fn write_is_not_lost_while_a_node_that_may_have_it_is_down() {
+    let mut run = Run::new("kv", 3);
+    run.set(10, "n2", "k", 1).load_over(9000);
+    run.get(9100, "n2", "k", Value::Null)
+        .get(9100, "n3", "k", Value::Null);
+    assert_eq!(fates(&run.clone().expect_open()), [1, 0, 0, 0]);
+    assert_eq!(fates(&run.crash(20, "n1").expect_open()), [0, 0, 0, 1]);
 }
 
 #[test]
@@ -355,19 +401,17 @@ fn a_write_that_is_overwritten_before_its_fate_shows_gets_no_guess() {
         .set(20, "n1", "k", 2)
         .get(30, "n2", "k", 1);
     run.set(40, "n1", "k", 3).get(50, "n2", "k", 3);
-    let diagnosis = run.expect(CauseKind::CannotTell);
+    let diagnosis = run.expect_open();
     assert_eq!(fates(&diagnosis), [0, 0, 0, 1]);
-    assert_eq!(candidates(&diagnosis), [CauseKind::StaleRead]);
+    assert_eq!(diagnosis.summary.class, "stale-read");
+    assert_eq!(Vec::from_iter(diagnosis.may_be), ["missing-write"]);
     let mut alone = Run::new("kv", 1);
-    alone
-        .set(10, "n1", "k", 1)
-        .get(30, "n1", "k", Value::Null)
-        .expect(CauseKind::CannotTell);
-    alone
-        .stop("kill", &["n1"], (15, 25))
-        .expect(CauseKind::BadRecovery);
+    alone.set(10, "n1", "k", 1).get(30, "n1", "k", Value::Null);
+    assert_eq!(fates(&alone.expect_open()), [0, 0, 0, 1]);
+    let restarted = alone.stop("kill", &["n1"], (15, 25)).expect_open();
+    assert_eq!(fates(&restarted), [1, 0, 0, 0]);
     // A cas that succeeds on the old value proves that the write was lost.
-    let lost = run.write(35, "n1", "cas", "k", json!([1, 9])).expect_open(&[]);
+    let lost = run.write(35, "n1", "cas", "k", json!([1, 9])).expect_open();
     assert_eq!(fates(&lost), [1, 0, 0, 0]);
 }
 
@@ -378,7 +422,8 @@ fn a_write_that_only_some_nodes_keep_is_a_divergence() {
         .append(20, "n1", "k", 2)
         .load_over(100);
     run.get(110, "n1", "k", "1,2,").get(120, "n2", "k", "2,");
-    let diagnosis = run.expect(CauseKind::CannotTell);
+    run.get(5110, "n1", "k", "1,2,").get(5120, "n2", "k", "2,");
+    let diagnosis = run.expect_open();
     assert_eq!(
         (fates(&diagnosis), &*diagnosis.summary.class),
         ([0, 1, 0, 0], "divergence")
@@ -393,9 +438,9 @@ fn node_that_lags_at_the_final_reads_has_neither_lost_nor_skipped_writes() {
         .set(30, "n1", "k", 3)
         .set(40, "n1", "later", 1);
     run.load_over(100).get(110, "n1", "k", 3).get(120, "n2", "k", 1);
-    let diagnosis = run.expect_open(&[]);
-    assert_eq!(fates(&diagnosis)[0], 0);
-    assert!(diagnosis.facts()[0].contains("still catching up"));
+    let diagnosis = run.expect_open();
+    assert_eq!(fates(&diagnosis)[..2], [0, 0]);
+    assert_eq!(diagnosis.summary.class, "stale-read");
 
     let mut run = Run::new("kv", 3);
     run.set(10, "n1", "k", 1)
@@ -403,7 +448,44 @@ fn node_that_lags_at_the_final_reads_has_neither_lost_nor_skipped_writes() {
         .get(25, "n2", "k", 1)
         .set(30, "n1", "k", 3);
     run.load_over(100).get(110, "n2", "k", 1).get(120, "n2", "k", 3);
-    assert_eq!(fates(&run.expect(CauseKind::StaleRead)), [0, 0, 1, 1]);
+    assert_eq!(fates(&run.expect_open()), [0, 0, 1, 1]);
+}
+
+#[test]
+fn nodes_disagree_only_after_time_to_catch_up() {
+    let class = |reads: &[(i64, i64)], paused_until| {
+        let mut run = Run::new("kv", 3);
+        run.set(10, "n1", "k", 1).set(20, "n1", "k", 2);
+        run.stop("pause", &["n2"], (30, paused_until)).load_over(3000);
+        for &(at, value) in reads {
+            run.get(at, "n1", "k", 2).get(at + 10, "n2", "k", value);
+        }
+        let backlog = crate::analysis::Backlog::of(&run.history());
+        (
+            run.expect_open().summary.class,
+            backlog.missing,
+            backlog.is_recent,
+        )
+    };
+    for (reads, paused_until, expected) in [
+        (&[(3100, 1), (4100, 1)][..], 40, ("stale-read", 1, true)),
+        (&[(3100, 1), (6100, 1)], 40, ("divergence", 1, false)),
+        (&[(3100, 1), (6100, 1)], 2900, ("stale-read", 1, true)),
+        (&[(3100, 1), (6100, 1), (7100, 2)], 40, ("stale-read", 0, false)),
+        // A single read may be stale, however old the write is.
+        (&[(9000, 1)], 40, ("stale-read", 1, true)),
+        (&[(8000, 2), (9000, 1), (9500, 1)], 40, ("stale-read", 0, false)),
+    ] {
+        let (class, missing, is_recent) = class(reads, paused_until);
+        assert_eq!((&*class, missing, is_recent), expected, "{reads:?}");
+    }
+}
+
+#[test]
+fn backlog_is_empty_once_a_restart_shows_a_loss() {
+    let missing = |run: &mut Run| crate::analysis::Backlog::of(&run.history()).missing;
+    assert_eq!(missing(&mut three_lost(1)), 3);
+    assert_eq!(missing(three_lost(1).stop("kill", &["n1"], (6000, 7000))), 0);
 }
 
 #[test]
@@ -423,14 +505,10 @@ fn a_revision_that_is_returned_twice_across_a_failover_shows_a_loss() {
         .role(0, "n1", "leader", 1)
         .role(800, "n2", "leader", 2);
     let diagnosis = run.diagnose_with(Some("any")).expect("an invalid run");
-    assert_eq!(diagnosis.cause, CauseKind::LostInFailover);
-    assert!(diagnosis.facts()[0].contains("revision 2 was returned twice"));
+    assert_eq!(narrowed(&diagnosis, &["kill"]), CauseKind::LostInFailover);
     run.header["revisions"] = "per-key".into();
-    assert!(
-        !run.diagnose_with(Some("any"))
-            .expect("an invalid run")
-            .has_cause()
-    );
+    let diagnosis = run.diagnose_with(Some("any")).expect("an invalid run");
+    assert_eq!(narrowed(&diagnosis, &["kill"]), CauseKind::CannotTell);
 }
 
 #[test]
@@ -443,9 +521,9 @@ fn a_single_node_has_no_replica_that_diverges() {
         let read = ("ok", json!([["r", 0, list]]));
         run.operation(at, "n1", ("txn", ""), json!([["r", 0, null]]), read);
     }
-    run.expect(CauseKind::CannotTell);
-    run.stop("kill", &["n1"], (100, 200))
-        .expect_open(&[CauseKind::BadRecovery]);
+    assert_eq!(run.expect_open().summary.class, "incompatible-order");
+    let restarted = run.stop("kill", &["n1"], (100, 200)).expect_open();
+    assert_eq!(restarted.summary.class, "incompatible-order");
 }
 
 #[test]
@@ -465,17 +543,17 @@ fn a_bank_is_diagnosed_in_transfers() {
         }
         run
     };
-    let twice = bank("ok", [14, 26, 20], [14, 26, 20]).expect(CauseKind::CannotTell);
+    let twice = bank("ok", [14, 26, 20], [14, 26, 20]).expect_open();
     assert_eq!(twice.headline.as_deref(), Some("One transfer was applied twice"));
     assert_eq!(twice.summary.class, "duplicate");
-    let failed = bank("fail", [17, 23, 20], [17, 23, 20]).expect_open(&[]);
+    let failed = bank("fail", [17, 23, 20], [17, 23, 20]).expect_open();
     assert_eq!(failed.summary.class, "failed-write-visible");
-    let hidden = bank("ok", [20, 20, 20], [17, 23, 20]).expect_open(&[CauseKind::StaleRead]);
+    let hidden = bank("ok", [20, 20, 20], [17, 23, 20]).expect_open();
     assert!(hidden.extent[1].ends_with("nothing was lost"), "{hidden:?}");
-    let lost = bank("ok", [20, 20, 20], [20, 20, 20]).expect(CauseKind::CannotTell);
+    let lost = bank("ok", [20, 20, 20], [20, 20, 20]).expect_open();
     assert!(lost.extent[1].ends_with("the loss is permanent"), "{lost:?}");
-    bank("ok", [17, 20, 20], [17, 23, 20]).expect(CauseKind::CannotTell);
-    bank("ok", [17, 22, 21], [17, 22, 21]).expect(CauseKind::CannotTell);
+    bank("ok", [17, 20, 20], [17, 23, 20]).expect_open();
+    bank("ok", [17, 22, 21], [17, 22, 21]).expect_open();
 }
 
 #[test]
@@ -485,7 +563,7 @@ fn increments_after_a_restart_do_not_hide_those_that_it_lost() {
         .stop("kill", &["n1"], (100, 200));
     run.write(5000, "n1", "add", "k", json!(1));
     run.operation(5100, "n1", ("read", "k"), Value::Null, ("ok", json!(1)));
-    let headline = run.expect(CauseKind::BadRecovery).headline;
+    let headline = run.expect_open().headline;
     assert_eq!(headline.as_deref(), Some("A read lacks 1 acknowledged increment"));
 }
 
@@ -504,23 +582,20 @@ fn a_queue_counts_the_elements_that_no_dequeue_can_have_taken() {
         run
     };
     let took = |element: i64| ("ok", Value::from(element));
-    let lost = queue(&[took(1), took(5)]).expect(CauseKind::BadRecovery);
+    let lost = queue(&[took(1), took(5)]).expect_open();
     assert_eq!(
         lost.headline.as_deref(),
         Some("Lost 3 of 5 acknowledged enqueues")
     );
-    let one_excused = queue(&[took(1), ("info", Value::Null), took(5)]).expect(CauseKind::BadRecovery);
+    let one_excused = queue(&[took(1), ("info", Value::Null), took(5)]).expect_open();
     assert_eq!(fates(&one_excused), [2, 0, 0, 0]);
     let late = [took(1), took(2), took(3), ("ok", Value::Null), took(4), took(5)];
-    assert_eq!(
-        fates(&queue(&late).expect_open(&[CauseKind::StaleRead])),
-        [0, 0, 2, 0]
-    );
+    assert_eq!(fates(&queue(&late).expect_open()), [0, 0, 2, 0]);
     let mut without_restart = queue(&late);
     without_restart
         .events
         .retain(|(_, event)| event["process"] != "nemesis");
-    assert_eq!(fates(&without_restart.expect(CauseKind::StaleRead)), [0, 0, 2, 0]);
+    assert_eq!(fates(&without_restart.expect_open()), [0, 0, 2, 0]);
 }
 
 #[test]
@@ -555,7 +630,7 @@ fn a_crash_or_an_outage_after_a_power_failure_names_the_file() {
 
     let two = [("a/epoch", "rename", 500, 500), ("vote", "file", 600, 600)];
     let mut run = outage(&two);
-    assert_eq!(run.crash(2100, "n2").expect(CauseKind::CannotTell).files.len(), 2);
+    assert_eq!(run.crash(2100, "n2").expect_open().files.len(), 2);
     run.errors.push("FATAL cannot open the Epoch file".to_owned());
     let named = files(&run.expect(CauseKind::UnsyncedName));
     assert_eq!(
@@ -571,9 +646,9 @@ fn a_crash_or_an_outage_after_a_power_failure_names_the_file() {
     ] {
         let open = outage(&[("log", lost, since, 999)])
             .crash(2100, "n1")
-            .expect_open(&[cause, CauseKind::BadRecovery]);
+            .expect_open();
         let needed: &[&str] = match lost {
-            "torn" => &["power-failure", "torn-write"],
+            "torn" => &["torn-write"],
             _ => &["power-failure"],
         };
         assert_eq!(narrowed(&open, needed), cause);
@@ -582,17 +657,17 @@ fn a_crash_or_an_outage_after_a_power_failure_names_the_file() {
     }
     let mut run = outage(&[("log", "writes", 990, 999)]);
     run.errors.push("FATAL log is damaged".to_owned());
-    assert_eq!(run.crash(2100, "n1").expect(CauseKind::CannotTell).files.len(), 1);
+    assert_eq!(run.crash(2100, "n1").expect_open().files.len(), 1);
     for error in [
         "File exists: 'state.json'",
         "locked; before that, it logged: bad state.json",
     ] {
         let mut run = outage(&[("state.json", "file", 500, 500)]);
         run.errors.push(error.to_owned());
-        run.crash(2100, "n1").expect(CauseKind::CannotTell);
+        run.crash(2100, "n1").expect_open();
     }
-    outage(&[]).crash(2100, "n1").expect(CauseKind::BadRecovery);
-    Run::new("kv", 1).crash(5, "n1").expect(CauseKind::CannotTell);
+    outage(&[]).crash(2100, "n1").expect_open();
+    Run::new("kv", 1).crash(5, "n1").expect_open();
 }
 
 #[test]
@@ -629,7 +704,9 @@ fn a_restarted_node_that_runs_but_never_serves_may_have_been_left_behind() {
     let diagnosis = run.diagnose_with(Some("no-recovery")).expect("an invalid run");
     assert_eq!(diagnosis.cause, CauseKind::CannotTell);
     assert!(diagnosis.fault.is_some());
-    run.crash(2100, "n1").expect(CauseKind::BadRecovery);
+    let failed_start = run.crash(2100, "n1").expect_open();
+    assert_eq!(narrowed(&diagnosis, &["kill"]), CauseKind::CannotTell);
+    assert_eq!(narrowed(&failed_start, &["kill"]), CauseKind::BadRecovery);
 }
 
 #[test]
@@ -641,14 +718,14 @@ fn rolled_back_write_is_no_stale_read() {
         run.get(30, "n1", "k", 2).get(40, node, "k", 1);
         run
     };
-    let diagnosis = read_at("n1").expect_open(&[]);
+    let diagnosis = read_at("n1").expect_open();
     assert_eq!(
         diagnosis.headline.as_deref(),
         Some("A read saw a write that was rolled back")
     );
     // Another node may lag, and a write that returns was not rolled back.
     for run in [&mut read_at("n2"), read_at("n1").get(50, "n1", "k", 2)] {
-        assert_eq!(run.expect(CauseKind::CannotTell).headline, None);
+        assert_eq!(run.expect_open().headline, None);
     }
 }
 
@@ -658,16 +735,16 @@ fn replica_that_never_catches_up_has_neither_lost_writes_nor_stale_reads() {
     run.set(10, "n1", "k", 1)
         .get(20, "n3", "k", Value::Null)
         .get(30, "n1", "k", 1);
-    run.clone().expect(CauseKind::CannotTell);
+    run.clone().expect_open();
     run.set(40, "n1", "k", 2).load_over(100);
     run.get(110, "n1", "k", 2)
         .get(120, "n2", "k", 2)
-        .get(130, "n3", "k", Value::Null);
+        .get(130, "n3", "k", Value::Null)
+        .get(5130, "n3", "k", Value::Null);
     for consistency in ["linearizable", "sequential"] {
         run.header["consistency"] = consistency.into();
-        let diagnosis = run.expect_open(&[]);
+        let diagnosis = run.expect_open();
         assert_eq!(fates(&diagnosis), [0, 2, 0, 0], "{consistency}");
-        assert!(diagnosis.facts()[0].starts_with("n3 has diverged"));
         assert_eq!(diagnosis.example.is_some(), consistency == "linearizable");
     }
 }
@@ -677,7 +754,7 @@ fn last_restart_is_shown_however_slow_it_was() {
     let mut run = Run::new("kv", 3);
     run.set(10, "n2", "k", 1).stop("kill", &["n1"], (1000, 1500));
     run.set(60_000, "n1", "k", 2).get(60_010, "n2", "k", 1);
-    let restarts = |run: &mut Run| run.expect(CauseKind::CannotTell).restarts.concat();
+    let restarts = |run: &mut Run| run.expect_open().restarts.concat();
     assert!(restarts(&mut run).contains("was n1's first write after its kill at 1.0"));
     assert!(restarts(run.set(50_000, "n1", "j", 1)).starts_with("n1 last restarted"));
 }
@@ -696,10 +773,7 @@ fn reused_revision_has_the_interval_of_its_two_writes() {
         run.set(at, "n1", key, revision);
         run.events.last_mut().expect("a completion").1["rev"] = revision.into();
     }
-    let (from, to) = run
-        .stop("kill", &["n2"], (17_000, 18_000))
-        .expect_open(&[])
-        .failure;
+    let (from, to) = run.stop("kill", &["n2"], (17_000, 18_000)).expect_open().failure;
     assert_eq!([from, to].map(|at| at.0 / MS as u64), [12_001, 12_011]);
 }
 
@@ -718,6 +792,6 @@ fn primary_that_nobody_replaced_has_lost_nothing() {
         run.get(7010, "n1", "k", 3)
             .get(7020, "n2", "k", replicas_end_with)
             .get(7030, "n3", "k", replicas_end_with);
-        assert_eq!(fates(&run.expect(CauseKind::CannotTell))[0], 0);
+        assert_eq!(fates(&run.expect_open())[0], 0);
     }
 }

@@ -14,9 +14,9 @@ use super::reach::{self, Row};
 use super::search::Search;
 use super::space::Space;
 use crate::analysis::count;
-use crate::campaign::bugs::Bugs;
+use crate::campaign::bugs::{Bug, Bugs};
 use crate::campaign::reduce::Reduced;
-use crate::campaign::{Tally, Verdict};
+use crate::campaign::{Results, Tally, Verdict};
 use crate::verdict::search::{self, Conclusion, Contribution, End};
 use crate::verdict::{DoubtKind, Grade};
 
@@ -259,7 +259,12 @@ impl<'a> Summary<'a> {
                 finding.run,
                 nemesis::out::one_line(&finding.sentence)
             ));
-
+            // One proof for each new bug.
+            let is_first = |bug: &&Bug| bug.known.is_none() && bug.folders.first() == finding.folder.as_ref();
+            let shown = self.bugs.bugs.iter().find(is_first);
+            let proof = shown.and_then(|bug| Results::read(&bug.folders[0]).ok());
+            let proof = proof.into_iter().flat_map(|it| it.proof);
+            lines.extend(proof.map(|line| format!("{:11}{}", "", nemesis::out::one_line(&line))));
             lines.extend(
                 (finding.report.iter()).map(|report| format!("{:11}its report: {}", "", report.display())),
             );

@@ -162,10 +162,21 @@ impl Failing {
         if let Some(finding) = Finding::explained(&self.folder) {
             nemesis::say!("Signature: {}", finding.signature);
             finding.evidence.iter().for_each(|line| nemesis::say!("  {line}"));
+            if let Some(cause) = stated_cause(&self.folder) {
+                nemesis::say!("Cause: {}", nemesis::out::one_line(&cause));
+            }
         }
         nemesis::say!("reproduce with: {}", command_on("replay", &self.folder));
         Ok(if reduced.failed > 0 { 1 } else { 2 })
     }
+}
+
+/// The cause in the updated reports of the run in `folder`, if they state one.
+fn stated_cause(folder: &Path) -> Option<String> {
+    let results: serde_json::Value =
+        serde_json::from_slice(&fs::read(folder.join("results.json")).ok()?).ok()?;
+    let is_stated = results["diagnosis"]["cause"].as_str()? != "cannot-tell";
+    Some(results["cause"]["sentence"].as_str()?.to_owned()).filter(|_| is_stated)
 }
 
 fn make(folder: &Path) -> Result<PathBuf> {

@@ -1,4 +1,4 @@
-//! An example of every cause, and faults that must not change it.
+//! An example of every cause: what a single run says of it, and what experiments add.
 
 use super::CauseKind::*;
 use super::*;
@@ -41,7 +41,7 @@ impl Run {
 
     fn stale_at(&mut self, node: &str) -> &mut Self {
         self.set(T, "n1", "k", 1).set(T + 10, "n1", "k", 2);
-        self.get(T + 20, node, "k", 1).get(T + 30, node, "k", 2)
+        self.get(T + 20, node, "k", 1).get(T + 3000, node, "k", 2)
     }
 
     fn torn_start(&mut self) -> &mut Self {
@@ -50,6 +50,20 @@ impl Run {
             .crash(T + 1100, "n2")
     }
 }
+
+/// Each cause, and the kind of fault that its example needs.
+const NEEDS: [(CauseKind, &str); 10] = [
+    (UnsyncedData, "power-failure"),
+    (UnsyncedName, "power-failure"),
+    (TornWrite, "torn-write"),
+    (IgnoredDiskError, "disk-error"),
+    (DamagedFile, "wipe"),
+    (BadRecovery, "kill"),
+    (LostInFailover, "kill"),
+    (AdminOperation, "membership"),
+    (ClockDependence, "clock"),
+    (StaleRead, "pause"),
+];
 
 /// A run with this cause. No client uses n5.
 fn example(cause: CauseKind) -> Run {
@@ -77,18 +91,69 @@ fn example(cause: CauseKind) -> Run {
             .role(T + 900, "n2", "leader", 2),
         AdminOperation => run.lost_appends().inject("membership", "n1", during),
         ClockDependence => run.lost_appends().inject("clock", "n1", during),
-        StaleRead => run.stale_at("n2"),
+        StaleRead => run.stale_at("n2").stop("pause", &["n2"], (T - 500, T + 15)),
         CannotTell => run.torn_start(),
     }
     .clone()
 }
 
 #[test]
-fn every_cause_is_stated_with_its_fact() {
-    for (cause, _) in PREDICATES {
-        let facts = example(cause).expect(cause).facts();
-        assert!(facts.len() == 1 && !facts[0].is_empty(), "{cause:?}: {facts:?}");
+fn only_an_unsynced_file_is_a_cause_without_experiments() {
+    for (cause, kind) in NEEDS {
+        let is_shown = matches!(cause, UnsyncedData | UnsyncedName);
+        let diagnosis = example(cause).expect(if is_shown { cause } else { CannotTell });
+        assert_eq!(
+            diagnosis.proof_of_cause().map(|it| it.contains("`log`")),
+            is_shown.then_some(true)
+        );
+        assert!(
+            diagnosis.candidates.iter().any(|it| it.cause == cause),
+            "{diagnosis:#?}"
+        );
+        assert_eq!(narrowed(&diagnosis, &[kind]), cause);
+        assert_eq!(narrowed(&diagnosis, &[]), CannotTell, "{cause:?}");
+        assert_eq!(narrowed(&diagnosis, &["delay"]), CannotTell, "{cause:?}");
     }
+}
+
+#[test]
+fn experiments_that_need_another_file_withdraw_the_cause() {
+    for (file, cause) in [("log", UnsyncedData), ("index", CannotTell)] {
+        let mut diagnosis = example(UnsyncedData).expect(UnsyncedData);
+        diagnosis.narrow(&BTreeSet::from(["power-failure".to_owned()]), Some(file));
+        assert_eq!(diagnosis.cause, cause);
+    }
+}
+
+#[test]
+fn failure_that_needs_two_kinds_of_harm_has_no_cause() {
+    let diagnosis = example(DamagedFile).expect_open();
+    assert_eq!(narrowed(&diagnosis, &["wipe", "partition"]), DamagedFile);
+    assert_eq!(narrowed(&diagnosis, &["wipe", "membership"]), CannotTell);
+}
+
+#[test]
+fn actions_since_the_last_good_start_are_listed() {
+    let mut run = Run::led("kv");
+    for (at, name) in [
+        (1000, "compact"),
+        (5000, "defragment"),
+        (6000, "defragment"),
+        (9500, "backup"),
+    ] {
+        let fault = json!({"fault": "action", "name": name, "target": "n3"});
+        run.fault((at, at + 100), fault, json!({}));
+    }
+    run.stop("kill", &["n3"], (2000, 2500)).set(3000, "n3", "k", 1);
+    run.set(8000, "n3", "k", 2).stop("kill", &["n3"], (9000, 9100));
+    let diagnosis = run.crash(9200, "n3").expect_open();
+    let listed = diagnosis
+        .lasting_faults
+        .iter()
+        .map(|it| (&*it.family, it.from_ns / MS as u64));
+    assert_eq!(Vec::from_iter(listed), [("defragment", 6000)]);
+    assert!(diagnosis.fault.is_none());
+    assert_eq!(narrowed(&diagnosis, &["defragment", "kill"]), AdminOperation);
 }
 
 #[test]
@@ -115,9 +180,9 @@ fn irrelevant_fault_never_changes_a_cause() {
         );
         faults.extend((kind != "membership").then_some((kind, "n5", meanwhile)));
     }
-    for cause in PREDICATES.map(|(cause, _)| cause).into_iter().chain([CannotTell]) {
-        let outcome = |it: &Diagnosis| (it.cause, it.summary.clone(), candidates(it), it.facts());
-        let plain = example(cause).expect(cause);
+    for (cause, needed) in NEEDS {
+        let outcome = |it: &Diagnosis| (it.cause, it.summary.clone(), narrowed(it, &[needed]));
+        let plain = example(cause).diagnose_with(None).expect("invalid");
         for &(kind, node, span) in &faults {
             // If all nodes restart, n5 is involved too.
             if plain.nodes.is_empty() && (span == meanwhile || (kind, span) == ("bit-flip", early)) {
@@ -140,15 +205,15 @@ fn error_in_the_file_being_written_does_not_show_a_torn_write() {
         .push("FATAL data/wal: entries are out of order".to_owned());
     run.stop("power-failure", &["n2"], (T, T + 1000));
     run.lose(T + 1, "n2", &[("wal", "torn", T - 10, T - 10)]);
-    let open = run.crash(T + 1100, "n2").expect_open(&[TornWrite, BadRecovery]);
+    let open = run.crash(T + 1100, "n2").expect_open();
     assert_eq!(narrowed(&open, &["kill"]), BadRecovery);
-    assert_eq!(narrowed(&open, &["power-failure", "torn-write"]), TornWrite);
+    assert_eq!(narrowed(&open, &["torn-write"]), TornWrite);
 }
 
 #[test]
 fn failure_that_needs_no_tear_is_not_called_a_torn_write() {
     for cause in [TornWrite, CannotTell] {
-        let diagnosis = example(cause).expect(cause);
+        let diagnosis = example(cause).expect_open();
         assert_eq!(narrowed(&diagnosis, &["power-failure"]), CannotTell);
     }
 }
@@ -159,62 +224,19 @@ fn skewed_clock_may_explain_a_racing_cas() {
     run.set(T, "n1", "k", 1)
         .write(T + 10, "n1", "cas", "k", json!([1, 2]))
         .write(T + 10, "n2", "cas", "k", json!([1, 3]));
-    let open = (run.inject("clock", "n1", (T - 500, T + 500))).expect_open(&[ClockDependence]);
+    let open = (run.inject("clock", "n1", (T - 500, T + 500))).expect_open();
     assert_eq!(narrowed(&open, &[]), CannotTell);
     assert_eq!(narrowed(&open, &["partition"]), CannotTell);
     assert_eq!(narrowed(&open, &["clock"]), ClockDependence);
 }
 
 #[test]
-fn membership_change_may_explain_a_stale_read() {
-    let mut run = example(StaleRead);
-    let open = (run.inject("membership", "n2", (T - 500, T + 500))).expect_open(&[AdminOperation, StaleRead]);
-    assert_eq!(narrowed(&open, &[]), StaleRead);
-    assert_eq!(narrowed(&open, &["partition"]), StaleRead);
-    assert_eq!(narrowed(&open, &["membership"]), CannotTell);
-}
-
-#[test]
-fn miss_after_a_restart_is_not_called_a_stale_read() {
-    for kind in ["kill", "power-failure"] {
-        for nodes in [&ALL[..], &["n1"], &["n2"]] {
-            for span in [(T + 100, T + 900), (T - 900, T - 100)] {
-                let mut run = Run::led("kv");
-                run.set(T, "n1", "k", 1)
-                    .set(T + 10, "n1", "k", 2)
-                    .stop(kind, nodes, span);
-                run.get(T + 1000, "n2", "k", 1).get(T + 1100, "n2", "k", 2);
-                let open = run.expect_open(&[StaleRead]);
-                assert!(open.facts()[0].contains("after a restart"), "{open:?}");
-                assert_eq!(narrowed(&open, &[kind]), CannotTell);
-                // The repair may take long.
-                run.set(T + 9000, "n1", "k", 3).get(T + 9010, "n2", "k", 2);
-                run.get(T + 9020, "n2", "k", 3).expect_open(&[StaleRead]);
-                // The node already served while it lagged before the restart.
-                run.set(1000, "n1", "j", 1).set(1010, "n1", "j", 2);
-                run.get(1020, "n2", "j", 1)
-                    .get(1030, "n2", "j", 2)
-                    .expect(StaleRead);
-            }
-        }
-    }
-}
-
-#[test]
-fn node_that_goes_back_is_not_said_to_lag() {
-    let run = |witness: &str| {
-        let mut run = Run::led("kv");
-        for key in ["k", "unread"] {
-            run.set(T, "n1", key, 1).set(T + 10, "n1", key, 2);
-        }
-        run.get(T + 20, witness, "k", 2);
-        run.get(T + 30, "n2", "unread", 1).get(T + 40, "n2", "k", 1);
-        run.get(T + 50, "n2", "unread", 2).get(T + 60, "n2", "k", 2);
-        run
-    };
-    run("n3").expect(StaleRead);
-    let open = run("n2").expect_open(&[StaleRead]);
-    assert!(open.facts()[0].contains("had returned before"), "{open:?}");
+fn restart_does_not_show_the_cause_of_a_stale_read() {
+    let mut run = Run::led("kv");
+    run.stale_at("n2").stop("kill", &["n2"], (T + 12, T + 15));
+    let diagnosis = run.expect_open();
+    assert_eq!(diagnosis.summary.class, "stale-read");
+    assert_eq!(narrowed(&diagnosis, &["kill"]), CannotTell);
 }
 
 #[test]
@@ -228,7 +250,7 @@ fn loss_during_a_fault_is_not_blamed_on_it_without_evidence() {
         kept.extend((value != 20).then(|| format!("{value},")));
     }
     run.load_over(T + 7000).get(T + 8000, "n2", "a", kept);
-    let open = run.expect_open(&[LostInFailover]);
+    let open = run.expect_open();
     assert!(open.fault.is_none());
     assert_eq!(narrowed(&open, &[]), CannotTell);
 }
@@ -243,49 +265,5 @@ fn file_that_was_never_synced_does_not_explain_a_late_loss() {
     }
     run.stop("power-failure", &ALL, (3050, 4000))
         .lose(3051, "n1", &[("stats", "file", 0, 3000)]);
-    run.load_over(5000)
-        .get(5100, "n1", "a", kept)
-        .expect_open(&[UnsyncedData, BadRecovery]);
-}
-
-#[test]
-fn node_that_has_later_revisions_skipped_the_write_that_it_lacks() {
-    let run = |witness: &str, read_at: i64, last_revision: i64| {
-        let mut run = Run::led("kv");
-        for (at, key, value, revision) in [(10, "k", 4, 1), (20, "k", 5, 2), (30, "other", 1, last_revision)]
-        {
-            run.set(at, "n1", key, value);
-            run.events.last_mut().expect("a completion").1["rev"] = revision.into();
-        }
-        run.get(read_at, witness, "other", 1)
-            .get(50, "n2", "k", 4)
-            .get(60, "n1", "k", 5)
-            .load_over(70);
-        run.note(
-            80,
-            json!({"event": "over", "unread": 0, "replicas": [{"node": "n1", "applied": 3, "hash": "a"}]}),
-        );
-        run
-    };
-    let class = |run: &mut Run| run.expect(CannotTell).summary.class;
-    assert_eq!(class(&mut run("n2", 40, 3)), "divergence");
-    // Another node's read, a concurrent read, a repeated revision and a restart each leave lag possible.
-    for run in [
-        &mut run("n3", 40, 3),
-        &mut run("n2", 50, 3),
-        &mut run("n2", 40, 2),
-        run("n2", 40, 3).stop("kill", &["n2"], (43, 47)),
-    ] {
-        assert_eq!(class(run), "stale-read");
-    }
-}
-
-#[test]
-fn writes_that_the_new_leader_lost_are_not_blamed_on_the_failover() {
-    let mut run = Run::led("kv");
-    run.stop("pause", &["n1"], (100, 2000))
-        .append(800, "n2", "a", 1)
-        .role(900, "n2", "leader", 2);
-    run.load_over(3000).get(3100, "n2", "a", Value::Null);
-    run.expect_open(&[LostInFailover]);
+    run.load_over(5000).get(5100, "n1", "a", kept).expect_open();
 }

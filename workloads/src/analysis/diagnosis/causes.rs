@@ -1,0 +1,232 @@
+//! The cause of a failure. A single run shows only unsynced data in a named file. Any other cause needs experiments.
+
+use std::collections::BTreeSet;
+
+use checker::history::Nanos;
+use nemesis::backend::kubernetes::DELETE_POD;
+use serde::Serialize;
+
+use super::Observations;
+use super::scope::{IN_FLIGHT_NS, Scope};
+use super::symptom::Symptom::{self, *};
+use crate::analysis::cause::CauseKind;
+use crate::analysis::disk_loss::LossKind;
+use crate::analysis::fates::Fate;
+use crate::analysis::lost_file::{Clues, DecisiveFile, decisive_files, is_scratch};
+use crate::analysis::timeline::{Harm, Injection};
+use crate::finding::{fault_kind, includes};
+
+/// A cause, and the fact that shows it or makes an experiment worthwhile.
+#[derive(Debug, Clone, Serialize)]
+pub(super) struct Candidate {
+    pub(super) cause: CauseKind,
+    pub(super) fact: String,
+}
+
+/// A symptom with the faults and lost files around it.
+pub(super) struct Evidence<'a> {
+    run: &'a Observations<'a>,
+    pub(super) symptom: Symptom,
+    pub(super) scope: Scope<'a>,
+    /// The files that fit the failure, of those that the power failures in its scope took.
+    pub(super) files: Vec<DecisiveFile>,
+}
+
+impl<'a> Evidence<'a> {
+    pub(super) fn of(run: &'a Observations<'a>) -> Self {
+        let (symptom, scope) = run.symptom();
+        let mut evidence = Self {
+            run,
+            symptom,
+            scope,
+            files: Vec::new(),
+        };
+        if let Some(outage) = evidence.power_failures().first() {
+            let Scope {
+                writes, nodes, to, ..
+            } = &evidence.scope;
+            let acknowledged = writes.first().and_then(|write| write.completed_at());
+            let clues = Clues {
+                since: Nanos(outage.record.from_ns),
+                writes: acknowledged.zip(writes.last().map(|write| write.invoked_at())),
+                node: nodes.first().filter(|_| nodes.len() == 1).map(String::as_str),
+                errors: &run.errors,
+            };
+            evidence.files = decisive_files(run.history, *to, clues);
+        }
+        evidence
+    }
+
+    /// The power failures at which the state can have gone wrong.
+    pub(super) fn power_failures(&self) -> Vec<&'a Injection> {
+        let restarts = match self.symptom {
+            FailedStart | Crash | Outage | Garbage => &self.scope.faults[..],
+            AppliedTwice | FailedButApplied | Watch | Stale => &[],
+            _ => &self.scope.restarts,
+        };
+        let fits = |it: &&Injection| it.harm == Harm::PowerFailure && self.can_blame(it);
+        restarts.iter().copied().filter(fits).collect()
+    }
+
+    fn is_tied(&self) -> bool {
+        self.symptom == Lost && !self.scope.tied.is_empty()
+    }
+
+    /// Lost writes that cluster at some faults exclude the others.
+    fn can_blame(&self, fault: &Injection) -> bool {
+        !self.is_tied() || self.scope.tied.iter().any(|tied| tied.record == fault.record)
+    }
+
+    /// The only fault at which the lost writes cluster, or after which a node or the system failed.
+    pub(super) fn only_fault(&self) -> Option<&'a Injection> {
+        let faults = self.scope.faults.iter().copied();
+        let faults = faults.filter(|it| it.harm != Harm::Slowness && self.can_blame(it));
+        match Vec::from_iter(faults)[..] {
+            [only] if self.is_tied() || self.symptom.is_node_failure() => Some(only),
+            _ => None,
+        }
+    }
+
+    /// What ties a lost file to the failure, if anything does. A correct system loses files too.
+    fn link(&self, DecisiveFile { file, .. }: &DecisiveFile) -> Option<&'static str> {
+        if let Some(first) = self.scope.writes.first() {
+            let since = Nanos(file.from_ns.max(0) as u64);
+            let starts_together = since.0 + IN_FLIGHT_NS >= first.invoked_at().0
+                || self.scope.clusters_at(self.run.history, since, |_| true);
+            return (self.is_tied() && Some(since) <= first.completed_at() && starts_together)
+                .then_some("the lost writes were acknowledged meanwhile");
+        }
+        // A bad recovery would fail on the file that was being written too.
+        let outage = self.power_failures().last()?.record.from_ns as i64;
+        let was_in_flight = matches!(file.lost, LossKind::Writes | LossKind::Torn)
+            && file.from_ns + IN_FLIGHT_NS as i64 >= outage;
+        let name = file.path.rsplit('/').next()?.to_lowercase();
+        // A short name, such as `log`, occurs in errors by chance.
+        let name = if name.len() > 4 { name } else { format!("/{name}") };
+        let is_named = self
+            .run
+            .errors
+            .iter()
+            .map(|error| error.to_lowercase())
+            // A sync does not help against a file that is in the way.
+            .any(|error| error.contains(&name) && !error.contains(" exists") && !is_scratch(&file.path));
+        (self.symptom.is_node_failure() && is_named && !was_in_flight).then_some("an error names that file")
+    }
+
+    /// The cause that the run shows by itself: something links the failure to an unsynced file, and nothing else has
+    /// changed the nodes' data.
+    pub(super) fn unsynced_file(&self) -> Option<Candidate> {
+        let linked = Vec::from_iter(self.files.iter().filter(|it| self.link(it).is_some()));
+        let last = self.scope.writes.last().map(|it| it.invoked_at().0 as i64);
+        // A file may be a mere access log, if a synced one can hold the lost writes.
+        let is_redundant = |DecisiveFile { file, .. }: &DecisiveFile| {
+            matches!(file.lost, LossKind::File | LossKind::Writes | LossKind::Torn)
+                && last.is_some()
+                && file.synced_elsewhere_ns >= last
+        };
+        let is_rival = |fault: &&Injection| match fault.harm {
+            Harm::Damage | Harm::DiskError | Harm::Administration => self.can_blame(fault),
+            Harm::Clock => self.is_tied() && self.can_blame(fault),
+            _ => false,
+        };
+        if linked.iter().all(|it| is_redundant(it)) || self.scope.faults.iter().any(is_rival) {
+            return None;
+        }
+        let causes = linked.iter().map(|it| cause_of_loss(it, self.is_tied()));
+        match Vec::from_iter(BTreeSet::from_iter(causes))[..] {
+            [cause @ (CauseKind::UnsyncedData | CauseKind::UnsyncedName)] => {
+                let facts = linked.iter().map(|it| it.sentence());
+                let facts = facts.chain(self.link(linked[0]).map(str::to_owned));
+                let fact = Vec::from_iter(facts).join("; ");
+                Some(Candidate { cause, fact })
+            }
+            _ => None,
+        }
+    }
+
+    pub(super) fn for_experiments(&self) -> Interpreter {
+        let (run, scope) = (self.run, &self.scope);
+        let [old, new] = [scope.from, scope.to].map(|at| run.timeline.leader_at(at).map(|it| &it.node));
+        let is_replaced = old.zip(new).is_some_and(|(old, new)| old != new)
+            || scope.writes.iter().any(|it| run.timeline.is_cut_off(*it));
+        let actions = (run.conduct.faults.iter()).filter(|it| it.kind == "action");
+        let actions = actions.map(|it| it.plain_family()).filter(|it| *it != DELETE_POD);
+        Interpreter {
+            symptom: self.symptom,
+            has_restart: !scope.restarts.is_empty() && scope.takeovers.is_empty(),
+            has_failover: is_replaced && scope.restarts.is_empty() && !scope.takeovers.is_empty(),
+            has_isolated_miss: (run.with_fate(Fate::Hidden))
+                .any(|it| run.timeline.is_isolated(it.first_miss)),
+            actions: actions.map(str::to_owned).collect(),
+        }
+    }
+}
+
+/// Acknowledged writes are torn only if they were not synced.
+fn cause_of_loss(file: &DecisiveFile, has_lost_writes: bool) -> CauseKind {
+    match file.file.lost {
+        LossKind::Torn if !has_lost_writes => CauseKind::TornWrite,
+        LossKind::File | LossKind::Writes | LossKind::Torn => CauseKind::UnsyncedData,
+        LossKind::Rename | LossKind::Name | LossKind::Deletion => CauseKind::UnsyncedName,
+        LossKind::FailedSync => CauseKind::IgnoredDiskError,
+    }
+}
+
+/// What it would mean for this failure if experiments showed that it needs some kinds of fault.
+#[derive(Debug, Clone)]
+pub(super) struct Interpreter {
+    symptom: Symptom,
+    /// Whether the nodes that had the state restarted, and none took over from them.
+    has_restart: bool,
+    /// Whether other nodes took over, and did not restart.
+    has_failover: bool,
+    /// Whether a node missed a write that still existed, while it was paused or cut off.
+    has_isolated_miss: bool,
+    /// The names of the run's operator actions.
+    actions: BTreeSet<String>,
+}
+
+impl Interpreter {
+    /// The causes that are left if the failure needs this kind of fault, and a weaker one is not enough.
+    pub(super) fn causes(&self, kind: &str, files: &[DecisiveFile]) -> Vec<CauseKind> {
+        use CauseKind::*;
+        let cause = match (fault_kind(kind), self.symptom) {
+            ("power-failure" | "hold-fsync", _) => {
+                return Vec::from_iter(files.iter().map(|it| cause_of_loss(it, self.symptom == Lost)));
+            }
+            ("torn-write", _) => TornWrite,
+            ("damage" | "wipe" | "bit-flip", _) => DamagedFile,
+            ("disk-error" | "disk-full", Lost | Diverged) => IgnoredDiskError,
+            ("clock", Lost | Lease | RacingCas) => ClockDependence,
+            ("membership" | "upgrade" | "downgrade", _) => AdminOperation,
+            (name, _) if self.actions.contains(name) => AdminOperation,
+            ("kill" | "stop", FailedStart) => BadRecovery,
+            ("kill" | "stop", Lost) if self.has_restart => BadRecovery,
+            ("kill" | "stop" | "pause" | "partition", Lost) if self.has_failover => LostInFailover,
+            ("pause" | "partition", Stale) if self.has_isolated_miss => StaleRead,
+            _ => return Vec::new(),
+        };
+        vec![cause]
+    }
+
+    /// The cause that the `needed` kinds of fault show, if they leave only one.
+    pub(super) fn cause(&self, needed: &BTreeSet<String>, files: &[DecisiveFile]) -> Option<CauseKind> {
+        // Next to another fault, these may only set the scene or reveal the damage.
+        let is_plain = |kind: &&String| matches!(kind.as_str(), "kill" | "stop" | "pause" | "partition");
+        let (plain, others): (Vec<_>, Vec<_>) = needed.iter().partition(is_plain);
+        let kinds = if others.is_empty() { plain } else { others };
+        let each = Vec::from_iter(kinds.iter().map(|kind| self.causes(kind, files)));
+        let causes = Vec::from_iter(BTreeSet::from_iter(each.concat()));
+        match causes[..] {
+            // The loss of the torn file's data was enough, so neither cause is shown.
+            [CauseKind::TornWrite] if !needed.contains("torn-write") => None,
+            [only] if each.iter().all(|it| !it.is_empty()) => Some(only),
+            _ => None,
+        }
+    }
+}
+
+/// Whether one of these kinds of fault drops unsynced data.
+pub(super) fn cuts_power(kinds: &BTreeSet<String>) -> bool {
+    kinds.iter().any(|kind| includes(kind, "power-failure"))
+}
