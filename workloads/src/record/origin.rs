@@ -3,7 +3,7 @@
 //! A folder is local if it is the very directory that this user's Ordeal created: `origin.json` holds a digest of the
 //! machine's id and of the directory's inode and creation time. A rename keeps those. A copy or an archive does not.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Component, Path, PathBuf};
@@ -35,6 +35,9 @@ pub(crate) enum Origin {
         /// The original of each virtual environment, by the place at which the packed files expect it.
         #[serde(default)]
         environments: BTreeMap<PathBuf, PathBuf>,
+        /// The real paths of the files and folders that the bundle has under their [`packed_name`].
+        #[serde(default)]
+        renamed: BTreeSet<PathBuf>,
     },
 }
 
@@ -42,7 +45,7 @@ pub(crate) enum Origin {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Attributes {
     /// Relative to the run's folder.
-    path: PathBuf,
+    pub(crate) path: PathBuf,
     mode: u32,
     modified: SystemTime,
     pub(crate) link: Option<PathBuf>,
@@ -58,6 +61,14 @@ impl Attributes {
             modified: metadata.modified()?,
             link: original.read_link().ok(),
         })
+    }
+
+    /// The same attributes, for the copy under its [`packed_name`].
+    pub(crate) fn packed(&self) -> Self {
+        Self {
+            path: packed_name(&self.path),
+            ..self.clone()
+        }
     }
 
     /// Applies them in the folder `run`. A file that the bundle left out stays missing.
@@ -89,6 +100,39 @@ impl Attributes {
             )
         })
     }
+}
+
+/// The path of a file in a bundle. GitHub's artifacts refuse some characters, so those are percent-encoded.
+pub(crate) fn packed_name(path: &Path) -> PathBuf {
+    let mut name = String::new();
+    for character in path.to_string_lossy().chars() {
+        match "\":<>|*?\r\n\\%".contains(character) {
+            true => name += &format!("%{:02X}", u32::from(character)),
+            false => name.push(character),
+        }
+    }
+    name.into()
+}
+
+/// Gives the `renamed` files of the bundle's `run`, and the folders above them, their real names.
+fn restore_names(run: &Path, renamed: &BTreeSet<PathBuf>) -> Result<()> {
+    let mut paths = Vec::from_iter(renamed.iter().flat_map(|path| path.ancestors()));
+    // Folders come first. A real name can be the packed name of a shorter one, which must be moved before it.
+    paths.sort_by_key(|path| path.as_os_str().len());
+    for path in paths {
+        let Some(name) = path.file_name() else { continue };
+        let packed = path.with_file_name(packed_name(name.as_ref()));
+        let (from, to) = (run.join(&packed), run.join(path));
+        if stays_inside(run, &packed) && from.exists() && to.symlink_metadata().is_err() {
+            fs::rename(&from, &to).with_context(|| {
+                format!(
+                    "cannot rename {}; copy the bundle to a folder of your own",
+                    from.display()
+                )
+            })?;
+        }
+    }
+    Ok(())
 }
 
 /// Whether `path` leads down from the folder `run` without passing a link.
@@ -188,17 +232,31 @@ pub(crate) enum Consent {
 }
 
 /// Asks before running the programs of a folder from elsewhere. `programs` names them: a system, or a command. Once
-/// they may run, a bundle's files get back their [`Attributes`].
+/// they may run, a bundle's files get back their names and [`Attributes`].
 pub(crate) fn confirm_programs(folder: &Path, programs: &str, consent: Consent) -> Result<()> {
     require_consent(folder, programs, consent)?;
     let run = run_of(folder);
     let Some(Origin::Bundle {
-        files, environments, ..
+        files,
+        environments,
+        renamed,
+        ..
     }) = Origin::read(&run)
     else {
         return Ok(());
     };
+    restore_names(&run, &renamed)?;
     files.iter().try_for_each(|file| file.restore(&run))?;
+    let is_missing = |file: &&Attributes| run.join(&file.path).symlink_metadata().is_err();
+    let missing = Vec::from_iter(files.iter().filter(is_missing));
+    if let Some(first) = missing.first() {
+        nemesis::complain!(
+            "note: the bundle leaves out {} of the run's files, such as {}, so the result may differ. bundle.txt lists \
+             them; put your own in their place",
+            missing.len(),
+            nemesis::out::one_line(&run.join(&first.path).to_string_lossy())
+        );
+    }
     environments
         .iter()
         .try_for_each(|(place, original)| provide_environment(&run, place, original))?;

@@ -2,18 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use super::credentials::{Credentials, STAND_IN, after_hint, is_credential, is_suspicious};
+use super::credentials::{Credentials, STAND_IN, after_hint, is_credential, is_suspicious, may_be_key};
 use super::system::PortableSystem;
 use super::usage::{LARGE, Usage, environment_of, requirements};
 use crate::cli::ci::{Found, Severity, indented};
 use crate::finding::Finding;
 use crate::record::folder::folders;
-use crate::record::origin::{self, Attributes, Origin};
+use crate::record::origin::{self, Attributes, Origin, packed_name};
 use crate::record::program_copy;
 use crate::record::system_files::{SystemFiles, files_in, is_separator, missing_paths, normalized};
 use crate::report::markdown;
@@ -21,6 +21,8 @@ use crate::system::quoted;
 
 /// The most lines of one log that are searched for credentials, and the most of those that differ only in digits.
 const SEARCHED_LINES: (usize, usize) = (1000, 20);
+/// A shorter piece of text in a binary file is not searched for the signs of a credential.
+const SHORTEST_PART: usize = 8;
 /// Files in these folders are installed, and not the user's.
 const INSTALLED: [&str; 8] = ["/bin", "/dev", "/etc", "/lib", "/proc", "/sbin", "/sys", "/usr"];
 
@@ -45,7 +47,7 @@ pub(super) enum Source {
     File(PathBuf),
     /// The same, compressed with gzip.
     Compressed(PathBuf),
-    /// A file that must not change.
+    /// A file that must not change: a binary or large one, or one on a saved disk. It is left out if it has a credential.
     Exact(PathBuf),
 }
 
@@ -61,8 +63,8 @@ pub(super) struct Contents {
     pub(super) credentials: Credentials,
     /// What was left out or changed.
     pub(super) notes: BTreeSet<String>,
-    /// The lines that may still hold credentials, by file.
-    pub(super) suspicious: BTreeMap<PathBuf, Vec<usize>>,
+    /// The lines that may still hold credentials, by file in the run's folder.
+    pub(super) suspicious: BTreeMap<PathBuf, BTreeSet<usize>>,
     /// The original of each virtual environment, by its place in the run's folder.
     environments: BTreeMap<PathBuf, PathBuf>,
 }
@@ -70,12 +72,9 @@ pub(super) struct Contents {
 impl Contents {
     /// `outermost` is the folder of the run, or of the run whose control it is.
     pub(super) fn of(run: &Found, outermost: &Path) -> Result<Self> {
+        let above = outermost.iter().count().saturating_sub(2).max(1);
         let mut contents = Self {
-            place: run
-                .path
-                .iter()
-                .skip(outermost.iter().count().saturating_sub(2).max(1))
-                .collect(),
+            place: packed_name(&PathBuf::from_iter(run.path.iter().skip(above))),
             ..Self::default()
         };
         contents.add_outputs(&run.path);
@@ -103,11 +102,19 @@ impl Contents {
                     BTreeSet::from_iter(command.words.iter().map(|word| normalized(&folder.join(word))));
                 let usage = Usage::of(&named & &files, &command.words.into_iter().collect(), &files);
                 group.retain(|(name, _)| usage.used.contains(&run.path.join(name)));
+                let unused = &files - &usage.used;
+                (contents.attributes)
+                    .retain(|it| it.link.is_some() || !unused.contains(&run.path.join(&it.path)));
             }
             contents.groups.push((kind, group));
         }
         contents.search_for_credentials(run);
         let (files, environments) = (contents.attributes.clone(), contents.environments.clone());
+        let names = (contents.groups.iter()).flat_map(|(_, group)| group.iter().map(|(name, _)| name));
+        let renamed = (names.chain(files.iter().map(|it| &it.path)))
+            .filter(|name| packed_name(name) != **name)
+            .cloned()
+            .collect();
         let mut written = vec![
             (
                 origin::FILE,
@@ -116,6 +123,7 @@ impl Contents {
                     files,
                     paths,
                     environments,
+                    renamed,
                 })?,
             ),
             ("issue.md", contents.issue(run)),
@@ -135,31 +143,31 @@ impl Contents {
         Ok(contents)
     }
 
-    /// Learns the credentials in the environment, the commands and the logs, and finds the lines that need a review.
+    /// Learns the credentials in the environment, the commands and the files. Then leaves out the files that have one
+    /// and must not change, and finds the lines that need a review.
     fn search_for_credentials(&mut self, run: &Found) {
         let variables = std::env::vars_os()
             .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
         self.credentials.add_variables(variables);
-        run.commands()
-            .for_each(|command| self.credentials.add_output(command));
+        for command in run.commands() {
+            self.credentials.add_line(Path::new(""), command);
+        }
         let files = || {
             self.groups
                 .iter()
                 .flat_map(|(kind, group)| group.iter().map(move |file| (*kind, file)))
         };
-        let mut hinted = Vec::new();
+        let (mut hinted, mut with_credentials) = (Vec::new(), BTreeSet::new());
         for (kind, (name, source)) in files() {
-            let (reader, is_output): (Box<dyn BufRead + '_>, _) = match (source, kind) {
-                (Source::Text(text), _) => (Box::new(text.as_bytes()), false),
+            let lines = match (source, kind) {
+                (Source::Text(text), _) => hinted_lines((1..).zip(text.lines().map(str::to_owned))),
                 (Source::Compressed(path), Kind::Log) | (Source::File(path), Kind::Results) => {
-                    match fs::File::open(path) {
-                        Ok(file) => (Box::new(BufReader::new(file)), true),
-                        Err(_) => continue,
-                    }
+                    hinted_lines((1..).zip(lines_of(path)))
                 }
+                // A program has the words around credentials, as in `password=%s`.
+                (Source::Exact(path), _) if !is_executable(path) => hinted_lines(printable_parts(path)),
                 _ => continue,
             };
-            let lines = hinted_lines(reader);
             if lines.len() == SEARCHED_LINES.0 {
                 self.notes.insert(format!(
                     "only the start of {} was searched for credentials",
@@ -167,23 +175,38 @@ impl Contents {
                 ));
             }
             for (number, line) in lines {
-                if is_output {
-                    self.credentials.add_output(&line);
+                if !matches!(source, Source::Text(_)) && self.credentials.add_line(name, &line) {
+                    with_credentials.insert(name);
                 }
                 hinted.push((name, number, line));
             }
         }
         files().for_each(|(_, (name, _))| self.credentials.allow_name(&self.place.join(name)));
+        let left_out = BTreeSet::from_iter(files().filter_map(|(_, (name, source))| {
+            let Source::Exact(path) = source else { return None };
+            (with_credentials.contains(name)
+                || self.credentials.occur_in(lines_of(path), is_executable(path)))
+            .then(|| name.clone())
+        }));
         for (name, number, line) in hinted {
             // A line with a path of the run, whose name is a time, would always look suspicious.
             let line = line.replace(&*self.place.to_string_lossy(), "");
             if is_suspicious(&self.credentials.scrub_output(&line)) {
-                self.suspicious
-                    .entry(self.place.join(name))
-                    .or_default()
-                    .push(number);
+                self.suspicious.entry(name.clone()).or_default().insert(number);
             }
         }
+        for (_, group) in &mut self.groups {
+            group.retain(|(name, _)| !left_out.contains(name));
+        }
+        left_out.iter().for_each(|name| self.leave_out(name));
+    }
+
+    fn leave_out(&mut self, name: &Path) {
+        self.suspicious.remove(name);
+        self.notes.insert(format!(
+            "{} is left out, because it holds credentials; a replay may need one of your own",
+            name.display()
+        ));
     }
 
     /// Adds what the run wrote. Only regular files count, since the system under test may leave anything.
@@ -347,13 +370,7 @@ impl Contents {
                 group.extend(self.tree(run, &entry?.path())?);
             }
         } else if kind.is_file() {
-            // A node's disk is in findings/NUMBER/NODE/data.
-            let source =
-                match name.starts_with("findings") && name.iter().nth(3).is_some_and(|it| it == "data") {
-                    true => Some(Source::Exact(path.to_owned())),
-                    false => self.source(name, path)?,
-                };
-            group.extend(source.map(|source| (name.to_owned(), source)));
+            group.extend(self.source(name, path)?.map(|source| (name.to_owned(), source)));
         }
         self.attributes.push(Attributes::of(name, path)?);
         Ok(group)
@@ -371,19 +388,22 @@ impl Contents {
             .transpose()?;
         let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
         let known = text.as_deref().unwrap_or_default();
-        if is_credential(name, known) {
+        // An empty file has no secret, and may be just what a crash state shows.
+        if is_credential(name, known) && file.metadata()?.len() > 0 {
             self.credentials.add(known.trim());
             self.credentials.extract(name, known);
-            self.notes.insert(format!(
-                "{} is left out, because it holds credentials; a replay may need one of your own",
-                name.display()
-            ));
+            self.leave_out(name);
             return Ok(None);
         }
-        Ok(Some(text.map_or_else(
-            || Source::Exact(file.to_owned()),
-            |text| self.redacted(name, &text),
-        )))
+        if may_be_key(known) {
+            self.suspicious.entry(name.to_owned()).or_default().insert(1);
+        }
+        // A node's disk is in findings/NUMBER/NODE/data.
+        let is_on_disk = name.starts_with("findings") && name.iter().nth(3).is_some_and(|it| it == "data");
+        Ok(Some(match text {
+            Some(text) if !is_on_disk => self.redacted(name, &text),
+            _ => Source::Exact(file.to_owned()),
+        }))
     }
 
     fn redacted(&mut self, name: &Path, text: &str) -> Source {
@@ -452,14 +472,35 @@ impl Contents {
     }
 }
 
-/// The lines that have a sign of a credential, with their numbers.
-fn hinted_lines(reader: impl BufRead) -> Vec<(usize, String)> {
+fn is_executable(path: &Path) -> bool {
+    let mut start = [0; 4];
+    let read = fs::File::open(path).and_then(|mut file| file.read_exact(&mut start));
+    read.is_ok() && start == *b"\x7fELF"
+}
+
+fn lines_of(path: &Path) -> impl Iterator<Item = String> + use<> {
+    let lines = fs::File::open(path).map(|file| BufReader::new(file).split(b'\n').map_while(Result::ok));
+    (lines.into_iter().flatten()).map(|line| String::from_utf8_lossy(&line).into_owned())
+}
+
+/// The text in a file that may be binary, with its line numbers. Such a line can be too long for the patterns.
+fn printable_parts(path: &Path) -> impl Iterator<Item = (usize, String)> + use<> {
+    (1..).zip(lines_of(path)).flat_map(|(number, line)| {
+        let parts = line
+            .trim_matches('\0')
+            .split(|c: char| c < ' ' && c != '\t' || c == char::REPLACEMENT_CHARACTER);
+        Vec::from_iter(
+            parts
+                .filter(|it| it.len() >= SHORTEST_PART)
+                .map(|it| (number, it.to_owned())),
+        )
+    })
+}
+
+/// Those of the numbered lines that have a sign of a credential.
+fn hinted_lines(lines: impl Iterator<Item = (usize, String)>) -> Vec<(usize, String)> {
     let mut counts = BTreeMap::new();
-    let lines = reader
-        .split(b'\n')
-        .map_while(Result::ok)
-        .map(|line| String::from_utf8_lossy(&line).into_owned());
-    let hinted = (1..).zip(lines).filter(|(_, line)| {
+    let hinted = lines.filter(|(_, line)| {
         after_hint(line).is_some_and(|rest| {
             let count = counts.entry(rest.replace(char::is_numeric, "")).or_insert(0);
             *count += 1;

@@ -14,14 +14,15 @@ use crate::report::{Escaped, markdown};
 pub(super) const STAND_IN: &str = "REDACTED";
 
 /// How the name of a credential ends.
-const NAME: &str = "(?:passw(?:or)?d|passphrase|(?:require|_)pass|_pwd|masterauth|secret|token|(?:api|access|secret)[-_]?key|authorization|cookie)";
+const NAME: &str = "(?:passw(?:or)?d|passphrase|(?:require|_)pass|[_;]pwd|masterauth|secret|token|(?:api|access|account|secret)[-_]?key|authorization|cookie)";
 
 /// The first group of each is a credential. The last is for unquoted values, which in a program are variables.
-static PATTERNS: LazyLock<[Regex; 7]> = LazyLock::new(|| {
+static PATTERNS: LazyLock<[Regex; 8]> = LazyLock::new(|| {
     [
         r#"NAME["']?\]?[ \t]*[=:][ \t]*(?:"(?:bearer |basic )?((?:[^"\\\n]|\\.)+)"|'(?:bearer |basic )?([^'\n]+)')"#,
         r#"["'\s]--?[\w-]*NAME(?:=| +\\?["']?|["'],\s*["'])([^-\s"'\\,][^\s"'\\]*)"#,
         r#"://[^/\s:@"']*:([^@\s/"']+)@"#,
+        r#"\w{2}:([^\s"':=]{4,})@(?:(?:tcp[46]?|unix)?\(|/\w)"#,
         r#"(?:login|credentials|auth)["']? *[=:] *["'][\w.-]+:([^"'\s]+)"#,
         r"(?:bearer|authorization: basic) ([\w.~+/=-]{8,})",
         r"PRIVATE KEY-----([^-]{40,})-----END",
@@ -31,19 +32,26 @@ static PATTERNS: LazyLock<[Regex; 7]> = LazyLock::new(|| {
 });
 
 /// The first group of each is a credential only if it [`looks_random`]: `QUEUE_KEY = "jobs"` must keep working.
-static WEAK_PATTERNS: LazyLock<[Regex; 5]> = LazyLock::new(|| {
+static WEAK_PATTERNS: LazyLock<[Regex; 9]> = LazyLock::new(|| {
     [
         r#"(?:(?-i:_KEY|_AUTH|SALT)|credentials?|secret_\w+)["']?\]?[ \t]*[=:][ \t]*["']?([\w+/=-]+)(?:[\s"'\\]|$)"#,
         r#"(?:NAME|(?-i:_KEY))["'], *["']([^"'\s]+)["']"#,
         r#"(?:["'\s](?-i:-p)|user \S+ [^\n>]*>)([^\s"'\\/=]+)"#,
         r#"["'\s](?:-u|--user)[=\s"',]+[\w.-]+:([^\s"'\\]+)"#,
         r"\b((?-i:gh[pousr]_|github_pat_|glpat-|xox[bp]-|sk_live_|AKIA)[\w-]{16,})",
+        // The path of a webhook and the signature of a URL.
+        r#"(?:hook[\w"' \t=:\]-]*://|://[^\s"']*hook)[^\s"']*/([\w-]{16,})"#,
+        r"[?&](?:sig|[\w-]*signature)=([\w%+/=-]{16,})",
+        // DSNs: a key in place of the user, and a password without a scheme.
+        r"://([\w-]{16,})@",
+        r#"[\s"'=][\w.-]+[:/]([^\s"'@/:]+)@\w"#,
     ]
     .map(compile)
 });
 
 /// A line without any of these is not searched, because patterns are too slow for whole logs.
-const HINTS: [&str; 14] = [
+const HINTS: [&str; 21] = [
+    "-----begin",
     "pass",
     "pwd",
     "secret",
@@ -58,6 +66,12 @@ const HINTS: [&str; 14] = [
     "login",
     "logging in",
     "logged in",
+    "webhook",
+    "hooks.",
+    "hooks/",
+    "dsn",
+    "sig=",
+    "signature=",
 ];
 /// The most phrases that are remembered, since each is searched for in every line.
 const MOST_PHRASES: usize = 100;
@@ -76,16 +90,19 @@ fn is_mixed(word: &str) -> bool {
 
 fn looks_random(word: &str) -> bool {
     let has_both_cases = has(word, u8::is_ascii_uppercase) && has(word, u8::is_ascii_lowercase);
+    // A long key may have no digit. It then has more capitals than an identifier.
+    let capitals = word.bytes().filter(u8::is_ascii_uppercase).count();
     is_mixed(word) && word.len() >= if has_both_cases { 8 } else { 20 }
+        || has_both_cases && word.len() >= 20 && 4 * capitals >= word.len()
 }
 
 /// The rest of a line from the first sign of a credential, if it has one.
 pub(super) fn after_hint(line: &str) -> Option<&str> {
     let lower = line.to_ascii_lowercase();
-    let url = line.contains('@').then_some("://");
+    let addresses = ["://", "@tcp", "@unix", "@(", "@/"];
     let places = HINTS
         .into_iter()
-        .chain(url)
+        .chain(addresses.into_iter().filter(|_| line.contains('@')))
         .filter(|hint| lower.contains(hint))
         .filter_map(|hint| lower.find(hint));
     Some(&line[places.min()?..])
@@ -97,7 +114,7 @@ pub(super) fn is_suspicious(line: &str) -> bool {
         .unwrap_or_default()
         .split(|c: char| c.is_whitespace() || "\"'=:,;()[]{}<>@\\".contains(c));
     let mut words = words.filter(|word| !word.is_empty()).skip(1).take(6);
-    words.any(|word| word.len() >= 7 && is_mixed(word) && !word.starts_with('/'))
+    starts_key(line) || words.any(|word| word.len() >= 7 && is_mixed(word) && !word.starts_with('/'))
 }
 
 /// A match up to its credential, and that credential.
@@ -127,14 +144,40 @@ static REFERENCE: LazyLock<Regex> = LazyLock::new(|| {
 
 /// Files that exist to hold credentials.
 static FILES: LazyLock<Regex> = LazyLock::new(|| {
-    let pattern = r"(?i)/\.(git|ssh|aws|kube|gnupg)/|/\.env[^/]*$|\.(env|key|p12|pfx|jks|keytab|netrc|pgpass|npmrc|pypirc|cookie)$|(passw(or)?d|secret|credential|token)s?(\.(txt|json|ya?ml|ini))?$";
-    Regex::new(pattern).expect("a valid pattern")
+    let names = [
+        r"/\.(git|ssh|aws|azure|docker|kube|gnupg)/",
+        r"/\.env[^/]*$",
+        r"/id_(rsa|dsa|ecdsa|ed25519)$",
+        r"\.(env|key|p12|pfx|ppk|jks|keystore|keytab|keyring|netrc|pgpass|npmrc|pypirc|cookie)$",
+        r"(passw(or)?d|secret|credential|token|key[-_.]?file|(api|access|secret|private|master|signing|encryption)[-_.]?key)s?(\.(txt|json|ya?ml|ini|pem|der|bin))?$",
+    ];
+    Regex::new(&format!("(?i){}", names.join("|"))).expect("a valid pattern")
 });
 
 /// Whether a whole file is a credential. `text` is empty for a binary file.
 pub(super) fn is_credential(path: &Path, text: &str) -> bool {
-    let starts_key = |line: &str| line.starts_with("-----BEGIN") && line.contains("PRIVATE KEY");
     FILES.is_match(&path.to_string_lossy()) || text.lines().any(starts_key)
+}
+
+fn starts_key(line: &str) -> bool {
+    line.starts_with("-----BEGIN") && line.contains("PRIVATE KEY") || line.starts_with("AGE-SECRET-KEY-")
+}
+
+/// Whether a file's text is nothing but random characters. It may be a key, or an id that a replay needs.
+pub(super) fn may_be_key(text: &str) -> bool {
+    let is_encoded = |c: u8| c.is_ascii_alphanumeric() || b"+/=_-\r\n".contains(&c);
+    let first = text.lines().next().unwrap_or_default();
+    first.len() >= 16 && looks_random(first) && text.bytes().all(is_encoded)
+}
+
+/// Whether the file is source code, in which an unquoted value is a variable.
+fn is_program(path: &Path) -> bool {
+    let kinds = [
+        "py", "js", "mjs", "ts", "rb", "lua", "pl", "go", "rs", "java", "c", "proto",
+    ];
+    kinds
+        .iter()
+        .any(|kind| path.extension().is_some_and(|it| it == *kind))
 }
 
 /// A text as it is, and as JSON, HTML and Markdown have it.
@@ -162,7 +205,7 @@ impl Credentials {
     pub(super) fn add(&mut self, value: &str) {
         let is_plain =
             value.bytes().all(|c| c.is_ascii_lowercase()) || value.bytes().all(|c| c.is_ascii_digit());
-        if value.len() >= if is_plain { 11 } else { 6 } {
+        if value != STAND_IN && value.len() >= if is_plain { 11 } else { 6 } {
             // A report may quote a line that is itself JSON.
             self.values
                 .extend(spellings(value).iter().flat_map(|it| spellings(it)));
@@ -171,11 +214,7 @@ impl Credentials {
 
     /// Replaces the values that the text of the file `path` marks as credentials, and remembers them.
     pub(super) fn extract(&mut self, path: &Path, text: &str) -> String {
-        let is_program = [
-            "py", "js", "mjs", "ts", "rb", "lua", "pl", "go", "rs", "java", "c", "proto",
-        ]
-        .iter()
-        .any(|kind| path.extension().is_some_and(|it| it == *kind));
+        let is_program = is_program(path);
         let mut placeholders = BTreeSet::new();
         let mut text = text.to_owned();
         for (pattern, is_secret) in patterns(is_program) {
@@ -229,18 +268,17 @@ impl Credentials {
         }
     }
 
-    /// Remembers the credentials in a line of a log, or in a command.
-    pub(super) fn add_output(&mut self, line: &str) {
-        for (pattern, is_secret) in patterns(false) {
+    /// Remembers the credentials in a line of the file `path`, such as a log. Returns whether it has any.
+    pub(super) fn add_line(&mut self, path: &Path, line: &str) -> bool {
+        let mut has_any = starts_key(line);
+        for (pattern, is_secret) in patterns(is_program(path)) {
             for found in pattern.captures_iter(line) {
                 let (before, value) = parts(&found);
                 // The token of a lock is data, which the history must keep.
                 let is_data = before.starts_with("token") && !looks_random(value);
-                if is_secret(value)
-                    && !is_data
-                    && !REFERENCE.is_match(value)
-                    && self.phrases.len() < MOST_PHRASES
-                {
+                let is_credential = is_secret(value) && !is_data && !REFERENCE.is_match(value);
+                has_any |= is_credential;
+                if is_credential && self.phrases.len() < MOST_PHRASES {
                     let [old, new] = [value, STAND_IN].map(|it| spellings(&format!("{before}{it}")));
                     self.phrases
                         .insert(old[0].clone(), old.into_iter().zip(new).collect());
@@ -250,6 +288,15 @@ impl Credentials {
                 }
             }
         }
+        has_any
+    }
+
+    /// Whether one of the remembered values is in a file's lines. An executable has almost any word, so there only a
+    /// value that is no word counts.
+    pub(super) fn occur_in(&self, mut lines: impl Iterator<Item = String>, is_executable: bool) -> bool {
+        let counts = |value: &&String| !is_executable || is_mixed(value) || looks_random(value);
+        let values = Vec::from_iter(self.values.iter().filter(counts));
+        !values.is_empty() && lines.any(|line| values.iter().any(|value| line.contains(value.as_str())))
     }
 
     /// Forgets the values that are part of a packed file's name, so that references to the file keep working.
@@ -293,7 +340,7 @@ mod tests {
     fn escaped_credentials_are_replaced() {
         let mut credentials = Credentials::default();
         credentials.add("a_b&\"c1");
-        credentials.add_output("pg://me:word@db");
+        credentials.add_line(Path::new("node.log"), "pg://me:word@db");
         for text in [r#"a_b&\"c1"#, "a_b&amp;&quot;c1", r#"a\_b&amp;"c1"#] {
             assert_eq!(credentials.scrub_output(text), STAND_IN);
         }
@@ -314,6 +361,8 @@ mod tests {
             r#"url = "postgres://app:hunter2@{address}/db""#,
             "params.pw = 'hunter2'\nheaders.Authorization = 'Bearer {pw}'",
             r#"login = "guest:hunter2""#,
+            "mysql = 'app:hunter2@tcp(db:3306)/app'\nlocal = 'app:hunter2@/app'",
+            "odbc = 'Server=db;Uid=app;Pwd=hunter2;'",
             "port 1\nrequirepass hunter2\ndb_password: hunter2",
         ] {
             let mut credentials = Credentials::default();
@@ -341,6 +390,34 @@ mod tests {
             for (value, expected) in [("Zq81-hhT2", STAND_IN), ("jobs", "jobs")] {
                 let text = Credentials::default().extract(Path::new("s.toml"), &form.replace('X', value));
                 assert_eq!(text, form.replace('X', expected));
+            }
+        }
+    }
+
+    #[test]
+    fn keys_in_addresses_are_replaced_in_files_and_logs() {
+        for form in [
+            "webhook: https://chat.invalid/services/T01/B02/X",
+            "POST https://chat.invalid/api/webhooks/12/X",
+            "url = 'https://hooks.chat.invalid/X'",
+            "errors = 'https://X@errors.invalid/12'",
+            "GET https://blobs.invalid/a?sv=1&sig=X",
+            "dsn = app/X@db:1521/orders",
+        ] {
+            for (value, expected) in [
+                ("Zq81hhT2Zq81hhT2Zq81", STAND_IN),
+                ("ZqHhTbZqHhTbZqHhTbZq", STAND_IN),
+                ("payment-has-succeeded", "payment-has-succeeded"),
+            ] {
+                let (line, expected) = (form.replace('X', value), form.replace('X', expected));
+                assert_eq!(
+                    Credentials::default().extract(Path::new("c.yaml"), &line),
+                    expected
+                );
+                let mut credentials = Credentials::default();
+                credentials.add_line(Path::new("node.log"), &line);
+                assert!(after_hint(&line).is_some(), "{line}");
+                assert_eq!(credentials.scrub_output(&line), expected);
             }
         }
     }

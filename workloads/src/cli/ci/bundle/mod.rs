@@ -21,6 +21,7 @@ use flate2::write::GzEncoder;
 use super::{Found, Severity, runs};
 use crate::config::latest;
 use crate::finding::Control;
+use crate::record::origin::packed_name;
 use contents::{Contents, Kind, ORDER, Source};
 use credentials::Credentials;
 
@@ -89,7 +90,7 @@ pub fn bundle(args: &BundleArgs) -> Result<()> {
                 let more = if lines.len() > 20 { " and later ones" } else { "" };
                 format!(
                     "a credential may remain in {}: review line {numbers}{more}",
-                    file.display()
+                    contents.place.join(packed_name(file)).display()
                 )
             }));
         // The system files of a campaign's valid runs must not displace anything of its failed runs.
@@ -105,7 +106,7 @@ pub fn bundle(args: &BundleArgs) -> Result<()> {
     for ((is_last, kind), run, group) in groups {
         let may_fit = group.len() == 1 || group.iter().map(|(_, source)| source.size()).sum::<u64>() <= left;
         for (name, source) in group {
-            let name = run.place.join(name);
+            let name = run.place.join(packed_name(name));
             let copied = may_fit.then(|| copy(source, &out.join(&name), &run.credentials, left));
             let name = name.display().to_string();
             match copied.transpose()?.flatten() {
@@ -127,7 +128,7 @@ pub fn bundle(args: &BundleArgs) -> Result<()> {
     for run in &contents {
         // Links are left to a replay, because an upload would follow them.
         for attributes in run.attributes.iter().filter(|it| it.link.is_none()) {
-            attributes.restore(&out.join(&run.place))?;
+            attributes.packed().restore(&out.join(&run.place))?;
         }
     }
     let text = tally.text(args.cap);
@@ -505,6 +506,69 @@ mod tests {
             log.replace(":app@", ":REDACTED@")
         );
         assert!(text_of(run.join("../../bundle.txt")).contains("n1/node.log.gz: review line 3\n"));
+    }
+
+    #[test]
+    fn saved_disk_loses_only_its_files_with_credentials() {
+        let root = tempfile::tempdir().expect("a folder");
+        let files = [
+            (".env", "API_TOKEN=MadeUp1aQ7zK2mX9", false),
+            (".ssh/id_rsa", "MadeUp2", false),
+            ("cluster.keyfile", "MadeUp3", false),
+            ("config.yaml", "password: MadeUp4", false),
+            ("table", "\0\x01MadeUp1aQ7zK2mX9\0", false),
+            ("wal", "\0\x01pg://app:MadeUp5@db\0", false),
+            ("secrets.json", "", true),
+            ("locks", "\0\x01lock token=17\0", true),
+            ("main.py", "password = args.password", true),
+            ("node-id", "Zq81hhT2Zq81hhT2Zq81", true),
+        ];
+        let names = files.map(|(name, ..)| format!("store/t/1/findings/1/n1/data/{name}"));
+        let written = Vec::from_iter(
+            names
+                .iter()
+                .zip(files)
+                .map(|(name, file)| (name.as_str(), file.1)),
+        );
+        let run = bundled_project(root.path(), "true", &written);
+        let list = text_of(run.join("../../bundle.txt"));
+        for (name, text, is_packed) in files {
+            let name = format!("findings/1/n1/data/{name}");
+            let packed = fs::read_to_string(run.join(&name)).ok();
+            assert_eq!(packed.as_deref(), is_packed.then_some(text), "{name}");
+            assert_eq!(
+                list.contains(&format!("{name} is left out")),
+                !is_packed,
+                "{list}"
+            );
+        }
+        assert!(list.contains("data/node-id: review line 1\n"), "{list}");
+    }
+
+    #[test]
+    fn names_that_artifacts_refuse_are_escaped_and_restored() {
+        use crate::record::origin::{Consent, confirm_programs};
+        use crate::record::system_files::files_in;
+        let root = tempfile::tempdir().expect("a folder");
+        let disk = "findings/1/n1/data";
+        let names = ["12:00/a?", "12%3A00/a?", "\"<>|*\r\n", "plain"];
+        let paths = names.map(|name| format!("store/t/1/{disk}/{name}"));
+        let written = Vec::from_iter(paths.iter().map(String::as_str).zip(names));
+        fs::create_dir_all(root.path().join(format!("store/t/1/{disk}/empty:"))).expect("made");
+        let run = bundled_project(root.path(), "true", &written);
+        for file in files_in(&run).expect("listed") {
+            assert!(
+                !file.to_string_lossy().contains(|c| "\":<>|*?\r\n".contains(c)),
+                "{file:?}"
+            );
+        }
+        assert!(run.join(disk).join("empty%3A").is_dir());
+        for _ in 0..2 {
+            confirm_programs(&run, "", Consent::Flag(true)).expect("allowed");
+            assert_eq!(names.map(|name| text_of(run.join(disk).join(name))), names);
+            assert!(run.join(disk).join("empty:").is_dir());
+            assert_eq!(fs::read_dir(run.join(disk)).expect("listed").count(), 5);
+        }
     }
 
     #[test]
