@@ -1,12 +1,15 @@
 //! The Redis (RESP) transport.
 //!
 //! A command's words are sent unchanged: `["SET", "{key}", "{value}"]`. The reply is converted to JSON, with nil as
-//! null. A server error becomes its message.
+//! null. A server error becomes its message. `ASK`, with which Redis Cluster hands over one command while it moves a
+//! slot, is followed once. The router follows `MOVED`.
 
 use std::net::SocketAddr;
 
 use redis::aio::MultiplexedConnection;
-use redis::{AsyncConnectionConfig, ErrorKind, IntoConnectionInfo, RedisConnectionInfo, RedisError, Value};
+use redis::{
+    AsyncConnectionConfig, ErrorKind, IntoConnectionInfo, RedisConnectionInfo, RedisError, RedisResult, Value,
+};
 use serde_json::Value as Json;
 
 use super::pool::Pool;
@@ -37,6 +40,33 @@ impl Redis {
             login: info,
         }
     }
+
+    /// Sends one command, after `ASKING` if `is_asking`. The inner error is the server's.
+    async fn send(
+        &self,
+        node: SocketAddr,
+        command: &redis::Cmd,
+        is_asking: bool,
+    ) -> Result<RedisResult<Value>, Lost> {
+        let mut connection = match self.idle.take(node) {
+            Some(connection) => connection,
+            None => connect(&self.login, node).await.map_err(Lost::unsent)?,
+        };
+        if is_asking && let Err(error) = connection.send_packed_command(&redis::cmd("ASKING")).await {
+            self.idle.forget(node);
+            return Err(Lost::unsent(error));
+        }
+        match connection.send_packed_command(command).await {
+            Err(error) if !matches!(error.kind(), ErrorKind::Server(_) | ErrorKind::Extension) => {
+                self.idle.forget(node);
+                Err(Lost::underway(error))
+            }
+            response => {
+                self.idle.give(node, connection);
+                Ok(response)
+            }
+        }
+    }
 }
 
 async fn connect(login: &RedisConnectionInfo, node: SocketAddr) -> Result<MultiplexedConnection, RedisError> {
@@ -55,27 +85,35 @@ impl Transport for Redis {
         let Call::Command(words) = call else {
             return Err(Lost::unsent("the redis client needs `command`, not `path`"));
         };
-        let mut connection = match self.idle.take(node) {
-            Some(connection) => connection,
-            None => connect(&self.login, node).await.map_err(Lost::unsent)?,
-        };
         let mut command = redis::Cmd::new();
         command.arg(&words);
-        match connection.send_packed_command(&command).await {
-            Ok(value) => {
-                self.idle.give(node, connection);
-                Ok(answer(value))
-            }
-            Err(error) if matches!(error.kind(), ErrorKind::Server(_) | ErrorKind::Extension) => {
-                self.idle.give(node, connection);
-                Ok(Answer::refused(Json::String(error.to_string())))
-            }
-            Err(error) => {
-                self.idle.forget(node);
-                Err(Lost::underway(error))
-            }
+        let response = self.send(node, &command, false).await?;
+        match ask_target(node, &response) {
+            Some(target) => self.send(target, &command, true).await,
+            None => Ok(response),
         }
+        .map(|response| {
+            response.map_or_else(|error| Answer::refused(Json::String(error.to_string())), answer)
+        })
     }
+}
+
+/// The node that `ASK 3999 10.0.0.2:6379` names. Without a host it is that of `node`.
+fn ask_target(node: SocketAddr, response: &RedisResult<Value>) -> Option<SocketAddr> {
+    let Ok(Value::ServerError(error)) = response else {
+        return None;
+    };
+    let (_slot, address) = error
+        .details()
+        .filter(|_| error.code() == "ASK")?
+        .split_once(' ')?;
+    let (host, port) = address.rsplit_once(':')?;
+    let host = if host.is_empty() {
+        node.ip()
+    } else {
+        host.parse().ok()?
+    };
+    Some(SocketAddr::new(host, port.parse().ok()?))
 }
 
 fn answer(value: Value) -> Answer {
@@ -107,6 +145,49 @@ fn json(value: Value) -> Json {
 mod tests {
     use super::*;
     use serde_json::json as j;
+
+    /// A server for one connection. It replies to `GET k` with `reply`, or after `ASKING` with `asked`.
+    async fn server(reply: String, asked: String) -> SocketAddr {
+        use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0")
+            .await
+            .expect("a port");
+        let address = listener.local_addr().expect("bound");
+        tokio::spawn(async move {
+            let (input, mut output) = listener.accept().await.expect("a client").0.into_split();
+            let (mut lines, mut is_asking) = (BufReader::new(input).lines(), false);
+            while let Ok(Some(line)) = lines.next_line().await {
+                let reply = match line.as_str() {
+                    "CLIENT" | "ASKING" => "+OK",
+                    "GET" if is_asking => asked.as_str(),
+                    "GET" => reply.as_str(),
+                    _ => continue,
+                };
+                is_asking = line == "ASKING";
+                output
+                    .write_all(format!("{reply}\r\n").as_bytes())
+                    .await
+                    .expect("written");
+            }
+        });
+        address
+    }
+
+    #[tokio::test]
+    async fn ask_is_followed_once_and_only_for_its_command() {
+        let get = || Call::Command(vec!["GET".to_owned(), "k".to_owned()]);
+        for (asked, expected) in [(":7", j!(7)), ("-ASK 1 127.0.0.1:1", j!("ASK 1 127.0.0.1:1"))] {
+            let target = server("-MOVED 1 source".to_owned(), asked.to_owned()).await;
+            let source = server(format!("-ASK 1 {target}"), String::new()).await;
+            let client = Redis::new(&Login::default());
+            for (node, expected) in [(source, expected), (target, j!("MOVED 1 source"))] {
+                assert_eq!(
+                    client.exchange(node, get()).await.expect("a reply").json,
+                    expected
+                );
+            }
+        }
+    }
 
     #[test]
     fn replies_become_json() {
