@@ -189,8 +189,12 @@ fn known_bug_is_accepted_alone_and_hides_no_other() {
         ("label", ""),
         ("motd", ""),
     ];
-    for (seed, mut random) in seeds(10) {
+    for (seed, mut random) in seeds(8) {
         let (first, second) = loop {
+            // The hardest pair: the second bug has the field of the first, and needs its request.
+            if seed < 3 {
+                break (bugs[0], bugs[2]);
+            }
             let [first, second] = [(); 2].map(|()| *bugs.choose(&mut random).expect("some"));
             // After a `set` that always changes the value, a change by `append` cannot be seen.
             if first.0 != second.0 && !BTreeSet::from([first, second]).is_superset(&[bugs[1], bugs[2]].into())
