@@ -422,9 +422,11 @@ impl Settings {
         }
     }
 
-    /// The same in real time. A simulated run has its own limits, so this is generous.
+    /// The same in real time, with a recovery limit that the user has set. A simulated run has its own limits, so this is
+    /// generous.
     pub(crate) fn longest_real_load(&self) -> Duration {
-        self.longest_load() * if self.simulation.is_some() { 100 } else { 1 }
+        let recovery = self.recovery.and_then(|range| range.max).unwrap_or_default();
+        (self.longest_load() + recovery) * if self.simulation.is_some() { 100 } else { 1 }
     }
 
     /// The longest that a fault waits for a failover.

@@ -190,6 +190,11 @@ impl Observer {
         }
     }
 
+    /// Forgets a worker's request, which may never have reached its node.
+    pub(super) fn discard(&self, worker: usize) {
+        self.state.lock().requests.remove(&worker);
+    }
+
     /// Records what a node reports about itself; `None` if it did not respond.
     pub(super) fn role(&self, node: usize, claim: Option<Claim>) {
         let state = &mut *self.state.lock();

@@ -22,6 +22,7 @@ use super::progress::Tally;
 use super::scheduling;
 use super::signals::Signals;
 use super::timer::AlarmClock;
+use crate::analysis::Reply;
 use crate::client::{Client, Router};
 use crate::generator::{Context, Generator, Invocation, Next};
 use crate::record::recorder::Recorder;
@@ -240,6 +241,11 @@ impl Workers {
             let completed = self
                 .recorder
                 .complete(ProcessId(process), name, &invocation, &outcome);
+            if let Outcome::Fail { error } = &outcome
+                && Reply::may_be_unsent(invocation.f, &invocation.value, error)
+            {
+                self.observer.discard(worker);
+            }
             self.observer
                 .completed(worker, answered, &outcome, invoked, completed);
             if answered == node {

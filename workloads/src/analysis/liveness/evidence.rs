@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use checker::history::Nanos;
+use checker::history::{Nanos, Value};
 
 use crate::system::{ErrorCode, is_unconfirmed_ack, reply_status};
 
@@ -42,6 +42,13 @@ impl Reply {
             None if may_decline && reply_status(error).is_none_or(|(status, _)| status < 500) => Self::Answer,
             None => Self::Failure,
         }
+    }
+
+    /// Whether a definite failure with `error` may be the client's own, and so shows nothing about the node. The client
+    /// refuses a cas that expects a missing key, if the system cannot create one.
+    pub(crate) fn may_be_unsent(f: &str, input: &Value, error: &str) -> bool {
+        let expects_none = f == "cas" && matches!(input.as_list(), Some([Value::Nil, _]));
+        expects_none && reply_status(error).is_none() && Self::of_error(f, error, false) == Self::Failure
     }
 }
 
@@ -366,6 +373,15 @@ mod tests {
         assert_eq!(after("0cas= ".repeat(3)), "");
         assert_eq!(after("0cas- 0cas= 0cas= ".repeat(100)), "0cas");
         assert_eq!(after("0cas- 0cas= 0cas= 0cas= 0cas= ".repeat(9)), "");
+    }
+
+    #[test]
+    fn cas_on_a_missing_key_fails_at_a_node_only_if_the_node_replies() {
+        let is_unsent =
+            |old, error| Reply::may_be_unsent("cas", &Value::List(vec![old, Value::Int(2)]), error);
+        assert!(is_unsent(Value::Nil, "the system cannot create a key"));
+        assert!(!is_unsent(Value::Nil, "503 read-only") && !is_unsent(Value::Nil, "mismatch"));
+        assert!(!is_unsent(Value::Int(1), "connection refused"));
     }
 
     #[test]

@@ -19,6 +19,10 @@ use crate::system::is_reply;
 fn requests(history: &History) -> Vec<(Request<'_>, Operation<'_>)> {
     let nodes = &history.header().nodes;
     let requests = history.operations().filter_map(|operation| {
+        let is_unsent = |error| Reply::may_be_unsent(operation.f(), &operation.input(), error);
+        if operation.outcome() == Outcome::Fail && operation.error().is_some_and(is_unsent) {
+            return None;
+        }
         let may_decline = operation.outcome() == Outcome::Fail && operation.said(IS_WRITE).is_some();
         let request = Request {
             node: nodes.iter().position(|it| it == node_of(operation))?,

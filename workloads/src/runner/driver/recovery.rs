@@ -12,11 +12,13 @@ use crate::finding::fault_kind;
 
 /// The longest that the first fault waits for each function to be tried at each node. It also waits for no more than a
 /// tenth of the load.
-const CALM_START: Duration = Duration::from_secs(2);
+const CALM_START: Duration = Duration::from_secs(3);
 /// The least and the most time that the load gets to send a function that has not been tried.
 const GRACE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(5));
 /// How much longer it gets to repeat one that failed, since workers back off.
 const BACKOFF: Duration = Duration::from_millis(1250);
+/// Replaces [`BACKOFF`] if giving up would make the run inconclusive.
+const LAST_BACKOFF: Duration = Duration::from_secs(10);
 /// A function with a lower share of the load is rare.
 const RARE: f64 = 0.025;
 /// How long a wait lasts before the user is told of it.
@@ -173,6 +175,7 @@ impl Driver<'_> {
         let awaited = missing.iter().filter(|it| {
             let quiet = match it.failures {
                 0 => checkpoint,
+                FEWEST_FAILURES.. if is_last => checkpoint.max(duration(it.last.1)) + LAST_BACKOFF,
                 _ => checkpoint.max(duration(it.last.1)) + BACKOFF,
             };
             now < (*busy).clamp(quiet, quiet + 2 * config.timeout) + grace
