@@ -189,6 +189,7 @@ impl<Figures: DeserializeOwned + Default> Results<Figures> {
         let legacy = || {
             let undecided = self.valid == Validity::Unknown && self.doubts.is_empty();
             let messages = self.doubts.iter().chain(undecided.then_some(&self.sentence));
+            let messages = messages.filter(|_| self.valid != Validity::Valid);
             messages.map(|it| DoubtKind::Legacy.because(it)).collect()
         };
         Assessment::new(self.findings(), self.reasons.clone().unwrap_or_else(legacy))
