@@ -27,7 +27,6 @@
 //!
 //! The design follows Jepsen, and Gil Tene on coordinated omission.
 
-mod absence;
 mod analysis;
 pub mod campaign;
 pub mod cli;

@@ -15,8 +15,8 @@ use super::restarts::restarts;
 use super::situations::reached;
 use super::timeline::{Injection, injections};
 use super::{LOAD, Plan};
-use crate::record::situation::{Situation, Situations};
 use crate::system::is_elsewhere;
+use crate::verdict::situation::{Situation, Situations};
 
 /// The prefix of a header note about a fault that the run skips.
 pub(crate) const SKIPPED: &str = "skipped, not passed: ";

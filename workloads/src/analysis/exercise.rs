@@ -15,7 +15,7 @@ use crate::exercise::{
 };
 use crate::finding::{Finding, IncidentKind, KnownBug, Signature};
 use crate::record::results::Validity;
-use crate::record::situation::Situation;
+use crate::verdict::situation::Situation;
 
 /// The most requests and faults that a finding lists, and the most names that any other message does.
 const LISTED: usize = 40;

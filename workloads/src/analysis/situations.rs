@@ -8,8 +8,8 @@ use super::events::{Entry, Note};
 use super::operations::{has_result, keys, mutates};
 use super::timeline::Injection;
 use crate::record::notation::IS_WRITE;
-use crate::record::situation::{Situation, Situations};
 use crate::system::is_elsewhere;
+use crate::verdict::situation::{Situation, Situations};
 
 /// A function that returns more distinct words than this returns data, not a status.
 const MOST_WORDS: usize = 6;

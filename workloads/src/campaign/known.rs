@@ -14,13 +14,13 @@ use nix::sys::signal::{Signal, raise};
 
 use super::experiment::{Change, LiveRunner, Recipe, parse};
 use super::{Attempts, Executor, Verdict, timeout_of};
-use crate::absence::{Observation, Outcome, Required};
 use crate::config::schedule::Schedule;
 use crate::config::{Settings, is_in_scope};
 use crate::finding::{Control, Trigger, fault_kind, includes, principal};
 use crate::record::results::Validity;
-use crate::record::situation::Situation;
 use crate::runner::control::{Request, save};
+use crate::verdict::absence::{Observation, Outcome, Required};
+use crate::verdict::situation::Situation;
 
 /// A result or an overlap that a run had less often than this may be missing from its control by chance.
 const FREQUENT: u64 = 20;

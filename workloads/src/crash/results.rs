@@ -19,9 +19,9 @@ use super::rounds::COUNTLESS;
 use super::subject::Subject;
 use super::workload::Symptom;
 use crate::finding::{Finding, Signature, unseen};
-use crate::record::situation::{Situation, Situations};
 use crate::report::count;
 use crate::system::{Durability, quoted};
+use crate::verdict::situation::{Situation, Situations};
 use crate::verdict::{Assessment, Doubt, DoubtKind, Grade, Validity};
 
 /// The file with the verdict, in the exploration's folder.

@@ -6,5 +6,4 @@ pub(crate) mod origin;
 pub(crate) mod program_copy;
 pub(crate) mod recorder;
 pub(crate) mod results;
-pub(crate) mod situation;
 pub(crate) mod system_files;

@@ -11,9 +11,9 @@ use anyhow::{Context, Result, ensure};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 
-use super::situation::{self, Situations};
 use crate::finding::{self, Signature};
 pub(crate) use crate::verdict::Validity;
+use crate::verdict::situation::{self, Situations};
 use crate::verdict::{Assessment, Doubt, DoubtKind};
 
 /// The file's name in the folder of a run.

@@ -19,8 +19,8 @@ use crate::cluster::kubernetes::Link;
 use crate::config::Settings;
 use crate::finding::{Control, KnownBug, Trigger};
 use crate::record::folder::write_whole;
-use crate::record::situation::Situations;
 use crate::simulation::guest;
+use crate::verdict::situation::Situations;
 use crate::verdict::{Assessment, DoubtKind};
 
 /// The helper's subcommand.

@@ -129,7 +129,7 @@ mod tests {
 
     use super::*;
     use crate::analysis::Coverage;
-    use crate::record::situation::Situation;
+    use crate::verdict::situation::Situation;
 
     #[tokio::test]
     async fn snapshot_counts_only_if_it_is_logged_during_the_run() {

@@ -10,13 +10,13 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use crate::absence::{Evidence, Rate};
 use crate::campaign::{Edition, Results};
 use crate::cluster::binary::sha256;
 use crate::config::Settings;
 use crate::record::folder::write_whole;
 use crate::record::origin;
 use crate::record::system_files::SystemFiles;
+use crate::verdict::absence::{Evidence, Rate};
 
 const FILE: &str = "replay.json";
 

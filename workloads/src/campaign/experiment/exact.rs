@@ -6,12 +6,12 @@ use anyhow::{Context, Result};
 
 use super::live::{job, observe, run_in_budget};
 use super::subject::Subject;
-use crate::absence::Outcome;
 use crate::campaign::{Executor, Results, forget};
 use crate::config::Settings;
 use crate::record::folder::write_whole;
 use crate::record::results::Validity;
 use crate::simulation::{Branch, Divergence, Record};
+use crate::verdict::absence::Outcome;
 
 /// The most changed inputs that are named.
 const MOST_CHANGES: usize = 5;

@@ -9,7 +9,6 @@ use rand::RngExt;
 
 use super::Recipe;
 use super::pressure::Pressure;
-use crate::absence::{Observation, Outcome, Required};
 use crate::campaign::stop::Stop;
 use crate::campaign::{Executor, Job, Ran, Results, Verdict, bound, fits, forget};
 use crate::config::{ClusterKind, Settings};
@@ -17,6 +16,7 @@ use crate::finding::{ANY, Finding, KnownBug, Signature};
 use crate::generator::Arrivals;
 use crate::record::folder::write_whole;
 use crate::system::DurationRange;
+use crate::verdict::absence::{Observation, Outcome, Required};
 use crate::workload::{AnyWorkload, DEFAULT};
 
 /// The least time that a run takes in addition to its load.

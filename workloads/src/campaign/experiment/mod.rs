@@ -19,7 +19,7 @@ pub(super) use recipe::{Change, Recipe};
 pub(crate) use subject::parse;
 pub(super) use subject::{Subject, findings_of};
 
-use crate::absence::Outcome;
+use crate::verdict::absence::Outcome;
 
 /// Runs recipes on one system.
 pub(super) trait Runner {

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::Recipe;
-use crate::absence::Outcome;
 use crate::config::schedule::removes_leader;
-use crate::record::situation::Situation;
+use crate::verdict::absence::Outcome;
+use crate::verdict::situation::Situation;
 
 /// What an inconclusive run adds to the next of its recipe. A pass takes more operations than a failure.
 const MORE_LOAD: Duration = Duration::from_secs(4);

@@ -1,7 +1,7 @@
 //! The goals of the scenarios: the situations that a hunt tries to bring about.
 
 use super::experiment::{Entry, Scenario};
-use crate::record::situation::Situation;
+use crate::verdict::situation::Situation;
 
 /// What a scenario must reach to have tested anything.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -16,8 +16,8 @@ use sha2::{Digest, Sha256};
 
 use super::faults::killed;
 use crate::analysis::{Coverage, Entry, Note, Role};
-use crate::record::situation::Situations;
 use crate::verdict::DoubtKind;
+use crate::verdict::situation::Situations;
 
 /// The most words in a template. Later ones are mostly values.
 const WORDS: usize = 12;

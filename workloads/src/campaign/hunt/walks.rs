@@ -13,7 +13,7 @@ use super::experiment::Scenario;
 use super::faults::{aimed, at_node, killed, target};
 use super::timeline::{Timeline, whole_millis};
 use crate::config::{Settings, promises_recovery};
-use crate::record::situation::Situation;
+use crate::verdict::situation::Situation;
 
 /// No point starts later than this in a run.
 const TURN: Duration = Duration::from_secs(24);

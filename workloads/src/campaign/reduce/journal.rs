@@ -5,9 +5,9 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use crate::absence::{Outcome, Rate, Required};
 use crate::campaign::experiment::Recipe;
-use crate::record::situation::Situation;
+use crate::verdict::absence::{Outcome, Rate, Required};
+use crate::verdict::situation::Situation;
 
 /// A recipe gets the full recovery limit after this many failures with a short one.
 const SHORT_FAILURES: usize = 2;

@@ -7,9 +7,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::absence::{Outcome, Rate, listed};
 use crate::campaign::experiment::{Change, Recipe};
 use crate::finding::{Finding, Signature, includes, weaker};
+use crate::verdict::absence::{Outcome, Rate, listed};
 
 /// The most files that are spared, one at a time.
 const MOST_FILES: usize = 6;

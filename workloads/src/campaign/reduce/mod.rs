@@ -26,13 +26,13 @@ pub use released::{Answer, Candidate, Shrunk, shrink};
 
 use super::experiment::{Baseline, LiveRunner, Recipe, Subject, edition, fingerprint};
 use super::{Attempts, Executor, Journal, Results, STOPPED, forget};
-use crate::absence::{Outcome, Rate, listed};
 use crate::config::{RunConfig, RunOptions, Settings, command_on, duration, is_in_scope, latest};
 use crate::exercise::Script;
 use crate::finding::{EXPLAINED, Finding};
 use crate::record::folder::write_whole;
 use crate::record::origin::{Consent, confirm_programs};
 use crate::simulation::Onset;
+use crate::verdict::absence::{Outcome, Rate, listed};
 use journal::{Trials, Tried};
 use ledger::Ledger;
 use search::Search;

@@ -4,10 +4,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use crate::absence::Rate;
 use crate::campaign::Executor;
 use crate::campaign::experiment::{Exact, Sequel, Subject};
 use crate::simulation::{Branch, Onset};
+use crate::verdict::absence::Rate;
 
 /// How often the interval is halved.
 const STEPS: usize = 5;

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::ledger::Ledger;
 use super::search::Search;
-use crate::absence::Outcome;
 use crate::campaign::experiment::Recipe;
+use crate::verdict::absence::Outcome;
 
 /// The parameters that determine the size of a run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

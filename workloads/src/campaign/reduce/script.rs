@@ -6,7 +6,6 @@ use anyhow::Result;
 use nemesis::FaultSpec;
 
 use super::{RESULT, Reduced, Size, update_reports};
-use crate::absence::{Outcome, Rate, Required};
 use crate::campaign::experiment::{Baseline, LiveRunner, Recipe, Subject, fingerprint};
 use crate::campaign::{Executor, forget};
 use crate::config::Settings;
@@ -14,6 +13,7 @@ use crate::exercise::{REDUCED_SCRIPT, Script, minimize};
 use crate::finding::EXPLAINED;
 use crate::record::folder::write_whole;
 use crate::system::vary::assignments;
+use crate::verdict::absence::{Outcome, Rate, Required};
 
 /// The most lines of a script that the evidence lists.
 const LISTED: usize = 30;

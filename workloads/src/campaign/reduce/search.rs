@@ -10,9 +10,9 @@ use std::time::Duration;
 use anyhow::Result;
 
 use super::ledger::{LONG_CALM, Ledger};
-use crate::absence::Rate;
 use crate::campaign::experiment::{Change, Recipe, Runner};
 use crate::finding::fault_kind;
+use crate::verdict::absence::Rate;
 
 /// The load before the first fault of a candidate, and the least that is tried.
 const LEAD: Duration = Duration::from_millis(1500);

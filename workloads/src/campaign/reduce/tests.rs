@@ -4,9 +4,9 @@ use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
-use crate::absence::Failure;
 use crate::campaign::experiment::Change;
 use crate::finding::{Signature, includes};
+use crate::verdict::absence::Failure;
 
 const FAULTS: [&str; 8] = [
     "pause",

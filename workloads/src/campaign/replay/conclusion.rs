@@ -1,7 +1,7 @@
 //! The last line of a replay.
 
-use crate::absence::{Decision, Outcome, Rate, Waiver, listed};
-use crate::record::situation::Situation;
+use crate::verdict::absence::{Decision, Outcome, Rate, Waiver, listed};
+use crate::verdict::situation::Situation;
 
 pub(super) const REPRODUCED: &str = "REPRODUCED: the bug is still there.";
 

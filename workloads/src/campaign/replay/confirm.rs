@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use checker::history::{self, History};
 
-use crate::absence::{Decision, Outcome, Required};
 use crate::analysis::consistency::accepts_now;
 use crate::analysis::exercise::Exercised;
 use crate::campaign::Results;
 use crate::campaign::experiment::{LiveRunner, Recipe, Subject, findings_of};
 use crate::exercise::REDUCED_SCRIPT;
 use crate::record::folder::write_whole;
+use crate::verdict::absence::{Decision, Outcome, Required};
 
 const LABEL: &str = "the finding's own run";
 /// The time for this step if the passes have used up the budget.

@@ -10,13 +10,13 @@ use clap::{Args, FromArgMatches};
 use nemesis::Span;
 
 use super::ReplayArgs;
-use crate::absence::{Observation, Outcome, Rate};
 use crate::campaign::{Executor, Job};
 use crate::crash::{Crash, CrashArgs, FindingResult, RESULTS, Summary, findings, is_same_bug};
 use crate::finding::{Finding, KnownBug, Signature, includes};
 use crate::record::origin::{self, Consent};
-use crate::record::situation::Situation;
 use crate::record::system_files::with_packed_scripts;
+use crate::verdict::absence::{Observation, Outcome, Rate};
+use crate::verdict::situation::Situation;
 
 /// A finding with this many failing states, and one for this many that were checked, did not depend on lucky timing.
 const FREQUENT: u64 = 10;

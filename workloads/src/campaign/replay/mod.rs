@@ -19,14 +19,14 @@ use super::experiment::{
     keep_if_telling,
 };
 use super::{Attempts, Executor};
-use crate::absence::{
-    Decision, Evidence, Observation, Outcome, Rate, Required, Side, Terms, Waiver, decide, measure,
-};
 use crate::config::{Settings, duration, latest};
 use crate::finding::{KnownBug, Signature, principal};
 use crate::record::folder::results_below;
 use crate::record::origin::{self, Consent};
 use crate::simulation::Stop;
+use crate::verdict::absence::{
+    Decision, Evidence, Observation, Outcome, Rate, Required, Side, Terms, Waiver, decide, measure,
+};
 use conclusion::{REPRODUCED, conclusion};
 use crash::CrashReplay;
 

@@ -4,11 +4,11 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use crate::absence::{Outcome, Required};
 use crate::campaign::experiment::{Exact, LiveRunner, Recipe, Subject};
 use crate::config::{Settings, command_on};
 use crate::runner::run_to_stop;
 use crate::simulation::{AFTER_EXEC, Simulation, Stop};
+use crate::verdict::absence::{Outcome, Required};
 
 /// Returns 0, or 2 if the run was not that of the finding.
 pub(super) fn look_inside(exact: &Exact<'_>, stop: Stop, store: &Path) -> Result<u8> {

@@ -7,6 +7,7 @@ use nemesis::{FaultKind, FaultSpec, Target};
 use crate::config::{Settings, promises_recovery};
 use crate::exercise::as_kill;
 use crate::finding::KnownBug;
+use crate::runner::pacing::RECOVERY_LIMIT;
 use crate::system::ExerciseTable;
 
 /// The default number of sequences in a round.
@@ -15,8 +16,6 @@ const SEQUENCES: usize = 30;
 const SETTLE: (Duration, Duration) = (Duration::from_secs(3), Duration::from_millis(20));
 /// The least time that nodes get to catch up.
 const CATCH_UP: Duration = Duration::from_secs(30);
-/// The least time that a store gets to work again after a fault, unless `--recovery` overrides it.
-const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Options {

@@ -36,7 +36,7 @@ pub(super) const JUST_NOW: Duration = Duration::from_millis(500);
 /// The expected time to apply and undo a fault.
 const OVERHEAD: Duration = Duration::from_secs(1);
 /// The minimum time that a system gets to recover after a heal, unless `--recovery` overrides it.
-const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
+pub(super) const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
 /// A system also gets at least this multiple of its slowest start, failover or recovery.
 const RECOVERY_FACTOR: u32 = 5;
 /// How long the faults wait for a node that is not ready while the others serve, as a multiple of the startup time.

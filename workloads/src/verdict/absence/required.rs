@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::{Observation, Outcome};
-use crate::record::situation::Situation;
+use crate::verdict::situation::Situation;
 
 /// What the failing runs had in common, apart from what the defect itself may have caused. `None` before the first.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

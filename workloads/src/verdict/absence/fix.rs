@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Observation, Outcome, Rate, Required};
 use crate::finding::Signature;
-use crate::record::situation::Situation;
 use crate::verdict::Grade;
+use crate::verdict::situation::Situation;
 
 /// A rate is measured until this many runs have failed.
 const FAILURES: usize = 3;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use crate::finding::{Finding, KnownBug, Signature};
-use crate::record::situation::Situation;
+use crate::verdict::situation::Situation;
 
 /// One run, or one exploration of `crash`.
 #[derive(Debug, Clone)]
