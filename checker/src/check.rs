@@ -13,6 +13,7 @@ use rayon::prelude::*;
 use crate::broker;
 use crate::explain::{self, EXPLAINING};
 use crate::history::{History, NEVER, Subhistories, Value};
+use crate::model::shapes::refuse_other_shapes;
 use crate::model::{
     CheckError, General, Guarded, Model, ModelFailure, Registers, WithDomain, caught, choose_init, model_of,
     model_settings, with_domain, words_of,
@@ -47,6 +48,19 @@ pub fn check_key_first(
     key: Option<&Value>,
 ) -> Result<Analysis, CheckError> {
     let model = model_of(history, options)?;
+    let analysis = check_as(history, model, options, key)?;
+    if matches!(analysis.verdict, Verdict::Illegal(_)) {
+        refuse_other_shapes(history, model)?;
+    }
+    Ok(analysis)
+}
+
+fn check_as(
+    history: &History,
+    model: ModelName,
+    options: &CheckOptions,
+    key: Option<&Value>,
+) -> Result<Analysis, CheckError> {
     if model == ModelName::UniqueIds {
         return Ok(unique_ids::check(history)?);
     }

@@ -20,6 +20,8 @@ pub struct Convergence {
     pub pending: BTreeSet<Value>,
     /// For a valid verdict, how long the replicas took.
     pub note: Option<String>,
+    /// Whether any written key was read at two replicas.
+    pub has_compared: bool,
 }
 
 /// Checks that a history of registers or sets is eventually consistent.
@@ -72,6 +74,7 @@ pub fn check_convergence(
         analysis,
         pending,
         note,
+        has_compared: timing.replicas > 1,
     })
 }
 

@@ -3,11 +3,13 @@
 use std::io::{self, Write};
 use std::panic;
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 use checker::broker::{self, BrokerAnalysis};
 use checker::history::{Header, History, HistoryError, Value};
 use checker::internal::{
-    broker_notes, check_convergence, check_visibility, consistency_note, transactions_note,
+    broker_notes, check_convergence, check_visibility, consistency_note, refuse_other_shapes,
+    transactions_note,
 };
 use checker::{
     Analysis, Audit, CheckError, CheckOptions, ModelName, Monitor, SetFull, Stale, StaleBound, StaleLimits,
@@ -222,6 +224,7 @@ impl Check {
         let question = question.unwrap_or_default();
         self.fit_question(question)
             .map_err(|problem| about(&history, problem))?;
+        let started = Instant::now();
         let checked = self.answer(question, &history, options).map_err(|problem| {
             match history.has_pairs() && history.operations().any(|op| op.f() != "cas" && op.f() != "txn") {
                 true => format!("{problem}; {}", hints::PAIRS),
@@ -243,6 +246,23 @@ impl Check {
             if !self.quiet {
                 report.hints = hints::if_invalid(&history, options, analysis);
             }
+        }
+        if report.checked.valid() == Validity::False && !self.quiet {
+            let is_valid = |history: &History, options: &CheckOptions| {
+                let checked = match question {
+                    Question::Linearizable => {
+                        self.by_model(history, model_of(history, options).ok()?, options)
+                    }
+                    other => self.answer(other, history, options),
+                };
+                Some(checked.ok()?.valid() == Validity::True)
+            };
+            report.hints.extend(hints::if_types_differ(
+                &history,
+                options,
+                started.elapsed(),
+                is_valid,
+            ));
         }
         Ok(report)
     }
@@ -333,6 +353,16 @@ impl Check {
     fn by_inferred_model(&self, history: &History, options: &CheckOptions) -> Result<CheckResult, String> {
         let model = model_of(history, options).map_err(|error| error.to_string())?;
         let checked = self.by_model(history, model, options)?;
+        if let Some(note) = self.transactions.note_on_recorded(history.header())
+            && self.checker.is_none()
+            && self.forbidden.kinds().is_empty()
+            && !self.quiet
+        {
+            explain(about(history, note));
+        }
+        if checked.valid() == Validity::False {
+            refuse_other_shapes(history, model).map_err(|error| error.to_string())?;
+        }
         let guessed = options.model.is_none() && history.header().model.is_none() && !history.is_empty();
         if guessed && checked.valid() == Validity::False && !self.quiet {
             let note = format!("checked as {model}, inferred from its operations; use --model to override");
@@ -357,12 +387,6 @@ impl Check {
         };
         let asked = self.forbidden.asked(&self.transactions, model, header);
         let asked = asked.map_err(|problem| about(history, problem))?;
-        if let Some(note) = self.transactions.note_on_recorded(header)
-            && self.forbidden.kinds().is_empty()
-            && !self.quiet
-        {
-            explain(about(history, note));
-        }
         let checked = match asked {
             Asked::Linearizable if model.is_broker() => {
                 broker::check(history, options).map(CheckResult::Broker)
@@ -383,7 +407,7 @@ impl Check {
                 check_convergence(history, options, promise).map(|found| CheckResult::Visibility {
                     analysis: found.analysis,
                     consistency_models: vec![promise.to_string()],
-                    notes: Vec::new(),
+                    notes: Vec::from_iter(found.note.clone().filter(|_| !found.has_compared)),
                     converged: found.note,
                 })
             }
@@ -449,6 +473,7 @@ impl Check {
             } => {
                 converged
                     .iter()
+                    .filter(|time| !notes.contains(time))
                     .for_each(|time| explain(format_args!("{}: {time}", file.display())));
                 notes.iter().for_each(|note| warn(file, note));
                 explain_analysis(file, analysis);

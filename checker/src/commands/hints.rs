@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use checker::history::{Form, History, Operation, Outcome, Value};
+use checker::internal::with_numbers;
 use checker::{
     Analysis, CasFail, CheckOptions, Counterexample, Explain, ModelName, Validity, Verdict, Violations,
     check, pn_counter,
@@ -14,20 +15,47 @@ const ALLOWED: Duration = Duration::from_secs(1);
 /// The hint for a history that cannot be checked as it is, and whose values may be pairs.
 pub(crate) const PAIRS: &str = "if the values are [key value] pairs, use --independent";
 
-/// The verdict under other options, within a short time limit.
-fn verdict(history: &History, options: CheckOptions, analysis: &Analysis) -> Option<Validity> {
-    let options = CheckOptions {
+/// Options for a recheck that needs only the verdict, within a short time limit.
+fn brief(options: CheckOptions, original: Duration) -> CheckOptions {
+    CheckOptions {
         explain: Explain::Nothing,
         violations: Violations::First,
         time_limit: Some(
             options
                 .time_limit
                 .unwrap_or(Duration::MAX)
-                .min(ALLOWED.max(2 * analysis.elapsed)),
+                .min(ALLOWED.max(2 * original)),
         ),
         ..options
-    };
-    Some(check(history, &options).ok()?.verdict.valid())
+    }
+}
+
+/// The verdict under other options.
+fn verdict(history: &History, options: CheckOptions, analysis: &Analysis) -> Option<Validity> {
+    Some(
+        check(history, &brief(options, analysis.elapsed))
+            .ok()?
+            .verdict
+            .valid(),
+    )
+}
+
+/// A hint if an invalid history `is_valid` once strings of digits equal their numbers.
+pub(crate) fn if_types_differ(
+    history: &History,
+    options: &CheckOptions,
+    elapsed: Duration,
+    is_valid: impl Fn(&History, &CheckOptions) -> Option<bool>,
+) -> Option<String> {
+    let mut histories = [false, true]
+        .into_iter()
+        .filter_map(|in_keys| with_numbers(history, in_keys));
+    let (_, number, line) =
+        histories.find(|it| is_valid(&it.0, &brief(options.clone(), elapsed)) == Some(true))?;
+    Some(format!(
+        "only types make this history invalid: it is valid if strings such as \"{number}\" (line {line}) equal the \
+         numbers, such as {number}; record each value with one type"
+    ))
 }
 
 /// One line for each flag that makes an invalid history linearizable.

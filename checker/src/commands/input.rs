@@ -8,9 +8,12 @@ use std::path::{Path, PathBuf};
 
 use checker::broker::QueuePromise;
 use checker::history::{Form, History, Value};
-use checker::internal::{DELETE_RESULTS, SCANS, check_convergence, check_visibility, declare};
+use checker::internal::{
+    DELETE_RESULTS, SCANS, check_convergence, check_visibility, declare, refuse_other_shapes,
+};
 use checker::{
-    Analysis, CasFail, CheckOptions, ModelName, ReadOptions, Renames, Tuples, check, durable, model_of,
+    Analysis, CasFail, CheckOptions, ModelName, ReadOptions, Renames, Tuples, Validity, check, durable,
+    model_of,
 };
 use clap::Args;
 
@@ -303,7 +306,11 @@ impl CheckedInput {
             }
             Asked::Linearizable | Asked::Transactions(_) => check(history, &options),
         };
-        analysis.map_err(|error| error.to_string())
+        let analysis = analysis.map_err(|error| error.to_string())?;
+        if let (Validity::False, Ok(model)) = (analysis.verdict.valid(), analysis.model.parse()) {
+            refuse_other_shapes(history, model).map_err(|error| error.to_string())?;
+        }
+        Ok(analysis)
     }
 
     /// The property to check, and `options` with the limits and the transaction settings filled in.

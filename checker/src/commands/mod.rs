@@ -25,6 +25,7 @@ mod verify_proof;
 
 use std::io::Write;
 
+use checker::internal::abridged;
 use clap::{CommandFactory, Subcommand};
 
 use output::printed;
@@ -140,7 +141,7 @@ fn warn(file: &std::path::Path, warning: impl std::fmt::Display) {
 /// Prints one line on stderr.
 pub(crate) fn explain(line: impl std::fmt::Display) {
     // A failure to write to stderr cannot be reported.
-    let _ = writeln!(std::io::stderr(), "{}", printable(&line.to_string()));
+    let _ = writeln!(std::io::stderr(), "{}", printable(&abridged(line.to_string())));
 }
 
 /// Escapes control characters, so that names from a history cannot send commands to the terminal.

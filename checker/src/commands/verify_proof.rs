@@ -108,7 +108,7 @@ impl VerifyProof {
             io::stdout(),
             "{word}\t{}\t{}",
             self.results.display(),
-            printable(&text)
+            printable(&checker::internal::abridged(text))
         );
         for note in notes {
             explain(format_args!("{}: {note}", self.results.display()));

@@ -3,7 +3,7 @@
 use super::phrases::Explanation;
 use super::words::{Words, own_terms};
 use super::{Story, faults};
-use crate::history::{History, OpId, Operation, Value};
+use crate::history::{History, OpId, Operation, Value, abridged};
 use crate::model::{Domain, Model};
 use crate::reference::{Ruling, reference_search};
 use crate::sort::ColdSort;
@@ -94,7 +94,7 @@ pub(crate) fn reported(
         .max_by_key(end)
         .or_else(|| history.operations().max_by_key(end));
     Counterexample {
-        sentence,
+        sentence: abridged(sentence),
         anomaly,
         key,
         init: Value::Nil,

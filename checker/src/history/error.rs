@@ -7,6 +7,8 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 
+use super::abridge::abridged;
+
 /// Why a history could not be read. It displays as one line with the location and the problem.
 #[derive(Debug, Error)]
 pub enum HistoryError {
@@ -135,9 +137,9 @@ pub enum Flaw {
     MemoryLimit(u64),
 }
 
-/// Escapes line breaks, which names quoted from the file may contain.
+/// Escapes line breaks, which names quoted from the file may contain, and shortens long values.
 fn one_line(flaw: &Flaw) -> String {
-    flaw.to_string().replace('\n', "\\n")
+    abridged(flaw.to_string()).replace('\n', "\\n")
 }
 
 impl fmt::Display for Place {

@@ -31,9 +31,16 @@ const MAX_DESCRIPTION: usize = 160;
 pub(crate) fn faults(history: &History, moment: impl Fn(&Event) -> u64) -> Vec<Fault> {
     let mut faults: Vec<Fault> = Vec::new();
     let mut open: Vec<(Opened, usize)> = Vec::new();
+    let has = |f: &str| history.nemesis_events().iter().any(|event| event.f == f);
+    // Jepsen's combined nemesis undoes a `kill` with a `start`, and has no `stop`.
+    let start_ends_kill = has("kill") && !has("stop");
     for event in history.nemesis_events() {
         let at = moment(event);
-        match Says::of(event) {
+        let says = match start_ends_kill && event.f == "start" {
+            true => Says::by_name("restart"),
+            false => Says::of(event),
+        };
+        match says {
             Says::Begins(opened) => {
                 // The request and its completion are one fault. The completion has the more detailed description.
                 if let Some((_, known)) = open.iter().find(|(known, _)| *known == opened) {

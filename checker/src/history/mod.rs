@@ -10,6 +10,7 @@
 //! - invocations and completions are totally ordered. In Ordeal's format, where times are exact, a completion
 //!   follows every invocation with the same time (intervals are closed).
 
+pub(crate) mod abridge;
 mod amount;
 mod builder;
 mod compact;
@@ -25,6 +26,7 @@ mod pairs;
 mod pool;
 mod reinterpret;
 mod repeats;
+pub(crate) mod retype;
 mod subhistory;
 mod value;
 mod writer;
@@ -33,8 +35,9 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
+pub(crate) use abridge::abridged;
 pub(crate) use amount::Amount;
-pub(crate) use builder::irregular::{OrderBy, reads, request_of};
+pub(crate) use builder::irregular::{OrderBy, is_client_function, reads, request_of};
 pub(crate) use builder::{Builder, RawEvent, weight_of_fields};
 pub(crate) use compact::Renumbering;
 pub use error::{Flaw, HistoryError, Place};

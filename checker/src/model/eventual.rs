@@ -1,22 +1,45 @@
 //! The rules of eventual consistency, for registers and grow-only sets.
 //!
-//! Reads return only written values. Once writes and faults have ended, the replicas get a limited time. After that, all
-//! reads of a key agree, on a register value that no acknowledged write had seen and replaced, or on a set with every
+//! Reads return only written values. Once a key's writes and all faults have ended, the replicas get a limited time. After
+//! that, all reads of the key agree, on a register value that no acknowledged write had seen and replaced, or on a set with every
 //! acknowledged element.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use rustc_hash::FxHashMap;
 
 use super::{Builtin, CheckError, Domain, Effect, Function, Set, choose_init, model_of, registers};
-use crate::history::{Flaw, History, Nanos, Operation, Outcome, Value, faults};
+use crate::history::{Event, Flaw, History, Nanos, Operation, Outcome, Value, faults};
 use crate::verdict::{Anomaly, CheckOptions, ModelName};
 
 /// Parts of the names of the nemesis events at which a node may forget what it has seen.
 const RESTARTS: [&str; 9] = [
     "kill", "start", "crash", "power", "stop", "grade", "wipe", "damage", "member",
+];
+/// Parts of the names and reports of the faults that restart no node.
+const HARMLESS: [&str; 19] = [
+    "partition",
+    "isolat",
+    "cut off",
+    "split",
+    "bridge",
+    "majorit",
+    "network",
+    "connect",
+    "link",
+    "packet",
+    "flaky",
+    "delay",
+    "latency",
+    "slow",
+    "pause",
+    "resume",
+    "clock",
+    "bump",
+    "strobe",
 ];
 
 /// The promise that replicas converge, written as `eventual` or `eventual:10s`.
@@ -95,7 +118,10 @@ pub(crate) struct Replicated<'a> {
     pub(crate) keys: BTreeMap<Option<Value>, Vec<Access<'a>>>,
     /// When the last write and the last fault had ended; `None` if the faults were not healed.
     pub(crate) quiet: Option<Nanos>,
-    restarts: Vec<Nanos>,
+    healed: Option<Nanos>,
+    restarts: Vec<RangeInclusive<Nanos>>,
+    /// The nodes that never responded.
+    silent: Vec<&'a str>,
 }
 
 impl<'a> Replicated<'a> {
@@ -113,19 +139,15 @@ impl<'a> Replicated<'a> {
                 "eventual applies to registers and sets, not to {model}"
             )));
         };
-        let writes = keys.values().flatten().filter(|it| it.wrote.is_some());
-        let ends = writes.map(|it| it.op.completed_at().unwrap_or(it.op.invoked_at()));
-        let quiet = healed(history).map(|healed| ends.fold(healed, Nanos::max));
-        let restarts = history
-            .nemesis
-            .iter()
-            .filter(|event| RESTARTS.iter().any(|part| event.f.contains(part)));
+        let healed = healed(history);
         Ok(Self {
             model,
             init,
+            quiet: healed.map(|healed| last_write(keys.values().flatten()).max(healed)),
+            healed,
+            restarts: restarts(history),
+            silent: silent(history, &keys),
             keys,
-            quiet,
-            restarts: restarts.map(|event| event.time).collect(),
         })
     }
 
@@ -137,7 +159,8 @@ impl<'a> Replicated<'a> {
         promise: Eventual,
     ) -> Option<Breach<'a>> {
         self.unwritten(key, among).or_else(|| {
-            let deadline = Nanos(self.quiet?.0.saturating_add(promise.within.as_nanos() as u64));
+            let quiet = self.healed?.max(last_write(key.iter()));
+            let deadline = Nanos(quiet.0.saturating_add(promise.within.as_nanos() as u64));
             let late = Vec::from_iter(among.iter().copied().filter(|it| it.is_read_since(deadline)));
             self.unsettled(key, among, &late)
         })
@@ -155,10 +178,12 @@ impl<'a> Replicated<'a> {
                 .filter(|it| it.is_read_since(quiet))
                 .map(|it| (&*it.replica, it)),
         );
-        let mut nodes = key
+        let holders = key
             .iter()
-            .filter(|it| it.op.outcome() == Outcome::Ok)
-            .filter_map(|it| it.op.node());
+            .filter(|it| it.op.outcome() == Outcome::Ok || it.op.invoked_at() >= quiet);
+        let mut nodes = holders
+            .filter_map(|it| it.op.node())
+            .chain(self.silent.iter().copied());
         if let Some(node) = nodes
             .find(|node| !last.contains_key(node))
             .or(last.is_empty().then_some("any node"))
@@ -247,30 +272,117 @@ impl<'a> Replicated<'a> {
         }
         let value = saw.first()?;
         let is_source =
-            |it: &Access<'_>| it.wrote.as_ref() == Some(value) && it.op.outcome() != Outcome::Fail;
-        // If the value has several sources, the one that was replaced need not be the one that was read.
-        if key.iter().filter(|it| is_source(it)).count() + usize::from(self.is_initial(value)) > 1 {
-            return None;
-        }
-        let sightings = among
+            |it: &&Access<'_>| it.wrote.as_ref() == Some(value) && it.op.outcome() != Outcome::Fail;
+        let sources = Vec::from_iter(key.iter().filter(is_source));
+        // Any of the value's sources may be the one that was read, so all must have been replaced.
+        let (all, mut others) = (Vec::from_iter(key), sources.iter().rev());
+        let (write, sighting) = match others.next() {
+            Some(last) => self.replacement(key, among, last, &sources)?,
+            None => (writes().next().filter(|_| self.is_initial(value))?, None),
+        };
+        others
+            .all(|source| self.replacement(key, &all, source, &sources).is_some())
+            .then(|| breach(Anomaly::LostWrite, value, write, sighting))?
+    }
+
+    /// An acknowledged write that had seen `source`, and the operation that shows this unless the write itself does.
+    /// `sources` are all writes of the same value.
+    fn replacement(
+        &self,
+        key: &[Access<'_>],
+        among: &[&'a Access<'a>],
+        source: &Access<'_>,
+        sources: &[&Access<'_>],
+    ) -> Option<(&'a Access<'a>, Option<&'a Access<'a>>)> {
+        let (value, id) = (source.wrote.as_ref()?, source.op.id());
+        let is_past_initial = |read: &Access<'_>| {
+            let mut others = key
+                .iter()
+                .filter(|it| it.is_acknowledged_write() || it.saw.is_some() && !it.shows(value));
+            others.any(|other| self.is_remembered(other, read))
+        };
+        let saw_source = |read: &Access<'_>| {
+            read.shows(value)
+                && !precedes(read, source)
+                && sources.iter().all(|other| {
+                    other.op.id() == id || other.op.id() == read.op.id() || precedes(read, other)
+                })
+                && (!self.is_initial(value) || is_past_initial(read))
+        };
+        let is_sighting = |it: &&Access<'_>| match it.op.id() == id {
+            true => it.is_acknowledged_write(),
+            false => saw_source(it),
+        };
+        let sightings = Vec::from_iter(among.iter().copied().filter(is_sighting));
+        let mut writes = among
             .iter()
             .copied()
-            .filter(|it| it.shows(value) || is_source(it) && it.is_acknowledged_write());
-        let sightings = Vec::from_iter(sightings);
-        writes().filter(|write| !is_source(write)).find_map(|write| {
-            let sighting = match self.is_initial(value) || write.shows(value) {
-                true => None,
-                false => Some(*sightings.iter().find(|it| self.is_remembered(it, write))?),
-            };
-            breach(Anomaly::LostWrite, value, write, sighting)
+            .filter(|it| it.is_acknowledged_write() && it.op.id() != id);
+        writes.find_map(|write| match saw_source(write) {
+            true => Some((write, None)),
+            false => Some((
+                write,
+                Some(*sightings.iter().find(|it| self.is_remembered(it, write))?),
+            )),
         })
     }
 
-    /// Whether the replica of `write` must have known of `earlier`.
-    fn is_remembered(&self, earlier: &Access<'_>, write: &Access<'_>) -> bool {
-        let is_between = |at: &Nanos| earlier.op.invoked_at() <= *at && Some(*at) <= write.op.completed_at();
-        precedes(earlier, write) && earlier.replica == write.replica && !self.restarts.iter().any(is_between)
+    /// Whether the replica of `later` must have known of `earlier`.
+    fn is_remembered(&self, earlier: &Access<'_>, later: &Access<'_>) -> bool {
+        let is_between = |restart: &RangeInclusive<Nanos>| {
+            earlier.op.invoked_at() <= *restart.end() && Some(*restart.start()) <= later.op.completed_at()
+        };
+        precedes(earlier, later) && earlier.replica == later.replica && !self.restarts.iter().any(is_between)
     }
+}
+
+/// When the last of these writes had ended.
+fn last_write<'a>(accesses: impl Iterator<Item = &'a Access<'a>>) -> Nanos {
+    let writes = accesses.filter(|it| it.wrote.is_some());
+    let ends = writes.map(|it| it.op.completed_at().unwrap_or(it.op.invoked_at()));
+    ends.max().unwrap_or_default()
+}
+
+/// The times at which a node may have forgotten what it had seen.
+fn restarts(history: &History) -> Vec<RangeInclusive<Nanos>> {
+    // Jepsen's plain `start` and `stop` stand for any fault. Only their values say which.
+    let is_plain =
+        |event: &Event| matches!(&*event.f, "start" | "stop") && event.value.to_json()["event"].is_null();
+    let plain = history.nemesis.iter().filter(|event| is_plain(event));
+    let reported = String::from_iter(plain.map(|event| event.value.json_text().to_lowercase()));
+    let names = |text: &str, parts: &[&str]| parts.iter().any(|part| text.contains(part));
+    let plain_restarts = !names(&reported, &HARMLESS) || names(&reported, &RESTARTS);
+    let events = history.nemesis.iter().filter(|event| {
+        let f = event.f.to_lowercase().replace('_', "-");
+        let fault = ["start-", "stop-"].iter().find_map(|verb| f.strip_prefix(verb));
+        match fault {
+            // `stop-node` restarts a node, and `stop-partition` does not.
+            Some(fault) => names(fault, &RESTARTS) || !names(fault, &HARMLESS),
+            None if is_plain(event) => plain_restarts,
+            None => {
+                names(&f, &RESTARTS)
+                    && !(names(&f, &HARMLESS) && (f.ends_with("-start") || f.ends_with("-stop")))
+            }
+        }
+    });
+    let loops = faults(history, |event| event.time.0)
+        .into_iter()
+        .filter(|fault| fault.kind == "crash-loop");
+    let loops = loops.map(|fault| Nanos(fault.from)..=Nanos(fault.to.unwrap_or(u64::MAX)));
+    events.map(|event| event.time..=event.time).chain(loops).collect()
+}
+
+/// The nodes at which no operation had a result. A run's header also lists nodes that serve no clients.
+fn silent<'a>(history: &'a History, keys: &BTreeMap<Option<Value>, Vec<Access<'a>>>) -> Vec<&'a str> {
+    let is_complete = !history.nodes.is_empty() && !history.header().other.contains_key("plan");
+    let listed = history.header().nodes.iter().filter(|_| is_complete);
+    let responses = keys
+        .values()
+        .flatten()
+        .filter(|it| it.saw.is_some() || it.op.outcome() == Outcome::Ok);
+    let responded = BTreeSet::from_iter(responses.filter_map(|it| it.op.node()));
+    let nodes = history.nodes.iter().chain(listed).map(String::as_str);
+    nodes.filter(|node| !responded.contains(node)).collect()
 }
 
 fn precedes(first: &Access<'_>, second: &Access<'_>) -> bool {

@@ -19,6 +19,7 @@ mod queue;
 mod register;
 pub(crate) mod scan;
 mod set;
+pub(crate) mod shapes;
 mod shared;
 mod steps;
 mod words;

@@ -230,6 +230,8 @@ impl Shape {
         let is_bracketed = matches!(first, b'{' | b'[' | b'(' | b';' | b'#' | b'^');
         if is_bracketed && records::begins_with_record(text) {
             Shape::Records
+        } else if edn::parser::Parser::new(text).is_at_wrapper() {
+            Shape::Edn
         } else if is_json_line(first_line) && !text[first_line.len()..].trim_ascii_start().starts_with(b"\"")
         {
             match jepsen_log::is_json_log(first_line) {

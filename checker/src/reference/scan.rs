@@ -5,6 +5,7 @@
 
 use rustc_hash::FxHashSet;
 
+use crate::history::NEVER;
 use crate::model::scan::{KeyState, ScanHistory};
 use crate::verdict::Evidence;
 
@@ -14,11 +15,17 @@ const GONE: u32 = u32::MAX;
 /// A read and its part.
 pub(crate) type PartRead = (u32, KeyState);
 
+/// When an outside source can explain a read: after the parts that precede it, and before the writers that follow it.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Help {
+    after: u128,
+    hiding: u128,
+}
+
 /// What a part needs and does. Sets of parts are bit masks, and keys are places in a list of states.
 struct Move {
     after: u128,
-    /// Each read, with the writers that no outside source can follow, or `None` if it has no such source.
-    reads: Vec<(usize, KeyState, Option<u128>)>,
+    reads: Vec<(usize, KeyState, Vec<Help>)>,
     writes: Vec<(usize, u32)>,
 }
 
@@ -49,15 +56,34 @@ pub(crate) fn has_order(
     };
     let read = |&(reader, read): &PartRead| {
         let mut outside = history.sources(read).to_vec();
-        outside.retain(|&source| !history.precedes(reader, source, respects) && !parts.contains(&source));
-        let hiding = those(&|writer| {
-            history.writes(writer).iter().any(|write| write.key == read.key)
-                && outside
-                    .iter()
-                    .rev()
-                    .all(|&source| history.precedes(source, writer, respects))
+        outside.retain(|&source| {
+            !history.precedes(reader, source, respects)
+                && !parts.contains(&source)
+                && history.explains(source, read)
         });
-        Some((place(&read)?, read, (!outside.is_empty()).then_some(hiding)))
+        let hiding = |sources: &[u32]| {
+            those(&|writer| {
+                let precedes = |&source: &u32| history.precedes(source, writer, respects);
+                history.writes(writer).iter().any(|write| write.key == read.key)
+                    && sources.iter().rev().all(precedes)
+            })
+        };
+        let mut helps = Vec::new();
+        if history.part(reader).completed == NEVER {
+            // An indeterminate cas precedes none of its sources, but the reader of its write may.
+            helps.extend(outside.iter().map(|&source| Help {
+                after: those(&|part| history.precedes(part, source, respects)),
+                hiding: hiding(&[source]),
+            }));
+            helps.sort_unstable();
+            helps.dedup();
+        } else if !outside.is_empty() {
+            helps.push(Help {
+                after: 0,
+                hiding: hiding(&outside),
+            });
+        }
+        Some((place(&read)?, read, helps))
     };
     let moves = parts.iter().map(|&part| Move {
         after: those(&|other| history.precedes(other, part, respects)),
@@ -69,16 +95,20 @@ pub(crate) fn has_order(
             .collect(),
     });
     let moves: Vec<Move> = moves.collect();
+    let completed = those(&|part| history.part(part).completed != NEVER);
     let start: Vec<u32> = keys.iter().map(|&key| KeyState::missing(key).state).collect();
     let (mut stack, mut seen) = (vec![(0_u128, start)], FxHashSet::default());
     while let Some((done, states)) = stack.pop() {
-        if done.count_ones() as usize == parts.len() {
+        if completed & !done == 0 {
             return Some(true);
         }
         *effort = effort.checked_sub(1 + states.len() / 16)?;
         let is_there = |key: usize, read: KeyState| states[key] != GONE && read.accepts(states[key]);
-        let finds = |&(key, read, hiding): &(usize, KeyState, Option<u128>)| {
-            is_there(key, read) || hiding.is_some_and(|writers| writers & done == 0)
+        let finds = |(key, read, helps): &(usize, KeyState, Vec<Help>)| {
+            is_there(*key, *read)
+                || helps
+                    .iter()
+                    .any(|help| help.hiding & done == 0 && help.after & !done == 0)
         };
         let is_ready = |&at: &usize| {
             (done >> at) & 1 == 0 && moves[at].after & !done == 0 && moves[at].reads.iter().all(finds)

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::history::{OpId, Value};
+use crate::history::{OpId, Value, abridged};
 use crate::verdict::{AnomalyKind, Evidence, Relation, Visibility};
 
 /// One case of one kind of violation.
@@ -88,6 +88,10 @@ impl Findings {
         self.kinds.entry(kind).or_default().count += 1;
     }
 
+    pub(super) fn remove(&mut self, kind: AnomalyKind) {
+        self.kinds.remove(&kind);
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.kinds.is_empty()
     }
@@ -105,7 +109,7 @@ impl Finding {
     pub(super) fn new(key: Option<Value>, sentence: String, transactions: Vec<OpId>) -> Finding {
         Finding {
             key,
-            sentence,
+            sentence: abridged(sentence),
             transactions,
             cycle: Vec::new(),
         }

@@ -377,7 +377,7 @@ fn analyze(
             if let Some(rule) = Visibility::required_by(transactions.form.as_str(), models)
                 && is_clean(&findings)
             {
-                let accesses = Accesses::of(transactions, prefilled, false);
+                let accesses = Accesses::of(transactions, prefilled, false, false);
                 match visibility::commit_order(&accesses, rule, &mut WorkBudget::new(budget.bounds())) {
                     Some(Ok(order)) => commit_order = Some(order),
                     Some(Err((rule, cases))) => findings.add_violations(rule, cases),

@@ -1,4 +1,4 @@
-//! Eventual consistency, against a search over all orders of the writes.
+//! Eventual consistency, against a search over the writes that each read may have returned.
 
 use checker::history::History;
 use checker::internal::{Convergence, Eventual, check_convergence};
@@ -42,8 +42,9 @@ fn history(ops: &[Op]) -> History {
     for (process, op) in ops.iter().enumerate() {
         let (from, to) = (op.from * 1_000_000_000, op.to * 1_000_000_000 + 1);
         if op.node == 0 {
-            events
-                .push(json!({"time": from, "process": "nemesis", "type": "info", "f": op.f, "value": null}));
+            events.push(
+                json!({"time": from, "process": "nemesis", "type": "info", "f": op.f, "value": op.value}),
+            );
             continue;
         }
         let input = (!matches!(&*op.f, "get" | "read")).then_some(&op.value);
@@ -81,102 +82,198 @@ fn verified(ops: &[Op], results: &Json) -> u8 {
         .exit_code()
 }
 
-/// Whether some order of some of the `remaining` writes, with all acknowledged ones, turns `state` into `end`. The last
-/// write to a register must be one that no acknowledged write had seen.
-fn can_end(ops: &[Op], remaining: &[&Op], state: &Json, end: &Json) -> bool {
-    let has_seen = |write: &Op| {
-        ops.iter()
-            .any(|op| op.outcome == "ok" && op.value == *state && op.node == write.node && op.to < write.from)
-    };
-    let is_replaced = ops
-        .iter()
-        .any(|op| op.f == "set" && op.outcome == "ok" && has_seen(op));
-    if state == end && !is_replaced && remaining.iter().all(|op| op.outcome == "info") {
-        return true;
-    }
-    (0..remaining.len()).any(|next| {
-        let mut rest = remaining.to_vec();
-        let mut after = rest.remove(next).value.clone();
-        if let Some(elements) = state.as_array() {
-            let mut elements = [&elements[..], &[after]].concat();
-            elements.sort_by_key(Json::as_u64);
-            after = elements.into();
-        }
-        can_end(ops, &rest, &after, end)
-    })
+/// Whether the node of `later` had responded to `earlier`, and no node has restarted since.
+fn remembers(ops: &[Op], earlier: &Op, later: &Op) -> bool {
+    let restarts = |op: &Op| op.f == "start-kill" || op.f == "stop-kill";
+    earlier.outcome == "ok"
+        && earlier.node == later.node
+        && earlier.to < later.from
+        && !ops
+            .iter()
+            .any(|op| restarts(op) && (earlier.from..=later.to).contains(&op.from))
 }
 
-fn brute_force(ops: &[Op], init: &Json) -> bool {
-    let (mut writes, reads): (Vec<&Op>, Vec<&Op>) =
-        ops.iter().partition(|op| matches!(&*op.f, "set" | "add"));
-    writes.retain(|write| write.outcome != "fail");
+/// Whether each of `reads` has a source such that no acknowledged write had seen `last`. `None` is the initial value.
+/// `seen` has the operations that show a source at their nodes.
+fn has_sources(ops: &[Op], reads: &[&Op], seen: &[(&Op, Option<usize>)], last: Option<usize>) -> bool {
+    let is_write = |op: &Op| matches!(&*op.f, "set" | "delete");
+    let Some((&read, rest)) = reads.split_first() else {
+        let mut writes = ops
+            .iter()
+            .enumerate()
+            .filter(|(at, op)| is_write(op) && op.outcome == "ok" && Some(*at) != last);
+        return writes.all(|(_, write)| {
+            last.is_some() && !seen.iter().any(|it| it.1 == last && remembers(ops, it.0, write))
+        });
+    };
+    let fits = |op: &Op| is_write(op) && op.outcome != "fail" && op.value == read.value && op.from <= read.to;
+    let mut sources = Vec::from_iter((0..ops.len()).filter(|&at| fits(&ops[at])).map(Some));
+    // A node that has had another value returns the initial one only if nothing else explains its read.
+    let had_other = ops
+        .iter()
+        .any(|op| (is_write(op) || !op.value.is_null()) && remembers(ops, op, read));
+    sources.extend((read.value.is_null() && (!had_other || sources.is_empty())).then_some(None));
+    sources
+        .into_iter()
+        .any(|source| has_sources(ops, rest, &[seen, &[(read, source)]].concat(), last))
+}
+
+/// The exit code. The last two operations are the final reads of the two nodes.
+fn brute_force(ops: &[Op]) -> u8 {
+    let reads = Vec::from_iter(
+        ops.iter()
+            .filter(|op| matches!(&*op.f, "get" | "read") && op.outcome == "ok"),
+    );
+    let writes = || {
+        (0..ops.len())
+            .filter(|&at| matches!(&*ops[at].f, "set" | "delete" | "add") && ops[at].outcome != "fail")
+    };
     let is_written = |read: &&Op| {
         let values = read
             .value
             .as_array()
             .cloned()
             .unwrap_or_else(|| vec![read.value.clone()]);
-        values.iter().all(|it| {
-            it.is_null()
-                || writes
-                    .iter()
-                    .any(|write| write.value == *it && write.from <= read.to)
-        })
+        values
+            .iter()
+            .all(|it| it.is_null() || writes().any(|at| ops[at].value == *it && ops[at].from <= read.to))
     };
-    let [.., one, other] = &reads[..] else {
+    let [.., one, other] = ops else {
         panic!("there are two final reads")
     };
-    reads.iter().all(is_written) && one.value == other.value && can_end(ops, &writes, init, &one.value)
+    let is_final = match one.value.as_array() {
+        Some(elements) => writes().all(|at| ops[at].outcome != "ok" || elements.contains(&ops[at].value)),
+        None => {
+            let own = Vec::from_iter(writes().map(|at| (&ops[at], Some(at))));
+            let lasts = writes().filter(|&at| ops[at].value == one.value).map(Some);
+            lasts
+                .chain(one.value.is_null().then_some(None))
+                .any(|last| has_sources(ops, &reads, &own, last))
+        }
+    };
+    match reads.iter().all(is_written) && is_final {
+        true if other.outcome != "ok" => 2,
+        is_valid => u8::from(!is_valid || one.value != other.value),
+    }
 }
 
 fn random(rng: &mut ChaCha8Rng, is_set: bool) -> Vec<Op> {
-    let (writes, reads) = (rng.random_range(1..=4_u64), rng.random_range(0..3_u64));
+    let (writes, reads) = (rng.random_range(1..=5_u64), rng.random_range(0..4_u64));
     let state = |rng: &mut ChaCha8Rng| match is_set {
         true => Json::from_iter((1..=writes).filter(|_| rng.random_bool(0.8))),
-        false => json!(Some(rng.random_range(0..=writes)).filter(|it| *it > 0)),
+        false => json!(Some(rng.random_range(0..=writes.min(2))).filter(|it| *it > 0)),
     };
-    let (write, read) = if is_set { ("add", "read") } else { ("set", "get") };
-    let mut lines = Vec::new();
+    let read = if is_set { "read" } else { "get" };
+    let (fault, from) = (
+        ["partition", "pause", "clock", "kill"][rng.random_range(0..4_usize)],
+        rng.random_range(0..12),
+    );
+    let mut lines = vec![format!(
+        "{from} n0 start-{fault} null; {} n0 stop-{fault} null",
+        from + 1
+    )];
+    let responds = rng.random_bool(0.9);
     for number in 1..=writes + reads {
-        let (at, node) = (rng.random_range(0..8), rng.random_range(1..=2));
-        let outcome = ["fail", "info", "info"]
+        let (at, node) = (rng.random_range(0..12), rng.random_range(1..=2));
+        let outcome = ["fail", "info"]
             .get(rng.random_range(0..10_usize))
             .unwrap_or(&"ok");
-        lines.push(match number <= writes {
-            true => format!("{at} n{node} {write} {number} {outcome}"),
-            false => format!("{at} n{node} {read} {}", state(rng)),
+        lines.push(match state(rng) {
+            value if number > writes && !responds => format!("{at} n1 {read} {value}"),
+            value if number > writes => format!("{at} n{node} {read} {value}"),
+            _ if is_set => format!("{at} n{node} add {number} {outcome}"),
+            Json::Null => format!("{at} n{node} delete null {outcome}"),
+            value => format!("{at} n{node} set {value} {outcome}"),
         });
     }
     let end = state(rng);
-    let other = if rng.random_bool(0.8) {
+    let other = if rng.random_bool(0.9) {
         end.clone()
     } else {
         state(rng)
     };
-    lines.push(format!("30 n1 {read} {end}; 30 n2 {read} {other}"));
+    let outcome = if responds { "ok" } else { "fail" };
+    lines.push(format!("30 n1 {read} {end}; 30 n2 {read} {other} {outcome}"));
     let mut ops = script(&lines.join(";"));
-    ops.iter_mut().for_each(|op| op.to += rng.random_range(0..3_u64));
+    ops.iter_mut().for_each(|op| op.to += rng.random_range(0..2_u64));
     ops
 }
 
 #[test]
 fn verdicts_agree_with_brute_force_and_their_proofs_hold() {
-    let mut counts = [0; 2];
-    let cases = crate::scaled(2000).max(200);
-    for seed in 0..cases {
-        let is_set = seed % 3 == 0;
-        let ops = random(&mut ChaCha8Rng::seed_from_u64(seed), is_set);
-        let analysis = checked(&ops).analysis;
-        let is_valid = brute_force(&ops, &if is_set { json!([]) } else { Json::Null });
-        assert_eq!(
-            analysis.verdict.exit_code(),
-            u8::from(!is_valid),
-            "seed {seed}: {ops:?}"
-        );
-        assert_eq!(verified(&ops, &json!(analysis)), 0, "seed {seed}: {ops:?}");
-        counts[usize::from(is_valid)] += 1;
+    let mut counts = [0; 3];
+    for seed in 0..crate::scaled(5000).max(500) {
+        let ops = random(&mut ChaCha8Rng::seed_from_u64(seed), seed % 4 == 0);
+        // A key that was certainly never written needs no final reads.
+        if ops
+            .iter()
+            .all(|op| op.outcome == "fail" || matches!(&*op.f, "get" | "read") || op.node == 0)
+        {
+            continue;
+        }
+        let (analysis, code) = (checked(&ops).analysis, brute_force(&ops));
+        assert_eq!(analysis.verdict.exit_code(), code, "seed {seed}: {ops:?}");
+        assert_eq!(verified(&ops, &json!(analysis)), code & 2, "seed {seed}: {ops:?}");
+        counts[usize::from(code)] += 1;
     }
-    assert!(counts.iter().all(|count| *count > cases / 10), "{counts:?}");
+    assert!(!counts.contains(&0), "{counts:?}");
+}
+
+#[test]
+fn only_a_restart_excuses_a_lost_write() {
+    for (faults, code) in [
+        (
+            json!([["start", null], ["start", ["isolated", {"n1": ["n2"]}]], ["stop", "network-healed"]]),
+            1,
+        ),
+        (json!([["partition-start", null]]), 1),
+        (
+            json!([["start", {"n1": "killed"}], ["stop", {"n1": "restarted"}]]),
+            0,
+        ),
+        (json!([["start", null], ["stop", null]]), 0),
+        (json!([["kill", null], ["start", null]]), 0),
+    ] {
+        let each = faults.as_array().expect("a list").iter();
+        let faults = each.map(|it| format!("2 n0 {} {};", it[0].as_str().expect("a name"), it[1]));
+        let text = format!(
+            "1 n1 set 1; {} 3 n1 set 2; 20 n1 get 1; 20 n2 get 1",
+            faults.collect::<String>()
+        );
+        assert_eq!(
+            checked(&script(&text)).analysis.verdict.exit_code(),
+            code,
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn a_late_write_of_another_key_excuses_nothing_and_a_listed_node_must_respond() {
+    let promise = Eventual::named(PROMISE).expect("eventual").expect("a time");
+    let code = |text: &str, nodes: &[&str]| {
+        let history = history(&script(text));
+        let (mut header, mut events) = (history.header().clone(), history.events());
+        header.nodes = nodes.iter().map(|&node| node.to_owned()).collect();
+        for event in events.iter_mut().filter(|event| event.time.0 >= 50_000_000_000) {
+            event.key = Some("other".into());
+        }
+        let history = History::from_events(header, events).expect("a history");
+        check_convergence(&history, &CheckOptions::default(), promise)
+            .expect("checked")
+            .analysis
+            .verdict
+            .exit_code()
+    };
+    assert_eq!(
+        code("1 n1 set 1; 20 n1 get 1; 20 n2 get null; 50 n1 set 1", &[]),
+        1
+    );
+    assert_eq!(code("1 n1 set 1; 20 n1 get 1; 20 n2 get 1", &["n1", "n2"]), 0);
+    assert_eq!(
+        code("1 n1 set 1; 20 n1 get 1; 20 n2 get 1", &["n1", "n2", "n3"]),
+        2
+    );
 }
 
 #[test]

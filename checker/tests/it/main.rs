@@ -1,5 +1,6 @@
 //! The integration tests of the checker. They are one program, because each program is compiled and linked separately.
 
+mod additions;
 mod broker;
 mod cases;
 mod causes;
@@ -21,6 +22,7 @@ mod printed;
 mod program;
 mod proof;
 mod render;
+mod samples;
 mod transactions;
 
 #[rustfmt::skip]

@@ -163,6 +163,21 @@ fn history(model: M, mut header: Json, mutation: Option<Mutation>, seed: u64) ->
     text
 }
 
+/// For each model, a history without a mutation and one with a mutation that it forbids.
+pub(crate) fn samples(seed: u64) -> Vec<String> {
+    let of = |&model: &M| {
+        let promises = promises(model);
+        let (header, forbidden) = &promises[seed as usize % promises.len()];
+        let mutation = forbidden[seed as usize / 6 % forbidden.len()];
+        [None, Some(mutation)].map(|mutation| history(model, header.clone(), mutation, seed))
+    };
+    M::ALL
+        .iter()
+        .filter(|&&model| model != M::Program)
+        .flat_map(of)
+        .collect()
+}
+
 #[test]
 fn each_model_rejects_exactly_the_mutations_that_it_forbids() {
     let options = CheckOptions {

@@ -166,6 +166,9 @@ impl KeySpace {
 
     /// Translates the result of a scan, whose entries are keys or start with one.
     fn leave_entries(&self, entries: &mut Json) {
+        if let Some(page) = entries.get_mut("entries") {
+            return self.leave_entries(page);
+        }
         for entry in entries.as_array_mut().into_iter().flatten() {
             let key = if entry.get(0).is_some() {
                 &mut entry[0]

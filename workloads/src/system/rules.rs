@@ -6,9 +6,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use checker::history::Value;
+use checker::internal::is_continuation;
 use hyper::header::HeaderMap;
 use serde::Deserialize;
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
 use super::error_code::ErrorCode;
 use super::pointer::Pointer;
@@ -376,6 +377,21 @@ impl Rule {
         Ok(())
     }
 
+    /// Whether it matches a scan's response that has fewer entries than the limit, and says that there are more.
+    fn is_short_page(&self, answer: &Answer, bindings: &Bindings<'_>) -> bool {
+        let is_scan = [VERBATIM, "after"]
+            .iter()
+            .all(|name| bindings.get(name).is_some());
+        let Some(limit) = bindings.get("limit").and_then(whole).filter(|_| is_scan) else {
+            return false;
+        };
+        let count = match &self.value {
+            Some(pointer) => answer.at(pointer).and_then(|it| Some(it.as_array()?.len())),
+            None => Some(0),
+        };
+        count.is_some_and(|count| (count as i64) < limit) && answer.continues()
+    }
+
     fn apply<'a>(
         &'a self,
         answer: &Answer,
@@ -410,6 +426,10 @@ impl Rule {
             return None;
         }
         let outcome = match self.outcome {
+            OutcomeKind::Ok if self.is_short_page(answer, bindings) => {
+                let entries = self.value.as_ref().and_then(at).unwrap_or_default();
+                Outcome::told(json!({ "entries": entries, "more": true }).into())
+            }
             OutcomeKind::Ok => Outcome::Ok {
                 value: match &self.value {
                     // A transaction returns a list of results, which must not be decoded as the pieces of a string.
@@ -595,6 +615,24 @@ impl Answer {
         }
     }
 
+    /// Whether a field of its JSON or an element of its XML says that a listing is incomplete.
+    fn continues(&self) -> bool {
+        fn has_flag(json: &Json) -> bool {
+            let mut fields = json.as_object().into_iter().flatten();
+            fields.any(|(name, value)| {
+                !value.is_array() && is_continuation(name, &value.clone().into()) || has_flag(value)
+            })
+        }
+        let mut elements = self
+            .text
+            .split('<')
+            .skip(1)
+            .filter_map(|element| element.split_once('>'));
+        let is_flag =
+            |(name, text): (&str, &str)| !name.starts_with('/') && is_continuation(name, &text.trim().into());
+        has_flag(&self.json) || self.json.is_string() && elements.any(is_flag)
+    }
+
     /// The integer at `pointer`.
     pub(crate) fn number_at(&self, pointer: &Pointer) -> Option<u64> {
         let found = self.at(pointer)?;
@@ -667,6 +705,42 @@ rev = "header:x-index|int""#;
         match classify(rules, answer, Encoding::String, bindings)? {
             Ruling::Done(outcome) => Some(outcome),
             Ruling::Next(_) => None,
+        }
+    }
+
+    #[test]
+    fn short_page_keeps_its_continuation_flag() {
+        let scan = Bindings::new()
+            .json(VERBATIM, Json::Null)
+            .json("after", json!(""))
+            .json("limit", json!(2));
+        let short = json!({"entries": ["a"], "more": true});
+        for (pointer, body, expected) in [
+            (
+                "xml:Key",
+                "<R><IsTruncated>true</IsTruncated><Key>a</Key></R>",
+                &short,
+            ),
+            (
+                "xml:Key",
+                "<R><IsTruncated>false</IsTruncated>\n<NextMarker></NextMarker><Key>a</Key></R>",
+                &json!(["a"]),
+            ),
+            (
+                "xml:Key",
+                "<R><IsTruncated>true</IsTruncated><Key>a</Key><Key>b</Key></R>",
+                &json!(["a", "b"]),
+            ),
+            (
+                "/keys",
+                r#"{"keys": ["a"], "page": {"nextPageToken": "a"}}"#,
+                &short,
+            ),
+            ("/keys", r#"{"keys": ["a"], "more": false}"#, &json!(["a"])),
+        ] {
+            let rules = rules(&format!("rules = [{{ outcome = \"ok\", value = {pointer:?} }}]"));
+            let outcome = ruled(&rules, &Answer::new(200, body.as_bytes()), &scan);
+            assert_eq!(outcome, Some(Outcome::told(expected.clone().into())), "{body}");
         }
     }
 

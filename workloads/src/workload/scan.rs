@@ -171,6 +171,10 @@ pub(super) fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
                 value => value.unwrap_or_default(),
             };
             Say::Over(match result(f, &invocation.value, &response) {
+                // Such a page shows nothing, so it must not count as a successful read.
+                Some(page) if page.to_json() == json!({"entries": [], "more": true}) => {
+                    Outcome::fail("the page is empty, but the range continues")
+                }
                 None => Outcome::info(format!(
                     "`{f}` cannot return {response}; check what its rule or client program extracts"
                 )),
@@ -217,6 +221,18 @@ fn result(f: &str, input: &Value, response: &Value) -> Option<Value> {
     match (f, scalar(response)) {
         ("scan", Value::Nil) => Some(Value::List(Vec::new())),
         ("scan", Value::List(entries)) => entries.iter().map(entry).collect::<Option<_>>().map(Value::List),
+        ("scan", page @ Value::Map(_)) => {
+            let page = page.to_json();
+            let entries = result(
+                f,
+                input,
+                &page.get("entries").filter(|it| !it.is_object())?.clone().into(),
+            )?;
+            Some(match page["more"].as_bool()? {
+                true => Value::map([("entries".into(), entries), ("more".into(), true.into())]),
+                false => entries,
+            })
+        }
         ("delete", existed @ (Value::Nil | Value::Bool(_) | Value::Int(0 | 1))) => Some(existed),
         ("txn", Value::List(steps)) if steps.len() == input.as_list()?.len() => input
             .as_list()?
@@ -250,6 +266,24 @@ mod tests {
             sent.value.to_json(),
             json!({"prefix": "k1x", "from": "k1x3", "after": "k1x2", "to": "k1xz", "limit": 100})
         );
+    }
+
+    #[test]
+    fn short_page_is_recorded_unless_it_is_empty() {
+        let scan = Invocation::new("scan", "", json!({"prefix": "k"}).into());
+        let recorded = |page: Json| match speak(&scan, &[Outcome::told(page.into())]) {
+            Say::Over(Outcome::Ok { value, .. }) => value.map(|it| it.to_json()),
+            _ => None,
+        };
+        assert_eq!(
+            recorded(json!({"entries": [["k1", "7"]], "more": true})),
+            Some(json!({"entries": [["k1", 7]], "more": true}))
+        );
+        assert_eq!(
+            recorded(json!({"entries": ["k1"], "more": false})),
+            Some(json!(["k1"]))
+        );
+        assert_eq!(recorded(json!({"entries": null, "more": true})), None);
     }
 
     #[test]

@@ -6,7 +6,7 @@
 use rustc_hash::FxHashMap;
 
 use super::{Builder, RawEvent};
-use crate::history::pool::{Pool, Word};
+use crate::history::pool::{Pool, Word, is_scan};
 use crate::history::repeats::{recover_request, writes};
 use crate::history::{
     Event, EventKind, Flaw, History, HistoryError, Nanos, OpId, Operation, Outcome, Process, ProcessId,
@@ -61,7 +61,7 @@ pub(crate) fn reads(f: &str) -> bool {
 }
 
 /// Whether some built-in model has this function.
-fn is_client_function(f: &str) -> bool {
+pub(crate) fn is_client_function(f: &str) -> bool {
     const OTHERS: [&str; 14] = [
         "cas",
         "compare-and-set",
@@ -78,7 +78,7 @@ fn is_client_function(f: &str) -> bool {
         "broadcast",
         "generate",
     ];
-    reads(f) || writes(f) || OTHERS.contains(&f)
+    reads(f) || writes(f) || is_scan(f) || OTHERS.contains(&f)
 }
 
 /// Derives the argument of a missing invocation from the value in its completion.

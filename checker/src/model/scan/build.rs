@@ -1,18 +1,22 @@
 //! Turns steps into reads and writes, and finds the results that are wrong in every order.
 
 use std::collections::hash_map::Entry;
+use std::ops::Range;
 
 use rustc_hash::FxHashMap;
 
-use super::steps::{self, KeyRange, Step, fields, is_like, wrong};
-use super::{DELETE_RESULTS, KeyState, OrderKind, Part, ScanHistory, WrongResult};
+use super::live::{KeyWrite, LiveKeys};
+use super::page::Page;
+use super::steps::{self, KeyRange, Step, Steps, wrong};
+use super::{DIFFERS, Gaps, KeyState, OrderKind, Part, ScanHistory, WrongResult};
 use crate::history::{Flaw, History, HistoryError, NEVER, OpId, Operation, Outcome, Packed, Value};
 use crate::verdict::{Anomaly, AnomalyKind};
 
 struct Builder<'a> {
     history: &'a History,
     built: ScanHistory,
-    keys: Vec<Packed<'a>>,
+    numbers: &'a FxHashMap<Packed<'a>, u32>,
+    live: LiveKeys,
     /// By key, the states of its values.
     states: Vec<FxHashMap<Packed<'a>, u32>>,
     ranges: FxHashMap<Packed<'a>, KeyRange>,
@@ -26,6 +30,10 @@ struct Builder<'a> {
     op: OpId,
     reads: Vec<KeyState>,
     written: Vec<u32>,
+    /// The keys that its scans read even if they are not live; `None` for all.
+    needed: Option<Vec<u32>>,
+    /// Whether its scans omit any key, live or not.
+    has_gaps: bool,
     groups: Vec<Vec<Part>>,
 }
 
@@ -34,35 +42,33 @@ impl ScanHistory {
     pub(crate) fn of(
         history: &History,
         kind: OrderKind,
+        gaps: Gaps<'_>,
         fits: &mut dyn FnMut(u64) -> bool,
     ) -> Result<Option<ScanHistory>, HistoryError> {
-        let checks_deletes = history
-            .header()
-            .other
-            .get(DELETE_RESULTS)
-            .is_some_and(|it| *it == true);
         let packed = steps::pack(history);
-        let mut values = packed.elements(3 * history.len()).iter();
-        let (mut all, mut numbers) = (Vec::with_capacity(history.len()), FxHashMap::default());
-        for operation in history.operations() {
-            let three = [(); 3].map(|()| values.next().expect("three for each operation"));
-            let parsed = steps::parse(operation, three, checks_deletes, &mut |key, step| {
-                if !matches!(step, Step::Scan(_)) {
-                    numbers.insert(key, 0_u32);
-                }
-                all.push((operation.id(), key, step));
-            });
-            parsed.map_err(|flaw| history.malformed(operation.id(), flaw))?;
-        }
-        let mut keys: Vec<Packed<'_>> = numbers.keys().copied().collect();
-        keys.sort_by_cached_key(|key| key.to_value());
-        numbers.extend(keys.iter().copied().zip(0_u32..));
-        let mut builder = Builder::new(history, kind, keys);
-        for of_one in all.chunk_by(|one, other| one.0 == other.0) {
-            builder.op = of_one[0].0;
+        let steps = Steps::of(history, &packed)?;
+        let mut builder = Builder::new(history, kind, &steps);
+        for of_one in steps.all.chunk_by(|one, other| one.0 == other.0) {
+            (builder.op, builder.has_gaps) = (of_one[0].0, false);
+            builder.live.advance_to(builder.op);
+            builder.needed = match gaps {
+                Gaps::Live(whole) if !whole.contains(&builder.op) => Some(Vec::new()),
+                _ => None,
+            };
+            // The steps of a transaction must agree with each other on every key.
+            if let Some(needed) = &mut builder.needed
+                && of_one.len() > 1
+                && of_one.iter().any(|it| matches!(it.2, Step::Scan(_)))
+            {
+                needed.extend(
+                    of_one
+                        .iter()
+                        .flat_map(|&(_, key, step)| keys_of(&steps, key, step)),
+                );
+            }
             for &(op, key, step) in of_one {
                 builder
-                    .step(key, step, &numbers)
+                    .step(key, step)
                     .map_err(|flaw| history.malformed(op, flaw))?;
             }
             builder.end(history.operation(builder.op));
@@ -76,7 +82,11 @@ impl ScanHistory {
 
     /// A state in words: `a = 1`, `a` or `no a`.
     pub(crate) fn show(&self, found: KeyState) -> String {
-        match (&self.keys[found.key as usize], &self.values[found.state as usize]) {
+        match (
+            &self.keys[found.key as usize],
+            &self.values[(found.state & !DIFFERS) as usize],
+        ) {
+            (key, value) if found.is_mismatch() => format!("{key} != {value}"),
             (key, _) if found.is_missing() => format!("no key {key}"),
             (key, Value::Nil) => format!("key {key}"),
             (key, value) => format!("{key} = {value}"),
@@ -88,6 +98,9 @@ impl ScanHistory {
             for part in (0..self.parts.len() as u32).rev() {
                 for write in self.writes(part) {
                     visit(write.state as usize, part);
+                    if (write.key as usize) < self.keys.len() {
+                        visit(self.any_write(write.key), part);
+                    }
                     if !write.is_missing() {
                         visit(KeyState::existing(write.key).state as usize, part);
                     }
@@ -109,14 +122,68 @@ impl ScanHistory {
     }
 }
 
+/// The keys that a step names, or that a scan returned.
+fn keys_of(steps: &Steps<'_>, key: Packed<'_>, step: Step<'_>) -> Vec<u32> {
+    let Step::Scan(result) = step else {
+        return vec![steps.numbers[&key]];
+    };
+    let entries = Page::parse(result, &steps.keys)
+        .into_iter()
+        .flat_map(|page| page.entries);
+    entries
+        .filter_map(|entry| steps.numbers.get(&entry.0).copied())
+        .collect()
+}
+
+/// The writes that can make a key exist. An indeterminate one had taken effect when its key was first found, if it is the
+/// key's only write. If its key was never found and its operation does nothing else, no order needs it.
+fn key_writes(history: &History, steps: &Steps<'_>) -> Vec<KeyWrite> {
+    let (mut writes, mut counts) = (Vec::new(), vec![0_u32; steps.keys.len()]);
+    for &(op, key, step) in &steps.all {
+        let record = history.operation(op).record();
+        if matches!(step, Step::Write(_)) && record.outcome != Outcome::Fail {
+            let (key, until) = (steps.numbers[&key], record.completed);
+            counts[key as usize] += 1;
+            writes.push(KeyWrite { op, key, until });
+        }
+    }
+    if writes.iter().all(|write| write.until != NEVER) {
+        return writes;
+    }
+    let (mut found_by, mut effects) = (vec![None::<u32>; steps.keys.len()], vec![0_u32; history.len()]);
+    for &(op, key, step) in &steps.all {
+        effects[op.0 as usize] += u32::from(matches!(step, Step::Write(_) | Step::Delete));
+        let until = match step {
+            Step::Read(value) if value.is_nil() => continue,
+            Step::Write(_) | Step::Delete | Step::Exists(false) => continue,
+            Step::Differs(_) | Step::Expects(_) => NEVER,
+            Step::Read(_) | Step::Exists(true) | Step::Scan(_) => history.operation(op).record().completed,
+        };
+        for key in keys_of(steps, key, step) {
+            found_by[key as usize] = Some(found_by[key as usize].unwrap_or(NEVER).min(until));
+        }
+    }
+    writes.retain_mut(|write| {
+        let (found_by, is_certain) = (found_by[write.key as usize], write.until != NEVER);
+        if !is_certain && counts[write.key as usize] == 1 {
+            write.until = found_by.unwrap_or(NEVER);
+        }
+        is_certain || found_by.is_some() || effects[write.op.0 as usize] > 1
+    });
+    writes
+}
+
 impl<'a> Builder<'a> {
-    fn new(history: &'a History, kind: OrderKind, keys: Vec<Packed<'a>>) -> Self {
+    fn new(history: &'a History, kind: OrderKind, steps: &'a Steps<'a>) -> Self {
+        let keys = &steps.keys;
         Builder {
             history,
+            numbers: &steps.numbers,
+            live: LiveKeys::new(history, keys.len(), key_writes(history, steps)),
             built: ScanHistory {
                 kind,
-                keys: keys.iter().map(|key| key.to_value()).collect(),
-                values: vec![Value::Nil; 4 * keys.len()],
+                keys: keys.clone(),
+                values: vec![Value::Nil; 5 * keys.len()],
                 parts: Vec::new(),
                 groups: Vec::new(),
                 wrong: Vec::new(),
@@ -134,22 +201,27 @@ impl<'a> Builder<'a> {
             reads: Vec::new(),
             written: Vec::new(),
             groups: vec![Vec::new(); if kind.per_key { keys.len() } else { 1 }],
-            keys,
+            needed: None,
+            has_gaps: false,
         }
     }
 
-    fn step(
-        &mut self,
-        key: Packed<'a>,
-        step: Step<'a>,
-        numbers: &FxHashMap<Packed<'a>, u32>,
-    ) -> Result<(), Flaw> {
+    fn step(&mut self, key: Packed<'a>, step: Step<'a>) -> Result<(), Flaw> {
         let found = match step {
             Step::Scan(result) => return self.scan(key, result),
-            Step::Read(value) | Step::Write(value) if !value.is_nil() => self.state(numbers[&key], value),
-            Step::Exists(true) => KeyState::existing(numbers[&key]),
-            _ => KeyState::missing(numbers[&key]),
+            Step::Read(value) | Step::Write(value) | Step::Expects(value) | Step::Differs(value)
+                if !value.is_nil() =>
+            {
+                self.state(self.numbers[&key], value)
+            }
+            Step::Exists(true) | Step::Differs(_) => KeyState::existing(self.numbers[&key]),
+            _ => KeyState::missing(self.numbers[&key]),
         };
+        if let Step::Differs(value) = step {
+            let state = found.state | if value.is_nil() { 0 } else { DIFFERS };
+            self.reads.push(KeyState { state, ..found });
+            return Ok(());
+        }
         if self.built.kind.snapshots && matches!(step, Step::Delete) {
             let (op, before, _) = self.touched[found.key as usize];
             if op != self.op {
@@ -158,7 +230,7 @@ impl<'a> Builder<'a> {
                 return Ok(());
             }
         }
-        if matches!(step, Step::Read(_) | Step::Exists(_)) {
+        if matches!(step, Step::Read(_) | Step::Exists(_) | Step::Expects(_)) {
             self.read(found, false);
         } else {
             match std::mem::replace(&mut self.touched[found.key as usize], (self.op, found, true)) {
@@ -213,7 +285,13 @@ impl<'a> Builder<'a> {
                 if by_scan { "scan" } else { "step" },
                 self.built.show(found)
             );
-            self.report(anomaly, like, self.keys[found.key as usize], &did, None);
+            self.report(
+                anomaly,
+                like,
+                self.built.keys[found.key as usize].clone(),
+                &did,
+                None,
+            );
         }
         if op != self.op || !is_own {
             self.touched[found.key as usize] = (self.op, found, false);
@@ -226,19 +304,40 @@ impl<'a> Builder<'a> {
             Entry::Occupied(known) => *known.get(),
             Entry::Vacant(new) => *new.insert(KeyRange::parse(request, &self.built.keys)?),
         };
-        let entries = self.entries(result).ok_or_else(|| {
-            wrong(
-                "scan",
-                "a result that is a list of [key, value] or of keys, or a map with keys of the written type",
-                result,
-            )
+        let Page {
+            entries,
+            is_ordered,
+            continues,
+        } = Page::parse(result, &self.built.keys).ok_or_else(|| {
+            let wanted =
+                "a result that is a list of [key, value] or of keys, or a map with keys of the written type";
+            wrong("scan", wanted, result)
         })?;
-        // A map promises no order, so its limit may have cut off any keys.
-        let shows_gaps = result.elements().is_some() || entries.len() < range.limit;
+        let is_complete = entries.len() < range.limit && !continues;
+        // A map promises no order, so any keys may have been cut off.
+        let shown_until = match entries.last().and_then(|last| self.numbers.get(&last.0)) {
+            _ if is_complete => range.end,
+            Some(&last) if is_ordered => (last as usize).clamp(range.start, range.end),
+            None if is_ordered && !entries.is_empty() => range.end,
+            _ => range.start,
+        };
+        let mut omitted = self
+            .candidates(range.start as u32..shown_until as u32)
+            .into_iter()
+            .peekable();
+        let mut read_gap = |builder: &mut Self, gap: Range<usize>| {
+            builder.has_gaps |= gap.start < gap.end.min(shown_until);
+            while let Some(key) = omitted.next_if(|&key| (key as usize) < gap.end) {
+                if key as usize >= gap.start {
+                    builder.read(KeyState::missing(key), true);
+                }
+            }
+        };
         let mut next = range.start;
         for (at, &(key, value)) in entries.iter().enumerate() {
-            let skipped = self.keys[next..range.end].iter().position(|&known| known == key);
-            let Some(skipped) = skipped.filter(|_| at < range.limit) else {
+            let place = self.numbers.get(&key).map(|&place| place as usize);
+            let Some(place) = place.filter(|place| (next..range.end).contains(place) && at < range.limit)
+            else {
                 let (anomaly, how) = match self.built.keys.binary_search(&key.to_value()) {
                     _ if entries[..at].iter().any(|entry| entry.0 == key) => {
                         (Anomaly::RepeatedKey, " twice".to_owned())
@@ -254,59 +353,38 @@ impl<'a> Builder<'a> {
                     ),
                 };
                 let did = format!("ran a scan that returned key {}{how}", key.to_value());
-                self.report(anomaly, AnomalyKind::GarbageRead, key, &did, None);
+                self.report(anomaly, AnomalyKind::GarbageRead, key.to_value(), &did, None);
                 return Ok(());
             };
-            if shows_gaps {
-                (next..next + skipped).for_each(|key| self.read(KeyState::missing(key as u32), true));
-            }
-            next += skipped + 1;
+            read_gap(self, next..place);
+            next = place + 1;
             let (key, value) = (next as u32 - 1, value.filter(|value| !value.is_nil()));
             let found = value.map_or(KeyState::existing(key), |value| self.state(key, value));
             self.read(found, true);
         }
-        if entries.len() < range.limit {
-            (next..range.end).for_each(|key| self.read(KeyState::missing(key as u32), true));
-        }
+        read_gap(self, next..range.end);
         Ok(())
     }
 
-    /// The keys and values that a scan returned, unless its result is malformed.
-    fn entries(&self, result: Packed<'a>) -> Option<Vec<(Packed<'a>, Option<Packed<'a>>)>> {
-        let Some(list) = result.elements() else {
-            let entry = |(key, value): (Packed<'a>, Packed<'a>)| {
-                is_like(&self.built.keys, &key.to_value()).then_some((key, Some(value)))
-            };
-            return if result.is_nil() {
-                Some(Vec::new())
-            } else {
-                result.entries()?.map(entry).collect()
-            };
+    /// The keys of a range that the current operation's scans read, in ascending order.
+    fn candidates(&self, range: Range<u32>) -> Vec<u32> {
+        let Some(needed) = &self.needed else {
+            return range.collect();
         };
-        let mut entries = Vec::with_capacity(list.len());
-        for entry in list.iter() {
-            entries.push(match fields(entry) {
-                [Some(key), value, None] => (key, value),
-                _ if entry.as_str().is_some() || entry.as_int().is_some() => (entry, None),
-                _ => return None,
-            });
-        }
-        Some(entries)
+        let completed = self.history.operation(self.op).record().completed;
+        let mut keys = Vec::from_iter(self.live.among(range.clone(), completed));
+        keys.extend(needed.iter().filter(|key| range.contains(key)));
+        keys.sort_unstable();
+        keys.dedup();
+        keys
     }
 
-    fn report(
-        &mut self,
-        anomaly: Anomaly,
-        like: AnomalyKind,
-        key: Packed<'_>,
-        did: &str,
-        writer: Option<OpId>,
-    ) {
+    fn report(&mut self, anomaly: Anomaly, like: AnomalyKind, key: Value, did: &str, writer: Option<OpId>) {
         if self.built.wrong.iter().all(|known| known.anomaly != anomaly) {
             self.built.wrong.push(WrongResult {
                 anomaly,
                 like,
-                key: key.to_value(),
+                key,
                 sentence: format!(
                     "T{} (line {}) {did}",
                     self.op.0,
@@ -328,26 +406,31 @@ impl<'a> Builder<'a> {
             }
         }
         let (reads, writes) = all.split_at(count);
+        let record = operation.record();
+        for access in all.iter().filter(|access| access.is_missing()) {
+            self.live
+                .note_absence(access.key, record.invoked, record.completed);
+        }
         if kind.per_key && writes.is_empty() {
             reads
-                .chunks(1)
-                .for_each(|read| self.add_part(operation, read, &[]));
+                .chunk_by(|one, other| one.key == other.key)
+                .for_each(|reads| self.add_part(operation, reads, &[]));
         } else if kind.snapshots && !writes.is_empty() {
             // The first committer wins: the commit must find the marks that its snapshot left (Biswas & Enea 2019).
-            let (keys, first) = (self.keys.len() as u32, self.built.values.len());
+            let (keys, first) = (self.built.keys.len() as u32, self.built.values.len());
             self.built.values.resize(first + writes.len(), Value::Nil);
             let marks = writes.iter().zip(first as u32..).map(|(write, state)| KeyState {
                 key: keys + write.key,
                 state,
             });
             let marks: Vec<KeyState> = marks.collect();
-            if reads.is_empty() {
-                self.add_part(operation, &[], &[writes, &marks[..]].concat());
+            if reads.is_empty() && !self.has_gaps || record.completed == NEVER {
+                self.add_part(operation, reads, &[writes, &marks[..]].concat());
             } else {
                 self.add_part(operation, reads, &marks);
                 self.add_part(operation, &marks, writes);
             }
-        } else if !all.is_empty() {
+        } else if !all.is_empty() || self.has_gaps {
             self.add_part(operation, reads, writes);
         }
         all.clear();
@@ -384,11 +467,12 @@ impl<'a> Builder<'a> {
             built.groups.push((key, start..built.parts.len() as u32));
         }
         built.index_sources();
-        for part in 0..self.built.parts.len() as u32 {
-            let is_unwritten = |read: &&KeyState| !read.is_missing() && self.built.sources(**read).is_empty();
-            let Some(&read) = self.built.reads(part).iter().find(is_unwritten) else {
-                continue;
-            };
+        let built = &self.built;
+        let completed = (0..built.parts.len() as u32).filter(|&part| built.part(part).completed != NEVER);
+        let reads = completed.flat_map(|part| built.reads(part).iter().map(move |&read| (part, read)));
+        let is_unwritten =
+            |read: KeyState| !read.is_missing() && !read.is_mismatch() && built.sources(read).is_empty();
+        for (part, read) in Vec::from_iter(reads.filter(|it| is_unwritten(it.1))) {
             let writer = self.discarded.get(&read.state).copied();
             let (anomaly, like, who) = match writer {
                 None => (
@@ -409,7 +493,13 @@ impl<'a> Builder<'a> {
             };
             self.op = self.built.part(part).op;
             let did = format!("found {}, which {who}", self.built.show(read));
-            self.report(anomaly, like, self.keys[read.key as usize], &did, writer);
+            self.report(
+                anomaly,
+                like,
+                self.built.keys[read.key as usize].clone(),
+                &did,
+                writer,
+            );
         }
         self.built
     }

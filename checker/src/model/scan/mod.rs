@@ -4,12 +4,17 @@
 //! set of [`Part`]s that read and write registers, and is valid if they have an order in which each read finds its state.
 
 mod build;
+mod items;
+mod live;
+mod page;
 mod steps;
 
 use std::ops::Range;
 
 use crate::history::{History, NEVER, OpId, Value, is_scan};
 use crate::verdict::{Anomaly, AnomalyKind, ConsistencyModel, Evidence};
+pub(crate) use items::as_registers;
+pub use page::is_continuation;
 
 /// The header's field for what a scan promises: `snapshot` or `per-key`.
 pub const SCANS: &str = "scans";
@@ -101,6 +106,19 @@ impl OrderKind {
     }
 }
 
+/// The keys that scans read as missing.
+#[derive(Clone, Copy)]
+pub(crate) enum Gaps<'a> {
+    /// All that they omit.
+    All,
+    /// Only those that may exist at the time, which suffices for orders that respect real time. The scans of these
+    /// operations still read all.
+    Live(&'a [OpId]),
+}
+
+/// Marks a read that accepts every state but its own.
+const DIFFERS: u32 = 1 << 31;
+
 /// A read or a write. Each state belongs to one key: it is missing, it exists, or it has a certain value.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct KeyState {
@@ -124,16 +142,24 @@ impl KeyState {
         self.state == 2 * self.key
     }
 
+    /// Whether this is the read of a mismatch, which found any other state.
+    pub(crate) fn is_mismatch(self) -> bool {
+        self.state & DIFFERS != 0
+    }
+
     /// Whether this read can happen while its key is in `state`.
     #[inline]
     pub(crate) fn accepts(self, state: u32) -> bool {
-        self.state == state || self.state == 2 * self.key + 1 && state != 2 * self.key
+        self.state == state
+            || self.state == 2 * self.key + 1 && state != 2 * self.key
+            || self.is_mismatch() && self.state != state | DIFFERS
     }
 }
 
 /// What happens at one moment: an operation, its share of one key, or a transaction's snapshot or commit.
 ///
-/// An indeterminate part reads nothing. It can come last in any order, which is as good as never.
+/// An indeterminate part can come last in any order, which is as good as never. It reads nothing, unless it is a cas:
+/// then its read is a condition, without which it has no effect.
 #[derive(Clone, Copy)]
 pub(crate) struct Part {
     pub(crate) op: OpId,
@@ -170,7 +196,8 @@ pub(crate) struct ScanHistory {
     /// The deletes whose snapshot may have lacked their key. They count as writes, although SQL would write nothing.
     pub(crate) blind_deletes: Vec<(OpId, u32)>,
     accesses: Vec<KeyState>,
-    /// The parts that leave each state, and by state where they start.
+    /// The parts that leave each state, and by state where they start. The states from `4 * keys.len()` stand for any
+    /// write of each key.
     sources: Vec<u32>,
     first_source: Vec<u32>,
 }
@@ -193,11 +220,35 @@ impl ScanHistory {
         &self.accesses[start as usize..end as usize]
     }
 
-    /// The parts that leave a state which a read accepts, by invocation.
+    /// The parts that may leave a state which a read accepts, by invocation. For a mismatch, only some of them
+    /// [explain](Self::explains) it.
     #[inline]
     pub(crate) fn sources(&self, read: KeyState) -> &[u32] {
-        let state = read.state as usize;
+        let state = match read.is_mismatch() {
+            true => self.any_write(read.key),
+            false => read.state as usize,
+        };
         &self.sources[self.first_source[state] as usize..self.first_source[state + 1] as usize]
+    }
+
+    fn any_write(&self, key: u32) -> usize {
+        4 * self.keys.len() + key as usize
+    }
+
+    /// Whether one of a read's sources leaves a state that the read accepts.
+    #[inline]
+    pub(crate) fn explains(&self, source: u32, read: KeyState) -> bool {
+        let is_accepted = |write: &KeyState| write.key == read.key && read.accepts(write.state);
+        !read.is_mismatch() || self.writes(source).iter().any(is_accepted)
+    }
+
+    /// The state that an indeterminate cas must find to have an effect.
+    #[inline]
+    pub(crate) fn condition(&self, part: u32) -> Option<KeyState> {
+        self.reads(part)
+            .first()
+            .copied()
+            .filter(|_| self.part(part).completed == NEVER)
     }
 
     /// Whether one part of a group must precede another, whatever they read.

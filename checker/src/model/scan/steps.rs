@@ -2,7 +2,12 @@
 
 use std::mem::discriminant;
 
-use crate::history::{Flaw, History, Operation, Outcome, Packed, Packer, Parts, Value, Word, is_scan};
+use rustc_hash::FxHashMap;
+
+use super::DELETE_RESULTS;
+use crate::history::{
+    Flaw, History, HistoryError, OpId, Operation, Outcome, Packed, Packer, Parts, Value, Word, is_scan,
+};
 use crate::model::Function;
 
 /// What an operation observed of a key, or did to it. Nil stands for a missing key.
@@ -10,10 +15,52 @@ use crate::model::Function;
 pub(super) enum Step<'a> {
     Read(Packed<'a>),
     Exists(bool),
+    /// A mismatch found any other value.
+    Differs(Packed<'a>),
+    /// An indeterminate cas had its effect only if it found this value.
+    Expects(Packed<'a>),
     Write(Packed<'a>),
     Delete,
     /// The result of a scan, which has a range in place of a key.
     Scan(Packed<'a>),
+}
+
+/// The steps of a history, and its keys.
+pub(super) struct Steps<'a> {
+    /// Each step with its operation and its key.
+    pub(super) all: Vec<(OpId, Packed<'a>, Step<'a>)>,
+    /// In ascending order.
+    pub(super) keys: Vec<Value>,
+    /// By key, its place among `keys`.
+    pub(super) numbers: FxHashMap<Packed<'a>, u32>,
+}
+
+impl<'a> Steps<'a> {
+    /// `packed` comes from [`pack`].
+    pub(super) fn of(history: &History, packed: &'a Packer) -> Result<Steps<'a>, HistoryError> {
+        let checks_deletes = history
+            .header()
+            .other
+            .get(DELETE_RESULTS)
+            .is_some_and(|it| *it == true);
+        let mut values = packed.elements(3 * history.len()).iter();
+        let (mut all, mut numbers) = (Vec::with_capacity(history.len()), FxHashMap::default());
+        for operation in history.operations() {
+            let three = [(); 3].map(|()| values.next().expect("three for each operation"));
+            let parsed = parse(operation, three, checks_deletes, &mut |key, step| {
+                if !matches!(step, Step::Scan(_)) {
+                    numbers.insert(key, 0_u32);
+                }
+                all.push((operation.id(), key, step));
+            });
+            parsed.map_err(|flaw| history.malformed(operation.id(), flaw))?;
+        }
+        let mut keys: Vec<Packed<'_>> = numbers.keys().copied().collect();
+        keys.sort_by_cached_key(|key| key.to_value());
+        numbers.extend(keys.iter().copied().zip(0_u32..));
+        let keys = keys.into_iter().map(Packed::to_value).collect();
+        Ok(Steps { all, keys, numbers })
+    }
 }
 
 /// The key, the argument and the result of each operation, one after another.
@@ -43,7 +90,7 @@ fn current(operation: Operation<'_>) -> Option<Word> {
         .details()?
         .current
         .present()
-        .filter(|_| operation.record().mismatched)
+        .filter(|_| operation.record().mismatched && operation.outcome() == Outcome::Fail)
 }
 
 pub(super) fn wrong(f: &str, wanted: &'static str, found: Packed<'_>) -> Flaw {
@@ -55,13 +102,27 @@ pub(super) fn wrong(f: &str, wanted: &'static str, found: Packed<'_>) -> Flaw {
 }
 
 /// Calls `add` with each step of an operation and its key. Without a result, an operation has only its writes.
-pub(super) fn parse<'a>(
+fn parse<'a>(
     operation: Operation<'_>,
     [key, input, output]: [Packed<'a>; 3],
     checks_deletes: bool,
     add: &mut impl FnMut(Packed<'a>, Step<'a>),
 ) -> Result<(), Flaw> {
-    let is_ok = operation.outcome() == Outcome::Ok;
+    let (f, is_ok) = (operation.f(), operation.outcome() == Outcome::Ok);
+    if let (Some(Function::Cas), [Some(expected), Some(_), None]) = (Function::named(f), fields(input))
+        && operation.asked_rev().is_none()
+    {
+        match operation.outcome() {
+            Outcome::Info => add(key, Step::Expects(expected)),
+            // A reported value says more, unless it is the expected one.
+            Outcome::Fail
+                if operation.record().mismatched && (current(operation).is_none() || output == expected) =>
+            {
+                add(key, Step::Differs(expected));
+            }
+            _ => {}
+        }
+    }
     let mut step = |f: &str, key: Packed<'a>, value: Option<Packed<'a>>| -> Result<(), Flaw> {
         let required = || value.ok_or_else(|| wrong(f, "a step of the form [f, key, value]", key));
         match Function::named(f) {
@@ -96,7 +157,6 @@ pub(super) fn parse<'a>(
         }
         Ok(())
     };
-    let f = operation.f();
     match Function::named(f) {
         Some(Function::Set) => step(f, key, Some(input)),
         Some(Function::Cas) if current(operation).is_some() => step("r", key, Some(output)),
@@ -152,7 +212,7 @@ impl KeyRange {
     pub(super) fn parse(request: Packed<'_>, keys: &[Value]) -> Result<KeyRange, Flaw> {
         let malformed = || {
             let wanted =
-                "null, or a map with any of prefix, from and to, of the keys' type, and a positive limit";
+                "null, or a map with any of prefix, from and to, of the keys' type, and an integer limit";
             wrong("scan", wanted, request)
         };
         let (mut start, mut end, mut limit) = (0, keys.len(), usize::MAX);
@@ -161,10 +221,15 @@ impl KeyRange {
             Value::Map(fields) => fields,
             _ => return Err(malformed()),
         };
-        for (name, bound) in fields.iter().filter(|(_, bound)| !bound.is_nil()) {
+        // Go's zero values, "" and a limit of 0, restrict nothing. Nor does Redis's limit of -1.
+        for (name, bound) in fields
+            .iter()
+            .filter(|(_, bound)| !bound.is_nil() && bound.as_str() != Some(""))
+        {
             let below = keys.partition_point(|key| key < bound);
             match (name.as_str(), bound) {
                 (Some("limit"), &Value::Int(most @ 1..)) => limit = most as usize,
+                (Some("limit"), Value::Int(-1 | 0)) => {}
                 _ if !is_like(keys, bound) => return Err(malformed()),
                 (Some("from"), _) => start = start.max(below),
                 (Some("to"), _) => end = end.min(below),

@@ -33,6 +33,7 @@ use super::counterexample::check_ending;
 use super::outcome::{Fault, Proof, UNKNOWN};
 use super::witness::operations;
 use crate::history::{History, HistoryError, Outcome};
+use crate::model::scan::as_registers;
 use crate::model::{CheckError, as_transactions};
 use crate::sort::ColdSort;
 use crate::verdict::{
@@ -75,7 +76,20 @@ pub(super) fn verify(
         return Ok(Fault::new("consistency_models", problem).into());
     }
     if model == ModelName::Scan {
-        return scan::verify(&claim.verdict, history, &options.consistency_models);
+        let proof = scan::verify(&claim.verdict, history, &options.consistency_models)?;
+        let (ClaimedVerdict::Illegal(found), Proof::Wrong(_) | Proof::Undecided(_)) =
+            (&claim.verdict, &proof)
+        else {
+            return Ok(proof);
+        };
+        let (registers, options) = as_registers(history, &options)?;
+        let question = Question {
+            history: &registers,
+            model: ModelName::RwRegister,
+            options: &options,
+            anomalies: &[],
+        };
+        return Ok(question.counterexample(found, history).unwrap_or(proof));
     }
     // Report a malformed history as an error in the input, not as a wrong proof.
     validate(history, model, &options)?;
@@ -191,26 +205,32 @@ impl Question<'_> {
         match verdict {
             ClaimedVerdict::Anomalies(results) => self.results(results),
             ClaimedVerdict::Legal(witness) => self.legal(witness["orders"].get(0)),
-            ClaimedVerdict::Illegal(found) => {
-                let name = found["anomaly"].as_str().unwrap_or_default();
-                let kind = self.kind("counterexample.anomaly", name)?;
-                if !self.forbidden(kind) {
-                    let problem = format!("{kind} is allowed by the requested consistency models");
-                    return Err(Fault::new("counterexample.anomaly", problem));
-                }
-                let claimed = ClaimedCase::read(found, kind, "counterexample", "operations", self.history)?;
-                self.case(&claimed)?;
-                check_ending(found, self.history, &claimed.named)?;
-                Ok(self.illegal(kind, 1))
-            }
+            ClaimedVerdict::Illegal(found) => self.counterexample(found, self.history),
             ClaimedVerdict::Unknown | ClaimedVerdict::Other(_) => Ok(Proof::Undecided(UNKNOWN.to_owned())),
         }
+    }
+
+    /// Verifies the worst case of an anomaly. `recorded` is the history before it was rewritten, if it was.
+    fn counterexample(&self, found: &Json, recorded: &History) -> Result<Proof, Fault> {
+        let name = found["anomaly"].as_str().unwrap_or_default();
+        let kind = self.kind("counterexample.anomaly", name)?;
+        if !self.forbidden(kind) {
+            let problem = format!("{kind} is allowed by the requested consistency models");
+            return Err(Fault::new("counterexample.anomaly", problem));
+        }
+        let claimed = ClaimedCase::read(found, kind, "counterexample", "operations", recorded)?;
+        self.case(&claimed)?;
+        check_ending(found, recorded, &claimed.named)?;
+        Ok(self.illegal(kind, 1))
     }
 
     /// Verifies a counterexample to one of `rules`. `recorded` is the history before it was rewritten as transactions.
     fn violation(&self, found: &Json, recorded: &History, rules: &[Visibility]) -> Result<Proof, Fault> {
         let name = found["anomaly"].as_str().unwrap_or_default();
-        let kind = facts::kind(name).filter(|&kind| self.criteria().forbids(kind));
+        let may_diverge = rules.iter().all(|rule| rule.is_per_key());
+        let kind = facts::kind(name).filter(|&kind| {
+            self.criteria().forbids(kind) && !(may_diverge && kind == AnomalyKind::IncompatibleOrder)
+        });
         let claimed = ClaimedCase::read(
             found,
             kind.unwrap_or(Visibility::KIND),
@@ -225,9 +245,11 @@ impl Question<'_> {
         if kind.is_some() {
             checked = self.case(&claimed);
         }
-        for rule in rules.iter().flat_map(|rule| rule.simpler().iter().chain([rule])) {
-            if checked.is_err() && serde_json::json!(rule.violation().0) == name {
-                checked = visibility::check(&claimed, &self.facts()?, *rule);
+        for requested in rules {
+            for &rule in requested.simpler().iter().chain([requested]) {
+                if checked.is_err() && serde_json::json!(rule.violation().0) == name {
+                    checked = visibility::check(&claimed, &self.facts()?, rule, requested.is_per_key());
+                }
             }
         }
         checked.map(|()| {
@@ -319,7 +341,7 @@ impl Question<'_> {
         }
         let facts = self.facts()?;
         if let Some(rule) = self.broken_rule(claimed.kind) {
-            return visibility::check(claimed, &facts, rule);
+            return visibility::check(claimed, &facts, rule, false);
         }
         match claimed.kind {
             AnomalyKind::LongFork => orders::check(claimed, &facts, Evidence::Data, true),
@@ -477,7 +499,7 @@ impl Question<'_> {
         };
         let (facts, mut simpler) = (self.facts()?, rule.simpler().iter().copied());
         Ok(simpler
-            .find(|&simpler| visibility::check(claimed, &facts, simpler).is_ok())
+            .find(|&simpler| visibility::check(claimed, &facts, simpler, false).is_ok())
             .or(Some(rule)))
     }
 

@@ -1,13 +1,15 @@
 //! Verifies results of model `scan`: replays a witness, or tries every order of a counterexample.
 
+use std::ops::Range;
+
 use rustc_hash::FxHashMap;
 use serde_json::{Value as Json, json};
 
-use super::cases::ClaimedCase;
+use super::cases::{ClaimedCase, operation};
 use super::holds;
-use crate::history::{History, NEVER, available};
+use crate::history::{History, OpId, Outcome, available, is_scan};
 use crate::model::CheckError;
-use crate::model::scan::{KeyState, OrderKind, ScanHistory};
+use crate::model::scan::{Gaps, KeyState, OrderKind, ScanHistory};
 use crate::proof::claim::ClaimedVerdict;
 use crate::proof::outcome::{Fault, Proof, UNKNOWN};
 use crate::proof::witness::operations;
@@ -23,16 +25,98 @@ pub(super) fn verify(
         OrderKind::of(history, models).map_err(CheckError::NoMeasure)?,
         available().unwrap_or(u64::MAX),
     );
-    let proof = match (
-        ScanHistory::of(history, kind, &mut |bytes| bytes < memory)?,
-        verdict,
-    ) {
-        (None, _) => Ok(Proof::Undecided("the scans do not fit in memory".to_owned())),
-        (Some(scans), ClaimedVerdict::Legal(witness)) => replay(witness, history, &scans, models),
-        (Some(scans), ClaimedVerdict::Illegal(found)) => refute(found, history, &scans, models),
-        _ => Ok(Proof::Undecided(UNKNOWN.to_owned())),
+    let attempt = |kind, gaps: Gaps<'_>| -> Result<Proof, CheckError> {
+        let proof = match (
+            ScanHistory::of(history, kind, gaps, &mut |bytes| bytes < memory)?,
+            verdict,
+        ) {
+            (None, _) => Ok(Proof::Undecided("the scans do not fit in memory".to_owned())),
+            (Some(scans), ClaimedVerdict::Legal(witness)) => replay(witness, history, &scans, models),
+            (Some(scans), ClaimedVerdict::Illegal(found)) => refute(found, history, &scans, models),
+            _ => Ok(Proof::Undecided(UNKNOWN.to_owned())),
+        };
+        Ok(proof.unwrap_or_else(Proof::from))
     };
-    Ok(proof.unwrap_or_else(Proof::from))
+    // The live keys suffice for most proofs, and take far less memory.
+    let (first, named) = match verdict {
+        ClaimedVerdict::Illegal(found) => {
+            let named = found["operations"].as_array().into_iter().flatten();
+            (
+                kind,
+                Vec::from_iter(named.filter_map(|it| operation(&it["id"], history.len()))),
+            )
+        }
+        _ => (
+            OrderKind {
+                respects: Evidence::Realtime,
+                ..kind
+            },
+            Vec::new(),
+        ),
+    };
+    match attempt(first, Gaps::Live(&[]))? {
+        proof @ Proof::Holds { .. } => Ok(proof),
+        _ if first.respects != kind.respects => attempt(kind, Gaps::All),
+        _ if !named.is_empty() => attempt(kind, Gaps::Live(&named)),
+        proof => Ok(proof),
+    }
+}
+
+/// The parts of a group that a witness lists, in its order.
+fn listed(
+    order: &[OpId],
+    history: &History,
+    scans: &ScanHistory,
+    group: &Range<u32>,
+    place: &str,
+) -> Result<Vec<u32>, Fault> {
+    let (mut parts, mut is_listed) = (Vec::new(), vec![false; group.len()]);
+    for &op in order {
+        let mut own = scans.parts_of(op, group);
+        // A scan has no part in the order of a key that was certainly missing.
+        if own.is_empty() && scans.kind.per_key && is_scan(history.operation(op).f()) {
+            continue;
+        }
+        let part = own.find(|&part| !std::mem::replace(&mut is_listed[(part - group.start) as usize], true));
+        let problem = "an operation is listed too often, or had no effect";
+        parts.push(part.ok_or_else(|| Fault::at(history, op, place, problem))?);
+    }
+    for part in group
+        .clone()
+        .filter(|&part| !is_listed[(part - group.start) as usize])
+    {
+        let operation = history.operation(scans.part(part).op);
+        match operation.outcome() {
+            Outcome::Info => {}
+            Outcome::Fail => parts.insert(place_of_mismatch(scans, &parts, part), part),
+            Outcome::Ok => {
+                return Err(Fault::at(
+                    history,
+                    operation.id(),
+                    place,
+                    "a completed operation is missing",
+                ));
+            }
+        }
+    }
+    Ok(parts)
+}
+
+/// The first place in `order` at which a mismatch can have its result. Older witnesses do not list mismatches.
+fn place_of_mismatch(scans: &ScanHistory, order: &[u32], mismatch: u32) -> usize {
+    let read = scans.reads(mismatch)[0];
+    let first = order
+        .iter()
+        .rposition(|&part| scans.precedes(part, mismatch, scans.kind.respects));
+    let mut state = KeyState::missing(read.key).state;
+    for (at, &part) in order.iter().enumerate() {
+        if Some(at) > first && read.accepts(state) {
+            return at;
+        }
+        let write = scans.writes(part).iter().find(|write| write.key == read.key);
+        state = write.map_or(state, |write| write.state);
+    }
+    order.len()
 }
 
 fn replay(
@@ -57,16 +141,15 @@ fn replay(
             wrong.sentence.clone(),
         ));
     }
-    let (mut done, mut states) = (vec![false; scans.parts.len()], FxHashMap::<u32, u32>::default());
+    let mut states = FxHashMap::<u32, u32>::default();
     for (number, (_, group)) in scans.groups.iter().enumerate() {
         let place = format!("witness.orders[{number}].order");
         let fault = |op, problem: &str| Fault::at(history, op, place.clone(), problem);
         // Of the parts so far, the one that was invoked last, and that of each process.
         let (mut latest, mut of_process) = (None::<u32>, FxHashMap::<u64, u32>::default());
-        for op in operations(&witness["orders"][number]["order"], &place, history)? {
-            let part = scans.parts_of(op, group).find(|&part| !done[part as usize]);
-            let part = part.ok_or_else(|| fault(op, "an operation is listed too often, or had no effect"))?;
-            done[part as usize] = true;
+        let order = operations(&witness["orders"][number]["order"], &place, history)?;
+        for part in listed(&order, history, scans, group, &place)? {
+            let op = scans.part(part).op;
             let own = of_process.entry(scans.part(part).process).or_insert(part);
             if latest
                 .into_iter()
@@ -84,16 +167,11 @@ fn replay(
                 .chain([part])
                 .max_by_key(|&part| scans.part(part).invoked);
             let state = |key: u32| states.get(&key).copied().unwrap_or(KeyState::missing(key).state);
-            if !scans.reads(part).iter().all(|read| read.accepts(state(read.key))) {
+            if scans.reads(part).iter().all(|read| read.accepts(state(read.key))) {
+                states.extend(scans.writes(part).iter().map(|write| (write.key, write.state)));
+            } else if scans.condition(part).is_none() {
                 return Err(fault(op, "an operation cannot have its result at this place"));
             }
-            states.extend(scans.writes(part).iter().map(|write| (write.key, write.state)));
-        }
-        if let Some(part) = group
-            .clone()
-            .find(|&part| !done[part as usize] && scans.part(part).completed != NEVER)
-        {
-            return Err(fault(scans.part(part).op, "a completed operation is missing"));
         }
     }
     Ok(holds(match scans.kind.per_key {

@@ -1,5 +1,9 @@
 //! Verifies a commit order, or that a few transactions have none, from the definition of each [`Visibility`].
 
+use std::collections::BTreeSet;
+
+use petgraph::algo::toposort;
+use petgraph::graph::DiGraph;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::cases::{ClaimedCase, has_bad_read};
@@ -67,8 +71,7 @@ impl<'f> Members<'f> {
             {
                 let (key, shown) = (&step.key, facts.shown(&step.value));
                 let own = facts.writes(id, key).filter(|write| write.0 < at).last();
-                if rule == Visibility::ReadYourWrites && own.is_some_and(|(_, own)| shown.last() != Some(own))
-                {
+                if rule == Visibility::ReadYourWrites && own.is_some_and(|(_, own)| !shown.contains(own)) {
                     misses_own = Some(id);
                 }
                 let writer = |value| facts.writer(key, value).map(|(by, _)| by);
@@ -115,7 +118,11 @@ impl<'f> Members<'f> {
             false => vec![None],
         };
         let sessions = keys.into_iter().filter_map(|key| self.earlier(id, key).next());
-        sessions.chain(self.sources(id)).collect()
+        // A replica may merge other appends in after a transaction's own.
+        let sources = self
+            .sources(id)
+            .filter(|&source| source != id || !self.rule.is_per_key());
+        sessions.chain(sources).collect()
     }
 
     /// The transactions that are visible to a reader's read `at`. Paths are followed only through those that are
@@ -180,11 +187,99 @@ impl<'f> Members<'f> {
         visible.extend(source);
         visible
     }
+
+    /// A transaction whose session has no order of some key's writes that explains its reads.
+    fn without_own_order(&self) -> Option<OpId> {
+        let mut sessions = FxHashMap::<(u64, &Value), Vec<OpId>>::default();
+        for &id in self
+            .ids
+            .iter()
+            .filter(|&&id| self.facts.of_id(id).outcome == Outcome::Ok)
+        {
+            for key in self.facts.keys(id) {
+                sessions
+                    .entry((self.facts.of_id(id).process, key))
+                    .or_default()
+                    .push(id);
+            }
+        }
+        let wrong = sessions
+            .iter()
+            .filter(|((_, key), session)| match self.facts.lists {
+                true => !self.lists_grow(session, key),
+                false => !self.has_own_order(session, key),
+            });
+        wrong
+            .map(|(_, session)| session[session.len() - 1])
+            .chain(self.misses_own)
+            .min()
+    }
+
+    /// Whether each list that a session read has all elements that it had appended or read before, as the rule says.
+    fn lists_grow(&self, session: &[OpId], key: &Value) -> bool {
+        let mut required: Vec<&Value> = Vec::new();
+        for &id in session {
+            let own = || self.facts.writes(id, key).map(|write| write.1);
+            for read in self.reads[&id].iter().filter(|read| read.key == key) {
+                let shown = FxHashSet::from_iter(read.values.iter().chain(own()));
+                if !required.iter().all(|value| shown.contains(value)) {
+                    return false;
+                }
+                if self.rule == Visibility::MonotonicReads {
+                    required = read.values.iter().collect();
+                }
+            }
+            required.extend(own().filter(|_| self.rule == Visibility::ReadYourWrites));
+        }
+        true
+    }
+
+    /// Whether the constraints on one session's order of a register's versions have no cycle. `None` is the initial one.
+    fn has_own_order(&self, session: &[OpId], key: &Value) -> bool {
+        let (mut edges, mut visible, mut seen) = (Vec::new(), None, Vec::new());
+        for &id in session {
+            for read in self.reads[&id].iter().filter(|read| read.key == key) {
+                let version = read.sources.last().copied();
+                edges.push((visible, version));
+                match self.rule {
+                    Visibility::MonotonicReads => visible = version,
+                    _ => seen.push(version),
+                }
+            }
+            if self.rule == Visibility::ReadYourWrites && self.facts.writes(id, key).next().is_some() {
+                edges.extend(seen.drain(..).chain([visible]).map(|older| (older, Some(id))));
+                visible = Some(id);
+            }
+        }
+        let versions = BTreeSet::from_iter(edges.iter().filter_map(|edge| edge.1));
+        let mut latest = FxHashMap::default();
+        for &id in &versions {
+            let writer = self.facts.of_id(id);
+            edges.push((latest.get(&writer.process).copied(), Some(id)));
+            latest.extend((writer.outcome == Outcome::Ok).then_some((writer.process, id)));
+        }
+        let nodes = FxHashMap::from_iter(versions.into_iter().zip(1_u32..));
+        let node = |version: Option<OpId>| version.map_or(0, |id| nodes[&id]);
+        let edges = edges
+            .iter()
+            .filter(|edge| edge.0 != edge.1)
+            .map(|edge| (node(edge.0), node(edge.1)));
+        toposort(&DiGraph::<(), ()>::from_edges(edges), None).is_ok()
+    }
 }
 
-/// Checks that the named transactions have no commit order under `rule`.
-pub(super) fn check(claimed: &ClaimedCase<'_>, facts: &Facts<'_>, rule: Visibility) -> Result<(), Fault> {
+/// Checks that the named transactions have no commit order under `rule`. With `has_own_orders`, sessions need not agree
+/// on the order of writes.
+pub(super) fn check(
+    claimed: &ClaimedCase<'_>,
+    facts: &Facts<'_>,
+    rule: Visibility,
+    has_own_orders: bool,
+) -> Result<(), Fault> {
     let members = Members::of(facts, &claimed.named, rule);
+    if has_own_orders && members.without_own_order().is_some() {
+        return Ok(());
+    }
     let mut edges: FxHashSet<(OpId, OpId)> = FxHashSet::default();
     for &reader in &members.ids {
         edges.extend(
@@ -193,7 +288,11 @@ pub(super) fn check(claimed: &ClaimedCase<'_>, facts: &Facts<'_>, rule: Visibili
                 .into_iter()
                 .map(|before| (before, reader)),
         );
-        for (at, read) in members.reads[&reader].iter().enumerate() {
+        for (at, read) in members.reads[&reader]
+            .iter()
+            .enumerate()
+            .filter(|_| !has_own_orders)
+        {
             let is_absent = |id: &OpId| {
                 facts
                     .writes(*id, read.key)
@@ -261,6 +360,11 @@ pub(super) fn replay(
             "must list each operation that took effect once, and no other",
         ));
     }
+    if rule.is_per_key()
+        && let Some(id) = members.without_own_order()
+    {
+        return fault(id, &format!("ends a session that violates {}", rule.as_str()));
+    }
     let mut versions: FxHashMap<&Value, Vec<(usize, &Value)>> = FxHashMap::default();
     let mut work = 0;
     for (&id, position) in order.iter().zip(1..) {
@@ -277,7 +381,11 @@ pub(super) fn replay(
                 "precedes what it read, or an earlier operation of its process",
             );
         }
-        for (at, read) in members.reads[&id].iter().enumerate() {
+        for (at, read) in members.reads[&id]
+            .iter()
+            .enumerate()
+            .filter(|_| !rule.is_per_key())
+        {
             let source = read.sources.last().map_or(0, |source| positions[source]);
             let versions = versions.get(read.key).map_or(&[][..], Vec::as_slice);
             let (seen, newer) = versions.split_at(versions.partition_point(|version| version.0 <= source));

@@ -9,7 +9,7 @@ use std::io::Read;
 
 use rustc_hash::FxHashMap;
 
-use super::jsonl::{header_of, misplaced_result};
+use super::jsonl::{header_of, in_lower_case, misplaced_result, wrapper_hint};
 use super::source::Source;
 use super::stamp::displayed;
 use super::{Renames, Tuples, is_keyed_read, refuse_unsplit, unreadable};
@@ -26,8 +26,8 @@ const HEADER_COMMENT: &str = "; ordeal ";
 /// Whether the first operations have `[key value]` pairs as values, as `jepsen.independent` writes them.
 pub(super) fn is_keyed(first: &[u8], renames: &Renames) -> bool {
     let mut parser = Parser::new(first);
-    if let Ok(Some('[' | '(')) = parser.peek() {
-        parser.skip();
+    if parser.open_events().is_err() {
+        return false;
     }
     while let Ok(Some('{')) = parser.peek() {
         let spot = parser.spot();
@@ -435,6 +435,7 @@ fn event<R: Read>(
     // The first form in a verdict-relevant field that could be read only approximately. It is an error unless this is
     // a nemesis event.
     let mut defect = None;
+    let mut has_capitals = false;
     parser.skip();
     while !parser.closes('}', opened, 0)? {
         let spot = parser.spot();
@@ -463,7 +464,10 @@ fn event<R: Read>(
                 name if word(&name) == Some("nemesis") => process = Process::Nemesis,
                 name => process_name = Some(text(name)),
             },
-            Field::Type => kind = Some(self::kind(&value).map_err(field)?),
+            Field::Type => {
+                kind = Some(self::kind(&value).map_err(field)?);
+                has_capitals = word(&value).is_some_and(|word| word.starts_with(char::is_uppercase));
+            }
             Field::F => f = value,
             Field::Value => (event.value, has_value) = (value, true),
             Field::Key => event.key = Some(value).filter(|key| !(key.is_nil() && parser.is_json())),
@@ -485,7 +489,8 @@ fn event<R: Read>(
         }
     }
     event.process = process;
-    event.kind = kind.ok_or_else(|| field("the event has no :type".to_owned()))?;
+    event.kind =
+        kind.ok_or_else(|| field(format!("the event has no :type{}", wrapper_hint(&event.other))))?;
     event.index = index.unwrap_or(0);
     let is_remark = process == Process::Nemesis
         || process_name.is_some() && event.kind == EventKind::Info && !writes(word(&f).unwrap_or_default());
@@ -500,6 +505,9 @@ fn event<R: Read>(
         Value::Nil => return Err(field("the event has no :f".to_owned())),
         other => return Err(field(format!("a function must be a keyword, not {other}"))),
     };
+    if has_capitals && let Some(f) = in_lower_case(&event.f) {
+        event.f = Name::from(f);
+    }
     if let Some(new) = renames.get(&event.f).filter(|_| process != Process::Nemesis) {
         event.f = Name::from(new.to_owned());
     }
@@ -569,7 +577,9 @@ fn text(value: Value) -> String {
 }
 
 fn kind(value: &Value) -> Result<EventKind, String> {
-    let kind = word(value).and_then(EventKind::from_word);
+    let kind = word(value).and_then(|word| {
+        EventKind::from_word(word).or_else(|| EventKind::from_word(&word.to_ascii_lowercase()))
+    });
     kind.ok_or_else(|| format!("type {value} is not one of :invoke, :ok, :fail, :info"))
 }
 

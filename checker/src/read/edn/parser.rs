@@ -36,6 +36,8 @@ pub(crate) struct Parser<R> {
     pub(super) keeps_floats: bool,
     /// The number of values in the current event.
     values: usize,
+    /// Where the map around the list of events was opened, if there is one.
+    wrapper: Option<Spot>,
     /// The first form that could be skipped but not read exactly.
     defect: Option<Stop>,
 }
@@ -97,6 +99,7 @@ impl<R: Read> Parser<R> {
             json: None,
             keeps_floats: false,
             values: 0,
+            wrapper: None,
             defect: None,
         }
     }
@@ -502,8 +505,52 @@ impl<R: Read> Parser<R> {
         }
     }
 
+    /// Skips the fields of a map up to the value of one that names a list of operations. Returns whether it has one.
+    fn skip_to_events(&mut self, opened: Spot) -> Result<bool, Stop> {
+        const LISTS: [&str; 8] = [
+            "ops",
+            "operations",
+            "history",
+            "events",
+            "records",
+            "entries",
+            "log",
+            "trace",
+        ];
+        while !self.closes('}', opened, 0)? {
+            let name = self.name()?.unwrap_or_default().to_ascii_lowercase();
+            // A header or an operation has no others in it.
+            if matches!(&*name, "ordeal" | "process" | "f" | "op") {
+                return Ok(false);
+            }
+            if LISTS.contains(&&*name) && matches!(self.peek()?, Some('[' | '(')) {
+                return Ok(true);
+            }
+            self.any_value(1)?;
+        }
+        Ok(false)
+    }
+
+    /// Whether the text is one map with the operations in a field, as in `{"meta": {}, "ops": [{}]}`.
+    pub(crate) fn is_at_wrapper(&mut self) -> bool {
+        if !matches!(self.peek(), Ok(Some('{'))) {
+            return false;
+        }
+        let mut ahead = Parser::new(&self.held[self.at + 1..]);
+        matches!(ahead.skip_to_events(self.spot), Ok(true)) && {
+            ahead.skip();
+            matches!(ahead.peek(), Ok(Some('{')))
+        }
+    }
+
     /// Reads the bracket around all events, if there is one, and returns the one that must close it.
     pub(crate) fn open_events(&mut self) -> Result<Option<char>, Stop> {
+        if self.is_at_wrapper() {
+            let opened = self.spot();
+            self.wrapper = Some(opened);
+            self.skip();
+            self.skip_to_events(opened)?;
+        }
         let close = match self.peek()? {
             Some('[') => ']',
             Some('(') => ')',
@@ -524,6 +571,12 @@ impl<R: Read> Parser<R> {
             None => Err(self.wrong("the history has no closing bracket; the file may be truncated")),
             found if found == close => {
                 self.skip();
+                self.begin();
+                if let Some(opened) = self.wrapper.take()
+                    && self.skip_to_events(opened)?
+                {
+                    return Err(self.wrong("a second list may hold operations too; remove one"));
+                }
                 match self.peek()? {
                     None => Ok(None),
                     Some(more) => Err(self.wrong(format!("{more:?} after the end of the history"))),

@@ -45,7 +45,11 @@ impl Line<'_> {
 
     fn by_layout(line: &str) -> Line<'_> {
         let line = line.trim_ascii().trim_start_matches('\u{feff}');
-        if let Some(message) = message(line) {
+        let message = message(line);
+        if let Some(timed) = after_time(message.unwrap_or(line)) {
+            return timed;
+        }
+        if let Some(message) = message {
             return match columns(message) {
                 Ok(Some(columns)) => Line::Logged(columns),
                 Ok(None) if message.starts_with('{') && message.contains(":type :invoke") => {
@@ -90,6 +94,20 @@ fn message(line: &str) -> Option<&str> {
         .strip_prefix('-')
         .filter(|rest| rest.starts_with(is_separator));
     Some(dashed.unwrap_or(after).trim_start_matches(is_separator))
+}
+
+/// An operation after a time in brackets, as in `[ 12.5 ] 0 :invoke :read nil`.
+fn after_time(text: &str) -> Option<Line<'_>> {
+    let (time, rest) = text.strip_prefix('[')?.split_once(']')?;
+    time.trim_start()
+        .starts_with(|first: char| first.is_ascii_digit())
+        .then_some(())?;
+    let rest = rest.trim_start_matches(is_separator);
+    match columns(rest) {
+        Ok(columns) => columns.map(Line::Logged),
+        // The brackets may be a process that is a vector.
+        Err(problem) => (!rest.starts_with(':')).then_some(Line::Broken(problem)),
+    }
 }
 
 /// An operation that another logger printed in Jepsen's layout: `LOGGER: PROCESS<tab>TYPE<tab>F`.

@@ -228,6 +228,7 @@ impl Log<'_> {
         let pool = &mut builder.history.pool;
         let (key, value) = match pool.pair(value).filter(|_| tuples == Tuples::Independent) {
             Some((key, value)) => (pool.settled(key), value),
+            None if f == "txn" => (Word::ABSENT, pool.add_for(f, pool.value(value))),
             None => (Word::ABSENT, value),
         };
         builder.push(RawEvent {

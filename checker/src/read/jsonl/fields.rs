@@ -7,7 +7,9 @@ use serde::Deserialize;
 use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, Visitor};
 
 use super::json::{self, ValueReader};
-use crate::history::{Event, EventKind, Flaw, Name, Nanos, Process, ProcessId, Real, Value, reads, writes};
+use crate::history::{
+    Event, EventKind, Flaw, Name, Nanos, Process, ProcessId, Real, Value, is_client_function, reads, writes,
+};
 use crate::read::atom::whole;
 use crate::read::stamp::{Stamp, Unit};
 
@@ -20,6 +22,8 @@ pub(super) struct Fields {
     /// The name of a process that is neither a number nor the nemesis.
     pub(super) process_name: Option<Box<str>>,
     pub(super) kind: Option<EventKind>,
+    /// Whether the type is capitalized, as the function then may be.
+    has_capitals: bool,
     pub(super) f: Option<String>,
     pub(super) key: Option<Value>,
     pub(super) value: Option<Value>,
@@ -65,7 +69,8 @@ impl Fields {
             ("process", Value::Str(name)) => self.process_name = Some(name),
             ("process", id) => self.process = Some(Process::Client(ProcessId(unsigned(id)?))),
             ("type", Value::Str(word)) => {
-                let kind = EventKind::from_word(&word);
+                let kind = EventKind::from_word(&word.trim_start_matches(':').to_ascii_lowercase());
+                self.has_capitals = word.starts_with(char::is_uppercase);
                 self.kind =
                     Some(kind.ok_or_else(|| format!("{word:?} is not one of invoke, ok, fail, info"))?);
             }
@@ -112,7 +117,7 @@ impl Fields {
     /// Converts to an event with the given index and time.
     pub(super) fn into_event_at(self, index: u64, time: Nanos) -> Result<Event, Flaw> {
         let process = self.process.ok_or_else(|| match &self.process_name {
-            None => missing("process"),
+            None => Flaw::Field(missing("process").to_string() + &wrapper_hint(&self.other)),
             Some(name) => Flaw::Field(format!(
                 "\"process\": must be a number or \"nemesis\" in a stream, not {name:?}; use `checker check` \
                  without --stream"
@@ -173,6 +178,19 @@ pub(in crate::read) fn misplaced_result(
     )))
 }
 
+/// A built-in function that was written with capitals, such as `READ`.
+pub(in crate::read) fn in_lower_case(f: &str) -> Option<String> {
+    Some(f.to_ascii_lowercase()).filter(|f| is_client_function(f))
+}
+
+/// Advice for an object that is no event, but has a list of objects.
+pub(in crate::read) fn wrapper_hint(other: &serde_json::Map<String, serde_json::Value>) -> String {
+    let list = other.iter().find(|(_, value)| value[0].is_object());
+    list.map_or_else(String::new, |(name, _)| {
+        format!("; if {name:?} has the operations, rename it to \"ops\"")
+    })
+}
+
 pub(super) fn missing(what: &str) -> Flaw {
     Flaw::Field(format!("the event has no {what:?}"))
 }
@@ -216,6 +234,9 @@ impl<'de> Visitor<'de> for FieldsReader {
         while let Some(FieldName(name)) = map.next_key()? {
             let set = fields.set(&name, map.next_value_seed(self.0)?);
             set.map_err(|problem| de::Error::custom(format!("{name:?}: {problem}")))?;
+        }
+        if fields.has_capitals {
+            fields.f = fields.f.map(|f| in_lower_case(&f).unwrap_or(f));
         }
         Ok(fields)
     }

@@ -27,7 +27,7 @@ use blocks::{Block, Blocks};
 pub(crate) use clock::Clock;
 use fast::{Cell, PlainLine};
 use fields::Fields;
-pub(super) use fields::misplaced_result;
+pub(super) use fields::{in_lower_case, misplaced_result, wrapper_hint};
 use parsed::{Parsed, ParsedLine};
 
 /// Reads a whole history. A truncated last line, such as a killed run leaves, is skipped.

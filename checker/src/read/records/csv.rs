@@ -3,6 +3,7 @@
 use std::io::{self, BufRead, Read};
 
 use super::marks::Marks;
+use super::python;
 use super::roles::{Role, Row};
 use crate::history::{Flaw, Value};
 use crate::read::atom::atom;
@@ -206,8 +207,12 @@ impl Columns {
             return Ok(None);
         }
         let mut missing = self.roles.iter().skip(cells.len()).flatten();
-        if missing.any(|role| *role != Role::Error)
-            || cells.iter().skip(self.names.len()).any(|cell| !cell.is_empty())
+        if missing.any(|role| {
+            !matches!(
+                role,
+                Role::Error | Role::Node | Role::Rev | Role::Current | Role::Prefix | Role::Limit
+            )
+        }) || cells.iter().skip(self.names.len()).any(|cell| !cell.is_empty())
         {
             return Err(format!(
                 "the row has {} cells, but the header has {}",
@@ -229,6 +234,11 @@ impl Columns {
                 Some(role @ (Role::Call | Role::Return | Role::Reply | Role::Time)) => {
                     row.set(role, self.time(cell));
                 }
+                Some(role @ (Role::Prefix | Role::Node)) if !is_nil(&cell) => {
+                    row.set(role, Value::from(cell))
+                }
+                // Most rows of a table have no such value, so an empty cell does not report nil.
+                Some(Role::Current) if cell.is_empty() => {}
                 Some(role) => row.set(role, value(cell)),
                 None => {}
             }
@@ -267,13 +277,14 @@ fn is_nil(cell: &str) -> bool {
         .any(|nil| cell.eq_ignore_ascii_case(nil))
 }
 
-/// The value in a cell: nil, a boolean, a number, a collection in JSON or EDN, or else text.
+/// The value in a cell: nil, a boolean, a number, a collection in JSON, EDN or Python, or else text.
 fn value(cell: String) -> Value {
     if is_nil(&cell) {
         return Value::Nil;
     }
     if cell.starts_with(['[', '{', '(']) || cell.starts_with("#{") {
-        let mut parser = Parser::new(cell.as_bytes());
+        let json = python::to_json(&cell);
+        let mut parser = Parser::new(json.as_bytes());
         if let (Ok(value), Ok(None)) = (parser.value(0), parser.peek()) {
             return value;
         }

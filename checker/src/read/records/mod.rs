@@ -6,7 +6,9 @@
 mod csv;
 mod marks;
 mod operation;
+mod python;
 mod roles;
+mod texts;
 mod timeline;
 
 use std::io::BufReader;
@@ -53,7 +55,8 @@ pub(super) fn read_maps(source: Source<'_>, name: Option<String>) -> Result<Hist
         let Value::Map(entries) = parser.value(0).map_err(stopped)? else {
             unreachable!("an event begins with a brace");
         };
-        let row = Row::of_map(entries).map_err(|problem| timeline.refusal(spot.line, problem))?;
+        let row = Row::of_map(entries, &timeline.renames)
+            .map_err(|problem| timeline.refusal(spot.line, problem))?;
         timeline.add_operation(row, spot.line)?;
     }
     timeline.finish()
@@ -94,7 +97,7 @@ pub(super) fn read_csv(
         );
         return Err(super::malformed(name.as_deref(), header, Flaw::Field(problem)));
     }
-    let mut history = timeline.with_text_appends().finish()?;
+    let mut history = timeline.with_strings().finish()?;
     // Without a status column, one of the ignored columns might say which operations failed, so tell the user.
     if !columns.has(Role::Status) && !columns.ignored().is_empty() {
         history.notes.push(format!(

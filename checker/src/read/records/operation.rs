@@ -1,7 +1,7 @@
 //! Interprets one record: its function, its values and its outcome.
 
 use super::roles::{Role, Row};
-use crate::history::{EventKind, Pool, Value, reads, writes};
+use crate::history::{EventKind, Pool, Value, is_scan, reads, writes};
 use crate::read::Renames;
 
 /// The content of a record, without its process, key and times.
@@ -26,6 +26,8 @@ pub(super) enum Assumption {
     /// An operation other than a read did not succeed. It counts as indeterminate, although the recorder may have
     /// meant that it certainly had no effect.
     FailedWrite,
+    /// A delete returned false. It counts as having found no key, although the recorder may have meant that it failed.
+    NothingDeleted,
 }
 
 impl Assumption {
@@ -43,6 +45,10 @@ impl Assumption {
             Assumption::FailedWrite => format!(
                 "operations that returned an error or false count as indeterminate {which}; if they certainly had \
                  no effect, record the status \"fail\""
+            ),
+            Assumption::NothingDeleted => format!(
+                "deletes that returned false count as having found no key {which}; if they failed, record the status \
+                 \"fail\" or \"info\""
             ),
         }
     }
@@ -143,6 +149,20 @@ fn is_cas(f: &str) -> bool {
     matches!(f, "cas" | "compare-and-set")
 }
 
+fn is_delete(f: &str) -> bool {
+    matches!(f, "delete" | "del")
+}
+
+/// Whether a function has no result but its outcome.
+fn only_writes(f: &str) -> bool {
+    writes(f)
+        || is_cas(f)
+        || matches!(
+            f,
+            "add" | "enqueue" | "acquire" | "release" | "transfer" | "publish" | "ack" | "broadcast"
+        )
+}
+
 pub(super) fn function(row: &mut Row, renames: &Renames) -> Result<String, String> {
     match row.take_first(&[Role::Function, Role::Type]) {
         Some(Value::Int(code)) => renames.get(&code.to_string()).map(str::to_owned).ok_or_else(|| {
@@ -180,6 +200,13 @@ impl Meaning {
         pool: &Pool,
         renames: &Renames,
     ) -> Result<Meaning, String> {
+        let is_mismatch = |word: &Value| {
+            word.as_str()
+                .is_some_and(|word| word.eq_ignore_ascii_case("mismatch"))
+        };
+        let says_mismatch = [Role::Type, Role::Status, Role::Output]
+            .iter()
+            .any(|&role| row.get(role).is_some_and(is_mismatch));
         let in_type = status_in_type(row);
         let f = function(row, renames)?;
         if returned && found_no_key(row, &f, pool) {
@@ -194,14 +221,15 @@ impl Meaning {
         }
         let is_false = row.get(Role::Status) == Some(&Value::Bool(false));
         let status = in_type.or(status(row)?);
-        let mut error = error(row);
+        let mut error = error(row).or_else(|| (is_cas(&f) && says_mismatch).then(|| "mismatch".to_owned()));
         let in_output = status
             .is_none()
             .then(|| status_in_output(row, &f, pool))
             .flatten();
         let status = status.or(in_output);
         let is = |role, wanted| row.get(role).and_then(truth) == Some(wanted);
-        let refused = !reads(&f) && row.get(Role::Output) == Some(&Value::Bool(false));
+        let returned_false = row.get(Role::Output) == Some(&Value::Bool(false));
+        let refused = returned_false && !reads(&f) && !is_delete(&f);
         // Porcupine's model of etcd has `ok` in every output, and sets it only for a cas.
         let ok_is_of_cas = row.has(Role::Unknown) && row.has(Role::Exists);
         let kind = match status {
@@ -233,6 +261,8 @@ impl Meaning {
         } else {
             Assumption::FailedWrite
         });
+        let found_nothing = returned_false && is_delete(&f) && kind == EventKind::Ok && status.is_none();
+        let assumption = assumption.or(found_nothing.then_some(Assumption::NothingDeleted));
         let is_decided = status.is_some() || row.has(Role::Success) || kind != EventKind::Ok;
         let (input, output) = values(row, &f, kind, is_decided)?;
         Ok(Meaning {
@@ -301,6 +331,19 @@ fn values(
             result => Ok((None, result.unwrap_or_default())),
         };
     }
+    if is_scan(f) || f == "watch" {
+        // A single column has the result if that is a list, and otherwise the range.
+        let has_result = row.get(Role::Value).is_none_or(|value| value.as_map().is_none());
+        let roles = [Role::Output, Role::Value];
+        let result = row.take_first(&roles[..1 + usize::from(has_result)]);
+        return match result {
+            None if kind == EventKind::Ok => Err(format!("this {f} has no result; add \"output\"")),
+            result => Ok((Some(argument(row, f)?), result.unwrap_or_default())),
+        };
+    }
+    if let Some(result) = result(row, f) {
+        return Ok((Some(argument(row, f)?), result));
+    }
     let input = argument(row, f)?;
     match row.get(Role::Output) {
         Some(output) if is_cas(f) && !is_decided && *output != Value::Bool(true) && *output != input => {
@@ -310,8 +353,27 @@ fn values(
     }
 }
 
-/// The argument of a function that changes something.
+/// The result of a function that takes an argument and returns something else, if the row has one.
+pub(super) fn result(row: &mut Row, f: &str) -> Option<Value> {
+    let existed = row.get(Role::Exists).and_then(truth).filter(|_| is_delete(f));
+    let result = row.get(Role::Output).filter(|_| !only_writes(f)).cloned();
+    result.or(existed.map(Value::Bool))
+}
+
+/// The argument of a function that takes one.
 pub(super) fn argument(row: &mut Row, f: &str) -> Result<Value, String> {
+    if (is_scan(f) || f == "watch") && row.get(Role::Input).or(row.get(Role::Value)).is_none() {
+        let fields = [
+            ("prefix", Role::Prefix),
+            ("from", Role::From),
+            ("to", Role::To),
+            ("limit", Role::Limit),
+        ];
+        let given = fields
+            .into_iter()
+            .filter_map(|(name, role)| Some((name.into(), row.get(role)?.clone())));
+        return Ok(Value::map(given));
+    }
     if f == "transfer" && row.has(Role::Amount) {
         let fields = [("from", Role::From), ("to", Role::To), ("amount", Role::Amount)];
         return Ok(Value::map(

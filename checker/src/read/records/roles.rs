@@ -1,6 +1,7 @@
 //! What a column or field means, by its name.
 
-use crate::history::Value;
+use crate::history::{Value, is_scan};
+use crate::read::Renames;
 
 /// The meaning of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,7 +26,13 @@ pub(super) enum Role {
     Unknown,
     Exists,
     Error,
-    /// What a cas expects, or the account that a transfer takes from.
+    /// The value that a failed cas found.
+    Current,
+    Rev,
+    Node,
+    Prefix,
+    Limit,
+    /// What a cas expects, the account that a transfer takes from, or the start of a range.
     From,
     To,
     Amount,
@@ -65,6 +72,11 @@ impl Role {
                 "error" | "err" | "exception" => Role::Error,
                 "from" | "expected" | "expect" | "old" | "oldvalue" | "arg1" => Role::From,
                 "to" | "new" | "newvalue" | "arg2" => Role::To,
+                "current" => Role::Current,
+                "rev" => Role::Rev,
+                "node" => Role::Node,
+                "prefix" => Role::Prefix,
+                "limit" => Role::Limit,
                 "amount" => Role::Amount,
                 name => return Role::of_time(name),
             },
@@ -132,13 +144,24 @@ impl Role {
     }
 }
 
+/// Whether the output of a scan is a structure around its result, instead of a map of keys.
+fn is_response(fields: &[(Value, Value)]) -> bool {
+    fields
+        .iter()
+        .any(|(name, value)| match name.as_str().and_then(Role::of) {
+            Some(Role::Value | Role::Output) => matches!(value, Value::Nil | Value::List(_) | Value::Map(_)),
+            Some(Role::Error | Role::Status | Role::Success | Role::Unknown | Role::Type) => true,
+            _ => false,
+        })
+}
+
 /// The fields of one record, by their meaning.
 #[derive(Debug, Default)]
 pub(super) struct Row([Option<Value>; ROLES]);
 
 impl Row {
     /// The fields of a map, and those of its `input` and `output` if they are structures as in Porcupine.
-    pub(super) fn of_map(entries: Vec<(Value, Value)>) -> Result<Row, String> {
+    pub(super) fn of_map(entries: Vec<(Value, Value)>, renames: &Renames) -> Result<Row, String> {
         let mut row = Row::default();
         for (name, value) in entries {
             let Some(role) = name.as_str().and_then(Role::of) else {
@@ -152,9 +175,42 @@ impl Row {
             row.set(role, value);
         }
         row.settle_reply();
-        let is_nested = row.flatten(Role::Input, false);
-        row.flatten(Role::Output, is_nested);
+        if !row.separate_range(renames) {
+            let is_nested = row.flatten(Role::Input, false);
+            row.flatten(Role::Output, is_nested);
+        } else if row
+            .get(Role::Output)
+            .and_then(Value::as_map)
+            .is_some_and(is_response)
+        {
+            row.flatten(Role::Output, false);
+        }
         Ok(row)
+    }
+
+    /// If the record is a scan or a watch, leaves only its range in its input. Returns whether it is one.
+    fn separate_range(&mut self, renames: &Renames) -> bool {
+        let is_range = |f: &Value| {
+            let f = f.to_string();
+            let f = renames.apply(f.trim_start_matches(':')).to_lowercase();
+            is_scan(&f) || f == "watch"
+        };
+        let role = |name: &Value| name.as_str().and_then(Role::of);
+        let names_range = |(name, f): &(Value, Value)| {
+            matches!(role(name), Some(Role::Function | Role::Type)) && is_range(f)
+        };
+        if let Some(Value::Map(fields)) = &mut self.0[Role::Input as usize]
+            && let Some(at) = fields.iter().position(names_range)
+        {
+            let (_, f) = fields.remove(at);
+            // A structure that serves all functions also has their fields.
+            fields.retain(|(_, value)| !matches!(value, Value::Nil) && value.as_str() != Some(""));
+            fields.retain(|(name, value)| role(name) != Some(Role::Value) || *value != Value::Int(0));
+            self.set(Role::Function, f);
+        }
+        self.get(Role::Function)
+            .or(self.get(Role::Type))
+            .is_some_and(is_range)
     }
 
     /// Gives a `return` or `response` column its meaning.

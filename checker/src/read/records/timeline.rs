@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use rustc_hash::FxHashMap;
 
-use super::operation::{Assumption, Meaning, argument, error, event_kind, function};
+use super::operation::{Assumption, Meaning, argument, error, event_kind, function, result};
 use super::roles::{Role, Row};
+use super::texts::{self, Types, is_number};
 use crate::history::{
     Builder, Event, EventKind, Flaw, Form, Header, History, HistoryError, Nanos, Outcome, ProcessId,
-    RawEvent, Value, Word, reads, request_of, writes,
+    RawEvent, Value, Word, is_scan, reads, request_of, writes,
 };
 use crate::read::stamp::{Stamp, Unit};
 use crate::read::{Renames, Source};
@@ -17,7 +18,7 @@ use crate::read::{Renames, Source};
 pub(super) struct Timeline {
     builder: Builder,
     entries: Vec<Entry>,
-    /// Interned function names and errors.
+    /// Interned function names, errors and nodes.
     texts: FxHashMap<String, u32>,
     /// Whether the entries are pairs of an invocation and its completion.
     is_paired: bool,
@@ -25,7 +26,7 @@ pub(super) struct Timeline {
     has_return: bool,
     /// Whether the entries have times; without them they are in the order of their rows or indexes.
     has_times: Option<bool>,
-    renames: Renames,
+    pub(super) renames: Renames,
     /// For each assumption, the number of records that needed it and the line of the first.
     assumptions: BTreeMap<Assumption, (u64, u64)>,
 }
@@ -41,6 +42,9 @@ struct Entry {
     key: Word,
     value: Word,
     error: Option<u32>,
+    current: Word,
+    rev: Option<i64>,
+    node: Option<u32>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -102,6 +106,8 @@ impl Timeline {
                 None => request_of(pool, &meaning.f, completion.value),
             },
             error: None,
+            current: Word::ABSENT,
+            rev: None,
             ..completion
         };
         self.push(invocation)?;
@@ -127,8 +133,11 @@ impl Timeline {
             return Err("the outcome of an event belongs in its type: ok, fail or info".to_owned());
         }
         let f = function(row, &self.renames)?;
+        let result = result(row, &f).filter(|_| kind != EventKind::Invoke);
         let value = match reads(&f) || f == "txn" {
             true => row.take_first(&[Role::Output, Role::Value, Role::Input]),
+            false if result.is_some() => result,
+            false if kind == EventKind::Ok && is_scan(&f) => row.take_first(&[Role::Output, Role::Value]),
             false => Some(argument(row, &f)?),
         };
         let value = value.ok_or("the table has no \"value\" column")?;
@@ -158,6 +167,7 @@ impl Timeline {
             Some(Value::Str(name)) => Actor::Client(self.builder.process_named(name)),
             Some(other) => Actor::Client(self.builder.process_named(&other.json_text())),
         };
+        let node = row.get(Role::Node).map(|node| self.text(&node.to_string()));
         let f = self.text(f);
         let pool = &mut self.builder.history.pool;
         let key = row
@@ -174,6 +184,11 @@ impl Timeline {
             key: key.map_or(Word::ABSENT, |key| pool.settled(key)),
             value: pool.add(value),
             error: None,
+            current: row
+                .take(Role::Current)
+                .map_or(Word::ABSENT, |current| pool.add(current)),
+            rev: row.get(Role::Rev).and_then(Value::as_int),
+            node,
         }
     }
 
@@ -193,13 +208,34 @@ impl Timeline {
         self.builder.check_memory(entry.line)
     }
 
-    /// CSV does not say whether 12 is a number or a string. It is a string if strings are appended.
-    pub(super) fn with_text_appends(mut self) -> Timeline {
-        if self.texts.contains_key("append") {
-            let pool = &mut self.builder.history.pool;
-            for entry in &mut self.entries {
-                if let number @ (Value::Int(_) | Value::Big(_) | Value::Float(_)) = pool.value(entry.value) {
-                    entry.value = pool.add(Value::from(number.to_string()));
+    /// CSV does not say whether 12 is a number or a string. It is a string if strings are appended, or if collections
+    /// quote such keys or values.
+    pub(super) fn with_strings(mut self) -> Timeline {
+        let names: FxHashMap<u32, &str> = self
+            .texts
+            .iter()
+            .map(|(text, &number)| (number, &**text))
+            .collect();
+        let (pool, mut keys, mut values) =
+            (&mut self.builder.history.pool, Types::default(), Types::default());
+        for entry in &self.entries {
+            texts::see(names[&entry.f], &pool.value(entry.value), &mut keys, &mut values);
+        }
+        let has_strings = values.are_strings() || self.texts.contains_key("append");
+        for entry in &mut self.entries {
+            let has_strings = has_strings && !matches!(names[&entry.f], "delete" | "del");
+            for (word, is_string) in [
+                (&mut entry.key, keys.are_strings()),
+                (&mut entry.value, has_strings),
+                (&mut entry.current, has_strings),
+            ] {
+                if let Some(number) = word
+                    .present()
+                    .filter(|_| is_string)
+                    .map(|word| pool.value(word))
+                    .filter(is_number)
+                {
+                    *word = pool.add(Value::from(number.to_string()));
                 }
             }
         }
@@ -284,6 +320,12 @@ impl Timeline {
                 self.builder.push_nemesis(event, line)?;
                 continue;
             };
+            let pool = &mut self.builder.history.pool;
+            let value = if f == "txn" {
+                pool.add_for(f, pool.value(entry.value))
+            } else {
+                entry.value
+            };
             self.builder.push(RawEvent {
                 line,
                 index: None,
@@ -292,11 +334,11 @@ impl Timeline {
                 kind,
                 f,
                 key: entry.key,
-                value: entry.value,
+                value,
                 error: entry.error.map(|error| texts[error as usize]),
-                current: Word::ABSENT,
-                rev: None,
-                node: None,
+                current: entry.current,
+                rev: entry.rev,
+                node: entry.node.map(|node| texts[node as usize]),
                 intended: None,
             })?;
             self.builder.check_memory(line)?;

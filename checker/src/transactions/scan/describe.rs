@@ -24,7 +24,7 @@ pub(super) fn illegal(
     Verdict::Illegal(Box::new(reported(history, anomaly, sentence, key, named, said)))
 }
 
-fn said(operation: Operation<'_>) -> String {
+pub(super) fn said(operation: Operation<'_>) -> String {
     let (f, input, output) = (operation.f(), operation.input(), operation.output());
     let returns =
         operation.outcome() == Outcome::Ok && (output != input || Function::named(f) == Some(Function::Get));
@@ -252,8 +252,9 @@ impl Core<'_> {
                 true => format!("deleted {}", scans.keys[write.key as usize]),
                 false => format!("wrote {}", scans.show(write)),
             });
+            let verb = |part| scans.condition(part).map_or("found", |_| "expected");
             let did: Vec<String> = reads
-                .map(|it| format!("found {}", scans.show(it.1)))
+                .map(|it| format!("{} {}", verb(it.0), scans.show(it.1)))
                 .chain(writes)
                 .collect();
             let follows = previous

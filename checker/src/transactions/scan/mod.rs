@@ -7,10 +7,10 @@ mod sequence;
 use super::budget::WorkBudget;
 use crate::history::{History, Outcome, Value};
 use crate::model::CheckError;
-use crate::model::scan::{OrderKind, ScanHistory};
+use crate::model::scan::{Gaps, OrderKind, ScanHistory, as_registers};
 use crate::verdict::{
-    Analysis, Asked, ConsistencyModel, Evidence, Limit, Linearization, ModelName, TransactionOptions,
-    Verdict, Witness,
+    Analysis, Asked, ConsistencyModel, CoreOperation, Evidence, Limit, Linearization, ModelName,
+    TransactionOptions, Verdict, Witness,
 };
 use search::{Unordered, orders};
 
@@ -37,6 +37,17 @@ pub(crate) fn check(history: &History, options: &TransactionOptions) -> Result<A
         )?;
         verdict = by_key.filter(|it| matches!(it, Verdict::Illegal(_))).or(verdict);
     }
+    let is_proved = match &verdict {
+        Some(Verdict::Linearizable(witness)) => !witness.orders.is_empty(),
+        verdict => matches!(verdict, Some(Verdict::Illegal(_))),
+    };
+    if !is_proved && !kind.per_key {
+        verdict = match by_dependencies(history, options, &budget)? {
+            found @ Verdict::Illegal(_) => Some(found),
+            found @ Verdict::Unknown(_) if matches!(verdict, Some(Verdict::Linearizable(_))) => Some(found),
+            _ => verdict,
+        };
+    }
     let too_hard =
         "the search for an order reached its limit; use fewer clients, or delete each key less often";
     let why = options
@@ -57,6 +68,26 @@ pub(crate) fn check(history: &History, options: &TransactionOptions) -> Result<A
     })
 }
 
+/// Looks for the anomalies of `rw-register`, among the reads that can be traced to their writes.
+fn by_dependencies(
+    history: &History,
+    options: &TransactionOptions,
+    budget: &WorkBudget,
+) -> Result<Verdict, CheckError> {
+    let (registers, mut options) = as_registers(history, options)?;
+    options.time_limit = options.time_limit.map(|all| all.saturating_sub(budget.elapsed()));
+    let mut verdict = super::rw_register(&registers, &options)?
+        .into_analysis(history, Value::Nil)
+        .verdict;
+    if let Verdict::Illegal(found) = &mut verdict {
+        for named in &mut found.operations {
+            let operation = history.operation(named.id);
+            *named = CoreOperation::of(operation, false, describe::said(operation));
+        }
+    }
+    Ok(verdict)
+}
+
 /// Returns `None` if a limit was reached.
 fn decide(
     history: &History,
@@ -64,10 +95,12 @@ fn decide(
     models: &[ConsistencyModel],
     budget: &mut WorkBudget,
 ) -> Result<Option<Verdict>, CheckError> {
-    let Some(mut scans) = ScanHistory::of(history, kind, &mut |bytes| {
-        budget.goes_on(16) && budget.holds(bytes)
-    })?
-    else {
+    let parse = |gaps, budget: &mut WorkBudget| {
+        ScanHistory::of(history, kind, gaps, &mut |bytes| {
+            budget.goes_on(16) && budget.holds(bytes)
+        })
+    };
+    let Some(mut scans) = parse(Gaps::Live(&[]), budget)? else {
         return Ok(None);
     };
     if let Some(wrong) = scans.forbidden(models) {
@@ -92,6 +125,10 @@ fn decide(
     if scans.wrong.is_empty() {
         found = orders(&scans, Evidence::Realtime, false, budget);
         if found.is_err() && kind.respects != Evidence::Realtime {
+            let Some(whole) = parse(Gaps::All, budget)? else {
+                return Ok(None);
+            };
+            scans = whole;
             found = with_stale_reads(&mut scans, budget)
                 .or_else(|_| orders(&scans, kind.respects, false, budget));
         }

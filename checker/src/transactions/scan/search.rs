@@ -4,14 +4,19 @@
 //! in order of completion. Where a read misses, either it precedes the wrong writer, or one of its sources comes between
 //! the two. Each way orders one pair of parts, and the search learns a clause from each cycle that its choices close.
 //!
+//! A source that is already between the two is an indeterminate cas whose condition failed. The ways to repair that
+//! condition then take its place.
+//!
 //! At first only nearby sources are tried. The others, such as timed-out deletes, of which each can explain only one
 //! disappearance, are added when a refutation depends on their omission.
+
+use std::ops::Range;
 
 use rustc_hash::FxHashMap;
 
 use super::sequence::{Miss, NONE, Sequence};
 use crate::history::NEVER;
-use crate::model::scan::ScanHistory;
+use crate::model::scan::{KeyState, ScanHistory};
 use crate::reference::scan::{has_order, reads_of};
 use crate::transactions::budget::WorkBudget;
 use crate::transactions::order::clauses::{Clauses, Literal};
@@ -49,7 +54,10 @@ struct Search<'a> {
     distant: FxHashMap<(u32, u32), Vec<u32>>,
     /// By state, the indeterminate sources that were put in the order, and the completions of their readers.
     used: FxHashMap<u32, Vec<(u32, u32)>>,
+    /// For the current miss: its reader and each cas that could explain it, with what they must find and their `sources`.
+    needs: Vec<(u32, KeyState, Range<usize>)>,
     sources: Vec<u32>,
+    ways: Vec<(u32, u32)>,
 }
 
 /// An order of each group. With `only_refutes`, reads that need distant sources are ignored, and orders prove nothing.
@@ -64,7 +72,7 @@ pub(super) fn orders(
         history,
         respects,
         only_refutes,
-        times: estimate_times(history, &sequence.only_source),
+        times: estimate_times(history, &sequence),
         sequence,
         clauses: Clauses::default(),
         pairs: Vec::new(),
@@ -72,7 +80,9 @@ pub(super) fn orders(
         dead_ends: Vec::new(),
         distant: FxHashMap::default(),
         used: FxHashMap::default(),
+        needs: Vec::new(),
         sources: Vec::new(),
+        ways: Vec::new(),
     };
     let each = history.groups.iter().map(|(_, group)| {
         search.sequence.begin(group.clone());
@@ -82,15 +92,15 @@ pub(super) fn orders(
 }
 
 /// The middle of each part's interval, narrowed by the reads that have one source.
-fn estimate_times(history: &ScanHistory, only_source: &[u32]) -> Vec<u32> {
+fn estimate_times(history: &ScanHistory, sequence: &Sequence<'_>) -> Vec<u32> {
     let mut spans: Vec<(u32, u32)> = history
         .parts
         .iter()
         .map(|part| (part.invoked, part.completed))
         .collect();
     for (at, part) in history.parts.iter().enumerate() {
-        for read in history.reads(at as u32) {
-            if let Some((start, end)) = spans.get_mut(only_source[read.state as usize] as usize) {
+        for &read in history.reads(at as u32) {
+            if let Some((start, end)) = spans.get_mut(sequence.only_source(read) as usize) {
                 *end = part.completed.min(*end);
                 let start = *start;
                 spans[at].0 = spans[at].0.max(start);
@@ -133,7 +143,7 @@ impl Search<'_> {
                     self.forget();
                 }
                 if !self.sequence.grow() {
-                    return Ok(std::mem::take(&mut self.sequence.order));
+                    return Ok(self.sequence.take_order());
                 }
                 spent = spent.saturating_sub(STEPS_PER_PART);
                 None
@@ -191,20 +201,12 @@ impl Search<'_> {
     /// Chooses the likeliest way to repair a miss, or returns a conflict if all are ruled out.
     fn repair(&mut self, miss: Miss) -> Option<u32> {
         let Miss { reader, read, writer } = miss;
-        let only = self.sequence.only_source[read.state as usize];
+        let only = self.sequence.only_source(read);
         if only != NONE && self.sequence.place(only) > self.sequence.place(reader) {
             return self.require(only, reader, None);
         }
-        self.choose_sources(miss);
-        self.sequence.steps += NEARBY + self.sources.len();
-        let by_source = self.sources.iter().map(|&source| {
-            match self.sequence.place(source) > self.sequence.place(reader) {
-                true => (source, reader),
-                false => (writer, source),
-            }
-        });
-        let may_pass = writer != NONE && !self.history.precedes(writer, reader, self.respects);
-        let ways = by_source.chain(may_pass.then_some((reader, writer)));
+        self.choose_ways(miss);
+        let ways = self.ways.iter().copied();
         let best = ways
             .clone()
             .filter(|&way| self.literal(way).is_none_or(|it| !self.clauses.is_true(!it)))
@@ -214,20 +216,20 @@ impl Search<'_> {
             });
         let Some((from, to)) = best else {
             let clause = ways.filter_map(|way| self.literal(way)).collect();
-            let mut support = vec![reader, (self.history.parts.len() + self.dead_ends.len()) as u32];
-            support.extend(
-                self.sources
-                    .iter()
-                    .copied()
-                    .chain((writer != NONE).then_some(writer)),
-            );
-            self.dead_ends.push((miss, self.sources.clone()));
+            let mut support = Vec::from_iter([reader].into_iter().chain((writer != NONE).then_some(writer)));
+            for (_, read, sources) in self.needs.clone() {
+                support.push((self.history.parts.len() + self.dead_ends.len()) as u32);
+                support.extend_from_slice(&self.sources[sources.clone()]);
+                self.dead_ends
+                    .push((Miss { read, ..miss }, self.sources[sources].to_vec()));
+            }
             return Some(self.clauses.add_conflict(clause, support));
         };
         if self.is_unused(from) {
             self.times[from as usize] = self.times[reader as usize];
+            let need = self.needs.iter().find(|need| need.0 == to);
             self.used
-                .entry(read.state)
+                .entry(need.map_or(read, |need| need.1).state)
                 .or_default()
                 .push((from, self.history.part(reader).completed));
         }
@@ -240,14 +242,51 @@ impl Search<'_> {
         None
     }
 
+    /// Lists pairs of parts that are in the wrong order, of which every valid order reverses at least one.
+    fn choose_ways(&mut self, miss: Miss) {
+        let Miss { reader, read, writer } = miss;
+        self.sources.clear();
+        self.ways.clear();
+        self.needs.clear();
+        self.needs.push((reader, read, 0..0));
+        let mut at = 0;
+        while let Some(&(needy, read, _)) = self.needs.get(at) {
+            let first = self.sources.len();
+            self.add_sources(Miss { read, ..miss });
+            self.needs[at].2 = first..self.sources.len();
+            self.sequence.steps += NEARBY + self.sources.len() - first;
+            for &source in self.sources[first..].iter().filter(|&&source| source != needy) {
+                let place = self.sequence.place(source);
+                if place > self.sequence.place(needy) {
+                    self.ways.push((source, needy));
+                } else if writer != NONE && place < self.sequence.place(writer) {
+                    self.ways.push((writer, source));
+                } else if self.needs.iter().all(|need| need.0 != source) {
+                    let condition = self
+                        .history
+                        .condition(source)
+                        .expect("any other source would have had its effect");
+                    self.needs.push((source, condition, 0..0));
+                }
+            }
+            at += 1;
+        }
+        if writer != NONE && !self.history.precedes(writer, reader, self.respects) {
+            self.ways.push((reader, writer));
+        }
+    }
+
     fn is_unused(&self, part: u32) -> bool {
         self.history.part(part).completed == NEVER && self.sequence.place(part) == NONE
     }
 
     /// Whether a source may come between the writer and the reader of a miss.
-    fn fits(&self, source: u32, Miss { reader, writer, .. }: Miss) -> bool {
+    fn fits(&self, source: u32, Miss { reader, read, writer }: Miss) -> bool {
         let precedes = |one, other| self.history.precedes(one, other, self.respects);
-        source != reader && !precedes(reader, source) && (writer == NONE || !precedes(source, writer))
+        source != reader
+            && !precedes(reader, source)
+            && (writer == NONE || !precedes(source, writer))
+            && self.history.explains(source, read)
     }
 
     /// The sources of a read that were invoked before it completed, the latest first.
@@ -264,9 +303,9 @@ impl Search<'_> {
         all[..earlier + during].iter().rev().copied()
     }
 
-    fn choose_sources(&mut self, miss: Miss) {
+    fn add_sources(&mut self, miss: Miss) {
         let mut sources = std::mem::take(&mut self.sources);
-        sources.clear();
+        let first = sources.len();
         let (all, is_timed) = (
             self.history.sources(miss.read),
             self.respects == Evidence::Realtime,
@@ -290,7 +329,9 @@ impl Search<'_> {
                     .flatten(),
             );
         }
-        sources.retain(|&source| self.fits(source, miss));
+        sources
+            .extract_if(first.., |source| !self.fits(*source, miss))
+            .for_each(drop);
         self.sources = sources;
     }
 

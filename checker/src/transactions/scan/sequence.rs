@@ -1,6 +1,7 @@
 //! An order of parts that grows at its end, is rearranged on demand, and is replayed as far as its reads are right.
 //!
-//! Invariant: it respects `edges`, and real time and process order if required. No reader passes its only source.
+//! Invariant: it respects `edges`, and real time and process order if required. No completed reader passes its only
+//! source.
 
 use std::ops::Range;
 
@@ -25,6 +26,8 @@ struct Slot {
     edge: u32,
     /// During a move: the part that it must precede, and the edge that says so.
     pulled: (u32, u32),
+    /// Whether its condition held when it was last replayed, if it has one.
+    has_effect: bool,
 }
 
 struct Edge {
@@ -52,7 +55,7 @@ pub(super) struct Sequence<'a> {
     slots: Vec<Slot>,
     edges: Vec<Edge>,
     /// By state, the only part that can explain a read of it.
-    pub(super) only_source: Vec<u32>,
+    only_source: Vec<u32>,
     replayed: usize,
     /// By key, its state and its writer after the replayed parts; and what each of their writes replaced.
     current: Vec<(u32, u32)>,
@@ -68,6 +71,7 @@ impl<'a> Sequence<'a> {
             previous: NONE,
             edge: NONE,
             pulled: (NONE, NONE),
+            has_effect: true,
         };
         let mut only_source = vec![NONE; history.values.len()];
         for part in 0..history.parts.len() as u32 {
@@ -120,6 +124,19 @@ impl<'a> Sequence<'a> {
         self.slots[part as usize].place
     }
 
+    /// The only part that can explain a read, or [`NONE`].
+    #[inline]
+    pub(super) fn only_source(&self, read: KeyState) -> u32 {
+        self.only_source.get(read.state as usize).copied().unwrap_or(NONE)
+    }
+
+    /// Takes the replayed order, without the parts whose conditions failed.
+    pub(super) fn take_order(&mut self) -> Vec<u32> {
+        let mut order = std::mem::take(&mut self.order);
+        order.retain(|&part| self.slots[part as usize].has_effect);
+        order
+    }
+
     /// Appends the part that completed next. Returns whether there was one.
     pub(super) fn grow(&mut self) -> bool {
         self.waiting
@@ -150,9 +167,12 @@ impl<'a> Sequence<'a> {
     /// Replays up to the first wrong read that `counts`.
     pub(super) fn replay(&mut self, counts: impl Fn(u32, KeyState) -> bool) -> Option<Miss> {
         while let Some(&part) = self.order.get(self.replayed) {
+            let condition = self.history.condition(part);
+            let has_effect = condition.is_none_or(|read| read.accepts(self.current[read.key as usize].0));
+            self.slots[part as usize].has_effect = has_effect;
             for &read in self.history.reads(part) {
                 let (state, writer) = self.current[read.key as usize];
-                if !read.accepts(state) && counts(part, read) {
+                if has_effect && !read.accepts(state) && counts(part, read) {
                     return Some(Miss {
                         reader: part,
                         read,
@@ -161,10 +181,10 @@ impl<'a> Sequence<'a> {
                 }
             }
             for write in self.history.writes(part) {
-                self.replaced.push(std::mem::replace(
-                    &mut self.current[write.key as usize],
-                    (write.state, part),
-                ));
+                self.replaced.push(self.current[write.key as usize]);
+                if has_effect {
+                    self.current[write.key as usize] = (write.state, part);
+                }
             }
             self.replayed += 1;
             self.steps += 1;
@@ -243,8 +263,11 @@ impl<'a> Sequence<'a> {
                 }
             };
             pull(previous, SESSION);
-            for read in self.history.reads(at) {
-                pull(self.only_source[read.state as usize], NONE);
+            for read in self.history.reads(at).iter().filter(|_| part.completed != NEVER) {
+                pull(
+                    self.only_source.get(read.state as usize).copied().unwrap_or(NONE),
+                    NONE,
+                );
             }
             while let Some(edge) = self.edges.get(next as usize) {
                 pull(edge.from, next);

@@ -13,11 +13,13 @@ pub(super) struct Read {
     pub(super) key: u32,
     /// The write of its value or of its last element; `None` for the initial value.
     pub(super) version: Option<WriteId>,
-    /// The length of a list.
+    /// The length of a list, and where its writes start among [`Accesses::shown`].
     len: u32,
+    start: usize,
 }
 
-/// The reads and writes of all transactions. Those of lists are meaningful only if all reads agree on one order.
+/// The reads and writes of all transactions. Those of lists are meaningful only if all reads agree on one order, or
+/// [`Self::shown`] is kept.
 pub(in crate::transactions) struct Accesses<'a> {
     pub(super) transactions: &'a Transactions<'a>,
     /// Whether the transactions stand for single operations.
@@ -31,6 +33,8 @@ pub(in crate::transactions) struct Accesses<'a> {
     pub(super) lists: Vec<(Vec<WriteId>, u32)>,
     /// For each append, its place in that list, or [`NEVER`].
     pub(super) places: Vec<u32>,
+    /// The writes of each list that was read, if they may diverge.
+    shown: Option<Vec<WriteId>>,
     /// The reads that lack an earlier write of their own transaction.
     pub(super) own_misses: Vec<(WriteId, Read)>,
     /// Whether a register was read twice with different results, or returned no committed version.
@@ -42,6 +46,7 @@ impl<'a> Accesses<'a> {
         transactions: &'a Transactions<'a>,
         prefilled: &Prefilled<'_>,
         are_operations: bool,
+        may_diverge: bool,
     ) -> Self {
         let mut accesses = Accesses {
             transactions,
@@ -51,6 +56,7 @@ impl<'a> Accesses<'a> {
             starts: vec![(0, 0)],
             lists: vec![(Vec::new(), 0); transactions.keys.len()],
             places: vec![NEVER; transactions.writes.len()],
+            shown: may_diverge.then(Vec::new),
             own_misses: Vec::new(),
             has_irregular_read: false,
         };
@@ -75,6 +81,7 @@ impl<'a> Accesses<'a> {
                                 key,
                                 version: None,
                                 len: 0,
+                                start: 0,
                             },
                             seen,
                             *own,
@@ -104,7 +111,10 @@ impl<'a> Accesses<'a> {
         } else {
             Some(seen)
         };
-        let missed = own.filter(|&own| Some(transactions.value(own)) != last);
+        let is_missed = |own: Packed<'_>| {
+            Some(own) != last && (self.shown.is_none() || elements.iter().all(|it| it != own))
+        };
+        let missed = own.filter(|&own| is_missed(transactions.value(own)));
         self.own_misses.extend(missed.map(|own| (own, read)));
         if self.are_lists() {
             let (list, longest) = &mut self.lists[read.key as usize];
@@ -122,6 +132,15 @@ impl<'a> Accesses<'a> {
                     .map_or(0, |(_, len)| len),
                 None => elements.len(),
             };
+            if let Some(shown) = &mut self.shown {
+                read.start = shown.len();
+                shown.extend(elements.iter().take(len).filter_map(write));
+                (read.version, read.len) = (
+                    shown[read.start..].last().copied(),
+                    (shown.len() - read.start) as u32,
+                );
+                return self.reads.push(read);
+            }
             if len > known {
                 list.extend(elements.iter().take(len).skip(known).map_while(write));
             }
@@ -169,9 +188,10 @@ impl<'a> Accesses<'a> {
 
     /// The writes that a read shows.
     pub(super) fn sources<'r>(&'r self, read: &'r Read) -> &'r [WriteId] {
-        match self.are_lists() {
-            true => &self.lists[read.key as usize].0[..read.len as usize],
-            false => read.version.as_slice(),
+        match (self.are_lists(), &self.shown) {
+            (true, Some(shown)) => &shown[read.start..][..read.len as usize],
+            (true, None) => &self.lists[read.key as usize].0[..read.len as usize],
+            (false, _) => read.version.as_slice(),
         }
     }
 

@@ -14,6 +14,8 @@ use crate::transactions::transaction::Step;
 
 /// The number of a cycle's edges through which a shorter one is sought.
 const SHORTCUTS: usize = 4;
+/// A long chain is described by this many of its first and of its last links.
+const ENDS: usize = 5;
 
 pub(super) fn finding(graph: &Graph<'_>, contradiction: &Contradiction) -> Finding {
     let mut text = Text {
@@ -103,7 +105,10 @@ struct Text<'a> {
 
 impl Text<'_> {
     fn cycle(&mut self, meaning: &str, edges: &[Edge]) -> String {
-        let reasons: Vec<String> = edges.iter().map(|&edge| self.edge(edge)).collect();
+        let mut reasons: Vec<String> = edges.iter().map(|&edge| self.edge(edge)).collect();
+        if let left_out @ 2.. = reasons.len().saturating_sub(2 * ENDS) {
+            reasons.splice(ENDS..ENDS + left_out, [format!("{left_out} more steps follow")]);
+        }
         match edges[0].1 {
             Reason::Demand(_) => format!("{meaning}: {}. But {}", reasons[0], reasons[1..].join("; ")),
             _ => format!(
@@ -169,7 +174,15 @@ impl Text<'_> {
         }
         actions.push((read.by, read.step as usize));
         actions.dedup();
-        self.actions(&actions)
+        let left_out @ 2.. = actions.len().saturating_sub(2 * ENDS) else {
+            return self.actions(&actions);
+        };
+        self.named.extend(actions.iter().map(|action| action.0));
+        let (first, last) = (
+            self.actions(&actions[..ENDS]),
+            self.actions(&actions[ENDS + left_out..]),
+        );
+        format!("{first}; {left_out} more reads and writes follow; {last}")
     }
 
     /// A write of `writer` that a read shows, and that read.

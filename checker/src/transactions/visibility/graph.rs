@@ -78,6 +78,8 @@ impl Stage {
 pub(super) struct Graph<'a> {
     pub(super) accesses: &'a Accesses<'a>,
     pub(super) rule: Visibility,
+    /// Whether each session has its own order of the writes. The graph then has only reads and sessions.
+    has_own_orders: bool,
     /// The edges that leave each transaction.
     pub(super) edges: Vec<Vec<(Reason, OpId)>>,
     edge_count: usize,
@@ -97,11 +99,17 @@ struct Latest {
 
 impl<'a> Graph<'a> {
     /// Adds all constraints but those of [`Via::Path`]. Returns `None` if time or memory ran out.
-    pub(super) fn of(accesses: &'a Accesses<'a>, rule: Visibility, budget: &mut WorkBudget) -> Option<Self> {
+    pub(super) fn of(
+        accesses: &'a Accesses<'a>,
+        rule: Visibility,
+        has_own_orders: bool,
+        budget: &mut WorkBudget,
+    ) -> Option<Self> {
         let transactions = accesses.transactions;
         let mut graph = Graph {
             accesses,
             rule,
+            has_own_orders,
             edges: vec![Vec::new(); transactions.list.len()],
             edge_count: 0,
             demands: Vec::new(),
@@ -137,6 +145,9 @@ impl<'a> Graph<'a> {
                 graph.add_atomic(id);
             }
             (budget.goes_on(1 + graph.edge_count - before) && budget.holds(graph.bytes())).then_some(())?;
+        }
+        if has_own_orders {
+            return Some(graph);
         }
         for &(write, read) in accesses
             .own_misses
@@ -177,7 +188,7 @@ impl<'a> Graph<'a> {
         }
     }
 
-    fn reason(&mut self, demand: Demand) -> Reason {
+    pub(super) fn reason(&mut self, demand: Demand) -> Reason {
         self.demands.push(demand);
         Reason::Demand(self.demands.len() as u32 - 1)
     }
@@ -224,7 +235,8 @@ impl<'a> Graph<'a> {
         first_reads: &mut FxHashMap<(u64, OpId), u32>,
     ) {
         let (accesses, transaction) = (self.accesses, self.accesses.transactions.get(id));
-        for (number, &read) in accesses.reads_of(id) {
+        let has_common_order = !self.has_own_orders;
+        for (number, &read) in accesses.reads_of(id).filter(|_| has_common_order) {
             let latest = keys.entry((transaction.process, read.key)).or_default();
             let previous = latest.read.replace(number).and_then(|previous| {
                 let write = accesses.reads[previous as usize].version?;

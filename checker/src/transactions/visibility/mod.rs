@@ -3,11 +3,12 @@
 //! What a read must see follows from reads and sessions alone. Each visible write of its key must precede the version
 //! that it returned, so a commit order exists unless these constraints form a cycle. [`graph`] lists the constraints of
 //! the rules that look only one step back, as AWDIT does (Møldrup & Pavlogiannis, PLDI 2025). [`sort`] finds the others
-//! while it sorts the graph.
+//! while it sorts the graph. Read your writes and monotonic reads need no common order, and are left to [`sessions`].
 
 mod accesses;
 mod describe;
 mod graph;
+mod sessions;
 mod sort;
 
 use rustc_hash::FxHashSet;
@@ -36,8 +37,12 @@ pub(super) fn commit_order(
     rule: Visibility,
     budget: &mut WorkBudget,
 ) -> Option<Result<Vec<OpId>, (Visibility, Cases)>> {
+    let has_own_orders = rule.is_per_key();
     let mut decide = |rule| {
-        let mut graph = Graph::of(accesses, rule, budget)?;
+        let mut graph = Graph::of(accesses, rule, has_own_orders, budget)?;
+        if has_own_orders {
+            sessions::check(&mut graph, budget)?;
+        }
         let order = sort::sort(&mut graph, budget)?;
         let found = &graph.contradictions;
         Some(order.ok_or_else(|| {
@@ -101,9 +106,13 @@ pub fn check_visibility(
     let (mut decided, mut notes, mut may_merge) = (None, Vec::new(), false);
     if let Some(transactions) = Transactions::of(&steps, form, &mut budget)? {
         let prefilled = Prefilled::of(&transactions, &settings.registers);
-        let accesses = Accesses::of(&transactions, &prefilled, model.is_register());
+        let may_diverge = rules.iter().all(|rule| rule.is_per_key());
+        let accesses = Accesses::of(&transactions, &prefilled, model.is_register(), may_diverge);
         if form == Form::ListAppend {
             Lists::of(&transactions, criteria.own_appends(), &mut findings, &mut budget);
+            if may_diverge {
+                findings.remove(AnomalyKind::IncompatibleOrder);
+            }
         } else {
             transactions.refuse_writes_of(&init)?;
             if accesses.has_irregular_read {

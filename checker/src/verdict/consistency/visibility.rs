@@ -10,6 +10,9 @@ use crate::verdict::{Anomaly, AnomalyKind, Evidence};
 /// A history satisfies it if there is one commit order in which no read returns an older version than a visible
 /// transaction wrote (Biswas & Enea 2019, "On the complexity of checking transactional consistency"). In that order a
 /// write precedes its readers. A session is a process; nothing has to follow an indeterminate transaction in it.
+///
+/// Read your writes and monotonic reads need no common order: each session may order the writes of a key in its own way,
+/// as long as it keeps the order of each writer (Terry et al. 1994; both follow from PRAM).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Visibility {
     /// Those that the reader has read from so far.
@@ -75,7 +78,7 @@ impl Visibility {
         V::OF_SESSIONS.contains(&self)
     }
 
-    /// Whether a session orders only those of its transactions that share a key.
+    /// Whether a session orders only those of its transactions that share a key, and has its own order of that key's writes.
     pub(crate) fn is_per_key(self) -> bool {
         matches!(self, V::ReadYourWrites | V::MonotonicReads)
     }

@@ -8,6 +8,7 @@ mod foreign;
 mod jepsen;
 mod knossos;
 mod memory;
+mod one_verdict;
 mod parallel;
 mod seeds;
 mod wrong;

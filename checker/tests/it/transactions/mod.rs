@@ -14,6 +14,7 @@ pub(crate) mod random;
 pub(crate) mod scans;
 mod scenarios;
 mod script;
+mod sessions;
 mod stores;
 mod stream_proofs;
 mod streams;

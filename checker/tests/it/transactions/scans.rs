@@ -30,7 +30,7 @@ fn execute(steps: &[Json], store: &mut Store) -> Vec<Json> {
             f => {
                 // `range` stands for a listing without values.
                 let found = store
-                    .range(bound("from", 0)..bound("to", 99))
+                    .range(bound("from", 0)..bound("to", i64::MAX))
                     .take(bound("limit", 99) as usize);
                 found
                     .map(|entry| {
@@ -503,5 +503,97 @@ fn model_is_inferred_and_malformed_scans_are_refused() {
     ] {
         let error = check(&scripted("snapshot", script), &options(STRICT)).expect_err(script);
         assert!(error.to_string().contains(advice), "{error}");
+    }
+}
+
+/// A table that is used as a queue, with about 20 live keys. One operation in 20 times out.
+fn queue(operations: usize) -> String {
+    let (mut random, mut store, mut text) = (ChaCha8Rng::seed_from_u64(1), Store::new(), String::new());
+    for at in 0..operations {
+        let step = match store.first_key_value() {
+            _ if random.random_bool(0.25) => json!(["scan", {"limit": 10}, null]),
+            Some((first, _)) if store.len() > 20 => json!(["delete", first, null]),
+            _ => json!(["w", at, at]),
+        };
+        let (steps, kind) = ([step], if random.random_bool(0.05) { "info" } else { "ok" });
+        let has_effect = kind == "ok" || random.random_bool(0.5);
+        let done = if has_effect {
+            execute(&steps, &mut store)
+        } else {
+            steps.to_vec()
+        };
+        text += &(event(2 * at, at, "invoke", &steps) + &event(2 * at + 1, at, kind, &done));
+    }
+    text
+}
+
+#[test]
+fn scans_of_a_queue_read_only_its_live_keys() {
+    let text = queue(8000);
+    let resurrected = [json!(["scan", {"limit": 1}, [[4000, 4000]]])];
+    let late =
+        text.clone() + &event(20_000, 0, "invoke", &resurrected) + &event(20_001, 0, "ok", &resurrected);
+    for (promise, model) in [
+        ("snapshot", STRICT),
+        ("per-key", STRICT),
+        ("snapshot", "serializable"),
+    ] {
+        // Reading every key that the queue ever held takes 90 MB.
+        let options = CheckOptions {
+            memory_limit: Some(20 << 20),
+            ..options(model)
+        };
+        for (text, is_valid) in [(&text, true), (&late, false)]
+            .into_iter()
+            .filter(|it| it.1 || model == STRICT)
+        {
+            let history = read(promise, text);
+            let results = json!(check(&history, &options).expect("well-formed"));
+            assert_eq!(
+                results["valid"],
+                is_valid,
+                "{promise}, {model}: {:.300}",
+                results.to_string()
+            );
+            let proof = verify(&results.to_string(), &history, &options).expect("results");
+            assert!(
+                matches!(proof, Proof::Holds { .. }),
+                "{promise}, {model}: {proof:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn half_of_an_indeterminate_transaction_is_invalid() {
+    let (both, scan) = (
+        [json!(["w", 0, 1]), json!(["w", 1, 1])],
+        [json!(["scan", {}, [[0, 1]]])],
+    );
+    let text = event(0, 0, "invoke", &both) + &event(1, 1, "invoke", &scan) + &event(2, 1, "ok", &scan);
+    assert_eq!(proven(&read("snapshot", &text), STRICT, &text)["valid"], false);
+}
+
+#[test]
+fn witness_without_its_mismatches_holds_only_if_they_fit() {
+    for (expected, holds) in [(2, true), (1, false)] {
+        let set = [json!(["w", 0, 1])];
+        let cas = |time, kind| json!({"time": time, "process": 0, "type": kind, "f": "cas", "key": 0, "value": [expected, 3], "error": "mismatch"});
+        let text = format!(
+            "{}{}{}\n{}\n",
+            event(0, 0, "invoke", &set),
+            event(1, 0, "ok", &set),
+            cas(2, "invoke"),
+            cas(3, "fail")
+        );
+        let mut results = proven(
+            &read("snapshot", &text.replace("mismatch", "refused")),
+            STRICT,
+            &text,
+        );
+        results["witness"]["orders"][0]["order"] = json!([0]);
+        let proof =
+            verify(&results.to_string(), &read("snapshot", &text), &options(STRICT)).expect("results");
+        assert_eq!(matches!(proof, Proof::Holds { .. }), holds, "{proof:?}");
     }
 }

@@ -11,7 +11,7 @@ use rand::{RngExt, SeedableRng};
 use serde_json::{Value as Json, json};
 
 use super::brute_force::{Txn, transactions};
-use super::{script, setting};
+use super::{script, sessions, setting};
 
 const MODELS: [&str; 9] = [
     "read-atomic",
@@ -32,7 +32,7 @@ fn verified(history: &History, results: &Json) -> Proof {
 }
 
 /// The results of a check, whose proof must hold.
-fn proven(history: &History, consistency: &str, context: &str) -> Json {
+pub(super) fn proven(history: &History, consistency: &str, context: &str) -> Json {
     let mut options = CheckOptions::default();
     let mut results = if let Ok(consistency) = consistency.parse() {
         options.transactions.consistency_models = vec![consistency];
@@ -179,8 +179,6 @@ impl Oracle<'_> {
             }
             "causal-cerone" | "causal" => self.leads(writer, reader),
             "prefix" => later.iter().any(|&other| self.wr(other, reader)),
-            "read-your-writes" => self.so(writer, reader),
-            "monotonic-reads" => self.any(|by| self.so(by, reader) && self.shown(by, key).contains(&writer)),
             "monotonic-writes" => {
                 self.any(|next| self.so(writer, next) && observed(next))
                     || went_back_to.is_some_and(|old| self.so(old, writer))
@@ -243,7 +241,11 @@ fn verdicts_and_verifier_match_a_search_of_all_commit_orders() {
         let results = MODELS.map(|model| proven(&history, model, &context));
         for (at, model) in MODELS.into_iter().enumerate() {
             let oracle = Oracle { all: &all, model };
-            let is_valid = oracle.is_acyclic() && oracle.has_order(&[]);
+            let is_valid = oracle.is_acyclic()
+                && match sessions::MODELS.contains(&model) {
+                    true => sessions::brute_force(&all, model),
+                    false => oracle.has_order(&[]),
+                };
             assert_eq!(
                 results[at]["valid"], is_valid,
                 "{model}, {context}{}",

@@ -1,0 +1,65 @@
+//! The part of a history of scans that `rw-register` can check.
+
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use super::page::Page;
+use super::steps::{self, Step, Steps};
+use crate::history::{History, HistoryError, Outcome, Value};
+use crate::verdict::{TransactionOptions, Unwritten};
+
+/// A history with only the reads that can be traced to their writes, and options to check it as `rw-register`.
+/// Operations keep their ids.
+///
+/// A scan reads the values that it returns. Deletes are left out, and so are reads of nil from deleted keys, and reads
+/// and writes of repeated values. That only removes constraints, so each anomaly of the rest is one of the whole.
+pub(crate) fn as_registers(
+    history: &History,
+    options: &TransactionOptions,
+) -> Result<(History, TransactionOptions), HistoryError> {
+    let packed = steps::pack(history);
+    let Steps { all, keys, .. } = Steps::of(history, &packed)?;
+    let (mut writes, mut deleted) = (FxHashMap::<_, u32>::default(), FxHashSet::default());
+    for &(_, key, step) in &all {
+        match step {
+            Step::Write(value) => *writes.entry((key, value)).or_default() += 1,
+            Step::Delete => drop(deleted.insert(key)),
+            _ => {}
+        }
+    }
+    let mut lists = vec![Vec::new(); history.len()];
+    for &(op, key, step) in &all {
+        let accesses = match step {
+            Step::Write(value) => vec![("w", key, value)],
+            Step::Read(value) if !value.is_nil() || !deleted.contains(&key) => vec![("r", key, value)],
+            Step::Scan(result) => {
+                let entries = Page::parse(result, &keys)
+                    .into_iter()
+                    .flat_map(|page| page.entries);
+                Vec::from_iter(
+                    entries.filter_map(|(key, value)| Some(("r", key, value.filter(|it| !it.is_nil())?))),
+                )
+            }
+            _ => continue,
+        };
+        for (f, key, value) in accesses {
+            if writes.get(&(key, value)).is_none_or(|&count| count == 1) {
+                lists[op.0 as usize].push(Value::List(vec![f.into(), key.to_value(), value.to_value()]));
+            }
+        }
+    }
+    let mut rewritten = history.clone();
+    for (record, mut list) in rewritten.records.iter_mut().zip(lists) {
+        // A mismatch is a read of the value that it reports.
+        let is_read = |step: &Value| step.as_list().is_some_and(|step| step[0].as_str() == Some("r"));
+        if record.outcome == Outcome::Fail && list.iter().any(is_read) {
+            list.retain(is_read);
+            record.outcome = Outcome::Ok;
+        }
+        record.input = rewritten.pool.add_for("txn", Value::List(list));
+        record.output = record.input;
+    }
+    let mut options = options.clone();
+    options.registers.init = Some(Value::Nil);
+    options.registers.unwritten = Some(Unwritten::Garbage);
+    Ok((rewritten, options))
+}

@@ -1,0 +1,86 @@
+//! The keys that may exist while an operation runs, in any order that respects real time.
+//!
+//! A key is certainly missing once an operation has deleted or missed it, if that operation began after all writes of the
+//! key had ended and no other write has begun since. A scan need not read such a key. Without this, the scans of a queue
+//! would read every key that it ever held.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, BinaryHeap};
+use std::ops::Range;
+
+use crate::history::{History, NEVER, OpId};
+
+/// A write of a key, and the moment by which it had taken effect, which may be [`NEVER`].
+pub(super) struct KeyWrite {
+    pub(super) op: OpId,
+    pub(super) key: u32,
+    pub(super) until: u32,
+}
+
+/// A sweep over the operations in the order of their numbers.
+pub(super) struct LiveKeys {
+    /// By operation. The first `begun` belong to the current operation and the earlier ones.
+    writes: Vec<KeyWrite>,
+    begun: usize,
+    /// By operation, the first invocation from it on. Within an instant, invocations may not follow their numbers.
+    earliest: Vec<u32>,
+    /// By key, when its begun writes had all taken effect.
+    written_until: Vec<u32>,
+    /// The completion and the invocation of each operation that left a live key missing, and that key.
+    absences: BinaryHeap<Reverse<(u32, u32, u32)>>,
+    live: BTreeSet<u32>,
+}
+
+impl LiveKeys {
+    pub(super) fn new(history: &History, keys: usize, writes: Vec<KeyWrite>) -> LiveKeys {
+        let mut earliest = Vec::from_iter(history.records.iter().map(|record| record.invoked));
+        for at in (1..earliest.len()).rev() {
+            earliest[at - 1] = earliest[at - 1].min(earliest[at]);
+        }
+        LiveKeys {
+            writes,
+            begun: 0,
+            earliest,
+            written_until: vec![0; keys],
+            absences: BinaryHeap::new(),
+            live: BTreeSet::new(),
+        }
+    }
+
+    pub(super) fn advance_to(&mut self, op: OpId) {
+        while let Some(write) = self.writes.get(self.begun).filter(|write| write.op <= op) {
+            let until = &mut self.written_until[write.key as usize];
+            *until = write.until.max(*until);
+            self.live.insert(write.key);
+            self.begun += 1;
+        }
+        while let Some(&Reverse((completed, invoked, key))) = self.absences.peek()
+            && completed < self.earliest[op.0 as usize]
+        {
+            self.absences.pop();
+            if self.written_until[key as usize] < invoked {
+                self.live.remove(&key);
+            }
+        }
+    }
+
+    /// Notes that a key was missing at some moment between an invocation and a completion.
+    pub(super) fn note_absence(&mut self, key: u32, invoked: u32, completed: u32) {
+        if completed != NEVER && self.written_until[key as usize] < invoked && self.live.contains(&key) {
+            self.absences.push(Reverse((completed, invoked, key)));
+        }
+    }
+
+    /// The keys of `range` that may exist between the current invocation and `completed`, in no order and with repeats.
+    pub(super) fn among(&self, range: Range<u32>, completed: u32) -> impl Iterator<Item = u32> {
+        let concurrent = self.writes[self.begun..]
+            .iter()
+            .take_while(move |write| self.earliest[write.op.0 as usize] < completed);
+        let live = self.live.range(range.clone()).copied();
+        live.chain(
+            concurrent
+                .map(|write| write.key)
+                .filter(move |key| range.contains(key)),
+        )
+    }
+}

@@ -1,0 +1,170 @@
+//! Checks read your writes and monotonic reads, under which each session has its own order of a key's writes.
+//!
+//! That order keeps the order of each writer. A version is *outdated* for a session once it has read that version and
+//! then written the key (read your writes), or read another version (monotonic reads). The session must not return to
+//! an outdated version, or to an earlier one of the same writer. A list must have all that the session appended or read.
+
+use rustc_hash::FxHashMap;
+
+use super::accesses::{Accesses, Read};
+use super::graph::{Contradiction, Demand, Graph, Reason, Via};
+use crate::history::{OpId, Outcome};
+use crate::transactions::budget::WorkBudget;
+use crate::transactions::transaction::{Step, WriteId};
+use crate::verdict::Visibility;
+
+/// What one session knows of one key. Reads are given by their numbers.
+#[derive(Default)]
+struct View {
+    /// Under read your writes: its latest write of a register, or all of its appends.
+    written: Vec<WriteId>,
+    /// The reads whose versions are not outdated yet. Under monotonic reads, only the latest.
+    current: Vec<u32>,
+}
+
+struct Sessions<'g, 'a> {
+    graph: &'g mut Graph<'a>,
+    accesses: &'a Accesses<'a>,
+    /// By session and version, a read of it that is outdated.
+    outdated: FxHashMap<(u64, WriteId), u32>,
+    /// By session, key and writing process, the latest outdated version.
+    newest: FxHashMap<(u64, u32, u64), WriteId>,
+    /// By append, the last read that showed it.
+    shown_by: Vec<Option<u32>>,
+}
+
+/// Adds the violations of the graph's rule to its contradictions. Returns `None` if time or memory ran out.
+pub(super) fn check(graph: &mut Graph<'_>, budget: &mut WorkBudget) -> Option<()> {
+    let (accesses, transactions) = (graph.accesses, graph.accesses.transactions);
+    let follows_writes = graph.rule == Visibility::ReadYourWrites;
+    for &(write, read) in accesses.own_misses.iter().filter(|_| follows_writes) {
+        let via = Via::Direct;
+        graph
+            .contradictions
+            .push(Contradiction::Missed(Demand { write, read, via }));
+    }
+    let mut views = FxHashMap::<(u64, u32), View>::default();
+    let mut sessions = Sessions {
+        graph,
+        accesses,
+        outdated: FxHashMap::default(),
+        newest: FxHashMap::default(),
+        shown_by: vec![None; transactions.writes.len()],
+    };
+    for id in transactions
+        .ids()
+        .filter(|&id| transactions.outcome(id) == Outcome::Ok)
+    {
+        let process = sessions.process(id);
+        for (number, &read) in accesses.reads_of(id) {
+            budget.goes_on(1 + accesses.sources(&read).len()).then_some(())?;
+            let view = views.entry((process, read.key)).or_default();
+            let previous = if follows_writes { None } else { view.current.pop() };
+            view.current.push(number);
+            let (visible, via) = match previous {
+                Some(previous) => (
+                    accesses.sources(&accesses.reads[previous as usize]),
+                    Via::Read(previous),
+                ),
+                None => (&view.written[..], Via::Direct),
+            };
+            let found = match visible.last() {
+                _ if accesses.are_lists() => sessions.missed_append(number, visible, via),
+                Some(&write) if Some(write) != read.version => {
+                    previous
+                        .into_iter()
+                        .for_each(|previous| sessions.outdate(previous));
+                    sessions.return_to_older(Demand { write, read, via })
+                }
+                _ => None,
+            };
+            sessions.graph.contradictions.extend(found);
+        }
+        for step in transactions.steps(id).filter(|_| follows_writes) {
+            let Step::Write(write) = step else { continue };
+            let view = views.entry((process, transactions.key_of(step))).or_default();
+            if !accesses.are_lists() {
+                view.written.clear();
+                view.current.drain(..).for_each(|read| sessions.outdate(read));
+            }
+            view.written.push(write);
+        }
+        let entries = views.len() + sessions.outdated.len() + sessions.newest.len();
+        budget
+            .holds(sessions.graph.bytes() + 64 * entries as u64)
+            .then_some(())?;
+    }
+    Some(())
+}
+
+impl Sessions<'_, '_> {
+    fn process(&self, id: OpId) -> u64 {
+        self.accesses.transactions.get(id).process
+    }
+
+    fn outdate(&mut self, number: u32) {
+        let Read { by, key, version, .. } = self.accesses.reads[number as usize];
+        let Some(version) = version else { return };
+        let (session, writer) = (self.process(by), self.process(self.accesses.writer(version)));
+        self.outdated.insert((session, version), number);
+        let newest = self.newest.entry((session, key, writer)).or_insert(version);
+        *newest = version.max(*newest);
+    }
+
+    fn missed_append(&mut self, number: u32, visible: &[WriteId], via: Via) -> Option<Contradiction> {
+        let read = self.accesses.reads[number as usize];
+        for write in self.accesses.sources(&read) {
+            self.shown_by[write.0 as usize] = Some(number);
+        }
+        let is_missed = |&&write: &&WriteId| {
+            self.shown_by[write.0 as usize] != Some(number) && self.accesses.writer(write) != read.by
+        };
+        let write = *visible.iter().find(is_missed)?;
+        Some(Contradiction::Missed(Demand { write, read, via }))
+    }
+
+    /// Shows why the version that a register's read returned is older than the visible one, if it is.
+    fn return_to_older(&mut self, demand: Demand) -> Option<Contradiction> {
+        let (accesses, read) = (self.accesses, demand.read);
+        let Some(version) = read.version else {
+            return Some(Contradiction::Missed(demand));
+        };
+        let (old, new) = (accesses.writer(version), accesses.writer(demand.write));
+        let (session, writer, next) = (
+            self.process(read.by),
+            self.process(old),
+            Reason::Session(read.key),
+        );
+        let is_ordered = accesses.transactions.outcome(old) == Outcome::Ok;
+        let mut edges = if is_ordered && old < new && self.process(new) == writer {
+            vec![(old, next, new)]
+        } else {
+            let newest = self.newest.get(&(session, read.key, writer)).copied();
+            let seen = newest
+                .filter(|&newest| is_ordered && version < newest)
+                .unwrap_or(version);
+            let number = *self.outdated.get(&(session, seen))?;
+            let (between, reader) = (accesses.writer(seen), accesses.reads[number as usize].by);
+            let mut edges = vec![(old, next, between)];
+            match demand.via {
+                Via::Read(previous) => {
+                    let (read, via) = (accesses.reads[previous as usize], Via::Read(number));
+                    edges.push((
+                        between,
+                        self.graph.reason(Demand {
+                            write: seen,
+                            read,
+                            via,
+                        }),
+                        new,
+                    ));
+                }
+                _ => edges.extend([(between, Reason::Read(number), reader), (reader, next, new)]),
+            }
+            edges
+        };
+        edges.retain(|(from, _, to)| from != to);
+        edges.insert(0, (new, self.graph.reason(demand), old));
+        Some(Contradiction::Reversed(edges))
+    }
+}
