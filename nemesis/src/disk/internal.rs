@@ -71,7 +71,7 @@ pub fn spoiled(image: &Image, inodes: &[u64], how: Spoil) -> Option<Image> {
             (Spoil::Empty, _) => spoiled.change_file(inode, |file| file.resize(0)),
             (Spoil::Halve, _) => spoiled.change_file(inode, |file| file.resize(file.length() / 2)),
             (Spoil::Clip, _) => {
-                spoiled.change_file(inode, |file| file.resize(file.length().saturating_sub(1)))
+                spoiled.change_file(inode, |file| file.resize(file.length().saturating_sub(1)));
             }
             (Spoil::Garble, Ok(intact)) => {
                 for offset in intact.page_numbers().map(|number| number * PAGE as u64) {

@@ -180,6 +180,9 @@ fn verdict_ends_with_the_next_command_and_a_known_bug_is_skipped() {
     );
     details.follow_up.needs = vec!["Needs a kill".into()];
     details.follow_up.known = Some("reported".into());
+    let mut assessment = input.assessment();
+    assessment.findings[0].known = Some("reported".into());
+    details.assessment = Some(assessment);
     let brief = Brief::with(&input, &details);
     assert_eq!(
         brief.lines()[7..],

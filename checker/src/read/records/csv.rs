@@ -235,7 +235,7 @@ impl Columns {
                     row.set(role, self.time(cell));
                 }
                 Some(role @ (Role::Prefix | Role::Node)) if !is_nil(&cell) => {
-                    row.set(role, Value::from(cell))
+                    row.set(role, Value::from(cell));
                 }
                 // Most rows of a table have no such value, so an empty cell does not report nil.
                 Some(Role::Current) if cell.is_empty() => {}

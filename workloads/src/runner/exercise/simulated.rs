@@ -86,7 +86,7 @@ fn apply(state: &mut State, op: &str, key: &str, word: &str) {
             .or_default()
             .entry(key.to_owned())
             .or_default()
-            .clone_from(&word.to_owned())
+            .clone_from(&word.to_owned());
     };
     match op {
         "set" => part("value"),
