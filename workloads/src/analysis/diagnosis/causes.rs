@@ -150,7 +150,9 @@ impl<'a> Evidence<'a> {
         let is_replaced = old.zip(new).is_some_and(|(old, new)| old != new)
             || scope.writes.iter().any(|it| run.timeline.is_cut_off(*it));
         let actions = (run.conduct.faults.iter()).filter(|it| it.kind == "action");
-        let actions = actions.map(crate::analysis::FaultRecord::plain_family).filter(|it| *it != DELETE_POD);
+        let actions = actions
+            .map(crate::analysis::FaultRecord::plain_family)
+            .filter(|it| *it != DELETE_POD);
         Interpreter {
             symptom: self.symptom,
             has_restart: !scope.restarts.is_empty() && scope.takeovers.is_empty(),

@@ -19,19 +19,24 @@ const MANY_ANSWERS: u32 = 20;
 /// After this many failures before the first fault, a node counts as one that does not serve the function.
 const REFUSALS: u32 = 5;
 
+/// A node that only declines a function is failing once it has done so this often, and each other node has succeeded
+/// this often meanwhile, on average.
+const MANY_DECLINES: usize = 12;
+
 /// What a request shows about its function.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reply {
     Success,
     /// A correct response that changed nothing, such as a mismatch.
     Answer,
+    /// A refusal of a user's own function that may be correct, as when a show is sold out.
+    Decline,
     Redirect,
     Failure,
 }
 
 impl Reply {
-    /// The reply to a request that ended with `error`. A user's own function may rightly be declined for good, as when
-    /// a show is sold out, so `may_decline` makes a definite failure an answer unless it is a server error.
+    /// The reply to a request that ended with `error`. `may_decline` is for a definite failure of a user's own function.
     pub(crate) fn of_error(f: &str, error: &str, may_decline: bool) -> Self {
         match ErrorCode::of(error) {
             Some(ErrorCode::Elsewhere) => Self::Redirect,
@@ -39,7 +44,7 @@ impl Reply {
             Some(ErrorCode::Lost | ErrorCode::Unmatched) => Self::Failure,
             None if is_unconfirmed_ack(f, error) => Self::Success,
             None if error == "mismatch" => Self::Answer,
-            None if may_decline && reply_status(error).is_none_or(|(status, _)| status < 500) => Self::Answer,
+            None if may_decline && !is_unavailable(error) => Self::Decline,
             None => Self::Failure,
         }
     }
@@ -49,6 +54,16 @@ impl Reply {
     pub(crate) fn may_be_unsent(f: &str, input: &Value, error: &str) -> bool {
         let expects_none = f == "cas" && matches!(input.as_list(), Some([Value::Nil, _]));
         expects_none && reply_status(error).is_none() && Self::of_error(f, error, false) == Self::Failure
+    }
+}
+
+/// Whether an error means that the node could not serve the request: it has such a status, or no connection worked.
+fn is_unavailable(error: &str) -> bool {
+    match reply_status(error) {
+        Some((status, _)) => matches!(status, 408 | 429 | 500..),
+        None => ["connection", "os error", "errno", "not running"]
+            .iter()
+            .any(|it| error.to_lowercase().contains(it)),
     }
 }
 
@@ -106,12 +121,12 @@ impl Streak {
                 self.answers = self.answers.saturating_sub(2);
                 self.last = (request.from.max(self.last.0), request.to);
             }
-            Reply::Answer
+            Reply::Answer | Reply::Decline
                 if self.answers + 1 < [FEW_ANSWERS, MANY_ANSWERS][usize::from(self.failures > 0)] =>
             {
                 self.answers += 1;
             }
-            Reply::Answer | Reply::Success => {
+            Reply::Answer | Reply::Decline | Reply::Success => {
                 *self = Self {
                     worked: Some(request.from),
                     ..Self::default()
@@ -133,6 +148,9 @@ struct Pair {
     period: Option<usize>,
     has_succeeded: bool,
     has_redirected: bool,
+    /// Its declines since its last success, and the successes of other nodes since the first of them.
+    declines: usize,
+    successes_elsewhere: usize,
     /// Here a redirect counts as a failure.
     service: Streak,
     /// Here it counts as a success.
@@ -211,8 +229,8 @@ impl<'a> Evidence<'a> {
     }
 
     pub(crate) fn add(&mut self, request: &Request<'a>) {
+        let reply = self.weigh(request);
         let pair = self.pairs.entry((request.function, request.node)).or_default();
-        let reply = request.reply;
         pair.has_succeeded |= reply == Reply::Success;
         pair.has_redirected |= reply == Reply::Redirect;
         if self.is_disturbed || request.from < self.healed {
@@ -228,6 +246,36 @@ impl<'a> Evidence<'a> {
             reply
         };
         pair.response.add(request, response);
+    }
+
+    /// The request's reply, or a failure if it is one of many declines while the other nodes succeed.
+    fn weigh(&mut self, request: &Request<'a>) -> Reply {
+        let Request {
+            function,
+            node,
+            reply,
+            ..
+        } = *request;
+        let (mut others, is_calm) = (0, !self.is_disturbed);
+        for (_, pair) in
+            (self.pairs.range_mut((function, 0)..=(function, usize::MAX))).filter(|((_, at), _)| *at != node)
+        {
+            others += 1;
+            pair.successes_elsewhere += usize::from(is_calm && reply == Reply::Success && pair.declines > 0);
+        }
+        let pair = self.pairs.entry((function, node)).or_default();
+        match reply {
+            Reply::Success => (pair.declines, pair.successes_elsewhere) = (0, 0),
+            Reply::Decline => pair.declines += usize::from(is_calm),
+            _ => {}
+        }
+        let is_alone =
+            pair.declines >= MANY_DECLINES && pair.successes_elsewhere >= MANY_DECLINES * others.max(1);
+        if reply == Reply::Decline && is_alone {
+            Reply::Failure
+        } else {
+            reply
+        }
     }
 
     /// Before the first fault: whether more requests for the function `name` at `node` may show that every node serves it.
@@ -298,7 +346,7 @@ mod tests {
     use super::*;
 
     /// Reads a story: `kill` and `heal` are faults, and `0set+` is a set at node 0 that succeeds. `-` is a failure, `=` a
-    /// mismatch and `>` a redirect. Returns what is missing at the end, with `?` if it has not been tried.
+    /// mismatch, `!` a decline and `>` a redirect. Returns what is missing at the end, with `?` if it has not been tried.
     fn missing(story: &str) -> String {
         let mut evidence = Evidence::default();
         for (at, word) in (0..).map(Nanos).zip(story.split_whitespace()) {
@@ -316,6 +364,7 @@ mod tests {
                     reply: match &word[4..] {
                         "+" => Reply::Success,
                         "=" => Reply::Answer,
+                        "!" => Reply::Decline,
                         ">" => Reply::Redirect,
                         _ => Reply::Failure,
                     },
@@ -385,17 +434,27 @@ mod tests {
     }
 
     #[test]
-    fn own_function_may_be_declined_but_not_with_a_server_error() {
-        let replies = [
-            "409 sold out",
-            "sold out",
+    fn own_function_may_be_declined_but_not_by_a_node_that_is_unavailable() {
+        for error in ["409 sold out", "sold out"] {
+            assert_eq!(Reply::of_error("book", error, true), Reply::Decline);
+            assert_eq!(Reply::of_error("set", error, false), Reply::Failure);
+        }
+        for error in [
             "503 read-only",
+            "429 later",
             "no rule matches: 404",
-        ];
-        assert_eq!(
-            replies.map(|error| Reply::of_error("book", error, true)),
-            [Reply::Answer, Reply::Answer, Reply::Failure, Reply::Failure]
-        );
-        assert_eq!(Reply::of_error("set", replies[0], false), Reply::Failure);
+            "Connection refused (os error 111)",
+            "ConnectionRefusedError",
+        ] {
+            assert_eq!(Reply::of_error("book", error, true), Reply::Failure, "{error}");
+        }
+    }
+
+    #[test]
+    fn node_that_declines_while_the_others_succeed_is_failing() {
+        let after = |rest: &str| missing(&format!("0buy+ 1buy+ kill heal {}", rest.repeat(20)));
+        assert_eq!(after("0buy+ 1buy! "), "1buy");
+        assert_eq!(after("0buy! 1buy! "), "", "sold out");
+        assert_eq!(after("0buy+ 0buy! 1buy! 1buy+ 1buy! "), "");
     }
 }

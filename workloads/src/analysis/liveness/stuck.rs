@@ -122,11 +122,14 @@ impl Healed<'_> {
         let worked_at = worked.map_or(Nanos(0), |(request, _)| request.from);
         let later = concerned.filter(|(request, _)| request.from > worked_at.max(first.since));
         let (last, failed) = *later.clone().rfind(|(request, _)| {
-            request.node == first.node && matches!(request.reply, Reply::Failure | Reply::Redirect)
+            request.node == first.node
+                && matches!(request.reply, Reply::Failure | Reply::Redirect | Reply::Decline)
         })?;
         let error = failed.error().unwrap_or("no response");
         let is_refusal = (failed.outcome() == Outcome::Fail || is_reply(error))
-            && later.clone().all(|(request, _)| request.reply == Reply::Failure);
+            && later
+                .clone()
+                .all(|(request, _)| matches!(request.reply, Reply::Failure | Reply::Decline));
 
         let (node, subject) = (name(first.node), (!is_everywhere).then(|| name(first.node)));
         let list = |word| Vec::from_iter(functions.iter().map(ToString::to_string)).join(word);
