@@ -19,7 +19,7 @@ pub(crate) struct Incident {
     pub(crate) stuck: BTreeSet<String>,
     /// Its signature, if that says more than its kind and its sentence.
     pub(crate) signature: Option<Signature>,
-    /// For a crash or an assertion, its signature and the messages that a known bug is compared with.
+    /// For a crash, an assertion or a stuck function, its signature and the messages that a known bug is compared with.
     pub(super) identity: Option<finding::Finding>,
 }
 

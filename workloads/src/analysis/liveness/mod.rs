@@ -105,7 +105,8 @@ impl Liveness {
                 .or_else(|| run.stuck_function(load_end))
         };
         match excuse.is_none().then(incident).flatten() {
-            Some(incident) => {
+            Some(mut incident) => {
+                incident.identity = Some(run.signature(load_end).into());
                 let absent = Vec::from_iter(notes(history).filter_map(|(_, note)| match note {
                     Note::Absent { node } => Some(node),
                     _ => None,

@@ -11,9 +11,17 @@ use crate::analysis::events::Entry;
 use crate::analysis::faults::{FaultLog, Interval};
 use crate::analysis::incident::{Incident, is_write, node_of};
 use crate::analysis::numbers::seconds;
-use crate::finding::IncidentKind;
+use crate::finding::{IncidentKind, Signature};
 use crate::record::notation::IS_WRITE;
 use crate::system::is_reply;
+
+fn fault_log(history: &History) -> FaultLog {
+    let mut log = FaultLog::default();
+    for event in history.nemesis_events() {
+        log.read(event.time, &Entry::of(event));
+    }
+    log
+}
 
 /// The completed operations, in the order in which they ended.
 fn requests(history: &History) -> Vec<(Request<'_>, Operation<'_>)> {
@@ -92,14 +100,28 @@ fn onset(faults: &[&Interval], node: Option<&str>, worked: Nanos) -> Option<(Nan
 }
 
 impl Healed<'_> {
+    /// The signature of a failure to recover. It names the functions that fail, if others still work, so that accepting
+    /// one as a known bug accepts no other.
+    pub(super) fn signature(&self, load_end: Nanos) -> Signature {
+        let (log, requests) = (fault_log(self.history), requests(self.history));
+        let faults = Vec::from_iter(log.intervals().iter().filter(|it| it.record.applied));
+        let missing = missing(requests.iter().map(|(request, _)| *request), &faults, load_end);
+        let is_stuck = |it: &&Missing<'_>| {
+            it.failures >= FEWEST_FAILURES
+                && 2 * self.counted_ms(it.since, it.last.0) >= self.measured.recovery_limit_ms
+        };
+        let stuck = BTreeSet::from_iter(missing.iter().filter(is_stuck).map(|it| it.function.name));
+        let is_partial = missing.iter().filter(is_stuck).all(|it| it.scope != Scope::Node)
+            && (requests.iter())
+                .any(|(it, _)| it.reply == Reply::Success && !stuck.contains(it.function.name));
+        let names = Vec::from_iter(stuck.into_iter().filter(|_| is_partial));
+        Signature::new(IncidentKind::NoRecovery.name()).at(&names.join("."))
+    }
+
     /// The finding, if a function has failed for the recovery limit in a place where it must work.
     pub(super) fn stuck_function(&self, load_end: Nanos) -> Option<Incident> {
-        let mut log = FaultLog::default();
-        for event in self.history.nemesis_events() {
-            log.read(event.time, &Entry::of(event));
-        }
+        let (log, requests) = (fault_log(self.history), requests(self.history));
         let faults = Vec::from_iter(log.intervals().iter().filter(|it| it.record.applied));
-        let requests = requests(self.history);
         let mut stuck = missing(requests.iter().map(|(request, _)| *request), &faults, load_end);
         let counted_ms = |it: &Missing<'_>| self.counted_ms(it.since, it.last.0);
         stuck
