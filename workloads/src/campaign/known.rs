@@ -21,6 +21,7 @@ use crate::record::results::Validity;
 use crate::runner::control::{Request, save};
 use crate::verdict::absence::{Observation, Outcome, Required};
 use crate::verdict::situation::Situation;
+use crate::workload::AnyWorkload;
 
 /// A result or an overlap that a run had less often than this may be missing from its control by chance.
 const FREQUENT: u64 = 20;
@@ -84,7 +85,11 @@ fn run_controls(arguments: &[String], request: &Request, attempts: &Attempts) ->
             .faults()
             .into_iter()
             .filter(|it| !original.faults().contains(it));
-        new.all(|fault| is_in_scope(&config.system, fault) && cluster.cannot(fault).is_none())
+        new.all(|fault| {
+            // That workload compares an idle store across a fault, and has no use for a pause.
+            let is_refused = config.workload == AnyWorkload::Exercise && fault.kind.name() == "pause";
+            !is_refused && is_in_scope(&config.system, fault) && cluster.cannot(fault).is_none()
+        })
     };
     let (mut evidence, mut not_checked) = (Vec::new(), Vec::new());
     for (number, recipe) in (1..).zip(controls(&original, &request.trigger, is_possible)) {

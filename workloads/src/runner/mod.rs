@@ -481,7 +481,12 @@ impl Run<'_> {
         let snapshot_log = self.config.system.snapshot_log.clone();
         Ok(Recording {
             logs: node_logs::follow(self.dir.path(), &header.nodes, snapshot_log, &recorder),
-            assertions: Assertions::follow(self.dir.path(), nodes, recorder.clone(), stop_early.clone()),
+            assertions: Assertions::follow(
+                self.dir.path(),
+                nodes,
+                recorder.clone(),
+                self.config.stops_at_violation().then(|| stop.clone()),
+            ),
             recorder,
             live: live.clone(),
             stop,
