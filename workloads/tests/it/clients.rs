@@ -277,7 +277,8 @@ fn the_doctor_reports_a_program_whose_failed_write_takes_effect() {
         "self.connection.close()",
         "kept.append(self.connection.sock and self.connection.sock.dup()); self.connection.close()",
     );
-    fs::write(dir.path().join("careless.py"), format!("kept = []\n{careless}")).expect("written");
+    let careless = careless.replacen("\nclass ", "\nkept = []\nclass ", 1);
+    fs::write(dir.path().join("careless.py"), careless).expect("written");
     let file = dir.path().join("kvnode.toml");
     fs::write(
         &file,
