@@ -2,11 +2,12 @@
 
     fragile.py DATA 'SWITCH...' [NODE MEMBERS STRIKES]
 
-`stale:0.2` applies at a fifth of its chances, and `stale@0.2` in a fifth of the store's starts. Without MEMBERS it has one
-node, and each request takes 10 ms, one at a time. With them, the leader keeps the data and the others forward to it.
+`stale:0.2` applies at a fifth of its chances, and `stale@0.2` in a fifth of the store's starts. Without MEMBERS it has
+one node, and each request takes 10 ms, one at a time. With them, the leader keeps the data and the others forward to
+it.
 
-A switch can also be a mutation, TRIGGER/PLACE/FUNCTION/EFFECT, which acts on the requests of clients. Each time that one
-does, the node adds a line to STRIKES. `ci/mutants` thus tells a wrong pass from a run that never met the bug.
+A switch can also be a mutation, TRIGGER/PLACE/FUNCTION/EFFECT, which acts on the requests of clients. Each time that
+one does, the node adds a line to STRIKES. `ci/mutants` thus tells a wrong pass from a run that never met the bug.
 
 `/counted/KEY/VALUE` is a write that returns the number of writes since the start, and `/state` returns the data folder.
 """
