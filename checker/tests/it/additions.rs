@@ -114,7 +114,12 @@ fn additions(sample: &Sample) -> Vec<Vec<Json>> {
 
 /// Asserts that each addition leaves an invalid sample invalid, with a proof. Returns whether it was invalid.
 fn stays_invalid(sample: &Sample, options: &CheckOptions, seed: u64) -> bool {
-    let results = |sample: &Sample| json!(check(&read(&sample.text()), options).unwrap_or_else(|error| panic!("{error}: {}", sample.text())));
+    let results = |sample: &Sample| {
+        json!(
+            check(&read(&sample.text()), options)
+                .unwrap_or_else(|error| panic!("{error}: {}", sample.text()))
+        )
+    };
     if results(sample)["valid"] != false {
         return false;
     }
