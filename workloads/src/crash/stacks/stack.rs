@@ -110,7 +110,7 @@ impl fmt::Display for Frame {
 pub(in crate::crash) struct CallSite {
     /// A function and a digest of the call and its callers, as a signature has them: `save#3fa2c1`.
     pub(in crate::crash) name: String,
-    /// A key that is equal for the same call, whoever its callers are.
+    /// A key that identifies the call without its callers.
     pub(in crate::crash) origin: String,
 }
 
