@@ -1,7 +1,7 @@
 //! The end of a run: checks its history, prints the verdict, writes the reports, and picks the exit code.
 //!
-//! A run that has just ended and one that is analyzed again later take the same path: all input comes from
-//! `history.jsonl` and the logs next to it.
+//! A run that has just ended and one that is analyzed again later take the same path: all input comes from the run's
+//! folder. That is `history.jsonl` and the nodes' logs, and `control.json` and `simulation.json` if the run has them.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
