@@ -36,6 +36,7 @@ COPY Cargo.toml Cargo.lock ./
 COPY checker/Cargo.toml checker/
 COPY checker/browser/Cargo.toml checker/browser/
 COPY shared-features shared-features
+COPY short-help short-help
 COPY kvnode/Cargo.toml kvnode/
 COPY nemesis/Cargo.toml nemesis/
 COPY workloads/Cargo.toml workloads/

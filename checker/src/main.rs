@@ -2,11 +2,12 @@
 
 mod commands;
 
+use std::io::Write;
 use std::panic::{self, AssertUnwindSafe};
 use std::process::ExitCode;
 
-use clap::Parser;
 use clap::error::ErrorKind;
+use clap::{CommandFactory, Parser};
 
 /// Checks recorded histories for linearizability and transactional anomalies, and proves the verdict.
 ///
@@ -25,6 +26,10 @@ fn main() -> ExitCode {
         Err(error) => {
             if error.use_stderr() && error.kind() != ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
                 eprintln!("checker: {}; see `checker --help`", one_line(&error));
+            } else if let Some(help) =
+                commands::SHORT_HELP.of(&error, Arguments::command(), std::env::args_os())
+            {
+                let _ = std::io::stdout().write_all(help.as_bytes());
             } else {
                 // Nothing can be done if even the help cannot be printed.
                 let _ = error.print();

@@ -18,6 +18,7 @@ mod minimize;
 mod output;
 mod program;
 mod render;
+mod short;
 mod stats;
 mod transactions;
 mod unread;
@@ -27,6 +28,8 @@ use std::io::Write;
 
 use checker::internal::abridged;
 use clap::{CommandFactory, Subcommand};
+
+pub(crate) use short::SHORT_HELP;
 
 use output::printed;
 

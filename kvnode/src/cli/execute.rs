@@ -9,6 +9,7 @@ use clap_complete::Shell;
 use tokio::runtime::Runtime;
 
 use super::command::{Admin, Arguments, BenchFlags, Command, one_line};
+use super::short::SHORT_HELP;
 use super::{LogFormat, NodeArgs, NodePlan, console, health, inspect};
 use crate::backup::args::{backup, restore};
 use crate::backup::store::StoreError;
@@ -55,7 +56,10 @@ fn refuse(error: &clap::Error) -> ExitCode {
     if error.use_stderr() && error.kind() != ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
         return failed(INPUT, &format_args!("{}; see `kvnode --help`", one_line(error)));
     }
-    let _ = error.print();
+    match SHORT_HELP.of(error, Arguments::command(), std::env::args_os()) {
+        Some(help) => drop(out::line(help.trim_end())),
+        None => drop(error.print()),
+    }
     ExitCode::from(if error.use_stderr() { INPUT } else { 0 })
 }
 

@@ -8,6 +8,7 @@ pub mod health;
 pub mod inspect;
 mod released;
 pub mod shards;
+mod short;
 mod words;
 
 use std::collections::BTreeMap;

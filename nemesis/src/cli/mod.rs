@@ -12,6 +12,7 @@ mod docs_test;
 mod faults;
 mod lab;
 mod pods;
+mod short;
 mod show;
 mod usage_error;
 
@@ -71,6 +72,8 @@ pub fn main() -> ExitCode {
         Err(error) => {
             if error.use_stderr() && error.kind() != ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
                 crate::complain!("nemesis: {}", one_line(&error, "nemesis"));
+            } else if let Some(help) = short::SHORT_HELP.of(&error, Args::command(), std::env::args_os()) {
+                crate::os::out::text(help);
             } else {
                 // Nothing can be done if even the help cannot be printed.
                 let _ = error.print();

@@ -7,8 +7,9 @@ use std::process::ExitCode;
 use nemesis::backend::kubernetes::PodsError;
 use tracing_subscriber::EnvFilter;
 
-use super::command::Command;
+use super::command::{Command, interface};
 use super::flags::{DoctorFlags, Parsed, WithOptions};
+use super::short::SHORT_HELP;
 use super::{ci, completion, doctor, export, in_pod, init, list, one_line, up};
 use crate::campaign::kubernetes::serve_job_pod;
 use crate::campaign::matrix::Matrix;
@@ -68,8 +69,16 @@ pub fn main() -> ExitCode {
         Ok(command) => execute(command),
         Err(error) if error.use_stderr() => Err(Failure::Input(anyhow::anyhow!(one_line(&error)))),
         Err(help) => {
-            // A closed pipe is not an error.
-            let _ = help.print();
+            // The program's own help is short already.
+            let names_command = std::env::args_os().count() > 2;
+            match SHORT_HELP
+                .of(&help, interface(), std::env::args_os())
+                .filter(|_| names_command)
+            {
+                Some(short) => nemesis::out::text(short),
+                // A closed pipe is not an error.
+                None => drop(help.print()),
+            }
             Ok(0)
         }
     };

@@ -13,6 +13,7 @@ mod init;
 mod jobs;
 pub(crate) mod list;
 mod released;
+mod short;
 pub(crate) mod up;
 
 pub use crate::campaign::ManyArgs;

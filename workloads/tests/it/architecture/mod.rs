@@ -140,14 +140,15 @@ fn crate_arrows_point_one_way() {
     };
     let expected = BTreeMap::from([
         ("browser", BTreeSet::new()),
-        ("checker", BTreeSet::new()),
-        ("kvnode", BTreeSet::from(["shared-features"])),
-        ("nemesis", BTreeSet::from(["shared-features"])),
+        ("checker", BTreeSet::from(["short-help"])),
+        ("kvnode", BTreeSet::from(["shared-features", "short-help"])),
+        ("nemesis", BTreeSet::from(["shared-features", "short-help"])),
         ("ordeal-drivers", BTreeSet::new()),
         ("shared-features", BTreeSet::new()),
+        ("short-help", BTreeSet::new()),
         (
             "workloads",
-            BTreeSet::from(["checker", "nemesis", "shared-features"]),
+            BTreeSet::from(["checker", "nemesis", "shared-features", "short-help"]),
         ),
     ]);
     assert_eq!(arrows(false), expected);
@@ -159,6 +160,7 @@ fn crate_arrows_point_one_way() {
         ("nemesis", BTreeSet::new()),
         ("ordeal-drivers", BTreeSet::new()),
         ("shared-features", BTreeSet::new()),
+        ("short-help", BTreeSet::new()),
         ("workloads", BTreeSet::from(["browser"])),
     ]);
     assert_eq!(arrows(true), expected);
