@@ -62,6 +62,14 @@ pub fn check_convergence(
             }
         });
     }
+    if timing.differed.is_some() && has_coarse_times(history, promise) {
+        let why = format!(
+            "cannot tell whether the replicas converged within {:?}, because the times are too small to be nanoseconds. \
+             Record nanoseconds, or name the unit in the columns of a table, as in call_ms and return_ms",
+            promise.within
+        );
+        verdict = verdict.merge(Verdict::Unknown(Limit::NoEvidence { why }));
+    }
     let note = matches!(verdict, Verdict::Linearizable(_)).then(|| timing.sentence(promise));
     let analysis = Analysis {
         init: state.init.clone(),
@@ -76,6 +84,19 @@ pub fn check_convergence(
         note,
         has_compared: timing.replicas > 1,
     })
+}
+
+/// Whether the user has set a limit that is far longer than the history, and most operations took under 10 µs.
+fn has_coarse_times(history: &History, promise: Eventual) -> bool {
+    let ends = || {
+        history
+            .operations()
+            .filter_map(|op| Some((op.invoked_at().0, op.completed_at()?.0)))
+    };
+    let span = ends().map(|it| it.1).max().unwrap_or(0) - ends().map(|it| it.0).min().unwrap_or(0);
+    Eventual::named("eventual") != Some(Ok(promise))
+        && 10 * u128::from(span) < promise.within.as_nanos()
+        && 2 * ends().filter(|(from, to)| to - from < 10_000).count() > ends().count()
 }
 
 /// Bounds on the time that the replicas took to agree, counted from the last write and fault.

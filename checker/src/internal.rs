@@ -20,6 +20,11 @@ pub fn declare(history: &mut History, field: &str, value: serde_json::Value) {
     history.header.other.insert(field.to_owned(), value);
 }
 
+/// Why a history does not say which operations belong to one session.
+pub fn lacks_sessions(history: &History) -> Option<&str> {
+    history.lacks_sessions.as_deref()
+}
+
 /// What a broker's valid verdict does not show.
 pub fn broker_notes(result: &BrokerAnalysis) -> &[String] {
     &result.notes

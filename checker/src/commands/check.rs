@@ -8,7 +8,7 @@ use std::time::Instant;
 use checker::broker::{self, BrokerAnalysis};
 use checker::history::{Header, History, HistoryError, Value};
 use checker::internal::{
-    broker_notes, check_convergence, check_visibility, consistency_note, refuse_other_shapes,
+    broker_notes, check_convergence, check_visibility, consistency_note, lacks_sessions, refuse_other_shapes,
     transactions_note,
 };
 use checker::{
@@ -28,6 +28,20 @@ use super::output::{Output, explain_verdict, failed, json_line, printed, spare, 
 use super::program::ProgramFlags;
 use super::transactions::{self, Asked, Flags};
 use super::{INTERNAL, complain, explain, hints, refuse, warn};
+
+/// Refuses the pass of a model about sessions, if the history has none. A violation stands without them.
+fn with_sessions(history: &History, checked: CheckResult) -> Result<CheckResult, String> {
+    match lacks_sessions(history).filter(|_| checked.valid() == Validity::True) {
+        Some(why) => Err(about(
+            history,
+            format!(
+                "this consistency model checks the order within each session, but {why}. Give each session, which \
+                 sends one operation at a time, its own id in a \"process\" column"
+            ),
+        )),
+        None => Ok(checked),
+    }
+}
 
 #[derive(Debug, Args)]
 pub(crate) struct Check {
@@ -320,7 +334,10 @@ impl Check {
         };
         let checked = match question {
             Question::Linearizable => return self.by_inferred_model(history, options),
-            Question::Sequential => in_order(history, options).map(CheckResult::Operations),
+            Question::Sequential => {
+                let analysis = in_order(history, options).map_err(|error| error.to_string())?;
+                return with_sessions(history, CheckResult::Operations(analysis));
+            }
             Question::SetFull => {
                 let stale = match self.bounds.no_stale {
                     true => Stale::Illegal,
@@ -387,6 +404,7 @@ impl Check {
         };
         let asked = self.forbidden.asked(&self.transactions, model, header);
         let asked = asked.map_err(|problem| about(history, problem))?;
+        let uses_sessions = asked.uses_sessions();
         let checked = match asked {
             Asked::Linearizable if model.is_broker() => {
                 broker::check(history, options).map(CheckResult::Broker)
@@ -450,7 +468,10 @@ impl Check {
                 analysis.map(CheckResult::Transactions).map_err(CheckError::from)
             }
         };
-        checked.map_err(|error| error.to_string())
+        match checked.map_err(|error| error.to_string())? {
+            checked if uses_sessions => with_sessions(history, checked),
+            checked => Ok(checked),
+        }
     }
 
     /// Prints the verdict or the JSON result, followed by warnings and explanations.

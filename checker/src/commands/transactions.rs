@@ -160,6 +160,27 @@ pub(crate) enum Asked {
 }
 
 impl Asked {
+    /// Whether the property orders the operations of a session, and does not order them by time as well.
+    pub(crate) fn uses_sessions(&self) -> bool {
+        use ConsistencyModel as M;
+        match self {
+            Asked::Sequential => true,
+            Asked::Visibility(rules, _) => rules.iter().any(|rule| rule.has_sessions()),
+            Asked::Transactions(options) => options.consistency_models.iter().any(|model| {
+                matches!(
+                    model,
+                    M::StrongSessionReadUncommitted
+                        | M::StrongSessionReadCommitted
+                        | M::StrongSessionSnapshotIsolation
+                        | M::StrongSessionSerializable
+                        | M::Causal
+                        | M::Prefix
+                )
+            }),
+            Asked::Linearizable | Asked::Durable | Asked::Eventual(_) => false,
+        }
+    }
+
     /// Fills in `options` for an online check. Fails if the property needs the complete history.
     pub(crate) fn online(self, options: &mut CheckOptions) -> Result<(), String> {
         let name = match self {

@@ -109,6 +109,7 @@ impl Builder {
             form,
             file,
             notes: Vec::new(),
+            lacks_sessions: None,
             records: Vec::new(),
             split: false,
             keys: Vec::new(),

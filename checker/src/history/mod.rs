@@ -77,6 +77,8 @@ pub struct History {
     pub(crate) file: Option<String>,
     /// Notes on what the reader assumed or skipped.
     pub(crate) notes: Vec<String>,
+    /// Why the reader gave each operation a process of its own.
+    pub(crate) lacks_sessions: Option<String>,
     pub(crate) records: Vec<Record>,
     /// Whether the keys were split from the values after reading.
     pub(crate) split: bool,

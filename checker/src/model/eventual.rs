@@ -111,6 +111,13 @@ pub(crate) struct Breach<'a> {
     pub(crate) sighting: Option<&'a Access<'a>>,
 }
 
+/// A time at which nodes may have forgotten what they had seen.
+struct Restart<'a> {
+    time: RangeInclusive<Nanos>,
+    /// The replicas that it did not affect.
+    spared: Vec<&'a str>,
+}
+
 /// A history, as these rules see it.
 pub(crate) struct Replicated<'a> {
     pub(crate) model: ModelName,
@@ -119,7 +126,7 @@ pub(crate) struct Replicated<'a> {
     /// When the last write and the last fault had ended; `None` if the faults were not healed.
     pub(crate) quiet: Option<Nanos>,
     healed: Option<Nanos>,
-    restarts: Vec<RangeInclusive<Nanos>>,
+    restarts: Vec<Restart<'a>>,
     /// The nodes that never responded.
     silent: Vec<&'a str>,
 }
@@ -329,8 +336,10 @@ impl<'a> Replicated<'a> {
 
     /// Whether the replica of `later` must have known of `earlier`.
     fn is_remembered(&self, earlier: &Access<'_>, later: &Access<'_>) -> bool {
-        let is_between = |restart: &RangeInclusive<Nanos>| {
-            earlier.op.invoked_at() <= *restart.end() && Some(*restart.start()) <= later.op.completed_at()
+        let is_between = |Restart { time, spared }: &Restart<'_>| {
+            earlier.op.invoked_at() <= *time.end()
+                && Some(*time.start()) <= later.op.completed_at()
+                && !spared.contains(&&*later.replica)
         };
         precedes(earlier, later) && earlier.replica == later.replica && !self.restarts.iter().any(is_between)
     }
@@ -343,8 +352,23 @@ fn last_write<'a>(accesses: impl Iterator<Item = &'a Access<'a>>) -> Nanos {
     ends.max().unwrap_or_default()
 }
 
-/// The times at which a node may have forgotten what it had seen.
-fn restarts(history: &History) -> Vec<RangeInclusive<Nanos>> {
+/// The replicas that a nemesis event leaves alone, if it names other replicas. A node without clients may hold the data
+/// of any replica.
+fn spared<'a>(history: &'a History, event: &Event) -> Option<Vec<&'a str>> {
+    let text = event.value.json_text();
+    let is_named = |node: &&String| text.contains(node.as_str());
+    let is_replica = |node: &String| history.nodes.contains(node);
+    // `n1` is part of `n10`, so a node is spared if its name occurs nowhere, and named only if it occurs in quotes.
+    let is_targeted = history
+        .nodes
+        .iter()
+        .any(|node| text.contains(&format!("\"{node}\"")));
+    let others = history.nodes.iter().filter(|node| !is_named(node));
+    (is_targeted && history.header().nodes.iter().filter(is_named).all(is_replica))
+        .then(|| others.map(String::as_str).collect())
+}
+
+fn restarts(history: &History) -> Vec<Restart<'_>> {
     // Jepsen's plain `start` and `stop` stand for any fault. Only their values say which.
     let is_plain =
         |event: &Event| matches!(&*event.f, "start" | "stop") && event.value.to_json()["event"].is_null();
@@ -352,7 +376,7 @@ fn restarts(history: &History) -> Vec<RangeInclusive<Nanos>> {
     let reported = String::from_iter(plain.map(|event| event.value.json_text().to_lowercase()));
     let names = |text: &str, parts: &[&str]| parts.iter().any(|part| text.contains(part));
     let plain_restarts = !names(&reported, &HARMLESS) || names(&reported, &RESTARTS);
-    let events = history.nemesis.iter().filter(|event| {
+    let events = history.nemesis.iter().enumerate().filter(|(_, event)| {
         let f = event.f.to_lowercase().replace('_', "-");
         let fault = ["start-", "stop-"].iter().find_map(|verb| f.strip_prefix(verb));
         match fault {
@@ -368,8 +392,20 @@ fn restarts(history: &History) -> Vec<RangeInclusive<Nanos>> {
     let loops = faults(history, |event| event.time.0)
         .into_iter()
         .filter(|fault| fault.kind == "crash-loop");
-    let loops = loops.map(|fault| Nanos(fault.from)..=Nanos(fault.to.unwrap_or(u64::MAX)));
-    events.map(|event| event.time..=event.time).chain(loops).collect()
+    let loops = loops.map(|fault| Restart {
+        time: Nanos(fault.from)..=Nanos(fault.to.unwrap_or(u64::MAX)),
+        spared: Vec::new(),
+    });
+    let events = events.map(|(at, event)| {
+        // The request for a fault may name no node. The next event then reports what was done.
+        let report = history.nemesis.get(at + 1).filter(|next| next.f == event.f);
+        let spared = spared(history, event).or_else(|| spared(history, report?));
+        Restart {
+            time: event.time..=event.time,
+            spared: spared.unwrap_or_default(),
+        }
+    });
+    events.chain(loops).collect()
 }
 
 /// The nodes at which no operation had a result. A run's header also lists nodes that serve no clients.

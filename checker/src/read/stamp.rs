@@ -1,7 +1,7 @@
 //! Times as other recorders write them: integers, decimals and RFC 3339.
 //!
-//! Only the order of times decides a verdict, so all times of a file are scaled alike. The unit is a guess that
-//! affects what is displayed.
+//! All times of a file are scaled alike, so their order is exact. Unless a column names the unit, the unit is a guess.
+//! It affects what is displayed, and limits such as that of `eventual:10s`.
 
 use std::time::UNIX_EPOCH;
 
@@ -21,6 +21,10 @@ const BILLION: i128 = 1_000_000_000;
 impl Unit {
     /// The unit of integer times.
     pub(super) const NANOSECONDS: Unit = Unit(BILLION);
+
+    pub(super) const MICROSECONDS: Unit = Unit(1_000_000);
+    pub(super) const MILLISECONDS: Unit = Unit(1_000);
+    pub(super) const SECONDS: Unit = Unit(1);
 
     /// Guesses the unit of fractional times of about this size: the longest of seconds, milliseconds, microseconds
     /// and nanoseconds for which the time, converted to nanoseconds, fits in 64 bits.

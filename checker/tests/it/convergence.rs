@@ -82,9 +82,13 @@ fn verified(ops: &[Op], results: &Json) -> u8 {
         .exit_code()
 }
 
-/// Whether the node of `later` had responded to `earlier`, and no node has restarted since.
+/// Whether the node of `later` had responded to `earlier`, and has not restarted since. A restart that names no node
+/// may have been that of any.
 fn remembers(ops: &[Op], earlier: &Op, later: &Op) -> bool {
-    let restarts = |op: &Op| op.f == "start-kill" || op.f == "stop-kill";
+    let restarts = |op: &Op| {
+        (op.f == "start-kill" || op.f == "stop-kill")
+            && (op.value.is_null() || op.value == json!([format!("n{}", later.node)]))
+    };
     earlier.outcome == "ok"
         && earlier.node == later.node
         && earlier.to < later.from
@@ -168,8 +172,9 @@ fn random(rng: &mut ChaCha8Rng, is_set: bool) -> Vec<Op> {
         ["partition", "pause", "clock", "kill"][rng.random_range(0..4_usize)],
         rng.random_range(0..12),
     );
+    let target = ["null", r#"["n1"]"#, r#"["n2"]"#][rng.random_range(0..3_usize)];
     let mut lines = vec![format!(
-        "{from} n0 start-{fault} null; {} n0 stop-{fault} null",
+        "{from} n0 start-{fault} {target}; {} n0 stop-{fault} {target}",
         from + 1
     )];
     let responds = rng.random_bool(0.9);
@@ -229,6 +234,14 @@ fn only_a_restart_excuses_a_lost_write() {
         (json!([["partition-start", null]]), 1),
         (
             json!([["start", {"n1": "killed"}], ["stop", {"n1": "restarted"}]]),
+            0,
+        ),
+        (
+            json!([["start", null], ["start", {"n2": "killed"}], ["stop", {"n2": "restarted"}]]),
+            1,
+        ),
+        (
+            json!([["start", {"db": "killed"}], ["stop", {"db": "restarted"}]]),
             0,
         ),
         (json!([["start", null], ["stop", null]]), 0),

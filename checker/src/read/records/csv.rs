@@ -239,6 +239,7 @@ impl Columns {
                 }
                 // Most rows of a table have no such value, so an empty cell does not report nil.
                 Some(Role::Current) if cell.is_empty() => {}
+                Some(role @ (Role::Key | Role::Process)) => row.set(role, identifier(cell)),
                 Some(role) => row.set(role, value(cell)),
                 None => {}
             }
@@ -275,6 +276,14 @@ fn is_nil(cell: &str) -> bool {
     ["", "nil", "null", "none", "NA", "\\N"]
         .iter()
         .any(|nil| cell.eq_ignore_ascii_case(nil))
+}
+
+/// A key or a process. `1.10` stays text, because as a number it would equal `1.1`.
+fn identifier(cell: String) -> Value {
+    match value(cell.clone()) {
+        number @ Value::Float(_) if number.to_string() != cell => Value::from(cell),
+        other => other,
+    }
 }
 
 /// The value in a cell: nil, a boolean, a number, a collection in JSON, EDN or Python, or else text.

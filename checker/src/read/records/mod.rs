@@ -55,6 +55,9 @@ pub(super) fn read_maps(source: Source<'_>, name: Option<String>) -> Result<Hist
         let Value::Map(entries) = parser.value(0).map_err(stopped)? else {
             unreachable!("an event begins with a brace");
         };
+        if timeline.is_empty() {
+            timeline.find_unit(entries.iter().filter_map(|(name, _)| name.as_str()));
+        }
         let row = Row::of_map(entries, &timeline.renames)
             .map_err(|problem| timeline.refusal(spot.line, problem))?;
         timeline.add_operation(row, spot.line)?;
@@ -78,6 +81,7 @@ pub(super) fn read_csv(
         Err(Stop::Unreadable(error)) => Err(unreadable(name.as_deref(), error)),
     };
     let (names, header) = next()?.unwrap_or_default();
+    timeline.find_unit(names.iter().map(String::as_str));
     let mut columns =
         Columns::new(names, table.separator).map_err(|problem| timeline.refusal(header, problem))?;
     while let Some((cells, line)) = next()? {

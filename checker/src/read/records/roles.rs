@@ -2,6 +2,7 @@
 
 use crate::history::{Value, is_scan};
 use crate::read::Renames;
+use crate::read::stamp::Unit;
 
 /// The meaning of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,11 +44,7 @@ const ROLES: usize = Role::Amount as usize + 1;
 impl Role {
     /// Case, spaces and punctuation in a name do not matter.
     pub(super) fn of(name: &str) -> Option<Role> {
-        let letters = name.chars().filter(|letter| letter.is_alphanumeric());
-        let name: String = letters
-            .take(40)
-            .map(|letter| letter.to_ascii_lowercase())
-            .collect();
+        let name = letters(name);
         Some(match name.strip_suffix("id").unwrap_or(&name) {
             "process" | "proc" | "p" | "client" | "thread" | "worker" | "session" => Role::Process,
             _ => match &*name {
@@ -142,6 +139,33 @@ impl Role {
             .find(|(stems, _)| is_one_of(stems))
             .map(|(_, role)| role)
     }
+}
+
+fn letters(name: &str) -> String {
+    let letters = name.chars().filter(|letter| letter.is_alphanumeric());
+    letters
+        .take(40)
+        .map(|letter| letter.to_ascii_lowercase())
+        .collect()
+}
+
+/// The unit that the name of a call or return time ends with, as in `call_ms` or `endTimeMicros`.
+pub(super) fn unit_of(name: &str) -> Option<Unit> {
+    let (name, units) = (
+        letters(name),
+        [
+            (["ts"].as_slice(), None),
+            (&["ns", "nanos"], Some(Unit::NANOSECONDS)),
+            (&["us", "micros"], Some(Unit::MICROSECONDS)),
+            (&["ms", "millis"], Some(Unit::MILLISECONDS)),
+            (&["s", "sec", "seconds"], Some(Unit::SECONDS)),
+        ],
+    );
+    let follows_time = |suffix: &&str| name.strip_suffix(suffix).and_then(Role::of_time).is_some();
+    units
+        .into_iter()
+        .find(|(suffixes, _)| suffixes.iter().any(follows_time))?
+        .1
 }
 
 /// Whether the output of a scan is a structure around its result, instead of a map of keys.

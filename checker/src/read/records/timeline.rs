@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use rustc_hash::FxHashMap;
 
 use super::operation::{Assumption, Meaning, argument, error, event_kind, function, result};
-use super::roles::{Role, Row};
+use super::roles::{Role, Row, unit_of};
 use super::texts::{self, Types, is_number};
 use crate::history::{
     Builder, Event, EventKind, Flaw, Form, Header, History, HistoryError, Nanos, Outcome, ProcessId,
@@ -26,6 +26,8 @@ pub(super) struct Timeline {
     has_return: bool,
     /// Whether the entries have times; without them they are in the order of their rows or indexes.
     has_times: Option<bool>,
+    /// The unit that the names of the times state.
+    unit: Option<Unit>,
     pub(super) renames: Renames,
     /// For each assumption, the number of records that needed it and the line of the first.
     assumptions: BTreeMap<Assumption, (u64, u64)>,
@@ -65,9 +67,19 @@ impl Timeline {
             is_paired: false,
             has_return: false,
             has_times: None,
+            unit: None,
             renames: source.renames.clone(),
             assumptions: BTreeMap::new(),
         }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// Takes the unit of the times from the names of the columns.
+    pub(super) fn find_unit<'a>(&mut self, mut names: impl Iterator<Item = &'a str>) {
+        self.unit = names.find_map(unit_of);
     }
 
     pub(super) fn refusal(&self, line: u64, problem: impl Into<String>) -> HistoryError {
@@ -284,13 +296,16 @@ impl Timeline {
             let ([_, end], [call, _]) = (&pair[0], &pair[1]);
             matches!(call.actor, Actor::Client(_)) && call.actor == end.actor && call.time < end.time
         });
+        let history = &mut self.builder.history;
         if let Some([[one, _], [other, _]]) = overlap {
-            self.builder.history.notes.push(format!(
-                "the operations on lines {} and {} overlap but have the same process; processes are ignored",
-                one.line, other.line
-            ));
+            let (one, other) = (one.line, other.line);
+            let why = format!("the operations on lines {one} and {other} overlap but have the same process");
+            history.notes.push(format!("{why}; processes are ignored"));
+            history.lacks_sessions = Some(why);
+        } else if let Some([call, _]) = operations.iter().find(|[call, _]| call.actor == Actor::Unnamed) {
+            history.lacks_sessions = Some(format!("the operation on line {} has no process", call.line));
         }
-        if overlap.is_some() || operations.iter().any(|[call, _]| call.actor == Actor::Unnamed) {
+        if history.lacks_sessions.is_some() {
             operations.sort_by_key(|[call, _]| call.time);
             let clients = operations
                 .iter_mut()
@@ -307,7 +322,7 @@ impl Timeline {
         for (text, &number) in &self.texts {
             texts[number as usize] = text;
         }
-        let (origin, unit) = scale(&self.entries);
+        let (origin, unit) = scale(&self.entries, self.unit);
         for entry in &self.entries {
             let Entry { line, kind, .. } = *entry;
             let time = entry.time.since(origin).nanos(unit);
@@ -377,16 +392,20 @@ fn interval(row: &Row) -> Result<(Stamp, Option<Stamp>), String> {
 
 /// The origin and the unit of times. The origin is 0, unless times are negative or count from 1970; then it is the
 /// earliest time.
-fn scale(entries: &[Entry]) -> (Stamp, Unit) {
+fn scale(entries: &[Entry], named: Option<Unit>) -> (Stamp, Unit) {
     let times = || entries.iter().map(|entry| entry.time);
     let (first, last) = (
         times().min().unwrap_or_default(),
         times().max().unwrap_or_default(),
     );
-    let unit = match times().all(Stamp::is_whole) {
-        true => Unit::NANOSECONDS,
-        false => Unit::of_fractional(last),
-    };
+    // Dates are in nanoseconds whatever their column is called, and are too large for any other unit.
+    let fits = |unit: &Unit| last.is_negative() || last.nanos(*unit).is_some();
+    let unit = named
+        .filter(fits)
+        .unwrap_or_else(|| match times().all(Stamp::is_whole) {
+            true => Unit::NANOSECONDS,
+            false => Unit::of_fractional(last),
+        });
     let is_relative = first.nanos(unit).is_some_and(|first| first.0 < 10_u64.pow(18));
     (if is_relative { Stamp::default() } else { first }, unit)
 }

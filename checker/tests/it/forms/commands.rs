@@ -208,3 +208,51 @@ fn a_stream_is_checked_like_the_whole() {
         text(&edn.stderr)
     );
 }
+
+/// The exit code of `checker check -c MODEL` for a table, whose rows are separated by spaces.
+fn table_code(model: &str, header: &str, rows: &str) -> Option<i32> {
+    let table = format!("{header}\n{}\n", rows.replace(' ', "\n"));
+    piped(&["check", "-c", model, "-"], table.as_bytes())
+        .status
+        .code()
+}
+
+#[test]
+fn limit_of_eventual_uses_the_unit_that_the_columns_name() {
+    let rows = "0,put,x,1,0,1,n1 0,get,x,1,5000,5001,n1 1,get,x,,5000,5001,n2 1,get,x,1,9000,9001,n2";
+    for (times, code) in [
+        ("call_ms,return_ms", 1),
+        ("startTimeSeconds,endTimeSeconds", 1),
+        ("start_s,end_s", 1),
+        ("call,return", 2),
+        ("start_ts,end_ts", 2),
+    ] {
+        let header = format!("client,op,key,value,{times},node");
+        assert_eq!(table_code("eventual:1s", &header, rows), Some(code), "{times}");
+    }
+    let header = "client,op,key,value,call_ms,return_ms,node";
+    assert_eq!(table_code("eventual:6s", header, rows), Some(0));
+}
+
+#[test]
+fn session_models_do_not_pass_a_table_without_sessions() {
+    let header = "client,op,key,value,call,return";
+    let missed = "0,put,x,1,0,1 0,get,x,,4,5";
+    for model in ["read-your-writes", "sequential", "causal"] {
+        assert_eq!(table_code(model, header, missed), Some(1), "{model}");
+        let overlap = format!("{missed} 1,put,y,1,0,3 1,put,y,2,2,7");
+        assert_eq!(table_code(model, header, &overlap), Some(254), "{model}");
+        let unnamed = table_code(model, "op,key,value,call,return", "put,x,1,0,1 get,x,,4,5");
+        assert_eq!(unnamed, Some(254), "{model}");
+    }
+}
+
+#[test]
+fn keys_that_differ_only_as_text_stay_apart() {
+    let code = |rows| table_code("linearizable", "client,op,key,value,call,return", rows);
+    assert_eq!(code("0,put,1.1,1,0,1 0,put,1.10,2,2,3 0,get,1.1,1,4,5"), Some(0));
+    assert_eq!(
+        code("0,put,1.10,1,0,1 0,put,1.10,2,2,3 0,get,1.10,1,4,5"),
+        Some(1)
+    );
+}
