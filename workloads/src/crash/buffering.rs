@@ -10,6 +10,9 @@ use super::timeline::Timeline;
 /// Shell code that starts `sh` with the standard output of C's stdio unbuffered, if `stdbuf` is installed.
 pub(super) const UNBUFFERED_SHELL: &str = "$(command -v stdbuf >/dev/null && echo stdbuf -o0) sh";
 
+/// The fewest lines that count as a burst. A program that flushes each line may print two between its calls.
+const BURST: usize = 3;
+
 /// The variables that do the same for Python and Perl.
 pub(super) fn unbuffered_variables() -> [(OsString, OsString); 2] {
     let mut perl = std::env::var_os("PERL5OPT").unwrap_or_default();
@@ -45,6 +48,22 @@ impl Behaviour {
     fn delay(&self) -> f64 {
         let sum: usize = self.pieces.iter().map(|(bytes, calls)| bytes * calls).sum();
         sum as f64 / (self.output.len() * self.calls.len()) as f64
+    }
+
+    /// Whether most lines of the output arrived in bursts, each after many calls without any output. One process of a
+    /// script may buffer its output until it exits, while the others do not.
+    fn arrives_in_bursts(&self) -> bool {
+        let (mut rest, mut before, mut late) = (&self.output[..], 0, 0);
+        for burst in self.pieces.chunk_by(|one, other| one.1 == other.1) {
+            let text;
+            (text, rest) = rest.split_at(burst.iter().map(|(bytes, _)| bytes).sum());
+            let lines = text.iter().filter(|byte| **byte == b'\n').count();
+            if lines >= BURST && 2 * (burst[0].1 - before) >= lines {
+                late += lines;
+            }
+            before = burst[0].1;
+        }
+        2 * late >= self.lines()
     }
 
     fn lines(&self) -> usize {
@@ -91,10 +110,49 @@ pub(super) fn earliest(
         Some(
             "durability was not tested before the end of --run, because all of its output arrived after its last file call",
         )
+    } else if is_earlier {
+        Some(
+            "durability was not tested in full, because --run buffers its output and behaves differently unbuffered",
+        )
     } else {
-        is_earlier.then_some("durability was not tested in full, because --run buffers its output and behaves differently unbuffered")
+        before.arrives_in_bursts().then_some("durability was not tested in full, because most of the output of --run arrived many lines at a time")
     };
     let note = why.map(|why| format!("{why}. If it acknowledges changes earlier, make it flush each line"));
     buffered.load.notes.extend(note);
     Ok((buffered, false))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each piece is a number of lines, and the number of calls before them.
+    fn arrives_in_bursts(pieces: &[(usize, usize)]) -> bool {
+        let behaviour = Behaviour {
+            output: b"\n".repeat(pieces.iter().map(|it| it.0).sum()),
+            calls: Vec::new(),
+            pieces: pieces.to_vec(),
+        };
+        behaviour.arrives_in_bursts()
+    }
+
+    #[test]
+    fn burst_follows_a_call_for_most_of_its_lines() {
+        assert!(
+            arrives_in_bursts(&[(1, 0), (10, 20)]),
+            "a banner, and then a buffer"
+        );
+        assert!(
+            arrives_in_bursts(&[(400, 800), (400, 1600), (50, 1700)]),
+            "a buffer that fills"
+        );
+        assert!(
+            !arrives_in_bursts(&[(1, 0), (2, 2), (2, 4), (1, 6)]),
+            "flushed lines"
+        );
+        assert!(
+            !arrives_in_bursts(&[(100, 2), (100, 4)]),
+            "batches that commit at once"
+        );
+    }
 }
