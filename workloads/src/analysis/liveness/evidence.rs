@@ -21,7 +21,7 @@ const REFUSALS: u32 = 5;
 
 /// A node that only declines a function is failing once it has done so this often, and each other node has succeeded
 /// this often meanwhile, on average.
-const MANY_DECLINES: usize = 12;
+pub(super) const MANY_DECLINES: usize = 12;
 
 /// What a request shows about its function.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -177,6 +177,13 @@ pub(crate) struct Missing<'a> {
     pub(crate) failures: u32,
     /// The start and end of the last of them.
     pub(crate) last: (Nanos, Nanos),
+}
+
+impl Missing<'_> {
+    /// Whether it concerns one node, as opposed to a function that works nowhere.
+    pub(crate) fn is_of_one_node(&self) -> bool {
+        self.scope != Scope::Function
+    }
 }
 
 /// What the requests of a run have shown so far. Nodes are identified by their index.

@@ -15,7 +15,7 @@ use crate::finding::{IncidentKind, Signature};
 use crate::record::notation::IS_WRITE;
 use crate::system::is_reply;
 
-fn fault_log(history: &History) -> FaultLog {
+pub(super) fn fault_log(history: &History) -> FaultLog {
     let mut log = FaultLog::default();
     for event in history.nemesis_events() {
         log.read(event.time, &Entry::of(event));
@@ -24,7 +24,7 @@ fn fault_log(history: &History) -> FaultLog {
 }
 
 /// The completed operations, in the order in which they ended.
-fn requests(history: &History) -> Vec<(Request<'_>, Operation<'_>)> {
+pub(super) fn requests(history: &History) -> Vec<(Request<'_>, Operation<'_>)> {
     let nodes = &history.header().nodes;
     let requests = history.operations().filter_map(|operation| {
         let is_unsent = |error| Reply::may_be_unsent(operation.f(), &operation.input(), error);

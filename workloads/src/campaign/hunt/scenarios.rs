@@ -13,6 +13,7 @@ use super::faults::{FaultSet, aimed, at_node, is_damage, killed, named};
 use super::pace::{Failover, Pace};
 use super::timeline::{Timeline, log_uniform, whole_millis};
 use super::{storm, timeouts, triggered, walks};
+use crate::config::promises_recovery;
 use crate::config::schedule::changes_version;
 use crate::config::triggers::holds_fsyncs;
 
@@ -208,7 +209,18 @@ fn outage(plan: &mut Timeline<'_>) -> Option<()> {
         holds.iter().for_each(|hold| plan.inject(hold.clone()));
     }
     let later = plan.deck([all, holds, power.unwrap_or_default()].concat());
-    inject_all(plan, later)
+    inject_all(plan, later)?;
+    // Nodes differ, and other scenarios pause only some of them for long enough that their timers expire. This comes
+    // last, because a restart would repair a node that is stuck after it.
+    let pause = |target| FaultSpec::from(FaultKind::Pause { target });
+    let majority = pause(Target::Majority);
+    if plan.round == 0
+        && plan.faults.all().contains(&majority)
+        && promises_recovery(&plan.config.system, &majority)
+    {
+        plan.inject_for(pause(Target::All), plan.pace.takeover());
+    }
+    Some(())
 }
 
 fn tears(plan: &mut Timeline<'_>) -> Option<()> {

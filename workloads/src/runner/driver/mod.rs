@@ -91,6 +91,8 @@ pub(super) struct Driver<'a> {
     announced: bool,
     /// The rule of a user's own workload, while it can show background work between faults.
     backlog: Option<Backlog>,
+    /// When all nodes were ready after the last heal.
+    ready_since: Option<Duration>,
     pub(super) check: checks::Request,
 }
 
@@ -98,8 +100,8 @@ impl<'a> Driver<'a> {
     pub(super) fn new(run: Context<'a>, pacing: Pacing<'a>, named: NamedFaults<'a>) -> Self {
         let config = run.config;
         let may_read = !config.is_shaped() && config.phases.is_empty();
-        let own =
-            (config.own.as_ref()).filter(|_| may_read && pacing.is_paced() && !config.families.is_empty());
+        let may_wait = pacing.is_paced() || config.check_gap.is_some();
+        let own = (config.own.as_ref()).filter(|_| may_read && may_wait && !config.families.is_empty());
         Self {
             backlog: own.and_then(|own| Backlog::of(own)),
             run,
@@ -112,6 +114,7 @@ impl<'a> Driver<'a> {
             outcomes: Vec::new(),
             number: 0,
             announced: false,
+            ready_since: None,
             check: checks::Request::default(),
         }
     }
@@ -324,6 +327,9 @@ impl<'a> Driver<'a> {
     async fn start_next<F: Future<Output = bool>>(&mut self, ready: &impl Fn() -> F) -> bool {
         let is_held = self.pacing.is_paced() && self.is_calm() && self.pacing.has_turn(self.now());
         if is_held && !self.await_calm().await {
+            return false;
+        }
+        if !self.pacing.is_paced() && self.is_calm() && self.waiting.is_empty() && !self.await_step().await {
             return false;
         }
         let now = self.now();
@@ -570,6 +576,7 @@ impl<'a> Driver<'a> {
             self.pacing.recovery.has_timed_out = !is_ready;
             self.resume_countdowns();
         }
+        self.ready_since = (is_ready == Some(true)).then(|| self.now());
         if is_ready == Some(true) {
             Note::Ready {}.record(&self.run.recorder, "ready");
         }
@@ -583,6 +590,7 @@ impl<'a> Driver<'a> {
             if self.pacing.is_check_due(healed) && self.await_writes(healed).await {
                 self.await_check().await;
                 self.await_evidence(false).await;
+                self.await_background_work().await;
             }
         } else if self.await_writes(healed).await {
             self.pacing.recovered(healed, self.now());

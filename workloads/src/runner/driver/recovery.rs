@@ -8,11 +8,14 @@ use nemesis::internal::faults_if_calm;
 
 use super::{Driver, TICK};
 use crate::analysis::{FEWEST_FAILURES, Missing, NEEDS_REPAIR, Note};
+use crate::config::killed;
 use crate::finding::fault_kind;
 
 /// The longest that the first fault waits for each function to be tried at each node. It also waits for no more than a
 /// tenth of the load.
 const CALM_START: Duration = Duration::from_secs(3);
+/// A plan that restarts a node sooner than this after a recovery means to interrupt the node while it catches up.
+const CATCH_UP: Duration = Duration::from_millis(500);
 /// The least and the most time that the load gets to send a function that has not been tried.
 const GRACE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(5));
 /// How much longer it gets to repeat one that failed, since workers back off.
@@ -79,6 +82,29 @@ impl Driver<'_> {
         }
         self.await_evidence(false).await;
         self.await_background_work().await;
+        !self.stopped()
+    }
+
+    /// Holds the next step of a plan whose load can be extended, if it restarts a node and one node has not yet done
+    /// what the others have. Returns whether the step may start.
+    pub(super) async fn await_step(&mut self) -> bool {
+        if self.executed.is_empty() {
+            self.await_background_work().await;
+        }
+        let (now, next) = (self.observe(), self.pacing.schedule.turns.front());
+        let restarts = next.is_some_and(|turn| killed(&turn.fault).is_some());
+        let had_time = self
+            .ready_since
+            .take()
+            .is_some_and(|ready| now >= ready + CATCH_UP);
+        let is_stuck = |(it, _): &(Missing<'_>, f64)| it.is_of_one_node();
+        if self.run.config.extend_to.is_some()
+            && restarts
+            && had_time
+            && self.missing(now).iter().any(is_stuck)
+        {
+            self.await_evidence(false).await;
+        }
         !self.stopped()
     }
 

@@ -1,0 +1,141 @@
+//! Finds a function of a user's own workload that every node began to decline after a fault.
+//!
+//! A plain `fail` may be correct, as when a show is sold out. A history cannot prove that the store is broken instead, so
+//! the run is only inconclusive.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use checker::history::{Nanos, Value};
+
+use super::Healed;
+use super::evidence::{MANY_DECLINES, Reply};
+use super::stuck::{fault_log, requests};
+use crate::analysis::numbers::seconds;
+
+/// Independent keys run out one after another. This many at once point to the store.
+const MANY_KEYS: usize = 3;
+
+/// A request that succeeded, or that was declined with `error`.
+struct Attempt<'a> {
+    from: Nanos,
+    to: Nanos,
+    key: Option<Value>,
+    error: Option<&'a str>,
+}
+
+/// The first series of declines that the state of the data is unlikely to explain. `attempts` are those of one function
+/// in the order in which they ended, and `faults` are the start and end of each fault.
+///
+/// Such a series has an error that is new, and it lasts until the end or until another fault. It begins just as a fault
+/// starts or ends, or else after a fault and on many keys at once.
+fn suspicious<'a, 'b>(attempts: &'a [Attempt<'b>], faults: &[(Nanos, Nanos)]) -> Option<&'a [Attempt<'b>]> {
+    let has_edge = |from, to| {
+        faults
+            .iter()
+            .any(|it| [it.0, it.1].iter().any(|at| (from..=to).contains(at)))
+    };
+    let mut start = 0;
+    attempts
+        .chunk_by(|one, other| one.error.is_some() == other.error.is_some())
+        .find(|series| {
+            let (earlier, next) = (&attempts[..start], attempts.get(start + series.len()));
+            start += series.len();
+            let (Some(success), [first, .., last]) = (earlier.last(), series) else {
+                return false;
+            };
+            if last.error.is_none() || series.len() < MANY_DECLINES {
+                return false;
+            }
+            // Requests overlap, so a few may succeed after the first decline.
+            let settled = &earlier[..earlier.len().saturating_sub(MANY_DECLINES)];
+            let is_new = settled.iter().all(|it| it.error != last.error);
+            let is_repaired = |next: &Attempt<'_>| {
+                let mut later = faults.iter().filter(|(from, _)| *from > first.to);
+                later.any(|(from, to)| *from <= next.to && last.from <= Nanos(to.0 + RESTART.0))
+            };
+            let keys = BTreeSet::from_iter(series.iter().filter_map(|it| it.key.as_ref()));
+            let is_everywhere = keys.len() >= MANY_KEYS && faults.iter().any(|(from, _)| *from < first.to);
+            is_new
+                && next.is_none_or(is_repaired)
+                && (has_edge(success.from, first.to) || next.is_none() && is_everywhere)
+        })
+}
+
+/// How long after the end of a fault a restarted node may still be starting.
+const RESTART: Nanos = Nanos(500_000_000);
+
+impl Healed<'_> {
+    /// The doubt, if the declines of a function look like a store that has stopped serving it.
+    pub(super) fn declined_function(&self) -> Option<String> {
+        let log = fault_log(self.history);
+        let faults = log.intervals().iter().filter(|it| it.record.applied);
+        let faults =
+            Vec::from_iter(faults.filter_map(|it| Some((Nanos(it.record.from_ns), Nanos(it.record.to_ns?)))));
+        let mut functions = BTreeMap::<_, Vec<_>>::new();
+        for (request, operation) in requests(self.history) {
+            if matches!(request.reply, Reply::Success | Reply::Decline) {
+                functions.entry(request.function.name).or_default().push(Attempt {
+                    from: request.from,
+                    to: request.to,
+                    key: operation.key(),
+                    error: (request.reply == Reply::Decline)
+                        .then(|| operation.error().unwrap_or("no reason")),
+                });
+            }
+        }
+        functions.iter().find_map(|(function, attempts)| {
+            let series = suspicious(attempts, &faults)?;
+            let last = series.last()?;
+            Some(format!(
+                "after a fault, no {function} succeeded from {} to {}, and the nodes refused {} of them: {}. Check \
+                 whether the store is stuck. If the refusal is correct, as for a show that is sold out, give it the \
+                 outcome `mismatch`",
+                seconds(series[0].to.0 / 1_000_000),
+                seconds(last.to.0 / 1_000_000),
+                series.len(),
+                last.error?,
+            ))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Reads a story with one event each second: `+` is a success, `!` a decline, and brackets enclose a fault. `S` and
+    /// `D` stand for 20 successes and declines. The requests take turns on this many `keys`.
+    fn is_suspicious(story: &str, keys: u64) -> bool {
+        let story = story.replace('S', &"+".repeat(20)).replace('D', &"!".repeat(20));
+        let (mut attempts, mut faults) = (Vec::new(), Vec::<(Nanos, Nanos)>::new());
+        for (second, event) in (0..).zip(story.chars()) {
+            let at = Nanos(second * 1_000_000_000);
+            match event {
+                '[' => faults.push((at, at)),
+                ']' => faults.last_mut().expect("a fault").1 = at,
+                _ => attempts.push(Attempt {
+                    from: at,
+                    to: at,
+                    key: Some(Value::Int((second % keys) as i64)),
+                    error: (event == '!').then_some("403"),
+                }),
+            }
+        }
+        suspicious(&attempts, &faults).is_some()
+    }
+
+    #[test]
+    fn declines_that_begin_with_a_fault_are_suspicious() {
+        assert!(is_suspicious("S[]D", 1));
+        assert!(is_suspicious("S[]D[]S", 1), "a restart repaired it");
+        assert!(is_suspicious("S[]SD", 5), "on every key at once");
+    }
+
+    #[test]
+    fn declines_that_the_data_explains_are_not_suspicious() {
+        assert!(!is_suspicious("S[]SD[]D", 1), "one show was sold out");
+        assert!(!is_suspicious("SD[]D", 5), "before any fault");
+        assert!(!is_suspicious("S!S[]D", 5), "shows were sold out one by one");
+        assert!(!is_suspicious("S[]DS[]S", 5), "it recovered by itself");
+    }
+}
