@@ -9,7 +9,7 @@ use std::fmt;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::{Builtin, CheckError, Domain, Effect, Function, Set, choose_init, model_of, registers};
 use crate::history::{Event, Flaw, History, Nanos, Operation, Outcome, Value, faults};
@@ -126,6 +126,8 @@ pub(crate) struct Replicated<'a> {
     /// When the last write and the last fault had ended; `None` if the faults were not healed.
     pub(crate) quiet: Option<Nanos>,
     healed: Option<Nanos>,
+    /// When each fault was active. `None` for a run, which shows only at its end that every node was ready.
+    faults: Option<Vec<RangeInclusive<u64>>>,
     restarts: Vec<Restart<'a>>,
     /// The nodes that never responded.
     silent: Vec<&'a str>,
@@ -152,6 +154,12 @@ impl<'a> Replicated<'a> {
             init,
             quiet: healed.map(|healed| last_write(keys.values().flatten()).max(healed)),
             healed,
+            faults: (!history.header().other.contains_key("plan")).then(|| {
+                let harmful = faults(history, |event| event.time.0)
+                    .into_iter()
+                    .filter(|it| it.harms);
+                harmful.map(|it| it.from..=it.to.unwrap_or(u64::MAX)).collect()
+            }),
             restarts: restarts(history),
             silent: silent(history, &keys),
             keys,
@@ -165,12 +173,46 @@ impl<'a> Replicated<'a> {
         among: &[&'a Access<'a>],
         promise: Eventual,
     ) -> Option<Breach<'a>> {
-        self.unwritten(key, among).or_else(|| {
-            let quiet = self.healed?.max(last_write(key.iter()));
-            let deadline = Nanos(quiet.0.saturating_add(promise.within.as_nanos() as u64));
-            let late = Vec::from_iter(among.iter().copied().filter(|it| it.is_read_since(deadline)));
-            self.unsettled(key, among, &late)
-        })
+        self.unwritten(key, among)
+            .or_else(|| {
+                let quiet = self.healed?.max(last_write(key.iter()));
+                let deadline = Nanos(quiet.0.saturating_add(promise.within.as_nanos() as u64));
+                let late = Vec::from_iter(among.iter().copied().filter(|it| it.is_read_since(deadline)));
+                self.unsettled(key, among, &late)
+            })
+            .or_else(|| self.earlier_divergence(key, among, promise))
+    }
+
+    /// Two reads that differ between two writes of their key, after the limit has passed without a write or a fault.
+    fn earlier_divergence(
+        &self,
+        key: &'a [Access<'a>],
+        among: &[&'a Access<'a>],
+        promise: Eventual,
+    ) -> Option<Breach<'a>> {
+        let (faults, within) = (self.faults.as_ref()?, promise.within.as_nanos() as u64);
+        let ids = FxHashSet::from_iter(among.iter().map(|it| it.op.id()));
+        let (mut written, mut late) = (Nanos(0), Vec::<&Access<'_>>::new());
+        for access in key {
+            let at = access.op.invoked_at();
+            if access.wrote.is_none() {
+                let is_late = access.is_read_since(Nanos(written.0.saturating_add(within)));
+                late.extend((is_late && ids.contains(&access.op.id())).then_some(access));
+                continue;
+            }
+            let is_calm = |read: &&Access<'_>| {
+                let from = read.op.invoked_at().0 - within;
+                precedes(read, access) && !faults.iter().any(|it| *it.start() <= at.0 && from <= *it.end())
+            };
+            let mut reads = late.drain(..).filter(is_calm);
+            if let Some(read) = reads.next()
+                && let Some(other) = reads.find(|it| it.saw != read.saw)
+            {
+                return self.unsettled(key, among, &[read, other]);
+            }
+            written = written.max(access.op.completed_at().unwrap_or(at));
+        }
+        None
     }
 
     /// The last read of each replica of a key, if these show that it has converged. A key that was never written needs

@@ -340,6 +340,16 @@ fn each_rule_has_its_verdict_and_explanation() {
             0,
             "none were compared",
         ),
+        (
+            "1 n1 set 1; 20 n1 get 1; 21 n2 get null; 40 n1 set 3; 60 n1 get 3; 60 n2 get 3",
+            1,
+            "did not converge",
+        ),
+        (
+            "1 n1 set 1; 2 n0 start 0; 15 n0 stop 0; 20 n1 get 1; 21 n2 get null; 40 n1 set 3; 60 n1 get 3; 60 n2 get 3",
+            0,
+            "converged",
+        ),
         ("1 n1 set 1; 2 n2 get 7", 1, "no client wrote 7"),
         (
             "1 n1 add 1; 2 n2 add 2; 20 n1 read [1,2]; 20 n2 read [2,1]",

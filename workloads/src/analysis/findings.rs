@@ -144,6 +144,12 @@ impl Search<'_> {
     fn add_violation(&mut self, found: &Counterexample, diagnosis: &Diagnosis, alike: &[&str]) -> bool {
         let mut finding = Finding::from(diagnosis.signature.clone());
         finding.may_be.clone_from(&diagnosis.may_be);
+        // A cas that succeeds on an old value may have missed a write, or may not have compared at all.
+        let needed = || found.operations.iter().filter(|it| !it.weakened);
+        if needed().any(|it| it.f == "cas") && needed().all(|it| it.f != "get" && it.outcome != Outcome::Fail)
+        {
+            finding.may_be.insert(anomaly_name(Anomaly::WrongCas));
+        }
         if found.anomaly == Anomaly::Invariant {
             finding = with_message(finding.signature, &rule(&found.sentence, found.key.as_ref()));
         } else if self.run.program.is_some()
@@ -157,16 +163,18 @@ impl Search<'_> {
         // A lost write can break the history at once, although only a read after a later fault shows that.
         times.extend([found.prefix.last_time, diagnosis.evident_at()]);
         let stale = self.placed(Signature::new("stale-read").into(), &times);
-        if finding.signature.what == anomaly_name(Anomaly::NonAtomicCas)
+        let of_cas = [Anomaly::NonAtomicCas, Anomaly::WrongCas, Anomaly::WrongMismatch];
+        if of_cas.map(anomaly_name).contains(&finding.signature.what)
             && last_read(found).is_some()
             && stale.known.is_some()
             && self.placed(finding.clone(), &times).known.is_none()
         {
             let stale = self.add(stale);
-            if stale.hides.insert(anomaly_name(found.anomaly)) {
-                stale.not_checked.push(
-                    "a `non-atomic-cas` that only a read shows, since that read may be stale".to_owned(),
-                );
+            let what = finding.signature.what;
+            if stale.hides.insert(what.clone()) {
+                (stale.not_checked).push(format!(
+                    "a `{what}` that only a read shows, since that read may be stale"
+                ));
             }
             return true;
         }

@@ -48,7 +48,9 @@ pub use events::{Role, Standing, Violated};
 pub(crate) use fates::Backlog;
 pub(crate) use faults::FaultLog;
 pub use faults::FaultRecord;
-pub(crate) use liveness::{Evidence, FEWEST_FAILURES, Function, Missing, NEEDS_REPAIR, Reply, Request};
+pub(crate) use liveness::{
+    Evidence, FEWEST_FAILURES, Function, Missing, NEEDS_REPAIR, Reply, Request, tracked_key,
+};
 pub(crate) use lost_file::disk_losses;
 pub(crate) use numbers::{count, percent};
 pub(crate) use operations::is_mutation;

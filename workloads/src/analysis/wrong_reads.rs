@@ -110,6 +110,13 @@ pub(super) fn wrong_reads<'a>(
             add(wrong, first.invoked_at(), *operation, vec![*operation]);
         }
     }
+    // A read that returns an invented value also lacks the real one, which is not a second bug.
+    let invented = all.iter().filter(|it| it.wrong == Wrong::Unwritten);
+    let invented = BTreeSet::from_iter(invented.flat_map(|it| &it.reads).map(|it| it.id()));
+    all.retain_mut(|it| {
+        (it.reads).retain(|read| it.wrong == Wrong::Unwritten || !invented.contains(&read.id()));
+        !it.reads.is_empty()
+    });
     all.sort_by_key(|it| (it.wrong, it.between[1]));
     all
 }

@@ -11,7 +11,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use super::sides::Nodes;
-use crate::analysis::{Evidence, Function, Reply, Request, is_mutation};
+use crate::analysis::{Evidence, Function, Reply, Request, is_mutation, tracked_key};
 use crate::client::{Leader, Standing};
 use crate::generator::Invocation;
 use crate::system::{Outcome, is_lost};
@@ -47,6 +47,7 @@ struct State {
 struct Open {
     node: usize,
     function: Function<'static>,
+    key: String,
     since: Duration,
     /// Whether its function is a user's own.
     is_own: bool,
@@ -113,6 +114,7 @@ impl Observer {
                 name: invocation.f,
                 writes: writes.unwrap_or_else(|| is_mutation(invocation.f, &invocation.value)),
             },
+            key: invocation.key.clone(),
             since: Duration::from_nanos(at.0),
             is_own: writes.is_some(),
             repeats: invocation.repeat.is_some(),
@@ -147,11 +149,18 @@ impl Observer {
             Outcome::Fail { error } => Reply::of_error(function.name, error, open.is_own),
             Outcome::Info { error } => Reply::of_error(function.name, error, false),
         };
+        let (error, is_definite) = match outcome {
+            Outcome::Fail { error } => (Some(&**error), true),
+            Outcome::Info { error } => (Some(&**error), false),
+            _ => (None, true),
+        };
+        let key = tracked_key(function.name, &open.key, error, is_definite).filter(|_| !open.is_own);
         let redirect = (node != open.node && !open.repeats).then_some((open.node, Reply::Redirect));
         for (node, reply) in redirect.into_iter().chain([(node, reply)]) {
             self.evidence().add(&Request {
                 node,
                 function,
+                key,
                 from,
                 to,
                 reply,

@@ -259,6 +259,12 @@ def mute(request, since):
     return 504, "timed out"
 
 
+@effect()
+def shard(request, since):
+    """Refuses half of the keys."""
+    return (503, "the shard is down") if sum(request[1].encode()) % 2 else None
+
+
 # These give wrong answers.
 
 

@@ -44,7 +44,7 @@ fn next_fault_cannot_repair_background_work_that_hangs() {
         folder().path(),
         &line,
         1,
-        &["no background work was done", "never ran"],
+        &["background work is still unfinished", "never ran"],
     );
 }
 

@@ -332,8 +332,16 @@ fn values(
         };
     }
     if is_scan(f) || f == "watch" {
-        // A single column has the result if that is a list, and otherwise the range.
-        let has_result = row.get(Role::Value).is_none_or(|value| value.as_map().is_none());
+        // A single column has the result, unless it has the fields of a range.
+        let is_bound =
+            |(name, _): &(Value, Value)| matches!(name.as_str(), Some("prefix" | "from" | "to" | "limit"));
+        let has_range = [Role::Input, Role::Prefix, Role::From]
+            .iter()
+            .any(|&role| row.get(role).is_some());
+        let has_result = row
+            .get(Role::Value)
+            .and_then(Value::as_map)
+            .is_none_or(|fields| !row.has(Role::Output) && (has_range || !fields.iter().all(is_bound)));
         let roles = [Role::Output, Role::Value];
         let result = row.take_first(&roles[..1 + usize::from(has_result)]);
         return match result {

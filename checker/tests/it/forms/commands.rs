@@ -256,3 +256,16 @@ fn keys_that_differ_only_as_text_stay_apart() {
         Some(1)
     );
 }
+
+#[test]
+fn value_column_may_hold_the_result_of_a_scan_as_an_object() {
+    for (result, code) in [(r#"{"keys":["a2"],"more":true}"#, 1), (r#"{"a1":1,"a2":2}"#, 0)] {
+        let rows = format!("0,set,a1,1,0,1, 0,set,a2,2,2,3, 0,scan,,{result},4,5,a");
+        let header = "client,op,key,value,call,return,prefix";
+        assert_eq!(
+            table_code("strict-serializable", header, &rows),
+            Some(code),
+            "{result}"
+        );
+    }
+}

@@ -2,7 +2,9 @@
 //!
 //! 1. Each function that ever succeeded must succeed again at some node.
 //! 2. Each node that ever served a read or redirected a client must respond again.
-//! 3. A function that every node serves must succeed at each node again. A redirect suffices if (1) holds.
+//! 3. A function that every node serves must succeed at each node again. A redirect suffices if (1) holds. The same goes
+//!    for several nodes that served a function side by side before the first fault, while the others refuse it.
+//! 4. Reads and writes must not keep failing on some keys, while they succeed on others.
 //!
 //! The runner keeps this evidence to know what to wait for, and the analysis rebuilds it from the history.
 
@@ -10,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use checker::history::{Nanos, Value};
 
+use super::keys::Keys;
 use crate::system::{ErrorCode, is_unconfirmed_ack, reply_status};
 
 /// How many answers stand for a success, if nothing has failed. Some functions rightly never succeed again.
@@ -18,6 +21,9 @@ const FEW_ANSWERS: u32 = 3;
 const MANY_ANSWERS: u32 = 20;
 /// After this many failures before the first fault, a node counts as one that does not serve the function.
 const REFUSALS: u32 = 5;
+
+/// A node serves a function steadily if it has succeeded this often before the first fault, and never failed.
+const STEADY: u32 = 3;
 
 /// A node that only declines a function is failing once it has done so this often, and each other node has succeeded
 /// this often meanwhile, on average.
@@ -89,6 +95,8 @@ impl std::fmt::Display for Function<'_> {
 pub(crate) struct Request<'a> {
     pub(crate) node: usize,
     pub(crate) function: Function<'a>,
+    /// See [`tracked_key`](super::tracked_key).
+    pub(crate) key: Option<u64>,
     pub(crate) from: Nanos,
     pub(crate) to: Nanos,
     pub(crate) reply: Reply,
@@ -148,6 +156,9 @@ struct Pair {
     period: Option<usize>,
     has_succeeded: bool,
     has_redirected: bool,
+    /// Its successes before the first fault, and whether it also failed or redirected a client then.
+    first_successes: u32,
+    has_failed_first: bool,
     /// Its declines since its last success, and the successes of other nodes since the first of them.
     declines: usize,
     successes_elsewhere: usize,
@@ -157,12 +168,13 @@ struct Pair {
     response: Streak,
 }
 
-/// Which of the module's three conditions is not met.
+/// Which of the module's conditions is not met.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scope {
     Function,
     Node,
     FunctionAtNode,
+    Keys,
 }
 
 /// A function at a node, whose success would meet a condition that is not met yet.
@@ -180,9 +192,19 @@ pub(crate) struct Missing<'a> {
 }
 
 impl Missing<'_> {
-    /// Whether it concerns one node, as opposed to a function that works nowhere.
-    pub(crate) fn is_of_one_node(&self) -> bool {
+    /// Whether it concerns one node or some keys, as opposed to a function that works nowhere.
+    pub(crate) fn is_partial(&self) -> bool {
         self.scope != Scope::Function
+    }
+
+    /// The requests that fail, such as `cas` or `set of some keys`.
+    pub(crate) fn requests(&self) -> String {
+        let keys = if self.scope == Scope::Keys {
+            " of some keys"
+        } else {
+            ""
+        };
+        format!("{}{keys}", self.function)
     }
 }
 
@@ -199,6 +221,10 @@ pub(crate) struct Evidence<'a> {
     reach: BTreeMap<Function<'a>, usize>,
     /// The functions that some node did not serve before the first fault.
     restricted: BTreeSet<Function<'a>>,
+    /// The keys of reads and of writes since the last heal.
+    keys: [Keys<'a>; 2],
+    /// Whether some keys were failing before the first fault.
+    has_dead_keys: bool,
 }
 
 impl<'a> Evidence<'a> {
@@ -207,6 +233,8 @@ impl<'a> Evidence<'a> {
         if std::mem::replace(&mut self.is_disturbed, true) {
             return;
         }
+        let failing = std::mem::take(&mut self.keys).map(|keys| keys.missing(Nanos(u64::MAX)));
+        self.has_dead_keys |= self.period == 0 && failing.iter().any(Option::is_some);
         let mut counts = BTreeMap::new();
         for ((function, _), pair) in &mut self.pairs {
             if pair.period == Some(self.period) {
@@ -246,6 +274,11 @@ impl<'a> Evidence<'a> {
         if reply == Reply::Success {
             pair.period = Some(self.period);
         }
+        if self.period == 0 {
+            pair.first_successes += u32::from(reply == Reply::Success);
+            pair.has_failed_first |= matches!(reply, Reply::Failure | Reply::Redirect);
+        }
+        self.keys[usize::from(request.function.writes)].add(request, pair.period == Some(self.period));
         pair.service.add(request, reply);
         let response = if reply == Reply::Redirect {
             Reply::Success
@@ -295,9 +328,12 @@ impl<'a> Evidence<'a> {
         let is_refused =
             |pair: &Pair| pair.has_redirected || !pair.has_succeeded && pair.service.failures >= REFUSALS;
         let mut here = pairs().filter(|((_, at), _)| *at == node).peekable();
-        self.period == 0
-            && !pairs().any(|(_, pair)| is_refused(pair))
-            && (here.peek().is_none() || here.any(|(_, pair)| !pair.has_succeeded))
+        let has_refusal = pairs().any(|(_, pair)| is_refused(pair));
+        let is_open = |pair: &Pair| match has_refusal {
+            true => !pair.has_failed_first && pair.first_successes < STEADY,
+            false => !pair.has_succeeded,
+        };
+        self.period == 0 && (here.peek().is_none() || here.any(|(_, pair)| is_open(pair)))
     }
 
     /// What has not been seen to work since the last heal, or was failing at `checkpoint` and has not worked since.
@@ -325,9 +361,15 @@ impl<'a> Evidence<'a> {
                 for (key, pair) in pairs().filter(|(_, pair)| pair.has_succeeded) {
                     push(Scope::Function, *key, &pair.service, worked);
                 }
-            } else if self.reach.get(&function) == Some(&nodes.len()) && !self.restricted.contains(&function)
-            {
-                for (key, pair) in pairs().filter(|(_, pair)| !pair.response.holds(checkpoint)) {
+            } else {
+                let is_everywhere =
+                    self.reach.get(&function) == Some(&nodes.len()) && !self.restricted.contains(&function);
+                // If another node has begun to serve the function, it may have replaced one of these.
+                let servers = || pairs().filter(|(_, pair)| pair.has_succeeded);
+                let is_shared = servers().count() > 1
+                    && servers().all(|(_, pair)| pair.first_successes >= STEADY && !pair.has_failed_first);
+                let due = pairs().filter(|(_, pair)| is_everywhere || is_shared && pair.has_succeeded);
+                for (key, pair) in due.filter(|(_, pair)| !pair.response.holds(checkpoint)) {
                     push(Scope::FunctionAtNode, *key, &pair.response, pair.response.worked);
                 }
             }
@@ -344,6 +386,8 @@ impl<'a> Evidence<'a> {
                 }
             }
         }
+        let keys = self.keys.iter().filter(|_| !self.has_dead_keys);
+        missing.extend(keys.filter_map(|keys| keys.missing(checkpoint)));
         missing
     }
 }
@@ -353,7 +397,7 @@ mod tests {
     use super::*;
 
     /// Reads a story: `kill` and `heal` are faults, and `0set+` is a set at node 0 that succeeds. `-` is a failure, `=` a
-    /// mismatch, `!` a decline and `>` a redirect. Returns what is missing at the end, with `?` if it has not been tried.
+    /// mismatch, `!` a decline and `>` a redirect. A letter after that is a key. Returns what is missing at the end, with `?` if it has not been tried.
     fn missing(story: &str) -> String {
         let mut evidence = Evidence::default();
         for (at, word) in (0..).map(Nanos).zip(story.split_whitespace()) {
@@ -366,9 +410,10 @@ mod tests {
                         name: &word[1..4],
                         writes: &word[1..4] != "get",
                     },
+                    key: word.bytes().nth(5).map(u64::from),
                     from: at,
                     to: at,
-                    reply: match &word[4..] {
+                    reply: match &word[4..5] {
                         "+" => Reply::Success,
                         "=" => Reply::Answer,
                         "!" => Reply::Decline,
@@ -405,6 +450,42 @@ mod tests {
         let split_brain = format!("{start} 0set+ 1set+ kill heal 0get+ 1get+ 0set- 1set+");
         assert_eq!(missing(&split_brain), "");
         assert_eq!(missing("0set+ 1set- kill heal 0set- 1set+"), "");
+    }
+
+    #[test]
+    fn nodes_that_served_side_by_side_are_due_beside_a_follower() {
+        let start = "0set+ 1set+ 2set- ".repeat(3);
+        assert_eq!(missing(&format!("{start} kill heal 0set+ 1set- 2set-")), "1set");
+        assert_eq!(missing(&format!("{start} kill heal 0set+ 1set+ 2set-")), "");
+        assert_eq!(
+            missing(&format!("{start} kill heal 0set+ 1set- 2set+")),
+            "",
+            "replaced"
+        );
+        assert_eq!(
+            missing(&format!("1set- {start} kill heal 0set+ 1set-")),
+            "",
+            "leaders in turn"
+        );
+    }
+
+    #[test]
+    fn keys_that_only_fail_are_due_until_they_succeed_or_are_replaced() {
+        let after = |rest: &str| missing(&format!("0set+a 1set-a kill heal {rest} 0set+a"));
+        assert_eq!(after("0set+a 0set-b 0set-b"), "0set");
+        assert_eq!(after("0set+a 0set-b 0set-b 0set+b"), "");
+        assert_eq!(after("0set+b 0set-b 0set-b"), "", "flaky");
+        assert_eq!(after("0set+a 1set-b 1set-b"), "", "a follower");
+        assert_eq!(
+            after(&format!("0set+a 0set-b 0set-b {}", "0set+c ".repeat(100))),
+            ""
+        );
+        let always = "0set+a 0set-b 0set-b 0set+a";
+        assert_eq!(
+            missing(&format!("{always} kill heal {always}")),
+            "",
+            "it never worked"
+        );
     }
 
     #[test]

@@ -6,7 +6,7 @@ use checker::history::{History, Nanos, Operation, Outcome};
 use nemesis::effect::ProcessChange;
 
 use super::evidence::{Evidence, Function, Missing, Reply, Request, Scope};
-use super::{FEWEST_FAILURES, Healed};
+use super::{FEWEST_FAILURES, Healed, tracked_key};
 use crate::analysis::events::Entry;
 use crate::analysis::faults::{FaultLog, Interval};
 use crate::analysis::incident::{Incident, is_write, node_of};
@@ -32,7 +32,11 @@ pub(super) fn requests(history: &History) -> Vec<(Request<'_>, Operation<'_>)> {
             return None;
         }
         let may_decline = operation.outcome() == Outcome::Fail && operation.said(IS_WRITE).is_some();
+        let key = operation.key().filter(|_| operation.said(IS_WRITE).is_none());
+        let error = operation.error().filter(|it| *it != "mismatch");
+        let is_definite = operation.outcome() != Outcome::Info;
         let request = Request {
+            key: key.and_then(|key| tracked_key(operation.f(), key.as_str()?, error, is_definite)),
             node: nodes.iter().position(|it| it == node_of(operation))?,
             function: Function {
                 name: operation.f(),
@@ -110,12 +114,47 @@ impl Healed<'_> {
             it.failures >= FEWEST_FAILURES
                 && 2 * self.counted_ms(it.since, it.last.0) >= self.measured.recovery_limit_ms
         };
-        let stuck = BTreeSet::from_iter(missing.iter().filter(is_stuck).map(|it| it.function.name));
+        let (keys, functions): (Vec<&Missing<'_>>, Vec<_>) = missing
+            .iter()
+            .filter(is_stuck)
+            .partition(|it| it.scope == Scope::Keys);
+        // A rare function may fail for a while only because it meets those keys.
+        let is_overdue =
+            |it: &&Missing<'_>| self.counted_ms(it.since, it.last.0) >= self.measured.recovery_limit_ms;
+        if !keys.is_empty() && !functions.iter().any(is_overdue) {
+            return Signature::new(IncidentKind::NoRecovery.name()).at("some-keys");
+        }
+        let stuck = BTreeSet::from_iter(functions.iter().map(|it| it.function.name));
         let is_partial = missing.iter().filter(is_stuck).all(|it| it.scope != Scope::Node)
             && (requests.iter())
                 .any(|(it, _)| it.reply == Reply::Success && !stuck.contains(it.function.name));
         let names = Vec::from_iter(stuck.into_iter().filter(|_| is_partial));
         Signature::new(IncidentKind::NoRecovery.name()).at(&names.join("."))
+    }
+
+    /// The finding for keys that only fail.
+    fn stuck_keys(&self, stuck: &Missing<'_>, requests: &[(Request<'_>, Operation<'_>)]) -> Option<Incident> {
+        let (_, last) = (requests.iter()).rfind(|(it, _)| (it.from, it.to) == stuck.last)?;
+        let (node, kind) = (
+            node_of(*last),
+            if stuck.function.writes { "write" } else { "read" },
+        );
+        let headline = format!(
+            "Every {kind} of some keys has failed since {}, while other keys work",
+            seconds(stuck.since.0 / 1_000_000)
+        );
+        let error = last.error().unwrap_or("no response");
+        let failure = format!(
+            "the last {} of {} at {node} failed: {error}",
+            last.f(),
+            last.key()?
+        );
+        let sentence = format!("{headline}; {failure}").replacen('E', "e", 1);
+        let facts = vec![
+            (self.at, "the last fault was healed".to_owned()),
+            (stuck.last.1, failure),
+        ];
+        Some(Incident::new(IncidentKind::NoRecovery, headline, sentence, facts).with_stuck([node]))
     }
 
     /// The finding, if a function has failed for the recovery limit in a place where it must work.
@@ -126,7 +165,13 @@ impl Healed<'_> {
         let counted_ms = |it: &Missing<'_>| self.counted_ms(it.since, it.last.0);
         stuck
             .retain(|it| it.failures >= FEWEST_FAILURES && counted_ms(it) >= self.measured.recovery_limit_ms);
-        let first = *stuck.iter().min_by_key(|it| it.since)?;
+        let first = *stuck
+            .iter()
+            .min_by_key(|it| (it.scope == Scope::Keys, it.since))?;
+        if first.scope == Scope::Keys {
+            return self.stuck_keys(&first, &requests);
+        }
+        stuck.retain(|it| it.scope != Scope::Keys);
 
         let name = |node: usize| self.history.header().nodes[node].as_str();
         let is_everywhere = first.scope == Scope::Function && self.history.header().nodes.len() > 1;

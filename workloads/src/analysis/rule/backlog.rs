@@ -6,7 +6,7 @@
 
 use std::collections::HashSet;
 
-use checker::history::{EventKind, History, Nanos, Operation, Outcome, Process, ProcessId, Value};
+use checker::history::{EventKind, History, Nanos, OpId, Operation, Outcome, Process, ProcessId, Value};
 use checker::program::Program;
 
 use super::edited::{Op, ops_of};
@@ -41,6 +41,20 @@ pub(crate) struct Round {
     from: Nanos,
     /// Whether the load has stopped writing.
     is_quiet: bool,
+    /// Whether its reads cover every key.
+    is_whole: bool,
+}
+
+/// What a round shows about the background work.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Progress {
+    Stalled,
+    /// The work of the sampled writes is done, but not that of some old ones. A worker may hang while it holds them.
+    LeavesOldWork,
+    /// The results change, although no client writes.
+    Busy,
+    /// The work of the sampled writes is done.
+    Working,
 }
 
 fn key_of(operation: Operation<'_>) -> String {
@@ -79,17 +93,19 @@ impl Backlog {
         sample.truncate(SAMPLE);
         let mut others: HashSet<String> = writes().map(key_of).collect();
         sample.iter().for_each(|it| _ = others.remove(&key_of(*it)));
+        let all = final_operations.len();
         final_operations.retain(|it| it.key.is_empty() || !others.contains(&it.key));
         (1..=MOST_READS).contains(&final_operations.len()).then(|| Round {
             sample: sample.iter().map(|it| it.id().0 as usize).collect(),
+            is_whole: final_operations.len() == all,
             reads: final_operations,
             from: now,
             is_quiet,
         })
     }
 
-    /// Whether `round` shows that its writes' work is done, or that other work is. `None` if the rule fails.
-    pub(crate) fn is_working(&mut self, history: &History, round: &Round) -> Option<bool> {
+    /// What `round` shows. Writes that ended before `old` count as old. `None` if the rule fails.
+    pub(crate) fn progress(&mut self, history: &History, round: &Round, old: Nanos) -> Option<Progress> {
         let recent = history
             .operations()
             .filter(|it| it.invoked_at() >= round.from && it.outcome() == Outcome::Ok);
@@ -104,7 +120,7 @@ impl Backlog {
             .collect::<Option<Vec<_>>>()
             .filter(|_| round.is_quiet || !round.sample.is_empty())
         else {
-            return Some(false);
+            return Some(Progress::Stalled);
         };
         let results = Vec::from_iter(reads.iter().map(|it| unordered(it.output())));
         // Only background work can change a result while no client writes.
@@ -113,7 +129,7 @@ impl Backlog {
             && (history.operations().filter(|it| mutates(*it)))
                 .all(|it| it.completed_at().is_some_and(|at| at < from))
         {
-            return Some(true);
+            return Some(Progress::Busy);
         }
         let ops = ops_of(history);
         let mut messages = |is_kept: &dyn Fn(usize) -> bool| {
@@ -138,11 +154,22 @@ impl Backlog {
         };
         // A violation that does not depend on the sample is left to the final check.
         let sampled = messages(&|id| round.sample.contains(&id))?;
-        Some(
-            sampled.is_empty()
-                || sampled == messages(&|_| false)?
-                || round.is_quiet && messages(&|_| true)?.is_empty(),
-        )
+        let is_working = sampled.is_empty()
+            || sampled == messages(&|_| false)?
+            || round.is_quiet && messages(&|_| true)?.is_empty();
+        if !is_working {
+            return Some(Progress::Stalled);
+        }
+        let is_old = |id: usize| history.operation(OpId(id as u32)).completed_at() < Some(old);
+        let left = if round.is_whole && old > Nanos(0) {
+            messages(&is_old)?
+        } else {
+            Vec::new()
+        };
+        Some(match left.is_empty() || left == messages(&|_| false)? {
+            true => Progress::Working,
+            false => Progress::LeavesOldWork,
+        })
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use checker::history::{History, Nanos};
 
 use super::{Driver, TICK};
-use crate::analysis::rule::Backlog;
+use crate::analysis::rule::{Backlog, Progress};
 use crate::workload::Load;
 
 /// How long the work may take before the first fault, and at most a fifth of the load. Slower work is checked only at the
@@ -48,13 +48,13 @@ impl Driver<'_> {
                 .map_or(self.pacing.recovery_limit(), |limit| limit.0)
                 .max(config.system.defaults.beyond_timeouts().unwrap_or_default()),
         };
-        let (mut history, mut is_quiet) = (self.history()?, false);
+        let (mut history, mut is_quiet, mut has_left_work) = (self.history()?, false, false);
         while !self.stopped() {
             let waited = self.observe() - began;
             if waited > limit {
                 healed?;
                 self.say(&format!(
-                    "no background work was done for {waited:.0?}; stopping the load"
+                    "background work is still unfinished after {waited:.0?}; stopping the load"
                 ));
                 self.run.stop.send_replace(true);
                 break;
@@ -70,8 +70,18 @@ impl Driver<'_> {
             }
             let asked = self.now();
             history = self.history()?;
-            if backlog.is_working(&history, &round)? {
-                return (self.now() - asked < SLOWEST_RULE).then_some(is_quiet);
+            let old = healed
+                .filter(|_| self.awaits_old_work)
+                .map(|_| Nanos(began.as_nanos() as u64));
+            match backlog.progress(&history, &round, old.unwrap_or_default())? {
+                Progress::Busy if has_left_work => {}
+                Progress::Working | Progress::Busy => {
+                    // Old work that ends this late has waited for a lease. One such wait in a run is enough.
+                    self.awaits_old_work &= !(has_left_work && is_quiet);
+                    return (self.now() - asked < SLOWEST_RULE).then_some(is_quiet);
+                }
+                Progress::LeavesOldWork => has_left_work = true,
+                Progress::Stalled => {}
             }
             self.announce_extension(self.now());
             self.sleep_until(self.now() + (waited / 4).clamp(PAUSES.0, PAUSES.1))

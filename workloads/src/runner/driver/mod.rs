@@ -91,6 +91,8 @@ pub(super) struct Driver<'a> {
     announced: bool,
     /// The rule of a user's own workload, while it can show background work between faults.
     backlog: Option<Backlog>,
+    /// Whether a fault also waits for the background work of earlier writes. A known bug may have lost some.
+    awaits_old_work: bool,
     /// When all nodes were ready after the last heal.
     ready_since: Option<Duration>,
     pub(super) check: checks::Request,
@@ -104,6 +106,7 @@ impl<'a> Driver<'a> {
         let own = (config.own.as_ref()).filter(|_| may_read && may_wait && !config.families.is_empty());
         Self {
             backlog: own.and_then(|own| Backlog::of(own)),
+            awaits_old_work: pacing.is_paced() && config.known_bugs().is_empty(),
             run,
             pacing,
             waiting: Vec::new(),

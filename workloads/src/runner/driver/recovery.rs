@@ -97,7 +97,7 @@ impl Driver<'_> {
             .ready_since
             .take()
             .is_some_and(|ready| now >= ready + CATCH_UP);
-        let is_stuck = |(it, _): &(Missing<'_>, f64)| it.is_of_one_node();
+        let is_stuck = |(it, _): &(Missing<'_>, f64)| it.is_partial();
         if self.run.config.extend_to.is_some()
             && restarts
             && had_time
@@ -164,7 +164,7 @@ impl Driver<'_> {
                 let (node, limit) = (&self.pacing.cluster.nodes[it.node], self.pacing.recovery_limit());
                 self.say(&format!(
                     "{} still fails at {node}; waiting up to {limit:.0?} for it to recover",
-                    it.function
+                    it.requests()
                 ));
                 is_announced = true;
             }
@@ -221,7 +221,7 @@ impl Driver<'_> {
     fn record_unrecovered(&self, missing: &Missing<'_>, now: Duration) {
         let note = Note::Unrecovered {
             node: self.pacing.cluster.nodes[missing.node].to_string(),
-            function: missing.function.to_string(),
+            function: missing.requests(),
             lasted_ms: (now - duration(missing.since)).as_millis() as u64,
         };
         note.record(&self.run.recorder, "unrecovered");
