@@ -153,6 +153,7 @@ impl Brief {
                 format!("Replicas did not converge{on_key}")
             }
             (.., Some("stale-read")) => title(Anomaly::StaleRead) + &on_key,
+            (.., Some("wrong-cas")) => title(Anomaly::WrongCas) + &on_key,
             _ => title(found.anomaly) + &on_key,
         };
         self.model = input

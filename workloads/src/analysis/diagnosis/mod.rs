@@ -370,13 +370,25 @@ impl<'a> Observations<'a> {
             || is_missing && !self.conduct.replicas.is_empty();
         let names = [
             (is_missing && class == "stale-read", "missing-write"),
-            (may_be_lost, "lost-write"),
+            (class == "wrong-cas", "stale-read"),
+            (may_be_lost || class == "wrong-cas", "lost-write"),
             (may_diverge, "divergence"),
         ];
         let is_stale = is_missing || evidence.symptom == Symptom::Stale;
         let is_renamed = is_stale && self.counterexample.is_some_and(|it| !self.keeps_name(it.anomaly));
         let names = names.iter().filter(|(fits, _)| *fits && is_renamed);
         names.map(|(_, name)| (*name).to_owned()).collect()
+    }
+
+    /// Whether a cas accepted an old value, and no read returned one.
+    fn is_shown_only_by_cas(&self) -> bool {
+        let is_cas = |it: &Operation<'_>| it.f() == "cas" && it.outcome() == Outcome::Ok;
+        self.proof.iter().any(is_cas)
+            && self
+                .proof
+                .iter()
+                .all(|it| mutates(*it) && it.outcome() != Outcome::Fail)
+            && self.missed.iter().flat_map(|it| &it.misses).all(is_cas)
     }
 
     fn keeps_name(&self, anomaly: Anomaly) -> bool {
@@ -401,6 +413,9 @@ impl<'a> Observations<'a> {
             Symptom::AppliedTwice => "duplicate",
             Symptom::FailedButApplied => "failed-write-visible",
             Symptom::Diverged => "divergence",
+            Symptom::Stale | Symptom::Missing if !follows_outage && self.is_shown_only_by_cas() => {
+                "wrong-cas"
+            }
             Symptom::Stale => "stale-read",
             Symptom::Missing if is_undecided && follows_outage => "stale-read",
             // Where single writes cannot be followed, a miss after the restart of all that had the state must do.

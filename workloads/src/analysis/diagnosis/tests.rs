@@ -77,6 +77,23 @@ fn three_lost(nodes: usize) -> Run {
 }
 
 #[test]
+fn cas_that_does_not_compare_is_no_lost_write() {
+    let mut run = Run::new("kv", 1);
+    for (key, at) in [("a", 100), ("b", 200), ("c", 300)] {
+        run.write(at, "n1", "set", key, json!(1))
+            .write(at + 10, "n1", "set", key, json!(2));
+        run.get(at + 20, "n1", key, 2)
+            .write(at + 30, "n1", "cas", key, json!([1, 3]));
+        run.get(at + 40, "n1", key, 3);
+    }
+    assert_eq!(run.expect_open().signature.what, "wrong-cas");
+    run.write(400, "n1", "set", "d", json!(1))
+        .load_over(450)
+        .get(500, "n1", "d", Value::Null);
+    assert_eq!(run.expect_open().signature.what, "lost-write");
+}
+
+#[test]
 fn write_that_a_later_fault_lost_is_not_said_to_need_no_fault() {
     // The first read already breaks the history. Only the reads after the kill show that a write is gone.
     let mut run = Run::new("kv", 1);
