@@ -290,9 +290,17 @@ impl AdminClient {
     }
 
     fn node_named(&self, name: &str) -> Option<NodeId> {
-        let mut nodes = self.endpoints.iter();
-        let (node, _) = nodes.find(|(node, endpoint)| refers_to(name, node, &endpoint.address))?;
-        Some(node.clone())
+        let nodes = self.endpoints.iter();
+        let named = Vec::from_iter(nodes.filter(|(node, endpoint)| refers_to(name, node, &endpoint.address)));
+        // Nodes that share a host differ by their client ports.
+        let has_port = |url: &str| {
+            let port = url.rfind(':').map(|at| &url[at..]);
+            port.is_some_and(|port| name.split('/').any(|part| part.ends_with(port)))
+        };
+        let (node, _) = named
+            .iter()
+            .find(|(_, endpoint)| named.len() == 1 || has_port(&endpoint.url))?;
+        Some((*node).clone())
     }
 
     /// Whether a leader query is configured.
@@ -473,7 +481,9 @@ impl MembersQuery {
 pub fn refers_to(name: &str, node: &NodeId, address: &str) -> bool {
     let host = name.split_once("://").map_or(name, |(_, rest)| rest);
     let host = host.split(['/', ':']).next().unwrap_or(host);
-    node.as_str() == name || !host.is_empty() && address == host
+    node.as_str() == name
+        || !host.is_empty() && address == host
+        || (host, address) == ("localhost", "127.0.0.1")
 }
 
 /// Returns the leader reported most often in the newest term. Ties go to the first by name.
@@ -515,6 +525,19 @@ mod tests {
         }
         assert_eq!(client.node_named("n13"), None);
         assert!(!refers_to("", &NodeId::numbered(1), ""));
+    }
+
+    #[test]
+    fn leader_on_a_shared_host_is_known_by_its_port() {
+        let endpoint = |number: usize| {
+            let (url, address) = (format!("http://127.0.0.1:800{number}"), "127.0.0.1".to_owned());
+            (NodeId::numbered(number), Endpoint { url, address })
+        };
+        let client = AdminClient::new(Requests::default(), (1..=3).map(endpoint).collect(), None).unwrap();
+        for name in ["n2", "127.0.0.1:8002", "http://localhost:8002/"] {
+            assert_eq!(client.node_named(name), Some(NodeId::numbered(2)), "{name}");
+        }
+        assert_eq!(client.node_named("127.0.0.1:9002"), None);
     }
 
     #[test]

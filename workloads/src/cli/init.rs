@@ -24,6 +24,8 @@ macro_rules! system_file {
 enum Template {
     /// HTTP requests to a sample store in Python
     Http,
+    /// A Raft store whose nodes run on localhost, each with its own port. The sample is in Python
+    Raft,
     /// gRPC requests to etcd, with a .proto file
     Grpc,
     /// A client program in Python, for the sample store
@@ -45,6 +47,10 @@ impl Template {
     fn files(self) -> &'static [(&'static str, &'static str)] {
         match self {
             Self::Http => &[system_file!("http", "lab.toml", "http.toml"), SAMPLE_STORE],
+            Self::Raft => &[
+                (SYSTEM_FILE, include_str!("../../templates/raft/system.toml")),
+                ("kv.py", include_str!("../../templates/raft/kv.py")),
+            ],
             Self::Grpc => &[
                 (SYSTEM_FILE, include_str!("../../../systems/etcd-grpc.toml")),
                 ("etcd.proto", include_str!("../../../systems/etcd.proto")),

@@ -686,9 +686,17 @@ impl Client {
         if let Some(session) = self.program.as_ref().filter(|session| session.knows_leader) {
             return session.standing(member.client).await;
         }
-        let asked = bind_params(system)
-            .text("node", member.id.as_str())
-            .text("address", self.address_of(member));
+        let mut defaults = Bindings::new().text("port", member.client.port().to_string());
+        if let Some(Ok(index @ 1..)) = member.id.as_str().strip_prefix('n').map(str::parse::<usize>) {
+            defaults = (defaults.text("index", index.to_string())).text("index0", (index - 1).to_string());
+        }
+        // A param overrides a default of the same name, as older files expect.
+        let asked = (system
+            .params
+            .iter()
+            .fold(defaults, |bound, (name, text)| bound.text(name, text)))
+        .text("node", member.id.as_str())
+        .text("address", self.address_of(member));
         let call = probe.call.fill(&asked, false);
         let answer = tokio::time::timeout(self.patience, self.exchange(member.client, call));
         let answer = answer.await.ok()?.ok()?;
@@ -701,7 +709,10 @@ impl Client {
             })) => Leader::Named(name.to_string()),
             _ => Leader::Another,
         };
-        let term = probe.term.as_ref().and_then(|pointer| answer.number_at(pointer));
+        let term = probe
+            .term
+            .as_ref()
+            .and_then(|pointer| answer.number_at(&pointer.fill(&asked)));
         Some(Standing { leader, term })
     }
 

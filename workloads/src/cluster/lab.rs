@@ -1,8 +1,6 @@
 //! A cluster of local processes in the lab's namespaces.
 
 use std::ffi::OsString;
-use std::net::SocketAddr;
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -17,12 +15,13 @@ use tokio::runtime::Runtime;
 use super::assertion_output;
 use super::binary;
 use super::binary::Binary;
+use super::placeholders::{self, endpoint};
 use super::provisioner::{Provisioned, Provisioner, StartPlan};
 use super::roles::{LivenessProbe, Probe, Roles};
 use super::shell::{self, Script};
 use super::{Cluster, Member};
 use crate::simulation::HINT;
-use crate::system::{Bindings, Deployment, Role, SystemSpec, Template};
+use crate::system::{ARGS, Bindings, Deployment, Role, SystemSpec, Template};
 
 /// Enters the lab; see [`lab::enter`]. To be called before any thread is started.
 ///
@@ -145,7 +144,7 @@ impl Cluster {
     /// When the machine lacks something or a node does not start.
     pub(super) fn in_lab(seat: Seat, plan: &LabSpec<'_>) -> Result<Self> {
         let deployment = &plan.start.system.deployment;
-        (deployment.require_fit(&plan.start.system.node, plan.start.nodes)).map_err(anyhow::Error::msg)?;
+        (plan.start.system.require_size(plan.start.nodes)).map_err(anyhow::Error::msg)?;
         let specs = (0..plan.start.nodes).map(|place| spec(plan, deployment, place));
         let specs = specs.collect::<Result<Vec<_>>>()?;
         // Simulated disks and fake clocks have overhead, so enable them only if a fault needs them.
@@ -176,12 +175,11 @@ impl Cluster {
         let mut places: Vec<usize> = (0..plan.start.nodes).collect();
         places.sort_by_key(|place| !deployment.serves_clients(*place));
         let members = places.into_iter().map(|place| {
-            let (id, address) = (NodeId::numbered(place + 1), lab::address_of(place));
-            let port = port(plan, deployment, place);
+            let (id, client) = (NodeId::numbered(place + 1), endpoint(plan.start.system, place));
             Member {
-                address: address.to_string(),
-                client: SocketAddr::from((address, port)),
-                host: lab.forwarded(&id, port),
+                address: client.ip().to_string(),
+                client,
+                host: lab.forwarded(&id, client.port()),
                 log: lab.log(&id).map(Path::to_owned),
                 id,
             }
@@ -194,7 +192,7 @@ impl Cluster {
             backend,
             backend_kind: BackendKind::Lab,
             members,
-            stops: stops(plan, deployment)?,
+            stops: stops(plan)?,
             seed: plan.start.seed,
             owner: plan.start.owner,
         };
@@ -218,12 +216,14 @@ fn upgrades(system: &SystemSpec) -> Result<Vec<PathBuf>> {
 }
 
 /// The processes and the initialisation commands of the node at `place`, for the version whose `{program}` is bound.
+/// `once` are the further arguments of its first start.
 fn processes(
     plan: &LabSpec<'_>,
     deployment: &Deployment,
     place: usize,
     dir: &Path,
     bound: &Bindings<'_>,
+    once: &[String],
 ) -> Result<NodeExtras> {
     let mut extras = NodeExtras::default();
     extras.prepare_within = plan.start.system.ready_within();
@@ -231,6 +231,21 @@ fn processes(
     extras.disk_rules = defaults.disk;
     lab::internal::set_atomic_write(&mut extras, defaults.atomic_write);
     lab::internal::spare_files(&mut extras, Vec::from_iter(defaults.spare.clone()));
+    let (startup, files) = (&deployment.startup, &plan.start.system.node.files);
+    if startup.run_in_data && !files.is_empty() {
+        let args = files.keys().map(|name| dir.join(name).into()).chain([".".into()]);
+        extras
+            .prepare
+            .push(Launch::new("cp".into(), args.collect(), Vec::new()));
+    }
+    let always = arguments(
+        if place == 0 {
+            &startup.args.first
+        } else {
+            &startup.args.others
+        },
+        bound,
+    );
     for part in parts(plan, deployment, place, bound) {
         let mut env = part.env(plan);
         let user = part
@@ -243,14 +258,23 @@ fn processes(
             let args = vec!["-ec".into(), script.fill_shell(&part.bound).into()];
             extras.prepare.push(launch(shell::SH.into(), args, env.clone()));
         }
-        let mut words = part
-            .command
-            .iter()
-            .map(|word| OsString::from(word.fill(&part.bound)));
+        let bug = plan
+            .bug
+            .filter(|_| extras.processes.is_empty() && !part.command.is_empty());
+        let words_with = |further: &[String]| {
+            let words = part.command_line(further).into_iter().map(OsString::from);
+            words.chain(bug.into_iter().flat_map(|bug| ["--bug".into(), bug.into()]))
+        };
+        let mut words = words_with(&always);
         if let Some(program) = words.next() {
             let program = binary::find(Path::new(&program), plan.start.system.here.as_deref())?;
             assertion_output::request(&mut env, dir, extras.processes.len() + 1);
-            extras.processes.push(launch(program, words.collect(), env));
+            let first_args =
+                (!once.is_empty()).then(|| words_with(&[&always, once].concat()).skip(1).collect());
+            let launch = launch(program, words.collect(), env);
+            extras
+                .processes
+                .push(lab::internal::with_first_args(launch, first_args));
         }
     }
     ensure!(
@@ -260,36 +284,60 @@ fn processes(
     Ok(extras)
 }
 
+fn arguments(words: &[Template], bound: &Bindings<'_>) -> Vec<String> {
+    words.iter().flat_map(|word| word.fill_arguments(bound)).collect()
+}
+
 /// What the node at `place` runs.
 pub(super) fn spec(
     plan: &LabSpec<'_>,
     deployment: &Deployment,
     place: usize,
 ) -> Result<(NodeSpec, NodeExtras)> {
-    let (dir, bound) = create_node_dir(plan, deployment, place)?;
-    let versions = |bound: &Bindings<'_>| {
-        let mut extras = processes(plan, deployment, place, &dir, bound)?;
-        for program in upgrades(plan.start.system)? {
+    let (system, startup) = (plan.start.system, &deployment.startup);
+    let (dir, bound) = create_node_dir(plan, place)?;
+    let versions = |bound: &Bindings<'_>, once: Vec<String>| {
+        let mut extras = processes(plan, deployment, place, &dir, bound, &once)?;
+        for program in upgrades(system)? {
             let bound = bound.clone().text("program", program.to_string_lossy());
-            (extras.upgrades).push(processes(plan, deployment, place, &dir, &bound)?.processes);
-        }
-        if let Some(bug) = plan.bug {
-            extras.processes[0].args.extend(["--bug".into(), bug.into()]);
+            (extras.upgrades).push(processes(plan, deployment, place, &dir, &bound, &once)?.processes);
         }
         anyhow::Ok(extras)
     };
-    let mut extras = versions(&bound)?;
-    if let Some(rejoin) = &deployment.rejoin {
-        let bound = (rejoin.params.iter()).fold(bound, |bound, (name, text)| {
+    let (bootstrap, join) = (&startup.args.bootstrap, &startup.args.join);
+    let mut extras = versions(
+        &bound,
+        arguments(if place == 0 { bootstrap } else { join }, &bound),
+    )?;
+    if deployment.rejoin.is_some() || startup.args.has_first_start() {
+        let params = deployment.rejoin.iter().flat_map(|rejoin| &rejoin.params);
+        let bound = params.fold(bound, |bound, (name, text)| {
             bound.named(name.clone(), text.as_str())
         });
-        let later = versions(&bound)?;
+        // A wiped first node must not found a second cluster, so it joins through the second node.
+        let once = match plan.start.nodes {
+            1 => arguments(bootstrap, &bound),
+            _ => arguments(
+                join,
+                &placeholders::with_first(system, bound.clone(), usize::from(place == 0)),
+            ),
+        };
+        let later = versions(&bound, once)?;
         let versions = [vec![later.processes], later.upgrades].concat();
         lab::internal::set_rejoin_commands(&mut extras, later.prepare, versions);
     }
+    if startup.localhost {
+        lab::internal::set_localhost_ports(&mut extras, system.ports_of(place));
+    }
+    if startup.run_in_data {
+        lab::internal::run_in_data(&mut extras);
+    }
+    if startup.in_turn && place > 0 {
+        lab::internal::defer_start(&mut extras);
+    }
     let main = lab::internal::take_main_process(&mut extras);
     let forward = vec![Forwarding {
-        port: port(plan, deployment, place),
+        port: endpoint(system, place).port(),
         host_port: plan.host_port.map_or(0, |first| first + place as u16),
     }];
     let spec = NodeSpec {
@@ -315,6 +363,15 @@ struct Part<'a> {
 }
 
 impl Part<'_> {
+    /// Its program and arguments. The command of `[node]` gets the `further` ones at `{args...}`, or else at its end.
+    fn command_line(&self, further: &[String]) -> Vec<String> {
+        let mut words = arguments(self.command, &self.bound.clone().json(ARGS, further.into()));
+        if self.role.is_none() && !self.command.iter().any(|word| word.names(ARGS)) {
+            words.extend_from_slice(further);
+        }
+        words
+    }
+
     /// The environment of `[node]`, with that of the role.
     fn env(&self, plan: &LabSpec<'_>) -> Vec<(OsString, OsString)> {
         let all = (plan.start.system.node.env.iter()).chain(self.role.iter().flat_map(|role| &role.env));
@@ -350,24 +407,27 @@ fn parts<'a>(
     std::iter::once(own).chain(of_roles).collect()
 }
 
-/// The port for requests to a node: that of the clients, or on a node without clients that of its first role.
-pub(super) fn port(plan: &LabSpec<'_>, deployment: &Deployment, place: usize) -> u16 {
-    let of_role = deployment.roles_at(place).find_map(|role| role.port);
-    (of_role.filter(|_| !deployment.serves_clients(place))).unwrap_or(plan.start.system.node.port)
-}
-
 /// What must be waited for besides `[ready]`.
 pub(super) fn roles(plan: &LabSpec<'_>, deployment: &Deployment) -> Result<Roles> {
-    let mut roles = Roles::default();
+    let system = plan.start.system;
+    let has = |f: &str| system.operation.contains_key(f);
+    let mut roles = Roles {
+        allows_extra_key: has("set") && !has("scan") && system.setup.is_none() && system.workloads.is_empty(),
+        ..Roles::default()
+    };
     for place in 0..plan.start.nodes {
-        let (id, address) = (NodeId::numbered(place + 1), lab::address_of(place));
+        let (id, address) = (NodeId::numbered(place + 1), placeholders::address(system, place));
+        roles.ports.insert(id.clone(), system.ports_of(place));
+        if deployment.startup.in_turn && place > 0 {
+            roles.deferred.get_mut().push(id.clone());
+        }
         roles.internal += usize::from(!deployment.serves_clients(place));
         let ports = deployment.roles_at(place).filter_map(|role| role.port);
         (roles.probes).extend(ports.map(|port| (id.clone(), Probe::Port((address, port).into()))));
         let dir = plan.start.dir.node(id.as_str())?;
         let policy = deployment.roles_at(place).filter_map(|role| role.restart).max();
         roles.supervised.extend(policy.map(|policy| (id.clone(), policy)));
-        for part in parts(plan, deployment, place, &bindings(plan, deployment, place, &dir)) {
+        for part in parts(plan, deployment, place, &bindings(plan, place, &dir)) {
             let script = |text: &Template, env| Script {
                 text: text.fill_shell(&part.bound),
                 dir: dir.clone(),
@@ -406,18 +466,14 @@ pub(super) fn roles(plan: &LabSpec<'_>, deployment: &Deployment) -> Result<Roles
 }
 
 /// Creates a node's folder, files and data directory. Returns the folder and the placeholder bindings.
-pub(super) fn create_node_dir<'a>(
-    plan: &'a LabSpec<'_>,
-    deployment: &Deployment,
-    place: usize,
-) -> Result<(PathBuf, Bindings<'a>)> {
+pub(super) fn create_node_dir<'a>(plan: &'a LabSpec<'_>, place: usize) -> Result<(PathBuf, Bindings<'a>)> {
     let id = NodeId::numbered(place + 1);
     let dir = plan
         .start
         .dir
         .node(id.as_str())
         .with_context(|| format!("cannot create the directory of node {id}"))?;
-    let mut bound = bindings(plan, deployment, place, &dir);
+    let mut bound = bindings(plan, place, &dir);
     if plan.start.system.is_embedded() {
         bound = bound.text(
             "here",
@@ -435,66 +491,24 @@ pub(super) fn create_node_dir<'a>(
 }
 
 /// The command that asks each node to stop, where the system has one.
-pub(super) fn stops(plan: &LabSpec<'_>, deployment: &Deployment) -> Result<Vec<Vec<String>>> {
+pub(super) fn stops(plan: &LabSpec<'_>) -> Result<Vec<Vec<String>>> {
     let Some(words) = &plan.start.system.node.stop else {
         return Ok(Vec::new());
     };
     let each = (0..plan.start.nodes).map(|place| {
         let dir = plan.start.dir.node(NodeId::numbered(place + 1).as_str())?;
-        let bound = bindings(plan, deployment, place, &dir);
+        let bound = bindings(plan, place, &dir);
         Ok(words.iter().map(|word| word.fill(&bound)).collect())
     });
     each.collect()
 }
 
 /// The placeholder bindings for a node's templates.
-fn bindings<'a>(plan: &'a LabSpec<'_>, deployment: &Deployment, place: usize, dir: &Path) -> Bindings<'a> {
-    let node = &plan.start.system.node;
-    let address = |place| lab::address_of(place).to_string();
-    // Params named `port` or `index0` override those placeholders, as older files expect. A role's port overrides both.
-    let common = |place: usize| {
-        let defaults = Bindings::new()
-            .text("port", node.port.to_string())
-            .text("index0", place.to_string());
-        let params = plan.start.system.params.iter();
-        (params.fold(defaults, |bound, (name, text)| bound.text(name, text)))
-            .text("node", NodeId::numbered(place + 1))
-            .text("address", address(place))
-            .text("index", (place + 1).to_string())
-    };
-    let list = |places: Range<usize>, write: &dyn Fn(usize) -> String| {
-        places.map(write).collect::<Vec<_>>().join(&node.separator)
-    };
-    let members =
-        (node.member.as_ref()).map(|member| list(0..plan.start.nodes, &|place| member.fill(&common(place))));
-    let mut bound = common(place)
-        .text(
-            "here",
-            plan.start
-                .system
-                .here
-                .as_deref()
-                .unwrap_or(Path::new("."))
-                .to_string_lossy(),
-        )
+fn bindings<'a>(plan: &'a LabSpec<'_>, place: usize, dir: &Path) -> Bindings<'a> {
+    let here = plan.start.system.here.as_deref().unwrap_or(Path::new("."));
+    placeholders::of_node(plan.start.system, plan.start.nodes, place)
+        .text("here", here.to_string_lossy())
         .text("program", plan.binary.path.to_string_lossy())
         .text("data", dir.join(DATA).to_string_lossy())
-        .text("first", address(0))
-        .text("nodes", plan.start.nodes.to_string())
-        .text("members", members.unwrap_or_default());
-    for (name, role) in &deployment.roles {
-        let (places, port) = (
-            role.nodes.places(plan.start.nodes),
-            role.port.unwrap_or(node.port),
-        );
-        let member = |place| match &role.member {
-            Some(member) => member.fill(&common(place).text("port", port.to_string())),
-            None => format!("{}:{port}", address(place)),
-        };
-        bound = bound
-            .named(format!("{name}.first"), address(places.start))
-            .named(format!("{name}.nodes"), places.len().to_string())
-            .named(format!("{name}.members"), list(places, &member));
-    }
-    bound
+        .json(ARGS, Vec::<String>::new().into())
 }

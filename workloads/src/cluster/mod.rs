@@ -10,11 +10,14 @@ pub(crate) mod binary;
 mod compose;
 mod external;
 mod janitor;
+mod joining;
 pub(crate) mod kubernetes;
 mod lab;
 mod leader;
+mod listeners;
 mod maelstrom;
 mod membership;
+mod placeholders;
 mod preparation;
 mod programs;
 mod provisioner;
@@ -32,6 +35,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
@@ -97,6 +101,8 @@ pub struct Cluster {
     roles: roles::Roles,
     /// The nodes that a wait found not ready, each with whether that wait ran out of time.
     absent: Mutex<BTreeMap<NodeId, bool>>,
+    /// Whether all nodes have been ready, which shows that the file has their addresses right.
+    was_ready: AtomicBool,
     operator: actions::Operator,
     /// The proxy in front of each node, if faults of the clients' connections are planned.
     proxies: BTreeMap<NodeId, SocketAddr>,
@@ -193,6 +199,7 @@ impl Cluster {
             tls: system.tls.clone(),
             roles: roles::Roles::default(),
             absent: Mutex::default(),
+            was_ready: AtomicBool::new(false),
             operator,
             proxies: BTreeMap::new(),
             dependencies: Vec::new(),
@@ -280,42 +287,57 @@ impl Cluster {
     /// # Errors
     /// As [`Cluster::wait_ready`].
     pub async fn wait_ready_within(&self, system: &System, client: &Client, within: Duration) -> Result<()> {
+        self.start_in_turn(system, client, within).await?;
         self.await_roles(within).await?;
         let deadline = Instant::now() + within;
         for member in self.serving() {
-            let probed = self.with_ready_port(system, &member.id);
-            let mut last = "nothing is listening there".to_owned();
-            let mut looked = None;
-            loop {
-                let ready = client.is_ready(&probed, member.client).await;
-                client.check_rpcs(system, member.client).await?;
-                match ready {
-                    Ok(()) => break,
-                    Err(Some(said)) => last = said,
-                    Err(None) => {}
-                }
-                let is_due = looked.is_none_or(|looked: Instant| looked.elapsed() >= DEATH_EVERY);
-                if is_due {
-                    looked = Some(Instant::now());
-                    self.require_internal_alive().await?;
-                }
-                if is_due && self.has_exited(&member.id).await? {
-                    bail!(self.not_ready(system, member, "exited before it was ready", &last));
-                }
-                let is_late = Instant::now() > deadline;
-                if let Some(why) = self.programs.as_ref().and_then(|it| it.unusable(is_late)) {
-                    bail!(why);
-                }
-                if is_late {
-                    self.absent.lock().insert(member.id.clone(), true);
-                    bail!(self.not_ready(system, member, &format!("was not ready within {within:?}"), &last));
-                }
-                tokio::time::sleep(READY_EVERY).await;
-            }
+            self.await_member(system, client, member, within, deadline)
+                .await?;
             self.absent.lock().remove(&member.id);
         }
         self.absent.lock().clear();
+        self.was_ready.store(true, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// Waits until one node is ready. `deadline` is the end of the time `within`.
+    async fn await_member(
+        &self,
+        system: &System,
+        client: &Client,
+        member: &Member,
+        within: Duration,
+        deadline: Instant,
+    ) -> Result<()> {
+        let probed = self.with_ready_port(system, &member.id);
+        let mut last = "nothing is listening there".to_owned();
+        let mut looked = None;
+        loop {
+            let ready = client.is_ready(&probed, member.client).await;
+            client.check_rpcs(system, member.client).await?;
+            match ready {
+                Ok(()) => return Ok(()),
+                Err(Some(said)) => last = said,
+                Err(None) => {}
+            }
+            let is_due = looked.is_none_or(|looked: Instant| looked.elapsed() >= DEATH_EVERY);
+            if is_due {
+                looked = Some(Instant::now());
+                self.require_internal_alive().await?;
+            }
+            if is_due && self.has_exited(&member.id).await? {
+                bail!(self.not_ready(system, member, "exited before it was ready", &last));
+            }
+            let is_late = Instant::now() > deadline;
+            if let Some(why) = self.programs.as_ref().and_then(|it| it.unusable(is_late)) {
+                bail!(why);
+            }
+            if is_late {
+                self.absent.lock().insert(member.id.clone(), true);
+                bail!(self.not_ready(system, member, &format!("was not ready within {within:?}"), &last));
+            }
+            tokio::time::sleep(READY_EVERY).await;
+        }
     }
 
     /// The nodes that never came back after a fault: they were not ready in time, or exited and are still dead.
@@ -341,11 +363,18 @@ impl Cluster {
     /// The message for a node that did not come up: what happened, where it was tried, and its log.
     fn not_ready(&self, system: &System, member: &Member, what: &str, last_error: &str) -> String {
         let mut message = format!("node {} {what}", member.id);
+        let port = system.ready.as_ref().and_then(|ready| ready.port);
         if system.driver != DriverKind::StdinJson {
-            let port = system.ready.as_ref().and_then(|ready| ready.port);
             message += &format!(" at {}", self.deployment.describe_port(member, port));
         }
         message += &format!(": {last_error}");
+        let tried = SocketAddr::new(member.client.ip(), port.unwrap_or(member.client.port()));
+        if !self.was_ready.load(Ordering::Relaxed) {
+            message.extend(
+                self.listening_advice(&member.id, tried)
+                    .map(|advice| format!(". {advice}")),
+            );
+        }
         if let Some(log) = &member.log {
             message += &match self.log_tail(&member.id).as_str() {
                 "" => format!("; its log, {}, is empty", log.display()),

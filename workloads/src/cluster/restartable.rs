@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use nemesis::disk::{Image, Trace};
-use nemesis::lab::{self, Lab, LabHandle, LabOptions, NodeExtras, NodeSpec};
+use nemesis::lab::{Lab, LabHandle, LabOptions, NodeExtras, NodeSpec};
 use nemesis::{Backend, NodeId, NodeState};
 use nix::mount::{MntFlags, umount2};
 
-use super::lab::{DATA, LabSpec, port, roles, spec, stops};
+use super::lab::{DATA, LabSpec, roles, spec, stops};
+use super::placeholders::endpoint;
 use super::shell::Script;
 use super::{Member, READY_EVERY, STOPPING, ask_to_stop, binary, programs};
 use crate::client::Client;
@@ -56,8 +57,8 @@ impl Restartable {
         }
         let member = |place| Member {
             id: NodeId::numbered(place + 1),
-            address: lab::address_of(place).to_string(),
-            client: (lab::address_of(place), port(plan, deployment, place)).into(),
+            address: endpoint(system, place).ip().to_string(),
+            client: endpoint(system, place),
             host: None,
             log: None,
         };
@@ -81,7 +82,7 @@ impl Restartable {
             members,
             client,
             after_start: roles(plan, deployment)?.after_start.into_inner(),
-            stops: stops(plan, deployment)?,
+            stops: stops(plan)?,
             programs,
             pinned: Vec::new(),
             lab: None,

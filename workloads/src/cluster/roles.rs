@@ -34,6 +34,12 @@ pub(super) struct Roles {
     pub(super) supervised: BTreeMap<NodeId, RestartPolicy>,
     /// The `after_start` commands that have not run yet.
     pub(super) after_start: Mutex<Vec<(NodeId, Script)>>,
+    /// The nodes that wait for their turn to start.
+    pub(super) deferred: Mutex<Vec<NodeId>>,
+    /// Whether a `set` works before `[setup]`, and leaves a key that no workload will see.
+    pub(super) allows_extra_key: bool,
+    /// The ports that the file gives to each node.
+    pub(super) ports: BTreeMap<NodeId, Vec<u16>>,
 }
 
 /// A condition for a node to be ready.

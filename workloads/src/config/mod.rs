@@ -193,7 +193,9 @@ impl Settings {
             bail!("an embedded store is one process in the lab: remove --nodes, --cluster and --endpoints");
         }
         if !options.placement.is_own() {
-            (system.deployment.require_fit(&system.node, args.nodes.into())).map_err(anyhow::Error::msg)?;
+            system
+                .require_size(args.nodes.into())
+                .map_err(anyhow::Error::msg)?;
         }
         let plan = args
             .plan

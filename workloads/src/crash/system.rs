@@ -68,6 +68,13 @@ pub(crate) fn unsupported(system: &SystemSpec) -> Option<String> {
             "system {name} keeps no files in {{data}}, so a power failure has nothing to lose"
         ));
     }
+    let startup = &system.deployment.startup;
+    if startup.args.has_first_start() || startup.in_turn {
+        return Some(format!(
+            "`crash` cannot know whether a node of system {name} must bootstrap or join again after a crash: use \
+             `args.first` and `args.others` in [node], without `start_in_turn`"
+        ));
+    }
     lacks_key_values(system).filter(|_| system.workloads.is_empty() && system.exercise.is_none())
 }
 
@@ -99,7 +106,7 @@ impl SystemSubject {
             (Some(file), None) => file.display().to_string(),
             (None, _) => typed.to_owned(),
         };
-        let fits = |nodes: usize| system.deployment.require_fit(&system.node, nodes);
+        let fits = |nodes: usize| system.require_size(nodes);
         let fewest = system
             .sizes()
             .into_iter()

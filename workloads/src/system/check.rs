@@ -1,6 +1,7 @@
 //! Validation of a system file beyond its syntax and types.
 
 mod deployment;
+mod startup;
 
 use nemesis::lab::MAX_NODES;
 use nemesis::plan::{FAULT_NAMES, faults_named};
@@ -10,6 +11,7 @@ use super::names::{NATIVE_OPERATIONS, OPERATIONS, is_built_in};
 use super::operation::{CallTemplate, Operation, REQUEST};
 use super::problem::{Problem, nearest};
 use super::rules::{self, Place, Rule};
+use super::startup::ARGS;
 use super::template::Template;
 use super::{Deployment, DriverKind, Login, System};
 
@@ -24,10 +26,22 @@ const TXN_PLACEHOLDERS: &[&str] = &["compare", "then"];
 const PART_PLACEHOLDERS: &[&str] = &["key", "value"];
 /// Names of the placeholders that a node's templates may use.
 const NODE_PLACEHOLDERS: &[&str] = &[
-    "program", "node", "address", "index", "data", "members", "first", "nodes", "here", "index0", "port",
+    "program",
+    "node",
+    "address",
+    "index",
+    "data",
+    "members",
+    "first",
+    "nodes",
+    "here",
+    "index0",
+    "port",
+    "peers",
+    "first.port",
 ];
 /// Names of the placeholders in the leader request. They describe the node that is queried.
-const LEADER_PLACEHOLDERS: &[&str] = &["node", "address"];
+pub(super) const LEADER_PLACEHOLDERS: &[&str] = &["node", "address", "port", "index", "index0"];
 /// Names of the placeholders in the `member` template.
 const MEMBER_PLACEHOLDERS: &[&str] = &["node", "address", "index", "index0", "port"];
 
@@ -83,10 +97,12 @@ pub(super) fn check(
         return Err(Problem::new("login", field, flaw));
     }
     let params: Vec<&str> = system.params.keys().map(String::as_str).collect();
-    let of_roles = deployment::placeholders(deployment);
-    let of_roles: Vec<&str> = of_roles.iter().map(String::as_str).collect();
-    check_node(system, deployment, &[&params[..], &of_roles].concat())?;
-    deployment::check(system, deployment, &params, &of_roles)?;
+    let of_nodes = deployment::placeholders(deployment);
+    let of_nodes: Vec<&str> = of_nodes.iter().map(String::as_str).collect();
+    let defined = [&params[..], &of_nodes].concat();
+    check_node(system, deployment, &defined)?;
+    startup::check(system, deployment, &defined)?;
+    deployment::check(system, deployment, &params, &of_nodes)?;
     if !is_program {
         check_ready(system, &params)?;
     }
@@ -219,18 +235,11 @@ fn check_node(system: &System, deployment: &Deployment, params: &[&str]) -> Resu
         let message = "`stop` must name a program; remove the field to have the nodes killed";
         return Err(Problem::new("node", "stop", message));
     }
-    let texts = node
-        .command
-        .iter()
-        .chain(node.env.values())
-        .chain(node.files.values());
-    for template in texts.chain(node.stop.iter().flatten()) {
-        known("node", template, &[NODE_PLACEHOLDERS, params])?;
-        if template.names("members") && node.member.is_none() {
-            let message = "{members} is used, so `member` is required: the format of one member, such as \
-                 \"{node}={address}\"";
-            return Err(Problem::new("node", "{members}", message));
-        }
+    for word in &node.command {
+        startup::check_template(system, "node", word, &[params, startup::LISTS, &[ARGS]])?;
+    }
+    for template in (node.env.values().chain(node.files.values())).chain(node.stop.iter().flatten()) {
+        startup::check_template(system, "node", template, &[params])?;
     }
     if let Some(name) = node
         .files
@@ -267,6 +276,16 @@ fn check_ready(system: &System, params: &[&str]) -> Result<(), Problem> {
     }
 }
 
+/// The placeholders that only the operation `name` has.
+pub(super) fn special_placeholders(name: &str) -> &'static [&'static str] {
+    match name {
+        "watch" => WATCH_PLACEHOLDERS,
+        "txn" => TXN_PLACEHOLDERS,
+        "scan" => &["prefix", "from", "after", "to", "limit"],
+        _ => &[],
+    }
+}
+
 fn check_operation(
     driver: DriverKind,
     section: &str,
@@ -288,12 +307,7 @@ fn check_operation(
     }
     let mut captured: Vec<&str> = Vec::new();
     for (number, step) in operation.steps.iter().enumerate() {
-        let special = match name {
-            "watch" => WATCH_PLACEHOLDERS,
-            "txn" => TXN_PLACEHOLDERS,
-            "scan" => &["prefix", "from", "after", "to", "limit"],
-            _ => &[],
-        };
+        let special = special_placeholders(name);
         let templates = step
             .call
             .templates()

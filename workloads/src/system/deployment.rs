@@ -11,6 +11,7 @@ use super::custom_fault::CustomFault;
 use super::membership::{MemberCall, MemberRequest};
 use super::node::{Node, Rejoin};
 use super::role::Role;
+use super::startup::Startup;
 use super::template::Template;
 
 /// Something without clients that the nodes depend on: a role in the lab, or a service of a compose project.
@@ -23,7 +24,7 @@ pub(crate) struct Dependency {
     pub(crate) is_default: bool,
 }
 
-/// `before_start`, `after_start`, `user`, `upgrades` and `rejoin` of `[node]`, `[role.*]`, `[fault.*]` and `[membership.*]`.
+/// The keys of `[node]` that [`Node`] does not hold, `[role.*]`, `[fault.*]` and `[membership.*]`.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Deployment {
     pub(crate) before_start: Option<Template>,
@@ -31,6 +32,7 @@ pub(crate) struct Deployment {
     pub(crate) user: Option<String>,
     pub(crate) upgrades: Vec<Template>,
     pub(crate) rejoin: Option<Rejoin>,
+    pub(crate) startup: Startup,
     pub(crate) membership: BTreeMap<MemberCall, MemberRequest>,
     pub(crate) roles: BTreeMap<String, Role>,
     pub(crate) faults: BTreeMap<String, CustomFault>,
@@ -131,10 +133,13 @@ impl Deployment {
         })
     }
 
-    /// Whether a role or a shell command is given the node's disk.
+    /// Whether the nodes run on their disks, or a role, a shell command or `args` is given the disk.
     pub(crate) fn uses_disk(&self) -> bool {
         let of_roles = self.roles.values().flat_map(Role::templates);
-        of_roles.chain(&self.before_start).any(|it| it.names("data"))
+        let mut templates = of_roles
+            .chain(&self.before_start)
+            .chain(self.startup.args.templates());
+        self.startup.run_in_data || templates.any(|it| it.names("data"))
     }
 
     /// Fails unless, in a cluster of `nodes` nodes, every role has a node and every node has a process.

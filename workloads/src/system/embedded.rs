@@ -24,7 +24,11 @@ pub(super) fn deploy(
         let message = "`driver = \"embedded\"` needs a [client] table with `command` and `operations`";
         return Err(Problem::new("", "driver", message));
     };
-    if !system.node.is_absent() || !system.node.env.is_empty() || !deployment.roles.is_empty() {
+    if !system.node.is_absent()
+        || !system.node.env.is_empty()
+        || !deployment.roles.is_empty()
+        || !deployment.startup.is_plain()
+    {
         let message = "an embedded store has no node and no roles: remove them, and pass {data} to the program in [client]";
         return Err(Problem::new("node", "", message));
     }

@@ -5,14 +5,16 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 
 use super::operation::CallTemplate;
+use super::ports::Port;
 use super::role::Role;
+use super::startup::{StartArgs, Startup};
 use super::template::{Bindings, JsonTemplate, Template};
 use super::{Answer, Pointer, StatusPattern};
 
 /// How one node is started.
 ///
 /// Placeholders in all of its texts: `{program}`, `{node}`, `{address}`, `{port}`, `{index}`, `{index0}`, `{data}`,
-/// `{members}`, `{first}`, `{nodes}`, those of the file's roles, and the system's own `params`.
+/// `{members}`, `{peers}`, `{first}`, `{nodes}`, those of the file's roles, and the system's own `params`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(from = "RawNode")]
 pub struct Node {
@@ -27,7 +29,7 @@ pub struct Node {
     pub member: Option<Template>,
     /// The separator in `{members}`.
     pub separator: String,
-    /// The TCP port on which a node serves clients.
+    /// The TCP port on which a node serves clients; that of the first node if they differ.
     pub port: u16,
     /// Environment of the node.
     pub env: BTreeMap<String, Template>,
@@ -49,7 +51,16 @@ pub(super) struct RawNode {
     #[serde(default = "comma")]
     separator: String,
     #[serde(default)]
-    port: u16,
+    port: Port,
+    #[serde(default)]
+    ports: BTreeMap<String, Port>,
+    #[serde(default)]
+    localhost: bool,
+    #[serde(default)]
+    run_in_data: bool,
+    #[serde(default)]
+    args: StartArgs,
+    start_in_turn: Option<bool>,
     #[serde(default)]
     env: BTreeMap<String, Template>,
     #[serde(default)]
@@ -81,8 +92,8 @@ impl RawNode {
     /// Takes the program and the port from the roles where they are missing. Roles with clients come first.
     pub(super) fn complete_from(&mut self, roles: &BTreeMap<String, Role>) {
         let (serving, others): (Vec<&Role>, Vec<&Role>) = roles.values().partition(|role| role.clients);
-        if self.port == 0 {
-            self.port = serving.iter().find_map(|role| role.port).unwrap_or(0);
+        if matches!(self.port, Port::Same(0)) {
+            self.port = Port::Same(serving.iter().find_map(|role| role.port).unwrap_or(0));
         }
         let names_program = roles
             .values()
@@ -93,6 +104,17 @@ impl RawNode {
                 .iter()
                 .chain(&others)
                 .find_map(|role| role.command.first().cloned());
+        }
+    }
+
+    pub(super) fn startup(&self) -> Startup {
+        Startup {
+            localhost: self.localhost,
+            port: Some(self.port.clone()).filter(|port| !matches!(port, Port::Same(_))),
+            ports: self.ports.clone(),
+            run_in_data: self.run_in_data,
+            args: self.args.clone(),
+            in_turn: self.start_in_turn.unwrap_or(!self.args.join.is_empty()),
         }
     }
 
@@ -113,7 +135,7 @@ impl From<RawNode> for Node {
             command: raw.command,
             member: raw.member,
             separator: raw.separator,
-            port: raw.port,
+            port: raw.port.at(0).unwrap_or(0),
             env: raw.env,
             files: raw.files,
             stop: raw.stop,
@@ -190,7 +212,7 @@ impl Ready {
             && self
                 .json
                 .iter()
-                .all(|(pointer, wanted)| answer.at(pointer) == Some(wanted.fill(bindings)))
+                .all(|(pointer, wanted)| answer.at(&pointer.fill(bindings)) == Some(wanted.fill(bindings)))
             && self
                 .contains
                 .as_ref()

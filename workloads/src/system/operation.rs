@@ -177,7 +177,9 @@ impl CallTemplate {
             } => Call::Http {
                 method: *method,
                 path: path.fill(bindings),
-                query: query.iter().map(fill).collect(),
+                query: (query.iter().map(fill))
+                    .map(|(name, value)| (bindings.fill_name(&name, std::convert::identity), value))
+                    .collect(),
                 headers: headers
                     .iter()
                     .filter(|(_, template)| named || !template.names(REQUEST))

@@ -1,5 +1,6 @@
 //! Pointers to the body and the headers of responses, and the filters that encode and decode values.
 
+use std::borrow::Cow;
 use std::fmt;
 
 use base64::Engine;
@@ -125,6 +126,17 @@ impl TryFrom<String> for Pointer {
 }
 
 impl Pointer {
+    /// The same pointer, with `fill` applied to its path if that may have a placeholder.
+    pub(super) fn map_path(&self, fill: impl FnOnce(&str) -> String) -> Cow<'_, Self> {
+        if !self.path.contains('{') {
+            return Cow::Borrowed(self);
+        }
+        Cow::Owned(Self {
+            path: fill(&self.path),
+            filters: self.filters.clone(),
+        })
+    }
+
     /// Whether it finds only whole numbers.
     pub(crate) fn is_integer(&self) -> bool {
         self.filters.contains(&Filter::Int)

@@ -386,7 +386,9 @@ impl Rule {
             return false;
         };
         let count = match &self.value {
-            Some(pointer) => answer.at(pointer).and_then(|it| Some(it.as_array()?.len())),
+            Some(pointer) => answer
+                .at(&pointer.fill(bindings))
+                .and_then(|it| Some(it.as_array()?.len())),
             None => Some(0),
         };
         count.is_some_and(|count| (count as i64) < limit) && answer.continues()
@@ -401,7 +403,7 @@ impl Rule {
     ) -> Option<Ruling<'a>> {
         let at = |pointer: &Pointer| {
             answer
-                .at(pointer)
+                .at(&pointer.fill(bindings))
                 .filter(|_| !answer.broken || pointer.is_header())
         };
         let holds = self.status.is_none_or(|pattern| pattern.matches(answer.status))

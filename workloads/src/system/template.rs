@@ -1,13 +1,14 @@
 //! Text and JSON templates with `{placeholders}`.
 
 use std::borrow::Cow;
+use std::convert::identity;
 
 use checker::history::Value;
 use serde::Deserialize;
 use serde_json::Value as Json;
 
 use super::Encoding;
-use super::pointer::{Filter, plain};
+use super::pointer::{Filter, Pointer, plain};
 use super::shell::quoted;
 
 /// A string with `{placeholders}`. `{{` and `}}` stand for literal braces.
@@ -88,6 +89,40 @@ impl<'a> Bindings<'a> {
         let json = self.get(name).cloned().unwrap_or_default();
         filters.iter().fold(json, |json, filter| filter.encode(json))
     }
+
+    /// Replaces the bound placeholders in a name or a pointer by their values, which pass through `escape`. Such a text
+    /// is not a [`Template`]: all its other braces stay as they are.
+    pub(super) fn fill_name(&self, text: &str, escape: fn(String) -> String) -> String {
+        let (mut filled, mut done) = (String::new(), 0);
+        for (start, inner) in braced_names(text) {
+            if let Ok((name, filters)) = Filter::split(inner)
+                && self.get(name).is_some()
+            {
+                filled += &text[done..start];
+                filled += &escape(plain(&self.filled(name, &filters)));
+                done = start + inner.len() + 2;
+            }
+        }
+        filled + &text[done..]
+    }
+}
+
+/// The parts of `text` that look like placeholders: the offset of each opening brace, and what the braces enclose.
+pub(super) fn braced_names(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    text.match_indices('{').filter_map(|(start, _)| {
+        let (inner, _) = text[start + 1..].split_once('}')?;
+        let is_plain = inner
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || "_-.|".contains(c));
+        (is_plain && !inner.is_empty()).then_some((start, inner))
+    })
+}
+
+impl Pointer {
+    /// The pointer with its placeholders filled in. Their values are escaped as RFC 6901 requires.
+    pub(crate) fn fill(&self, bindings: &Bindings<'_>) -> Cow<'_, Self> {
+        self.map_path(|path| bindings.fill_name(path, |value| value.replace('~', "~0").replace('/', "~1")))
+    }
 }
 
 impl Template {
@@ -145,6 +180,28 @@ impl Template {
                 },
             })
             .collect()
+    }
+
+    /// The arguments that this word of a command stands for. A word with a list, such as `--peer {peers...}`, is repeated
+    /// for each item, and its own spaces then separate arguments. Any other word is one argument.
+    pub(crate) fn fill_arguments(&self, bindings: &Bindings<'_>) -> Vec<String> {
+        let mut lists = self.placeholders().filter(|name| name.ends_with("..."));
+        let Some((name, items)) = lists.find_map(|name| Some((name, bindings.get(name)?.as_array()?))) else {
+            return vec![self.fill(bindings)];
+        };
+        // No argument can contain a null byte, so it can mark the spaces that separate.
+        let marked = Self(Vec::from_iter(self.0.iter().map(|part| match part {
+            Part::Text(text) => Part::Text(text.replace(' ', "\0")),
+            placeholder @ Part::Placeholder(..) => placeholder.clone(),
+        })));
+        let fill = |item: &Json| marked.fill(&bindings.clone().named(name.to_owned(), item.clone()));
+        let arguments = |item| Vec::from_iter(fill(item).split('\0').map(str::to_owned));
+        items.iter().flat_map(arguments).collect()
+    }
+
+    /// Whether `wanted` occurs outside its placeholders.
+    pub(super) fn contains(&self, wanted: &str) -> bool {
+        (self.0.iter()).any(|part| matches!(part, Part::Text(text) if text.contains(wanted)))
     }
 
     /// Fills the template in as a shell command. The placeholders that are paths are quoted, because the file's author
@@ -226,7 +283,7 @@ pub enum JsonTemplate {
     Plain(Json),
     /// A list.
     List(Vec<JsonTemplate>),
-    /// An object. Its keys are not templates.
+    /// An object. Placeholders in its names are replaced, and other braces there need no escape.
     Object(Vec<(String, JsonTemplate)>),
 }
 
@@ -260,7 +317,7 @@ impl JsonTemplate {
             Self::List(items) => items.iter().map(|item| item.fill(bindings)).collect(),
             Self::Object(entries) => entries
                 .iter()
-                .map(|(name, value)| (name.clone(), value.fill(bindings)))
+                .map(|(name, value)| (bindings.fill_name(name, identity), value.fill(bindings)))
                 .collect(),
         }
     }
@@ -293,6 +350,40 @@ mod tests {
         assert_eq!(fill("{new|int}"), serde_json::json!(7));
         assert_eq!(fill("{key|base64}"), serde_json::json!("azE="));
         assert_eq!(fill("/{key|base64}"), serde_json::json!("/azE="));
+    }
+
+    #[test]
+    fn json_names_keep_braces_that_are_no_placeholder() {
+        let written = serde_json::json!({ "{key}": { "a{key|base64}": 1, "{tag}{": 2, "{{key}}": 3 } });
+        let filled = JsonTemplate::try_from(written)
+            .unwrap()
+            .fill(&Bindings::new().text("key", "k1"));
+        assert_eq!(
+            filled,
+            serde_json::json!({ "k1": { "aazE=": 1, "{tag}{": 2, "{k1}": 3 } })
+        );
+    }
+
+    #[test]
+    fn pointer_finds_the_name_that_its_placeholder_stands_for() {
+        let pointer = Pointer::try_from("/data/{key}|int".to_owned()).unwrap();
+        let filled = pointer.fill(&Bindings::new().text("key", "a/~b"));
+        assert_eq!(
+            filled.find(&serde_json::json!({ "data": { "a/~b": "7" } })),
+            Some(7.into())
+        );
+    }
+
+    #[test]
+    fn word_with_a_list_is_repeated_for_each_item() {
+        let bindings = Bindings::new()
+            .json("peers...", vec!["a b", "c"].into())
+            .json("args...", Json::Array(Vec::new()));
+        let fill = |text: &str| Template::parse(text).unwrap().fill_arguments(&bindings);
+        assert_eq!(fill("--peer={peers...}"), ["--peer=a b", "--peer=c"]);
+        assert_eq!(fill("-p {peers...}"), ["-p", "a b", "-p", "c"]);
+        assert_eq!(fill("{args...}"), [""; 0]);
+        assert_eq!(fill("one word"), ["one word"]);
     }
 
     #[test]

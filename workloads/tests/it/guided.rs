@@ -73,7 +73,7 @@ fn the_templates_for_the_lab_lead_through_the_doctor_to_a_valid_run() {
 
 #[test]
 fn every_template_is_a_valid_file_and_overwrites_nothing() {
-    for template in ["http", "grpc", "program", "compose", "model"] {
+    for template in ["http", "raft", "grpc", "program", "compose", "model"] {
         let dir = folder();
         let (init, file) = (
             format!("init {template} {}", dir.path().display()),

@@ -26,6 +26,7 @@ mod inert;
 mod jobs;
 mod known;
 mod loads;
+mod localhost;
 mod main_uses;
 mod many;
 mod pacing;

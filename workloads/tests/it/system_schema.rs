@@ -86,6 +86,7 @@ fn every_shipped_system_matches_the_schema() {
     files.push(root.join("ci/bugs/redis.toml"));
     files.push(root.join("clients/kvnode.toml"));
     files.push(root.join("docs/tutorial/notes.toml"));
+    files.push(root.join("workloads/templates/raft/system.toml"));
     files.push(root.join("workloads/examples/maelstrom/maelstrom.toml"));
     let validator = Validator::closed("system");
     for file in files {

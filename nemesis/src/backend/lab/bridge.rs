@@ -6,16 +6,16 @@
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, UdpSocket};
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::AsRawFd;
 use std::sync::Arc;
 
 use nix::errno::Errno;
 use nix::libc;
-use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType, recv, send, socket};
 use parking_lot::Mutex;
 
 use crate::backend::lab::machine::Machine;
 use crate::backend::lab::net;
+use crate::backend::lab::netlink::{self, attribute};
 use crate::backend::linux::netfilter::{self, Addresses, Counting};
 use crate::backend::linux::prober::Prober;
 use crate::fault::link::LinkMatrix;
@@ -52,15 +52,6 @@ pub(crate) fn cable(namespace: &Namespace, place: usize, address: Ipv4Addr) -> s
     namespace.inside(|| Ok(net::configure(net::DEVICE, address, 0)?))
 }
 
-/// One attribute of a netlink message: length, kind, value, padding.
-fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
-    let length = u16::try_from(4 + value.len()).expect("attributes are short");
-    let mut bytes = [length.to_ne_bytes(), kind.to_ne_bytes()].concat();
-    bytes.extend_from_slice(value);
-    bytes.resize(bytes.len().next_multiple_of(4), 0);
-    bytes
-}
-
 /// Creates a veth pair with one end here and one in `namespace` (rtnetlink(7)).
 fn veth(ours: &str, theirs: &str, namespace: &Namespace) -> Result<(), Errno> {
     const VETH_INFO_PEER: u16 = 1;
@@ -83,28 +74,7 @@ fn veth(ours: &str, theirs: &str, namespace: &Namespace) -> Result<(), Errno> {
         &attribute(libc::IFLA_LINKINFO, &info.concat()),
     ]
     .concat();
-    let flags = libc::NLM_F_REQUEST | libc::NLM_F_ACK | libc::NLM_F_CREATE | libc::NLM_F_EXCL;
-    let length = u32::try_from(16 + body.len()).expect("messages are short");
-    let mut message = length.to_ne_bytes().to_vec();
-    message.extend_from_slice(&libc::RTM_NEWLINK.to_ne_bytes());
-    message.extend_from_slice(&u16::try_from(flags).expect("flags fit").to_ne_bytes());
-    message.extend_from_slice(&[0; 8]); // sequence number and port
-    message.extend_from_slice(&body);
-    let line: OwnedFd = socket(
-        AddressFamily::Netlink,
-        SockType::Raw,
-        SockFlag::SOCK_CLOEXEC,
-        SockProtocol::NetlinkRoute,
-    )?;
-    send(line.as_raw_fd(), &message, MsgFlags::empty())?;
-    let mut answer = [0u8; 1024];
-    let length = recv(line.as_raw_fd(), &mut answer, MsgFlags::empty())?;
-    // The response has a header of 16 bytes, followed by a negative error number, or zero on success.
-    let code = answer[..length].get(16..20).ok_or(Errno::EBADMSG)?;
-    match i32::from_ne_bytes(code.try_into().expect("four bytes")) {
-        0 => Ok(()),
-        code => Err(Errno::from_raw(-code)),
-    }
+    netlink::request(libc::RTM_NEWLINK, netlink::CREATE, &body)
 }
 
 /// The running bridge, with the rules that were last installed.

@@ -1,6 +1,8 @@
 //! What Ordeal's own crates need from the lab. Not a stable interface.
 
+use std::ffi::OsString;
 use std::io;
+use std::net::SocketAddr;
 use std::process::{Command, Output};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -47,10 +49,38 @@ pub fn as_user(launch: Launch, user: Option<String>) -> Launch {
     Launch { user, ..launch }
 }
 
-/// Removes the first of a node's processes, to become the program of its `NodeSpec`. It keeps its user.
+/// Gives a program other arguments for a node's first start, and for the first start after its data was wiped.
+pub fn with_first_args(launch: Launch, first_args: Option<Vec<OsString>>) -> Launch {
+    Launch { first_args, ..launch }
+}
+
+/// Lets the other nodes and the runner reach a node on these ports of 127.0.0.1. No other node may have one of them.
+pub fn set_localhost_ports(extras: &mut NodeExtras, ports: Vec<u16>) {
+    extras.localhost_ports = ports;
+}
+
+/// Makes a node's data directory the working directory of its commands.
+pub fn run_in_data(extras: &mut NodeExtras) {
+    extras.runs_in_data = true;
+}
+
+/// Makes the lab start without this node, which its backend can start later.
+pub fn defer_start(extras: &mut NodeExtras) {
+    extras.is_deferred = true;
+}
+
+/// The addresses on which a node accepts TCP connections.
+pub fn listening(lab: &Lab, node: &NodeId) -> io::Result<Vec<SocketAddr>> {
+    let machine = lab.machine(node).map_err(io::Error::other)?;
+    machine.namespace().inside(|| Ok(super::net::listening()))
+}
+
+/// Removes the first of a node's processes, to become the program of its `NodeSpec`. It keeps its user and its first
+/// arguments.
 pub fn take_main_process(extras: &mut NodeExtras) -> Launch {
     let main = extras.processes.remove(0);
     extras.user.clone_from(&main.user);
+    extras.first_args.clone_from(&main.first_args);
     main
 }
 

@@ -21,6 +21,8 @@ pub struct Launch {
     pub env: Vec<(OsString, OsString)>,
     /// The user that it runs as, if not the lab's own.
     pub(super) user: Option<String>,
+    /// Replace `args` at the node's first start, and at the first start after its data was wiped.
+    pub(super) first_args: Option<Vec<OsString>>,
 }
 
 impl Launch {
@@ -31,6 +33,7 @@ impl Launch {
             args,
             env,
             user: None,
+            first_args: None,
         }
     }
 }
@@ -69,6 +72,14 @@ pub struct NodeExtras {
     pub(super) rejoin: Option<Commands>,
     /// The user of the node's program.
     pub(super) user: Option<String>,
+    /// The arguments of the node's program at its first start, if they differ.
+    pub(super) first_args: Option<Vec<OsString>>,
+    /// The ports of 127.0.0.1 on which the other nodes and the runner reach it.
+    pub(super) localhost_ports: Vec<u16>,
+    /// Whether its working directory is its data directory.
+    pub(super) runs_in_data: bool,
+    /// Whether the lab leaves its first start to the caller.
+    pub(super) is_deferred: bool,
 }
 
 /// Everything that a node runs.
@@ -94,6 +105,10 @@ impl Default for NodeExtras {
             errors: None,
             rejoin: None,
             user: None,
+            first_args: None,
+            localhost_ports: Vec::new(),
+            runs_in_data: false,
+            is_deferred: false,
         }
     }
 }

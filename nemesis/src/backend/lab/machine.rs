@@ -83,6 +83,10 @@ pub(crate) struct Machine {
     /// What replaces `first` once the node's data was wiped.
     rejoin: Option<Commands>,
     was_wiped: AtomicBool,
+    /// Whether the node has not been started since it was created or wiped.
+    is_new: AtomicBool,
+    pub(super) is_deferred: bool,
+    runs_in_data: bool,
     /// The index of the current version. It changes only while the node is dead.
     version: AtomicUsize,
     /// See [`NodeExtras`].
@@ -138,7 +142,7 @@ impl Machine {
         clock: Option<Clock>,
     ) -> Arc<Machine> {
         let mut main = Launch::new(spec.program.clone(), spec.args.clone(), spec.env.clone());
-        main.user = extras.user;
+        (main.user, main.first_args) = (extras.user, extras.first_args);
         let first = std::iter::once(main).chain(extras.processes).collect();
         Arc::new(Machine {
             spec,
@@ -148,6 +152,9 @@ impl Machine {
             },
             rejoin: extras.rejoin,
             was_wiped: AtomicBool::new(false),
+            is_new: AtomicBool::new(true),
+            is_deferred: extras.is_deferred,
+            runs_in_data: extras.runs_in_data,
             version: AtomicUsize::new(0),
             prepare_within: extras.prepare_within,
             prepared: AtomicBool::new(false),
@@ -191,6 +198,7 @@ impl Machine {
             }
         }
         *process = Process::Alive(pid_of(&children[0]));
+        self.is_new.store(false, Ordering::Relaxed);
         drop(process);
         let machine = Arc::clone(self);
         let waiting = std::thread::Builder::new()
@@ -213,6 +221,7 @@ impl Machine {
     /// Called when the data of the dead node is wiped. The next start runs the initialisation commands again.
     pub(crate) fn prepare_again(&self) {
         self.was_wiped.store(true, Ordering::Relaxed);
+        self.is_new.store(true, Ordering::Relaxed);
         self.prepared.store(false, Ordering::Relaxed);
     }
 
@@ -297,10 +306,11 @@ impl Machine {
         }
         let log = self.open_log()?;
         let mut command = Command::new(&launch.program);
+        let first_args = (launch.first_args.as_ref()).filter(|_| self.is_new.load(Ordering::Relaxed));
         command
-            .args(&launch.args)
+            .args(first_args.unwrap_or(&launch.args))
             .envs(launch.env.iter().cloned())
-            .current_dir(&spec.dir);
+            .current_dir(if self.runs_in_data { &spec.data } else { &spec.dir });
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         self.tree.prepare(&mut command);
         if let Some(clock) = &self.clock {
@@ -388,7 +398,7 @@ impl Machine {
         &self.commands().versions[self.version().0]
     }
 
-    /// Whether the arguments or the environment of any of its processes name its data directory.
+    /// Whether the arguments or the environment of any of its processes name its data directory, or it runs there.
     pub(crate) fn names_its_data(&self) -> bool {
         let data = &self.spec.data;
         let mut words = (self.first.versions.iter().flatten()).flat_map(|launch| {
@@ -397,7 +407,7 @@ impl Machine {
                 .iter()
                 .chain(launch.env.iter().map(|(_, value)| value))
         });
-        words.any(|word| word.to_string_lossy().contains(&*data.to_string_lossy()))
+        self.runs_in_data || words.any(|word| word.to_string_lossy().contains(&*data.to_string_lossy()))
     }
 
     /// Sends SIGTERM to the node's process group, kills what is left after [`TIMEOUT`], and selects the `version` for

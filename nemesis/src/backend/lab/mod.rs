@@ -39,8 +39,10 @@ mod forward;
 #[doc(hidden)]
 pub mod internal;
 mod launch;
+mod localhost;
 mod machine;
 mod net;
+mod netlink;
 mod recording;
 pub(crate) mod replies;
 mod switch;
@@ -243,6 +245,7 @@ impl Lab {
         let nodes: Vec<NodeId> = specs.iter().map(|(spec, _)| spec.id.clone()).collect();
         check_nodes(&nodes)?;
         let net = choose_net(options)?;
+        let localhost = prepare_localhost(&specs, net)?;
         let library = if options.fake_clocks {
             Some(doctor::find_faketime()?)
         } else {
@@ -265,6 +268,7 @@ impl Lab {
                 // The driver creates the device in the namespace in which it was opened.
                 let device = open_tun(&options.tun)?;
                 net::tun(&device, address)?;
+                localhost.iter().try_for_each(|it| it.configure(place))?;
                 Ok(Some(device))
             })
             .map_err(system(format!("creating the network of node {}", spec.id)))?;
@@ -280,7 +284,12 @@ impl Lab {
                 .map_err(system(format!("opening a probe socket on node {}", spec.id)))?;
             sockets.push(socket);
             let id = spec.id.clone();
-            wanted.extend(spec.forward.iter().map(|forward| (id.clone(), address, *forward)));
+            let listens_on = localhost.as_ref().map_or(address, |_| Ipv4Addr::LOCALHOST);
+            wanted.extend(
+                spec.forward
+                    .iter()
+                    .map(|forward| (id.clone(), listens_on, *forward)),
+            );
             let disk = if options.simulated_disks {
                 Some(mount_disk(
                     &spec.data,
@@ -307,11 +316,13 @@ impl Lab {
             let device = open_tun(&options.tun)
                 .and_then(|device| net::tun(&device, RUNNER).map(|()| device).map_err(Into::into))
                 .map_err(system("creating the runner's network".into()))?;
+            (localhost.iter().try_for_each(|it| it.configure(machines.len())))
+                .map_err(system("routing the runner's loopback ports".into()))?;
             ports.push(switch::Port {
                 device,
                 last_byte: RUNNER.octets()[3],
             });
-            let switch = switch::Switch::start(machines.len(), ports, options.seed)
+            let switch = switch::Switch::start(machines.len(), ports, localhost, options.seed)
                 .map_err(system("starting the switch".into()))?;
             let sockets = sockets.into_iter().map(Some).collect();
             let prober = Prober::new(sockets).map_err(system("opening probe sockets".into()))?;
@@ -337,7 +348,7 @@ impl Lab {
                 _handle: handle,
             }),
         };
-        for machine in &lab.inner.machines {
+        for machine in lab.inner.machines.iter().filter(|machine| !machine.is_deferred) {
             machine.start(&lab.inner.spawner)?;
         }
         Ok(lab)
@@ -500,6 +511,28 @@ fn check_nodes(nodes: &[NodeId]) -> Result<(), LabError> {
         Some(k) => Err(LabError::Nodes(format!("node {} is named twice", nodes[k]))),
         None => Ok(()),
     }
+}
+
+/// Assigns the loopback ports and fixes the name `localhost`, if the nodes know each other by it.
+fn prepare_localhost(
+    specs: &[(NodeSpec, NodeExtras)],
+    net: Net,
+) -> Result<Option<localhost::Localhost>, LabError> {
+    let ports = Vec::from_iter(specs.iter().map(|(_, extras)| &extras.localhost_ports[..]));
+    let Some(localhost) = localhost::Localhost::new(&ports) else {
+        return Ok(None);
+    };
+    if net != Net::Switch {
+        let fix = "use --net switch, which needs access to /dev/net/tun; or make the nodes listen on their own addresses";
+        return Err(Unsupported::new(
+            "nodes on localhost do not work on the lab's iptables network",
+            fix,
+        )
+        .into());
+    }
+    localhost::resolve_to_ipv4(&specs[0].0.dir)
+        .map_err(system("resolving localhost to 127.0.0.1 in the lab".into()))?;
+    Ok(Some(localhost))
 }
 
 fn open_tun(path: &Path) -> std::io::Result<File> {

@@ -17,6 +17,7 @@ use nix::sys::time::TimeSpec;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
+use crate::backend::lab::localhost::Localhost;
 use crate::backend::lab::replies::Replies;
 use crate::backend::linux::rules::{Board, Count, Rules};
 use crate::fault::duration::Span;
@@ -57,10 +58,15 @@ pub(crate) struct Switch {
 
 impl Switch {
     /// Starts switching between `ports`, the first `n` of which are nodes.
-    pub(crate) fn start(n: usize, ports: Vec<Port>, seed: u64) -> std::io::Result<Switch> {
+    pub(super) fn start(
+        n: usize,
+        ports: Vec<Port>,
+        localhost: Option<Localhost>,
+        seed: u64,
+    ) -> std::io::Result<Switch> {
         let board = Arc::new(Board::new(n, ports.len())?);
         let stop = Arc::new(AtomicBool::new(false));
-        let mut works = Works::new(ports, Arc::clone(&board), seed);
+        let mut works = Works::new(ports, localhost, Arc::clone(&board), seed);
         let (stopped, replies) = (Arc::clone(&stop), Arc::clone(&works.replies));
         let thread = std::thread::Builder::new()
             .name("lab-switch".into())
@@ -138,6 +144,7 @@ struct Path {
 struct Works {
     ports: Arc<[Port]>,
     to_port: [Option<usize>; 256],
+    localhost: Option<Localhost>,
     board: Arc<Board>,
     rules: Arc<Rules>,
     replies: Arc<Replies>,
@@ -149,7 +156,7 @@ struct Works {
 }
 
 impl Works {
-    fn new(ports: Vec<Port>, board: Arc<Board>, seed: u64) -> Works {
+    fn new(ports: Vec<Port>, localhost: Option<Localhost>, board: Arc<Board>, seed: u64) -> Works {
         let mut to_port = [None; 256];
         for (k, port) in ports.iter().enumerate() {
             to_port[usize::from(port.last_byte)] = Some(k);
@@ -160,6 +167,7 @@ impl Works {
             paths: vec![Path { busy: now, last: now }; ports.len() * ports.len()],
             ports: ports.into(),
             to_port,
+            localhost,
             board,
             rules,
             replies: Arc::default(),
@@ -215,7 +223,11 @@ impl Works {
             if length < 20 || packet[0] >> 4 != 4 {
                 continue;
             }
-            if let Some(to) = self.to_port[usize::from(packet[19])] {
+            let to = match &mut self.localhost {
+                Some(localhost) if packet[16] == 127 => localhost.destination(from, packet),
+                _ => self.to_port[usize::from(packet[19])],
+            };
+            if let Some(to) = to {
                 self.forward(from, to, packet);
             }
         }

@@ -7,6 +7,7 @@ mod error_replies;
 mod next_step;
 mod node_count;
 mod program;
+mod replication;
 mod roles;
 mod rule;
 mod shards;
@@ -29,21 +30,27 @@ use tokio::task::block_in_place;
 
 pub use error_replies::too_trusting;
 use error_replies::unsafe_rules;
+use replication::Writes;
 pub use trial::{Trial, trials};
 
 use crate::client::Client;
 use crate::client::exercise::Exerciser;
-use crate::cluster::{Cluster, Member, StartPlan};
+use crate::cluster::{Cluster, StartPlan};
 use crate::config::{Placement, duration, simulates_disk};
 use crate::generator::Invocation;
 use crate::record::folder::RunDir;
 use crate::simulation::guest;
 use crate::system::{
-    CallTemplate, Clients, Method, Outcome, Step, System, SystemSpec, is_elsewhere, is_read, reply_status,
+    CONSISTENCY_MODEL, CallTemplate, Clients, Method, Outcome, Step, System, SystemSpec, is_read,
+    reply_status,
 };
 
 /// How long a ready cluster may take to elect a leader.
 const ELECTED: Duration = Duration::from_secs(5);
+/// The section of a finding about how the nodes are started.
+const NODE: &str = "node";
+/// Replaces the section in a finding for which the store is at fault, and not its file.
+const STORE: &str = "store";
 
 /// Flags of `doctor`.
 #[derive(Debug, Clone, Args)]
@@ -126,7 +133,10 @@ pub fn run_with(args: &DoctorArgs, system: &System, placement: &Placement) -> Re
 pub(super) fn examine_system(args: &DoctorArgs, system: &SystemSpec, placement: &Placement) -> Result<u8> {
     if args.check {
         // Assume that the system's 404 has no body: only a running node could show otherwise.
-        let findings = unsafe_rules(system, true).into_iter().chain(no_load(system));
+        let findings = unsafe_rules(system, true)
+            .into_iter()
+            .chain(no_load(system))
+            .chain(unfilled(system));
         return Ok(report(args, system, &findings.collect::<Vec<_>>()));
     }
     let mut provisioner = placement.spec_alone(system)?.provisioner(system, None)?;
@@ -191,7 +201,7 @@ pub(super) fn examine_system(args: &DoctorArgs, system: &SystemSpec, placement: 
 fn report(args: &DoctorArgs, system: &SystemSpec, findings: &[Finding]) -> u8 {
     let is_program = system.client.is_some();
     for finding in findings {
-        if is_program && !finding.operation.contains('.') {
+        if is_program && !finding.operation.contains('.') && ![NODE, STORE].contains(&&*finding.operation) {
             nemesis::say!("  ! [client] {}", finding.message);
             continue;
         }
@@ -215,7 +225,7 @@ async fn examine(system: &SystemSpec, args: &DoctorArgs, cluster: &Cluster) -> R
     cluster.wait_ready(system, &client).await?;
     cluster.set_up(system, &client).await.context("setup failed")?;
     let ready = Instant::now();
-    let members = served_first(system, &client, cluster).await;
+    let (members, writes) = replication::served_first(system, &client, cluster).await;
     let (node, others) = members.split_first().context("the cluster has no nodes")?;
     match members.len() {
         1 => nemesis::say!("{}: one node is up and ready", system.name),
@@ -225,12 +235,24 @@ async fn examine(system: &SystemSpec, args: &DoctorArgs, cluster: &Cluster) -> R
             node.id
         ),
     }
+    if writes == Writes::Redirected {
+        // Every other check would fail for the same reason.
+        let seen = "every node redirects writes, so there is no leader";
+        let exited = roles::examine(system, cluster, ready).await?;
+        return Ok([exited, vec![replication::not_formed(cluster, seen)]].concat());
+    }
     let routed = shards::client_for(system, &client, &members).await;
     let is_sharded = routed.is_some();
     let client = routed.unwrap_or(client);
     let mut findings = unsafe_rules(system, has_bare_404(system, &client, node.client).await);
     findings.extend(no_load(system));
+    findings.extend(unfilled(system));
     findings.extend(on_a_node(system, &client, node.client).await);
+    if writes == Writes::Failed {
+        let advice = cluster.listening_advice(&node.id, node.client);
+        findings
+            .extend(advice.map(|advice| Finding::new(NODE, format!("no node accepted a write. {advice}"))));
+    }
     findings.extend(transactions::examine(system, &client, node.client).await);
     findings.extend(workloads::examine(system, &client, &members, cluster.folder()).await?);
     let exited = roles::examine(system, cluster, ready).await?;
@@ -239,7 +261,7 @@ async fn examine(system: &SystemSpec, args: &DoctorArgs, cluster: &Cluster) -> R
         return Ok([exited, findings].concat());
     }
     if system.clients == Clients::All {
-        findings.extend(through_the_others(system, &client, node, others).await);
+        findings.extend(replication::examine(system, &client, cluster, node, others).await);
     }
     findings.extend(check_leader(system, &client, cluster, is_sharded).await);
     findings.extend(check_state_digest(system, &client, node.client).await);
@@ -303,26 +325,10 @@ async fn has_bare_404(system: &System, client: &Client, node: SocketAddr) -> boo
     matches!(outcome, Outcome::Fail { error } if reply_status(error.trim_end()) == Some((404, "")))
 }
 
-/// The members, starting with one that accepts writes: in many systems only the leader does.
-async fn served_first<'a>(system: &System, client: &Client, cluster: &'a Cluster) -> Vec<&'a Member> {
-    let mut members: Vec<&Member> = cluster.serving().iter().collect();
-    let can_probe = system.operation.contains_key("set");
-    if members.len() == 1 || system.clients == Clients::First || !can_probe {
-        return members;
-    }
-    let write = Invocation::new("set", "doctor-probe", Value::Int(1));
-    let begun = Instant::now();
-    while begun.elapsed() < ELECTED {
-        for place in 0..members.len() {
-            let outcome = client.invoke(system, members[place].client, &write).await;
-            if matches!(outcome, Outcome::Ok { .. }) {
-                members.swap(0, place);
-                return members;
-            }
-        }
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
-    members
+/// Reports the placeholders that would be sent or compared as they stand.
+fn unfilled(system: &SystemSpec) -> impl Iterator<Item = Finding> {
+    let found = system.unfilled_placeholders().into_iter();
+    found.map(|(section, message)| Finding::new(&section, message))
 }
 
 /// Reports a system file that supports no workload, and so cannot be tested.
@@ -406,9 +412,30 @@ async fn check_state_digest(system: &System, client: &Client, node: SocketAddr) 
 
 /// Runs the trials against one node, in order, and prints each result.
 pub async fn on_a_node(system: &System, client: &Client, node: SocketAddr) -> Vec<Finding> {
-    let mut findings = Vec::new();
+    let (mut findings, mut late) = (Vec::new(), None);
+    // Whether the last write was acknowledged, and whether a wrong read is still worth repeating.
+    let (mut was_written, mut may_settle) = (false, true);
     for trial in trials(system) {
         let outcome = client.invoke(system, node, &trial.invocation).await;
+        if !is_read(trial.invocation.f) {
+            was_written = matches!(outcome, Outcome::Ok { .. });
+        }
+        if let Some(wanted) = trial.wanted_read().filter(|_| was_written && may_settle)
+            && replication::lacks(&outcome, wanted)
+        {
+            let (read, waited) =
+                replication::read_until(system, client, node, &trial.invocation, wanted).await;
+            may_settle = trial.complaint(&read).is_none();
+            if may_settle {
+                nemesis::say!(
+                    "  ! {:<44} {}; {wanted} only after {waited:.1?}",
+                    trial.what,
+                    shown(&outcome)
+                );
+                late.get_or_insert(waited);
+                continue;
+            }
+        }
         let complaint = trial.complaint_about(&outcome, client.is_program());
         let mark = match &complaint {
             Some(_) => "!",
@@ -422,6 +449,18 @@ pub async fn on_a_node(system: &System, client: &Client, node: SocketAddr) -> Ve
         let message = |complaint: String| complaint + hint.unwrap_or_default();
         findings.extend(complaint.map(message).map(|message| Finding::new(f, message)));
     }
+    // A store that promises less than linearizability may be allowed to do this.
+    let is_linearizable = system
+        .params
+        .get(CONSISTENCY_MODEL)
+        .is_none_or(|model| model == "linearizable");
+    findings.extend(late.filter(|_| is_linearizable).map(|waited| {
+        let message = format!(
+            "the store acknowledged a write {waited:.1?} before the same node returned it. The rules are right: the store \
+             must apply a write before it responds. `workloads run` reports this as a stale read"
+        );
+        Finding::new(STORE, message)
+    }));
     findings
 }
 
@@ -437,85 +476,6 @@ fn is_written_by_get(system: &System, f: &str) -> bool {
     };
     let operation = system.operation.get(f);
     operation.is_some_and(|operation| operation.steps.iter().all(by_get))
-}
-
-/// Tests the other nodes: a run sends requests to all of them, and they may respond differently from the first.
-async fn through_the_others(
-    system: &System,
-    client: &Client,
-    first: &Member,
-    others: &[&Member],
-) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    if !system.operation.contains_key("set") {
-        return findings;
-    }
-    for (value, member) in (1..).zip(others.iter().copied()) {
-        let key = format!("doctor-{}", member.id);
-        let set = Invocation::new("set", key.clone(), Value::Int(value));
-        let get = Invocation::new("get", key, Value::Nil);
-        let written = client.invoke(system, member.client, &set).await;
-        nemesis::say!("  · {:<44} {}", format!("set on {}", member.id), shown(&written));
-        for node in [first, member] {
-            let read = settled_read(system, client, node, &get, &written).await;
-            nemesis::say!("  · {:<44} {}", format!("then get on {}", node.id), shown(&read));
-            let complaint = match (&written, &read) {
-                (
-                    Outcome::Ok { .. },
-                    Outcome::Ok {
-                        value: Some(read), ..
-                    },
-                ) if *read != Value::Int(value) => Some(format!(
-                    "a set on {} was classified as ok, but a get on {} still read {read} after {ELECTED:?}. Either the nodes do not form \
-                     one cluster, or the ok rule also matches when {} redirects the write",
-                    member.id, node.id, member.id
-                )),
-                (_, Outcome::Fail { error }) if is_elsewhere(error) => None,
-                (_, Outcome::Fail { error } | Outcome::Info { error }) => Some(format!(
-                    "{} serves no reads ({error}), but a run ends with reads on every node. Use a read that any \
-                     node serves; or, if the node redirects to the leader, add a rule with outcome \
-                     \"elsewhere\"; or, if only the first node serves clients, set clients = \"first\"",
-                    node.id
-                )),
-                _ => None,
-            };
-            let f = if matches!(read, Outcome::Ok { .. }) {
-                "set"
-            } else {
-                "get"
-            };
-            findings.extend(complaint.map(|message| Finding::new(f, message)));
-        }
-    }
-    findings
-}
-
-/// Reads until a successful write is visible. Stale reads are not an error in the file; a run reports them.
-async fn settled_read(
-    system: &System,
-    client: &Client,
-    node: &Member,
-    get: &Invocation,
-    written: &Outcome,
-) -> Outcome {
-    let begun = Instant::now();
-    loop {
-        let read = client.invoke(system, node.client, get).await;
-        let is_missing = matches!(
-            (written, &read),
-            (
-                Outcome::Ok { .. },
-                Outcome::Ok {
-                    value: Some(Value::Nil),
-                    ..
-                }
-            )
-        );
-        if !is_missing || begun.elapsed() > ELECTED {
-            return read;
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
 }
 
 /// Sends requests to a paused or dead node. Also returns the error if a write to a paused node was classified as fail,

@@ -29,6 +29,9 @@ pub(super) fn suggest(args: &DoctorArgs, system: &SystemSpec, nodes: u8, placeme
     }
     if !placement.is_own() && !system.uses_disk() {
         nemesis::say!("[node] does not use {{data}}, so this command kills no node: its data would be lost");
+        nemesis::say!(
+            "if a node keeps its files in its working directory, set `run_in_data = true` in [node]"
+        );
         nemesis::say!(r#"a hunt does kill nodes, unless the file has [scope] except = ["kill", "stop"]"#);
         command += if nodes > 1 {
             " --nemesis partition,pause"

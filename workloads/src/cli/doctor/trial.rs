@@ -233,6 +233,14 @@ impl Trial {
         self.expected == Expected::Anything && matches!(outcome, Outcome::Fail { .. } | Outcome::Info { .. })
     }
 
+    /// The value that it must read, if it is a read.
+    pub(super) fn wanted_read(&self) -> Option<&Value> {
+        match &self.expected {
+            Expected::Read(value) | Expected::Once(value) => Some(value),
+            _ => None,
+        }
+    }
+
     /// What is wrong with `outcome`, if anything, and how to fix the rules.
     #[must_use]
     pub fn complaint(&self, outcome: &Outcome) -> Option<String> {

@@ -25,7 +25,6 @@ use crate::client::maelstrom::{
     keys::IntegerKeys,
     network::{Message, Network},
 };
-use crate::system::Deployment;
 use backend::StdinJsonBackend;
 use process::Process;
 
@@ -63,7 +62,7 @@ impl Cluster {
         let mut processes = Vec::new();
         let mut members = Vec::new();
         for (place, id) in ids.iter().enumerate() {
-            let (dir, bound) = create_node_dir(plan, &Deployment::default(), place)?;
+            let (dir, bound) = create_node_dir(plan, place)?;
             let log = dir.join("node.log");
             let words = plan
                 .start
@@ -71,7 +70,7 @@ impl Cluster {
                 .node
                 .command
                 .iter()
-                .map(|word| word.fill(&bound))
+                .flat_map(|word| word.fill_arguments(&bound))
                 .collect();
             let env = plan.start.system.node.env.iter();
             let env = env
@@ -94,7 +93,7 @@ impl Cluster {
                 log: Some(log),
             });
         }
-        let stops = stops(plan, &Deployment::default())?;
+        let stops = stops(plan)?;
         let processes = Arc::new(processes);
         for process in processes.iter() {
             process.start()?;

@@ -4,7 +4,7 @@ use nemesis::Target;
 use nemesis::plan::{LATER_FAULT_NAMES, Preset, faults_named};
 use regex_lite::Regex;
 
-use super::{MEMBER_PLACEHOLDERS, NODE_PLACEHOLDERS, check_operation, known};
+use super::{MEMBER_PLACEHOLDERS, check_operation, known, startup};
 use crate::system::custom_fault::{CustomFault, CustomKind};
 use crate::system::deployment::Deployment;
 use crate::system::pointer::Pointer;
@@ -17,35 +17,33 @@ use crate::system::{DriverKind, MemberCall, MemberRequest, Operation, System};
 /// Names of the placeholders in an action. They describe the node that it targets.
 const ACTION_PLACEHOLDERS: &[&str] = &["node", "address", "port", "here"];
 
-/// The placeholders that describe the roles.
+/// The placeholders that describe the roles and the further ports.
 pub(super) fn placeholders(deployment: &Deployment) -> Vec<String> {
     let of_role = |role| ["members", "first", "nodes"].map(|part| format!("{role}.{part}"));
-    deployment.roles.keys().flat_map(of_role).collect()
+    let ports = ["", "first."].map(|prefix| startup::placeholders(&deployment.startup, prefix));
+    (deployment.roles.keys().flat_map(of_role).chain(ports.concat())).collect()
 }
 
-/// Checks `deployment`. `of_roles` are the roles' placeholders, as [`placeholders`] returns them.
+/// Checks `deployment`. `of_nodes` are the names that [`placeholders`] returns.
 pub(super) fn check(
     system: &System,
     deployment: &Deployment,
     params: &[&str],
-    of_roles: &[&str],
+    of_nodes: &[&str],
 ) -> Result<(), Problem> {
-    let on_a_node = |section: &str, template: &Template| {
+    let on_a_node = |section: &str, template: &Template, lists: &[&str]| {
         if system.driver == DriverKind::StdinJson {
             return Err(one_process(section));
         }
-        known(section, template, &[NODE_PLACEHOLDERS, of_roles, params])?;
-        let message = if template.names("members") && system.node.member.is_none() {
-            "{members} is used, so `member` is required in [node]"
-        } else if template.names("program") && system.node.program.is_none() && system.node.cargo.is_none() {
-            "{program} is used but not defined: set `program` (or `cargo`) in [node]"
-        } else {
-            return Ok(());
-        };
-        Err(Problem::new(section, "", message))
+        startup::check_template(system, section, template, &[of_nodes, params, lists])?;
+        if template.names("program") && system.node.program.is_none() && system.node.cargo.is_none() {
+            let message = "{program} is used but not defined: set `program` (or `cargo`) in [node]";
+            return Err(Problem::new(section, "", message));
+        }
+        Ok(())
     };
     for template in deployment.before_start.iter().chain(&deployment.after_start) {
-        on_a_node("node", template)?;
+        on_a_node("node", template, &[])?;
     }
     if deployment.user.is_some() && system.driver == DriverKind::StdinJson {
         return Err(Problem::new(
@@ -54,15 +52,20 @@ pub(super) fn check(
             "a stdin-json node runs as you: remove `user`",
         ));
     }
+    let ports = startup::placeholders(&deployment.startup, "");
+    let ports: Vec<&str> = ports.iter().map(String::as_str).collect();
     if let Some(member) = &system.node.member {
-        known("node", member, &[MEMBER_PLACEHOLDERS, params])?;
+        known("node", member, &[MEMBER_PLACEHOLDERS, &ports, params])?;
     }
     for (name, role) in &deployment.roles {
         let section = format!("role.{name}");
         check_role(system, &section, name, role)?;
-        role.templates().try_for_each(|it| on_a_node(&section, it))?;
+        for (number, template) in role.templates().enumerate() {
+            let is_argument = number < role.command.len();
+            on_a_node(&section, template, if is_argument { startup::LISTS } else { &[] })?;
+        }
         if let Some(member) = &role.member {
-            known(&section, member, &[MEMBER_PLACEHOLDERS, params])?;
+            known(&section, member, &[MEMBER_PLACEHOLDERS, &ports, params])?;
         }
     }
     for (name, fault) in &deployment.faults {
@@ -300,7 +303,7 @@ mod tests {
         let request = "request = { path = \"/{key}\", rules = [{ outcome = \"ok\" }] }";
         for (more, line, expected) in [
             ("before_start = \"init {dta}\"", 8, "did you mean {data}?"),
-            ("after_start = \"join {members}\"", 4, "`member` is required"),
+            ("after_start = \"join {members}\"", 8, "`member` is required"),
             ("befor_start = \"x\"", 8, "did you mean `before_start`?"),
             (
                 "member = \"{a.first}\"\n[role.a]",

@@ -304,6 +304,7 @@ impl From<RawSystem> for SystemSpec {
                 after_start: raw.node.after_start.clone(),
                 upgrades: raw.node.upgrades.clone(),
                 rejoin: raw.node.rejoin.clone(),
+                startup: raw.node.startup(),
                 membership: raw.membership,
                 roles: raw.role,
                 faults: raw.fault,

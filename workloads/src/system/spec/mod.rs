@@ -196,6 +196,8 @@ impl SystemSpec {
             exercise.check(system, is_program, self.replica.is_some())?;
         }
         self.external.check(system)?;
+        (self.require_ports(self.sizes()[0].into()))
+            .map_err(|message| Problem::new("node", "port", message))?;
         if self
             .deployment
             .rejoin

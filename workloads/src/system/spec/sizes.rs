@@ -1,5 +1,7 @@
 //! The numbers of nodes that a system is tested with.
 
+use std::collections::BTreeMap;
+
 use super::SystemSpec;
 use crate::system::{DriverKind, Template};
 
@@ -14,12 +16,54 @@ impl SystemSpec {
                 .require_fit(&self.node, usize::from(*nodes))
                 .is_ok()
         };
+        let listed = self.deployment.startup.listed_nodes();
         match &self.scope.nodes {
             promised if !promised.is_empty() => promised.iter().map(|nodes| nodes.get()).collect(),
+            _ if listed.is_some() => Vec::from_iter(listed.map(|nodes| nodes.min(50) as u8)),
             // Nodes that do not know of each other would be separate systems.
             _ if !self.is_clustered() => vec![1],
             _ if SIZES.iter().any(fits) => SIZES.to_vec(),
             _ => vec![(2..=50).find(fits).unwrap_or(SIZES[0])],
+        }
+    }
+
+    /// Fails unless the file describes a cluster of `nodes` nodes in the lab.
+    pub(crate) fn require_size(&self, nodes: usize) -> Result<(), String> {
+        self.deployment.require_fit(&self.node, nodes)?;
+        self.require_ports(nodes)
+    }
+
+    /// All ports that the file gives to the node at `place`.
+    pub(crate) fn ports_of(&self, place: usize) -> Vec<u16> {
+        let own = self.deployment.startup.ports_at(self.node.port, place);
+        let ready = self.ready.as_ref().and_then(|ready| ready.port);
+        (own.into_iter().map(|(_, port)| port))
+            .chain(self.deployment.roles_at(place).filter_map(|role| role.port))
+            .chain(ready.filter(|_| self.deployment.serves_clients(place)))
+            .collect()
+    }
+
+    /// Fails unless each of `nodes` nodes has its ports, and on localhost shares none with another node.
+    pub(super) fn require_ports(&self, nodes: usize) -> Result<(), String> {
+        let startup = &self.deployment.startup;
+        startup.require_ports(nodes)?;
+        let mut owners = BTreeMap::new();
+        for place in (0..nodes).filter(|_| startup.localhost) {
+            for port in self.ports_of(place) {
+                let owner = *owners.entry(port).or_insert(place);
+                if owner != place {
+                    return Err(format!(
+                        "n{} and n{} both have port {port}, but with `localhost` each node needs its own: write `port` \
+                         and `ports` of [node] as \"800{{index}}\" or a list, and give [ready] no `port`",
+                        owner + 1,
+                        place + 1
+                    ));
+                }
+            }
+        }
+        match owners.contains_key(&u16::MAX) {
+            true => Err("port 65535 cannot be routed with `localhost`: choose another".to_owned()),
+            false => Ok(()),
         }
     }
 
@@ -28,13 +72,18 @@ impl SystemSpec {
         let (node, deployment) = (&self.node, &self.deployment);
         let mut templates = (node.command.iter().chain(node.env.values()))
             .chain(node.files.values())
+            .chain(deployment.startup.args.templates())
             .chain(&deployment.before_start)
             .chain(&deployment.after_start)
             .chain(self.client.iter().flat_map(|client| &client.command));
         let names_peers = |template: &Template| {
-            (["members", "first", "nodes", "addresses"].iter()).any(|name| template.names(name))
+            (["members", "members...", "peers...", "first", "nodes", "addresses"].iter())
+                .any(|name| template.names(name))
+                || template.names("peers") && !self.params.contains_key("peers")
         };
         templates.any(names_peers)
+            || deployment.startup.localhost
+            || !deployment.startup.args.join.is_empty()
             || !deployment.roles.is_empty()
             || self.driver == DriverKind::StdinJson
             || self.requests.add.is_some()

@@ -1,0 +1,64 @@
+//! Starts the nodes one after another, for a system whose nodes join a running cluster.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use checker::history::Value;
+use nemesis::{Backend, NodeId};
+
+use super::{Cluster, LeaderProber};
+use crate::client::Client;
+use crate::generator::Invocation;
+use crate::system::{Outcome, System};
+
+/// The longest wait for a leader before the next node starts. Some systems elect none until a majority runs.
+const ELECTION: Duration = Duration::from_secs(10);
+const POLL: Duration = Duration::from_millis(100);
+
+impl Cluster {
+    /// Starts each deferred node once the node before it is ready and there is a leader to join. Later calls do nothing.
+    pub(super) async fn start_in_turn(
+        &self,
+        system: &System,
+        client: &Client,
+        within: Duration,
+    ) -> Result<()> {
+        let deferred = std::mem::take(&mut *self.roles.deferred.lock());
+        let mut previous = NodeId::numbered(1);
+        for node in deferred {
+            if let Some(member) = self.serving().iter().find(|member| member.id == previous) {
+                let ready = self.await_member(system, client, member, within, Instant::now() + within);
+                ready.await.map_err(|error| {
+                    anyhow::anyhow!("{error:#}\n{node} was waiting for it; if a node is ready only once the others run, set `start_in_turn = false` in [node]")
+                })?;
+            }
+            let deadline = Instant::now() + ELECTION;
+            while !self.may_have_leader(system, client).await && Instant::now() < deadline {
+                tokio::time::sleep(POLL).await;
+            }
+            self.lab()
+                .context("only the lab starts nodes in turn")?
+                .backend()
+                .start(&node)?;
+            previous = node;
+        }
+        Ok(())
+    }
+
+    /// Whether a node reports a leader or, without a request for that, accepts a write. True if neither can be tried.
+    async fn may_have_leader(&self, system: &System, client: &Client) -> bool {
+        if let Some(prober) = LeaderProber::of(system, client, &self.members) {
+            return prober
+                .leaders(ELECTION)
+                .await
+                .iter()
+                .any(|(_, leader)| leader.is_ok());
+        }
+        let write = Invocation::new("set", "ordeal-start", Value::Int(0));
+        !self.roles.allows_extra_key
+            || matches!(
+                client.invoke(system, self.members[0].client, &write).await,
+                Outcome::Ok { .. }
+            )
+    }
+}

@@ -1,0 +1,83 @@
+//! Explains why a node of the lab cannot be reached, from the addresses on which it listens.
+
+use std::net::SocketAddr;
+
+use nemesis::NodeId;
+
+use super::Cluster;
+
+const USE_LOCALHOST: &str =
+    "set `localhost = true` in [node], with a port for each node such as port = \"800{index}\"";
+
+impl Cluster {
+    /// Where `node` listens and which key to change, if its clients at `tried` or its peers cannot reach it.
+    pub(crate) fn listening_advice(&self, node: &NodeId, tried: SocketAddr) -> Option<String> {
+        let listening = nemesis::lab::internal::listening(&self.lab()?, node).ok()?;
+        let fix = fix(&listening, tried, self.roles.ports.get(node)?)?;
+        let addresses = Vec::from_iter(listening.iter().map(SocketAddr::to_string));
+        Some(format!("{node} listens on {}: {fix}", addresses.join(" and ")))
+    }
+}
+
+/// What to change for a node that is expected at `tried`, and to which the file gives the ports `declared`.
+fn fix(listening: &[SocketAddr], tried: SocketAddr, declared: &[u16]) -> Option<String> {
+    let is_localhost = tried.ip().is_loopback();
+    let is_reachable = |address: &SocketAddr| address.ip().is_unspecified() || address.ip() == tried.ip();
+    let is_open = |port: u16| listening.iter().any(|it| it.port() == port && is_reachable(it));
+    let closed = Vec::from_iter(listening.iter().filter(|it| !is_open(it.port())));
+    let unreachable = closed
+        .iter()
+        .find(|it| it.port() == tried.port())
+        .or(closed.first());
+    let address_fix = unreachable.map(|address| match address.ip() {
+        ip if ip.is_loopback() && !is_localhost => {
+            format!("{USE_LOCALHOST}; or make it listen on {{address}}")
+        }
+        ip if ip.is_loopback() && ip.is_ipv6() => {
+            "the lab cannot route ::1, so make it listen on 127.0.0.1 or localhost".to_owned()
+        }
+        _ => "make it listen on {address}".to_owned(),
+    });
+    let undeclared = listening.iter().find(|it| !declared.contains(&it.port()));
+    let port_fix = if listening.iter().all(|it| it.port() != tried.port()) {
+        undeclared.map(|_| "change `port` in [node] to the port on which it serves clients".to_owned())
+    } else {
+        undeclared.filter(|_| is_localhost).map(|address| {
+            format!("if other nodes connect to its port {}, add that to `ports` in [node], as in ports.raft = \"900{{index}}\"", address.port())
+        })
+    };
+    let fixes = Vec::from_iter(port_fix.into_iter().chain(address_fix));
+    (!fixes.is_empty()).then(|| fixes.join("; and "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn advice_names_the_key_that_makes_the_node_reachable() {
+        let (own, local) = ("10.99.0.1:8000", "127.0.0.1:8000");
+        for (listening, tried, expected) in [
+            ("127.0.0.1:8000", own, Some("set `localhost = true`")),
+            ("[::1]:8000", own, Some("set `localhost = true`")),
+            ("0.0.0.0:8000 127.0.0.1:9000", own, Some("set `localhost = true`")),
+            ("[::1]:8000", local, Some("the lab cannot route ::1")),
+            ("0.0.0.0:8080", own, Some("change `port`")),
+            (
+                "127.0.0.1:8000 [::]:9001",
+                local,
+                Some("if other nodes connect to its port 9001"),
+            ),
+            ("10.99.0.1:8000", local, Some("make it listen on {address}")),
+            ("[::]:8000 10.99.0.1:9000", own, None),
+            ("127.0.0.1:8000 [::1]:8000 127.0.0.1:7000", local, None),
+            ("127.0.0.1:7000", local, None),
+            ("", own, None),
+        ] {
+            let addresses = Vec::from_iter(listening.split_whitespace().map(|it| it.parse().unwrap()));
+            let fix = fix(&addresses, tried.parse().unwrap(), &[8000, 7000]);
+            let start = fix.as_deref().map(|fix| &fix[..expected.map_or(0, str::len)]);
+            assert_eq!(start, expected, "{listening} at {tried}: {fix:?}");
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! The addresses and ports of the lab's nodes, and the values of the placeholders in their templates.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::ops::Range;
+
+use nemesis::NodeId;
+use nemesis::lab::address_of;
+
+use crate::system::{Bindings, SystemSpec};
+
+/// The address by which the others know the node at `place`.
+pub(super) fn address(system: &SystemSpec, place: usize) -> Ipv4Addr {
+    match system.deployment.startup.localhost {
+        true => Ipv4Addr::LOCALHOST,
+        false => address_of(place),
+    }
+}
+
+/// Where requests to a node go: to its port for clients, or on a node without clients to that of its first role.
+pub(super) fn endpoint(system: &SystemSpec, place: usize) -> SocketAddr {
+    let deployment = &system.deployment;
+    let of_role = deployment.roles_at(place).find_map(|role| role.port);
+    let port = of_role.filter(|_| !deployment.serves_clients(place));
+    (
+        address(system, place),
+        port.unwrap_or_else(|| ports(system, place)[0].1),
+    )
+        .into()
+}
+
+fn ports(system: &SystemSpec, place: usize) -> Vec<(String, u16)> {
+    system.deployment.startup.ports_at(system.node.port, place)
+}
+
+/// Adds the params to `defaults`. A param overrides a default of the same name, as files from before that default expect.
+fn with_params<'a>(system: &'a SystemSpec, defaults: Bindings<'a>) -> Bindings<'a> {
+    (system.params.iter()).fold(defaults, |bound, (name, text)| bound.text(name, text))
+}
+
+/// Adds the placeholders that describe the node at `place` as a member.
+fn with_member<'a>(system: &'a SystemSpec, bound: Bindings<'a>, place: usize) -> Bindings<'a> {
+    let ports = ports(system, place).into_iter();
+    let defaults = ports.fold(bound, |bound, (name, port)| bound.named(name, port.to_string()));
+    with_params(system, defaults.text("index0", place.to_string()))
+        .text("node", NodeId::numbered(place + 1))
+        .text("address", address(system, place).to_string())
+        .text("index", (place + 1).to_string())
+}
+
+/// Makes `{first}` and its ports stand for the node at `place`.
+pub(super) fn with_first<'a>(system: &SystemSpec, bound: Bindings<'a>, place: usize) -> Bindings<'a> {
+    let ports = ports(system, place)
+        .into_iter()
+        .map(|(name, port)| (format!("first.{name}"), port));
+    (ports.filter(|(name, _)| !system.params.contains_key(name)))
+        .fold(bound, |bound, (name, port)| bound.named(name, port.to_string()))
+        .text("first", address(system, place).to_string())
+}
+
+/// The placeholders of the node at `place` in a cluster of `nodes` nodes, except for those that are paths.
+pub(super) fn of_node(system: &SystemSpec, nodes: usize, place: usize) -> Bindings<'_> {
+    let node = &system.node;
+    let of_member = |place| with_member(system, Bindings::new(), place);
+    let fill = |place| Some(node.member.as_ref()?.fill(&of_member(place)));
+    let members = Vec::from_iter((0..nodes).filter_map(fill));
+    let peers = Vec::from_iter((0..nodes).filter(|other| *other != place).filter_map(fill));
+    let lists = Bindings::new()
+        .text("peers", peers.join(&node.separator))
+        .json("peers...", peers.into())
+        .json("members...", members.clone().into());
+    let mut bound = with_first(system, with_member(system, lists, place), 0)
+        .text("nodes", nodes.to_string())
+        .text("members", members.join(&node.separator));
+    for (name, role) in &system.deployment.roles {
+        let places = role.nodes.places(nodes);
+        let member = |place| {
+            let port = role.port.unwrap_or_else(|| ports(system, place)[0].1);
+            match &role.member {
+                Some(member) => member.fill(&of_member(place).text("port", port.to_string())),
+                None => format!("{}:{port}", address(system, place)),
+            }
+        };
+        let list = |places: Range<usize>| Vec::from_iter(places.map(member)).join(&node.separator);
+        bound = bound
+            .named(format!("{name}.first"), address(system, places.start).to_string())
+            .named(format!("{name}.nodes"), places.len().to_string())
+            .named(format!("{name}.members"), list(places));
+    }
+    bound
+}

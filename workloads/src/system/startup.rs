@@ -1,0 +1,103 @@
+//! The keys of `[node]` that make nodes differ: their ports, their arguments, and the order of their first starts.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+
+use super::ports::Port;
+use super::template::Template;
+
+/// The placeholder for [`StartArgs`] in the command.
+pub(crate) const ARGS: &str = "args...";
+
+/// `args` of `[node]`: further arguments of its command.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct StartArgs {
+    /// For every start of the first node.
+    pub(crate) first: Vec<Template>,
+    /// For every start of the other nodes.
+    pub(crate) others: Vec<Template>,
+    /// For the first start of the first node.
+    pub(crate) bootstrap: Vec<Template>,
+    /// For the first start of the other nodes, and of any node after its data was wiped.
+    pub(crate) join: Vec<Template>,
+}
+
+impl StartArgs {
+    pub(super) fn templates(&self) -> impl Iterator<Item = &Template> {
+        [&self.first, &self.others, &self.bootstrap, &self.join]
+            .into_iter()
+            .flatten()
+    }
+
+    /// Whether a first start differs from the later ones.
+    pub(crate) fn has_first_start(&self) -> bool {
+        !self.bootstrap.is_empty() || !self.join.is_empty()
+    }
+}
+
+/// How the nodes of the lab are started, beyond what [`Node`](super::Node) holds.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Startup {
+    /// Whether the nodes know each other as 127.0.0.1.
+    pub(crate) localhost: bool,
+    /// The port for clients, if it differs from node to node.
+    pub(super) port: Option<Port>,
+    /// Further ports, by name.
+    pub(super) ports: BTreeMap<String, Port>,
+    pub(crate) run_in_data: bool,
+    pub(crate) args: StartArgs,
+    /// Whether each node's first start waits until the nodes before it serve.
+    pub(crate) in_turn: bool,
+}
+
+impl Startup {
+    /// Whether the file uses none of these keys.
+    pub(super) fn is_plain(&self) -> bool {
+        !(self.localhost || self.run_in_data || self.in_turn)
+            && self.all_ports().next().is_none()
+            && self.args.templates().next().is_none()
+    }
+
+    fn all_ports(&self) -> impl Iterator<Item = (String, &Port)> {
+        let further = self
+            .ports
+            .iter()
+            .map(|(name, port)| (format!("port.{name}"), port));
+        (self.port.iter().map(|port| ("port".to_owned(), port))).chain(further)
+    }
+
+    /// The placeholders `port` and `port.NAME` of the node at `place`, with their values. `shared` is the port for
+    /// clients if all nodes have the same; that port comes first.
+    pub(crate) fn ports_at(&self, shared: u16, place: usize) -> Vec<(String, u16)> {
+        let shared = self.port.is_none().then(|| ("port".to_owned(), shared));
+        // `require_ports` rejects a cluster in which one is missing.
+        let own = self
+            .all_ports()
+            .map(|(name, port)| (name, port.at(place).unwrap_or(0)));
+        shared.into_iter().chain(own).collect()
+    }
+
+    /// The number of nodes that a list of ports is written for.
+    pub(super) fn listed_nodes(&self) -> Option<usize> {
+        let lengths = self.all_ports().filter_map(|(_, port)| match port {
+            Port::Listed(ports) => Some(ports.len()),
+            _ => None,
+        });
+        lengths.min()
+    }
+
+    /// Fails unless each of `nodes` nodes has all its ports.
+    pub(super) fn require_ports(&self, nodes: usize) -> Result<(), String> {
+        for (name, port) in self.all_ports() {
+            if let Some(place) = (0..nodes).find(|place| port.at(*place).is_none()) {
+                return Err(format!(
+                    "node n{} has no {{{name}}}: list a port for each node in [node], or use fewer --nodes",
+                    place + 1
+                ));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,219 @@
+"""A small key-value store on Raft, without snapshots or membership changes. Reads go through the log too.
+
+    kv.py --id 1 --addr 127.0.0.1:8001 --peers 127.0.0.1:8002,127.0.0.1:8003
+
+It keeps its log in the working directory, and serves GET /status, GET /kv/KEY and PUT /kv/KEY.
+"""
+
+from __future__ import annotations
+
+import argparse
+import http.client
+import http.server
+import json
+import random
+import sqlite3
+import threading
+import time
+from typing import Any
+
+HEARTBEAT = 0.1
+SETUP = """
+    PRAGMA locking_mode = exclusive;
+    PRAGMA journal_mode = wal;
+    PRAGMA synchronous = full;
+    CREATE TABLE IF NOT EXISTS votes (term INTEGER PRIMARY KEY, vote);
+    CREATE TABLE IF NOT EXISTS log (position INTEGER PRIMARY KEY, term, key, value);
+    PRAGMA wal_checkpoint; -- A kill can leave a commit unsynced. Sync it before it counts.
+"""
+Message = dict[str, Any]
+Entry = tuple[int, Any, Any]  # term, key and value; an entry without a value changes nothing
+
+
+class Raft:
+    """One node. Hold `changed` to use it."""
+
+    def __init__(self, name: str, peers: list[str], file: str) -> None:
+        self.name, self.peers, self.changed = name, peers, threading.Condition()
+        self.disk = sqlite3.connect(file, check_same_thread=False)
+        self.disk.executescript(SETUP)
+        self.term, self.vote = self.disk.execute("SELECT * FROM votes ORDER BY term DESC").fetchone() or (0, None)
+        self.log: list[Entry] = [(0, None, None)]
+        self.log += self.disk.execute("SELECT term, key, value FROM log ORDER BY position")
+        self.role, self.committed, self.election_at = "follower", 0, 0.0
+        self.data: dict[str, str] = {}
+        self.votes: set[str] = set()
+        self.next: dict[str, int] = {}
+        self.matched: dict[str, int] = {}
+        self.postpone_election()
+
+    def postpone_election(self) -> None:
+        self.election_at = time.monotonic() + random.uniform(5, 10) * HEARTBEAT
+
+    def become(self, role: str, term: int, vote: str | None) -> None:
+        with self.disk:
+            self.disk.execute("REPLACE INTO votes VALUES (?, ?)", (term, vote))
+        self.role, self.term, self.vote = role, term, vote
+        self.changed.notify_all()
+
+    def store(self, start: int, entries: list[Entry]) -> None:
+        """Replaces the log from `start` on."""
+        with self.disk:
+            self.disk.execute("DELETE FROM log WHERE position >= ?", (start,))
+            rows = [(position, *entry) for position, entry in enumerate(entries, start)]
+            self.disk.executemany("INSERT INTO log VALUES (?, ?, ?, ?)", rows)
+        self.log[start:] = entries
+
+    def commit(self, position: int) -> None:
+        if position > self.committed:
+            entries = self.log[self.committed + 1 : position + 1]
+            self.data.update((key, value) for _, key, value in entries if value is not None)
+            self.committed = position
+            self.changed.notify_all()
+
+    def count_copies(self) -> None:
+        """Commits what a majority has stored, if it ends with an entry of this term."""
+        position = sorted([len(self.log) - 1, *self.matched.values()])[len(self.peers) // 2]
+        if self.log[position][0] == self.term:
+            self.commit(position)
+
+    def count_vote(self, voter: str) -> None:
+        self.votes.add(voter)
+        if 2 * len(self.votes) > len(self.peers) + 1:
+            self.role = "leader"
+            self.next, self.matched = dict.fromkeys(self.peers, len(self.log)), dict.fromkeys(self.peers, 0)
+            self.changed.notify_all()
+
+    def propose(self, key: str, value: str | None) -> bool:
+        """Appends an entry, and returns whether it was committed in time."""
+        position, term = len(self.log), self.term
+        self.store(position, [(term, key, value)])
+        self.count_copies()
+        self.changed.notify_all()
+        self.changed.wait_for(lambda: self.committed >= position or self.term != term, timeout=1)
+        return self.committed >= position and self.log[position][0] == term
+
+    def receive(self, request: Message) -> bool:
+        """Handles a request for a vote, or one with entries. Returns whether it was granted."""
+        if request["term"] > self.term:
+            self.become("follower", request["term"], None)
+        if request["term"] < self.term:
+            return False
+        last_term, last = request["last"]
+        if "entries" not in request:
+            if self.vote not in (None, request["from"]) or (last_term, last) < (self.log[-1][0], len(self.log) - 1):
+                return False
+            self.become("follower", self.term, request["from"])
+            self.postpone_election()
+            return True
+        self.role = "follower"
+        self.postpone_election()
+        if last >= len(self.log) or self.log[last][0] != last_term:
+            return False
+        entries = [(term, key, value) for term, key, value in request["entries"]]
+        if self.log[last + 1 : last + 1 + len(entries)] != entries:
+            self.store(last + 1, entries)
+        self.commit(min(request["committed"], last + len(entries)))
+        return True
+
+    def next_request(self, peer: str) -> Message | None:
+        self.changed.wait_for(lambda: self.role == "leader" and self.next[peer] < len(self.log), HEARTBEAT)
+        last = self.next[peer] - 1 if self.role == "leader" else len(self.log) - 1
+        request = {"from": self.name, "term": self.term, "last": (self.log[last][0], last)}
+        if self.role == "leader":
+            return {**request, "entries": self.log[last + 1 : last + 501], "committed": self.committed}
+        return request if self.role == "candidate" else None
+
+    def handle_response(self, peer: str, request: Message, response: Message) -> None:
+        if response["term"] > self.term:
+            self.become("follower", response["term"], None)
+        if request["term"] != self.term:
+            return
+        if self.role == "candidate" and response["granted"]:
+            self.count_vote(peer)
+        elif "entries" in request and response["granted"]:
+            self.matched[peer] = request["last"][1] + len(request["entries"])
+            self.next[peer] = self.matched[peer] + 1
+            self.count_copies()
+        elif "entries" in request:
+            self.next[peer] = min(response["committed"] + 1, len(self.log))
+
+    def talk_to(self, peer: str) -> None:
+        connection = http.client.HTTPConnection(peer, timeout=0.5)
+        while True:
+            with self.changed:
+                request = self.next_request(peer)
+            if request is None:
+                continue
+            try:
+                connection.request("POST", "/raft", json.dumps(request).encode())
+                response = json.load(connection.getresponse())
+            except (OSError, ValueError, http.client.HTTPException):
+                connection.close()
+                time.sleep(HEARTBEAT)
+                continue
+            with self.changed:
+                self.handle_response(peer, request, response)
+
+    def hold_elections(self) -> None:
+        while True:
+            time.sleep(HEARTBEAT / 5)
+            with self.changed:
+                if self.role == "leader":
+                    self.postpone_election()
+                elif time.monotonic() > self.election_at:
+                    self.become("candidate", self.term + 1, self.name)
+                    self.postpone_election()
+                    self.votes = set()
+                    self.count_vote(self.name)
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+
+    def log_message(self, *_: object) -> None:
+        pass
+
+    def execute(self, body: str) -> tuple[int, Message]:
+        if self.path == "/status":
+            return 200, {"role": raft.role, "term": raft.term}
+        if self.path == "/raft":
+            granted = raft.receive(json.loads(body))
+            return 200, {"granted": granted, "term": raft.term, "committed": raft.committed}
+        if raft.role != "leader":
+            return 421, {"error": "not the leader"}
+        key = self.path.removeprefix("/kv/")
+        if not raft.propose(key, body if self.command == "PUT" else None):
+            return 503, {"error": "not committed yet"}
+        return (200, {"value": raft.data[key]}) if key in raft.data else (404, {"error": "no such key"})
+
+    def respond(self) -> None:
+        length = int(self.headers.get("Content-Length", 0))
+        request = self.rfile.read(length)
+        if len(request) < length or (self.command != "GET" and length == 0):
+            self.close_connection = True  # The request was cut short.
+            return
+        with raft.changed:
+            status, fields = self.execute(request.decode())
+        body = json.dumps(fields).encode()
+        self.send_response(status)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    do_GET = do_PUT = do_POST = respond  # noqa: N815
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser()
+    for flag in "--id", "--addr", "--peers":
+        parser.add_argument(flag, required=True)
+    args = parser.parse_args()
+    raft = Raft(args.id, [peer for peer in args.peers.split(",") if peer], f"kv-{args.id}.db")
+    for other in raft.peers:
+        threading.Thread(target=raft.talk_to, args=(other,), daemon=True).start()
+    threading.Thread(target=raft.hold_elections, daemon=True).start()
+    host, port = args.addr.split(":")
+    http.server.ThreadingHTTPServer.request_queue_size = 128
+    http.server.ThreadingHTTPServer((host, int(port)), Handler).serve_forever()
