@@ -185,7 +185,7 @@ impl Settings {
         let mut args = placement::fitted(args, &spec)?;
         let is_alone = system.scope.nodes.is_empty() && !system.is_clustered();
         let picks_nodes = options.picks_nodes && matches!(spec, ClusterSpec::Lab(_));
-        if picks_nodes && (is_alone || !system.scope.nodes.is_empty()) {
+        if picks_nodes && (is_alone || system.fixes_sizes()) {
             args.nodes = system.sizes()[0];
         }
         let args = &args;

@@ -8,7 +8,6 @@ use crate::services::{expect, read};
 
 const BACKUPS: &str = r#"
 name = "backups"
-scope.nodes = [3]
 ready = { path = "/", within_s = 10 }
 [node]
 command = ["python3", "MOCKS/backups.py", "sound", "localhost", "{port}", "{args...}", "--peer {peers...}"]
@@ -144,7 +143,7 @@ fn doctor_says_where_an_unready_node_listens() {
 #[test]
 #[ignore = "needs TUN"]
 fn doctor_reports_nodes_that_writes_never_reach() {
-    let out = doctor(&[("args.join", "# args.join"), ("[3]", "[2]")], 1);
+    let out = doctor(&[("args.join", "# args.join"), (", 50051]", "]")], 1);
     assert!(
         out.contains("has not formed: a write that n1 acknowledged did not reach n2"),
         "{out}"

@@ -190,8 +190,9 @@ pub(super) fn examine_system(args: &DoctorArgs, system: &SystemSpec, placement: 
     // This is not a run, so `latest` keeps pointing at the last run.
     dir.release()
         .context("cannot update the links in the results directory")?;
-    let code = report(args, system, &findings?);
-    if code == 0 {
+    let findings = findings?;
+    let code = report(args, system, &findings);
+    if findings.iter().all(|finding| finding.operation == STORE) {
         next_step::suggest(args, system, nodes, placement);
     }
     Ok(code)

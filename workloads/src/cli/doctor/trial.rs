@@ -321,7 +321,7 @@ impl Trial {
             (Expected::Read(wanted), Outcome::Ok { value, .. }) if value.as_ref() == Some(wanted) => None,
             (Expected::Read(Value::Nil), Outcome::Ok { .. }) => advised(format!("{what} read {read}, but the key does not exist"), "put a rule with `missing = true` before the one that matched"),
             (Expected::Read(wanted), Outcome::Ok { value, .. }) if *value == Some(Value::Nil) => {
-                advised(format!("{what} found no key, but {wanted} was written"), "a rule with `missing = true` matches too much")
+                advised(format!("{what} found no key, but {wanted} was written"), "either the store has not applied the write, or a rule with `missing = true` matches too much")
             }
             (Expected::Read(wanted), Outcome::Ok { .. }) => advised(format!("{what} read {read}, but {wanted} was written"), "check the rule's `value`, and `encode` in [values]"),
             (Expected::Done | Expected::Hit, Outcome::Ok { .. }) | (Expected::Hit, Outcome::Fail { .. }) => {

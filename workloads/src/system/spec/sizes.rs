@@ -27,6 +27,11 @@ impl SystemSpec {
         }
     }
 
+    /// Whether the file says how many nodes there are, in `[scope]` or by a list of ports.
+    pub(crate) fn fixes_sizes(&self) -> bool {
+        !self.scope.nodes.is_empty() || self.deployment.startup.listed_nodes().is_some()
+    }
+
     /// Fails unless the file describes a cluster of `nodes` nodes in the lab.
     pub(crate) fn require_size(&self, nodes: usize) -> Result<(), String> {
         self.deployment.require_fit(&self.node, nodes)?;
