@@ -37,7 +37,9 @@ class Raft:
         self.name, self.peers, self.changed = name, peers, threading.Condition()
         self.disk = sqlite3.connect(file, check_same_thread=False)
         self.disk.executescript(SETUP)
-        self.term, self.vote = self.disk.execute("SELECT * FROM votes ORDER BY term DESC").fetchone() or (0, None)
+        last_vote = self.disk.execute("SELECT * FROM votes ORDER BY term DESC").fetchone() or (0, None)
+        self.term: int = last_vote[0]
+        self.vote: str | None = last_vote[1]
         self.log: list[Entry] = [(0, None, None)]
         self.log += self.disk.execute("SELECT term, key, value FROM log ORDER BY position")
         self.role, self.committed, self.election_at = "follower", 0, 0.0
