@@ -67,7 +67,7 @@ fn raft_template_is_valid_until_its_leader_reads_locally() {
     );
     expect(
         dir,
-        &format!("{run} --nemesis partition-leader,kill-leader --time-limit 10s"),
+        &format!("{run} --nemesis partition-leader,kill-leader --time-limit 14s"),
         0,
     );
 
