@@ -103,6 +103,15 @@ impl Bugs {
     }
 }
 
+/// Prints what the invalid run in `folder` has found, with its proof.
+pub(super) fn print_proof(folder: &std::path::Path) {
+    let results = super::Results::read(folder).into_iter();
+    for line in results.flat_map(|it| [it.sentence].into_iter().chain(it.proof)) {
+        nemesis::say!("{:11}{}", "", nemesis::out::one_line(&line));
+    }
+    nemesis::say!("{:11}its report: {}", "", folder.join("report.html").display());
+}
+
 impl Bug {
     fn includes(&self, finding: &Finding) -> bool {
         let (own, other) = (&self.signature, &finding.signature);

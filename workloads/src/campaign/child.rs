@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
@@ -14,22 +15,21 @@ use nix::unistd::{Pid, getpid, getppid};
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader, Split};
 use tokio::process::Command;
 use tokio::runtime::Runtime;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
+use crate::record::folder::{Links, SLOT};
 use crate::runner::signals::TerminationSignals;
 use crate::verdict::Grade;
 
 use super::results::{Results, Verdict};
-use super::stop::Stop;
+use super::{Job, Jobs};
 
 /// How long to wait for a child's remaining output after it exits.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time allowed in addition to the load and the check, for cluster startup, healing and final reads.
 const OVERHEAD: Duration = Duration::from_secs(240);
-/// The time between two lines about a run that is still in progress.
-const HEARTBEAT: Duration = Duration::from_secs(15);
 
-/// Starts runs as child processes, one at a time. Creating it installs the handler for Ctrl-C.
+/// Starts runs as child processes. Creating it installs the handler for Ctrl-C.
 ///
 /// Each run has its own process group, so a terminal's Ctrl-C reaches only this process, which forwards it. A run is
 /// killed when this process dies, even by SIGKILL.
@@ -38,11 +38,13 @@ pub struct Attempts {
     program: PathBuf,
     /// Additional environment variables for the runs.
     env: BTreeMap<String, String>,
-    runtime: Runtime,
+    pub(super) runtime: Runtime,
     /// The number of termination signals received.
     signals: watch::Receiver<u32>,
-    stop: watch::Sender<Option<Stop>>,
-    has_heartbeat: bool,
+    /// Whether output that is no terminal gets a line now and then about a long run.
+    pub(super) has_heartbeat: bool,
+    /// The command's `--jobs`.
+    pub(super) jobs: Jobs,
 }
 
 /// A finished run.
@@ -126,20 +128,18 @@ impl Attempts {
             env: BTreeMap::new(),
             runtime,
             signals,
-            stop: watch::Sender::new(None),
+            jobs: Jobs::ONE,
             has_heartbeat: false,
         })
     }
 
-    /// Later runs get one SIGINT at this point, which does not count as [an interruption](Self::interrupted).
-    pub(crate) fn interrupt_at(&self, stop: Option<Stop>) {
-        self.stop.send_replace(stop);
+    pub(super) fn with_jobs(self, jobs: Jobs) -> Self {
+        Self { jobs, ..self }
     }
 
-    /// Prints the last line of a long run now and then, for output that has no spinner.
-    pub(super) fn with_heartbeat(self, has_heartbeat: bool) -> Self {
+    pub(super) fn with_heartbeat(self) -> Self {
         Self {
-            has_heartbeat,
+            has_heartbeat: true,
             ..self
         }
     }
@@ -173,70 +173,32 @@ impl Attempts {
         bound: Duration,
         said: impl FnMut(&str),
     ) -> Result<Ran> {
-        self.run_within(arguments, store, bound, None, said)
-    }
-
-    /// Like [`Attempts::run`], but also kills a run whose load has not begun after `start`.
-    pub(crate) fn run_within(
-        &self,
-        arguments: &[String],
-        store: &Path,
-        bound: Duration,
-        start: Option<Duration>,
-        said: impl FnMut(&str),
-    ) -> Result<Ran> {
-        // Remove the links to an earlier run, so that it is not mistaken for this one.
-        for link in ["latest", "current"].map(|name| store.join(name)) {
-            match fs::remove_file(&link) {
-                Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                    return Err(error).with_context(|| format!("cannot remove {}", link.display()));
-                }
-                _ => {}
-            }
-        }
-        let begun = Instant::now();
-        let (code, mut last_words) = self
-            .runtime
-            .block_on(self.follow(arguments, store, bound, start, said))
-            .with_context(|| format!("cannot run {}", self.program.display()))?;
-        let folder = ["latest", "current"]
-            .iter()
-            .find_map(|link| fs::canonicalize(store.join(link)).ok());
-        let results = match (&folder, code) {
-            (Some(folder), Some(0..=2)) => Results::read(folder),
-            (None, Some(0..=2)) => Err(anyhow!("the run created no directory in {}", store.display())),
-            _ => Err(anyhow!("")),
+        let job = Job {
+            arguments: arguments.to_vec(),
+            timeout: bound,
+            ..Job::default()
         };
-        let results = results
-            .inspect_err(|error| {
-                let why = format!("{error:#}");
-                if !why.is_empty() {
-                    last_words = format!("{last_words} ({why})");
-                }
-            })
-            .ok();
-        Ok(Ran {
-            code,
-            folder,
-            results,
-            last_words,
-            took: begun.elapsed(),
-        })
+        let links = Links {
+            store: store.to_owned(),
+            slot: None,
+        };
+        Ok(self
+            .runtime
+            .block_on(self.spawn(&job, &links)?.follow(said))?
+            .read(&links))
     }
 
-    async fn follow(
-        &self,
-        arguments: &[String],
-        store: &Path,
-        bound: Duration,
-        mut start: Option<Duration>,
-        mut said: impl FnMut(&str),
-    ) -> Result<(Option<i32>, String)> {
+    /// Starts a run. It is killed when the calling thread exits.
+    pub(super) fn spawn(&self, job: &Job, links: &Links) -> Result<Child> {
+        // Remove the links to an earlier run, so that it is not mistaken for this one.
+        links.remove()?;
         let mut command = Command::new(&self.program);
         command
-            .args(arguments)
+            .args(&job.arguments)
             .arg("--store")
-            .arg(store)
+            .arg(&links.store)
+            .env_remove(SLOT)
+            .envs(links.slot.map(|slot| (SLOT, slot.to_string())))
             // The nodes are already built, so the child must not build them again.
             .env_remove("CARGO")
             .envs(&self.env)
@@ -257,21 +219,106 @@ impl Attempts {
         // SAFETY: between fork and exec only prctl and getppid are called, which are safe there; nothing is
         // allocated and no lock is taken.
         unsafe { command.pre_exec(die_with_us) };
-        // The death signal is sent when the spawning *thread* exits. That is the caller's thread, which blocks here.
-        let mut child = command.spawn()?;
+        let _within = self.runtime.enter();
+        Ok(Child {
+            process: command
+                .spawn()
+                .with_context(|| format!("cannot run {}", self.program.display()))?,
+            job: job.clone(),
+            links: links.clone(),
+            signals: self.signals.clone(),
+            kill: Arc::default(),
+        })
+    }
+}
+
+/// A run in progress.
+pub(super) struct Child {
+    process: tokio::process::Child,
+    job: Job,
+    links: Links,
+    signals: watch::Receiver<u32>,
+    /// Kills the run.
+    pub(super) kill: Arc<Notify>,
+}
+
+/// How a run's process ended.
+pub(super) struct Exit {
+    code: Option<i32>,
+    last_words: String,
+    took: Duration,
+    pub(super) at: Instant,
+    /// Whether the command had received a termination signal by then.
+    pub(super) is_interrupted: bool,
+}
+
+impl Exit {
+    /// Finds the run's folder and reads its results.
+    pub(super) fn read(self, links: &Links) -> Ran {
+        let Self {
+            code,
+            mut last_words,
+            took,
+            ..
+        } = self;
+        let folder = ["latest", "current"]
+            .iter()
+            .find_map(|name| fs::canonicalize(links.path(name)).ok());
+        if links.slot.is_some() {
+            // The slot's next run reports a link that cannot be removed.
+            let _ = links.remove();
+        }
+        let results = match (&folder, code) {
+            (Some(folder), Some(0..=2)) => Results::read(folder),
+            (None, Some(0..=2)) => Err(anyhow!(
+                "the run created no directory in {}",
+                links.store.display()
+            )),
+            _ => Err(anyhow!("")),
+        };
+        let results = results
+            .inspect_err(|error| {
+                let why = format!("{error:#}");
+                if !why.is_empty() {
+                    last_words = format!("{last_words} ({why})");
+                }
+            })
+            .ok();
+        Ran {
+            code,
+            folder,
+            results,
+            last_words,
+            took,
+        }
+    }
+}
+
+impl Child {
+    pub(super) fn id(&self) -> u32 {
+        self.process.id().unwrap_or_default()
+    }
+
+    /// Waits for the run's end, and enforces its limits. `said` is called with each line of its standard output.
+    pub(super) async fn follow(self, mut said: impl FnMut(&str)) -> Result<Exit> {
+        let Self {
+            process: mut child,
+            job,
+            links,
+            mut signals,
+            kill: killed,
+        } = self;
+        let (begun, bound, mut start) = (Instant::now(), job.timeout, job.start_limit);
         let pid = child
             .id()
             .and_then(|id| i32::try_from(id).ok())
             .map(Pid::from_raw);
         let mut out = OutputLines::new(child.stdout.take());
         let mut errors = OutputLines::new(child.stderr.take());
-        let mut signals = self.signals.clone();
-        let (mut passed_on, stop) = (0, *self.stop.borrow());
-        let mut stop = stop.map(|it| Box::pin(it.due(store)));
+        let (mut passed_on, mut stop) = (0, job.stop.map(|it| Box::pin(it.due(links.clone()))));
         let (mut last, mut last_error) = (String::new(), String::new());
         let deadline = tokio::time::sleep(start.unwrap_or(bound));
         tokio::pin!(deadline);
-        let (begun, mut beat) = (tokio::time::Instant::now(), HEARTBEAT);
         let status = loop {
             let (count, late) = tokio::select! {
                 line = out.next(), if out.open() => {
@@ -285,12 +332,11 @@ impl Attempts {
                     line.inspect(|line| add_error(&mut last_error, line));
                     continue;
                 }
-                () = tokio::time::sleep_until(begun + beat), if self.has_heartbeat => {
-                    nemesis::say!("{:12}running for {beat:?}: {:.110}", "", nemesis::out::one_line(last.trim()));
-                    beat += HEARTBEAT;
-                    continue;
+                status = child.wait() => break status.context("cannot wait for a run")?,
+                () = killed.notified() => {
+                    start = None;
+                    (passed_on, true)
                 }
-                status = child.wait() => break status?,
                 count = signals.wait_for(|count| *count > passed_on) => (count.map_or(0, |count| *count), false),
                 Some(()) = async { stop.as_mut()?.await; Some(()) } => {
                     stop = None;
@@ -304,7 +350,7 @@ impl Attempts {
                 let has_started = || {
                     ["current", "latest"]
                         .iter()
-                        .any(|it| store.join(it).join("history.jsonl").exists())
+                        .any(|it| links.path(it).join("history.jsonl").exists())
                 };
                 if let Some(start) = start.take() {
                     if has_started() {
@@ -322,6 +368,7 @@ impl Attempts {
                 let _ = kill(pid, Signal::SIGINT);
             }
         };
+        let is_interrupted = *signals.borrow() > 0;
         let rest = async {
             while let Some(line) = out.next().await {
                 said(&line);
@@ -334,7 +381,13 @@ impl Attempts {
         // Another process may keep the pipe open after the run has exited, so the wait is limited.
         let _ = tokio::time::timeout(DRAIN_TIMEOUT, rest).await;
         let words = [last_error, last].into_iter().find(|line| !line.is_empty());
-        Ok((status.code(), words.unwrap_or_else(|| "no output".to_owned())))
+        Ok(Exit {
+            code: status.code(),
+            last_words: words.unwrap_or_else(|| "no output".to_owned()),
+            took: begun.elapsed(),
+            at: Instant::now(),
+            is_interrupted,
+        })
     }
 }
 
@@ -372,7 +425,11 @@ impl<Pipe: AsyncRead + Unpin> OutputLines<Pipe> {
 
 #[cfg(test)]
 pub(super) mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
     use super::*;
+    use crate::campaign::Executor;
+    use crate::campaign::stop::Stop;
 
     #[tokio::test]
     async fn output_continues_after_invalid_utf_8() {
@@ -380,7 +437,6 @@ pub(super) mod tests {
         let read = [lines.next().await, lines.next().await, lines.next().await];
         assert_eq!(read, [Some("a\u{fffd}".to_owned()), Some("b".to_owned()), None]);
     }
-    use std::os::unix::fs::PermissionsExt;
 
     /// A fake `workloads` that runs this shell script, with its arguments in `$@` and its results directory in
     /// `$store`.
@@ -393,6 +449,19 @@ pub(super) mod tests {
     }
 
     const BOUND: Duration = Duration::from_secs(100);
+
+    fn run_job(attempts: &Attempts, store: &Path, job: Job) -> Ran {
+        let ran = Executor {
+            attempts,
+            store,
+            deadline: None,
+        }
+        .run(&Job {
+            timeout: BOUND,
+            ..job
+        });
+        ran.expect("it ran").expect("it was not interrupted")
+    }
 
     #[test]
     fn a_run_is_heard_and_its_results_are_read() {
@@ -427,15 +496,17 @@ pub(super) mod tests {
     #[test]
     fn only_a_run_that_has_not_started_is_killed_at_its_start_limit() {
         let folder = tempfile::tempdir().expect("a folder");
-        let limit = Some(Duration::from_millis(100));
-        let ran = program(folder.path(), "sleep 1000").run_within(&[], folder.path(), BOUND, limit, |_| {});
-        assert_eq!(ran.expect("it ran").last_words, "the cluster did not start");
+        let within = |millis| Job {
+            start_limit: Some(Duration::from_millis(millis)),
+            ..Job::default()
+        };
+        let ran = run_job(&program(folder.path(), "sleep 1000"), folder.path(), within(100));
+        assert_eq!(ran.last_words, "the cluster did not start");
         let started = program(
             folder.path(),
             "mkdir $store/current; touch $store/current/history.jsonl; sleep 6; exit 7",
         );
-        let ran = started.run_within(&[], folder.path(), BOUND, Some(Duration::from_secs(5)), |_| {});
-        assert_eq!(ran.expect("it ran").code, Some(7));
+        assert_eq!(run_job(&started, folder.path(), within(5000)).code, Some(7));
     }
 
     #[test]
@@ -453,8 +524,15 @@ pub(super) mod tests {
     fn deadline_stops_the_run_but_not_the_command() {
         let folder = tempfile::tempdir().expect("a folder");
         let attempts = program(folder.path(), "exec sleep 1000");
-        attempts.interrupt_at(Some(Stop::At(Instant::now() + Duration::from_millis(300))));
-        let ran = attempts.run(&[], folder.path(), BOUND, |_| {}).expect("it ran");
+        let stop = Some(Stop::At(Instant::now() + Duration::from_millis(300)));
+        let ran = run_job(
+            &attempts,
+            folder.path(),
+            Job {
+                stop,
+                ..Job::default()
+            },
+        );
         assert!(ran.took < BOUND && !attempts.interrupted(), "{ran:?}");
     }
 

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::Results;
-use crate::record::folder::{folders, is_run};
+use crate::record::folder::{folders, is_run, links_named};
 use crate::record::results::Validity;
 
 /// The number of valid runs whose small files are kept. The oldest are deleted first.
@@ -45,6 +45,12 @@ pub(super) fn thin_out(valid: &[PathBuf]) {
 /// Removes the runs in `store` that are not `known`, which a killed command left incomplete. Keeps directories that are
 /// not runs, and runs that found a violation before they could be recorded.
 pub(super) fn sweep(store: &Path, known: &BTreeSet<PathBuf>) {
+    let links = ["latest", "current"]
+        .into_iter()
+        .flat_map(|name| links_named(store, name));
+    for slot in links.filter(|link| link.extension().is_some()) {
+        let _ = fs::remove_file(slot);
+    }
     let unknown = folders(store).into_iter().flat_map(|test| folders(&test));
     for run in unknown.filter(|run| !known.contains(run) && is_run(run)) {
         if Results::read(&run).is_ok_and(|results| results.valid == Validity::Invalid) {

@@ -135,8 +135,8 @@ fn run_controls(arguments: &[String], request: &Request, attempts: &Attempts) ->
                 .map(|(it, _)| it)
                 .collect();
             let outcome = required(request, &original, &recipe).judge(&Observation {
-                outcome: Outcome::Passed,
                 reached,
+                ..Outcome::Passed.into()
             });
             ensure!(
                 outcome.is_pass(),

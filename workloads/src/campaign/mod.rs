@@ -1,6 +1,6 @@
 //! The machinery for many runs, shared by `hunt`, `soak`, `matrix`, `reduce`, `replay`, `scorecard` and `controls`.
 //!
-//! One loop (`execute.rs`) starts the runs that a command's strategy chooses. Each run is a child process
+//! One loop (`execute/`) starts the runs that a command's strategy chooses. Each run is a child process
 //! ([`Attempts`]), which isolates it from the next. It is written to a [`Journal`] as soon as it ends, so that a killed
 //! command can resume. A run that Ctrl-C interrupted is deleted; the same command repeats it.
 //!
@@ -32,7 +32,7 @@ mod tally;
 
 pub use child::{Attempts, Ran, bound};
 pub use execute::Ending;
-pub(crate) use execute::{Executor, Job, STOPPED, Strategy, fits, timeout_of};
+pub(crate) use execute::{Executor, Finished, Job, Jobs, Limit, STOPPED, Strategy, fits, timeout_of};
 pub use hunt::Hunt;
 pub use journal::Journal;
 pub(crate) use keep::forget;

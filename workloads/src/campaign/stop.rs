@@ -1,9 +1,10 @@
 //! Decides when a run in progress is stopped because its campaign's budget has ended.
 
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use tokio::time::{sleep, sleep_until};
+
+use crate::record::folder::Links;
 
 /// How often a run is looked at.
 const POLL: Duration = Duration::from_millis(50);
@@ -21,12 +22,17 @@ pub(crate) enum Stop {
 }
 
 impl Stop {
-    /// Waits until the run in the results directory `store` is to be stopped.
-    pub(super) async fn due(self, store: &Path) {
+    /// The earliest instant.
+    pub(super) fn at(self) -> Instant {
         let (Self::At(at) | Self::UnlessRecording { at, .. }) = self;
-        sleep_until(at.into()).await;
+        at
+    }
+
+    /// Waits until the run with these links is to be stopped.
+    pub(super) async fn due(self, links: Links) {
+        sleep_until(self.at().into()).await;
         // The link is removed when the history is complete.
-        let history = store.join("current/history.jsonl");
+        let history = links.path("current").join("history.jsonl");
         if let Self::UnlessRecording { grace, .. } = self
             && history.exists()
         {
@@ -48,6 +54,13 @@ mod tests {
 
     const BOUND: Duration = Duration::from_secs(100);
 
+    fn links(store: &tempfile::TempDir) -> Links {
+        Links {
+            store: store.path().to_owned(),
+            slot: None,
+        }
+    }
+
     #[tokio::test]
     async fn run_that_records_is_stopped_only_after_its_history_and_the_grace_period() {
         let store = tempfile::tempdir().expect("a folder");
@@ -55,7 +68,7 @@ mod tests {
         fs::create_dir(&current).expect("made");
         fs::write(current.join("history.jsonl"), "").expect("written");
         let (at, grace) = (Instant::now(), POLL * 4);
-        let mut due = std::pin::pin!(Stop::UnlessRecording { at, grace }.due(store.path()));
+        let mut due = std::pin::pin!(Stop::UnlessRecording { at, grace }.due(links(&store)));
         assert!(timeout(grace * 2, &mut due).await.is_err(), "due while recording");
         let recorded = Instant::now();
         fs::remove_dir_all(current).expect("removed");
@@ -67,7 +80,7 @@ mod tests {
     async fn run_that_starts_or_checks_is_stopped_at_once() {
         let store = tempfile::tempdir().expect("a folder");
         let (at, grace) = (Instant::now(), BOUND * 2);
-        let due = Stop::UnlessRecording { at, grace }.due(store.path());
+        let due = Stop::UnlessRecording { at, grace }.due(links(&store));
         timeout(BOUND, due).await.expect("due");
     }
 }

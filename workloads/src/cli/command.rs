@@ -14,6 +14,7 @@ use super::hunt::HuntFlags;
 use super::init::InitArgs;
 use super::jobs;
 use super::up::UpArgs;
+use crate::campaign::Jobs;
 use crate::campaign::controls::ControlsArgs;
 use crate::campaign::matrix::MatrixArgs;
 use crate::campaign::reduce::ReduceArgs;
@@ -102,7 +103,12 @@ Examples:
   workloads soak --runs 1000 --on kubernetes --image registry.example.com/ordeal:1 --parallel 50
   workloads soak --system systems/etcd.toml --workload append --nemesis kill,partition")]
     #[command(args = jobs::flags())]
-    Soak(Parsed<WithOptions<SoakArgs>>),
+    Soak {
+        #[command(flatten)]
+        jobs: Jobs,
+        #[command(flatten)]
+        flags: Parsed<WithOptions<SoakArgs>>,
+    },
     /// Run every combination of systems, workloads and faults, and print a table
     ///
     /// Takes all flags of `run`. Repeat the command to resume after an interruption.
@@ -111,7 +117,12 @@ Examples:
   workloads matrix --systems kvnode,etcd --workloads register,append,set
   workloads matrix --nemeses none,partition,kill+pause --runs 3")]
     #[command(args = jobs::flags())]
-    Matrix(Parsed<WithOptions<MatrixArgs>>),
+    Matrix {
+        #[command(flatten)]
+        jobs: Jobs,
+        #[command(flatten)]
+        flags: Parsed<WithOptions<MatrixArgs>>,
+    },
     /// Find out by experiment which faults and files a finding needs, and shrink its run
     ///
     /// Runs the programs that the folder names, and asks first on a terminal if it came from elsewhere.
@@ -122,6 +133,8 @@ Examples:
     Reduce {
         #[command(flatten)]
         args: ReduceArgs,
+        #[command(flatten)]
+        jobs: Jobs,
         /// Run the programs of a bundle. Use this only for bundles that you trust
         #[arg(long)]
         run_program: bool,

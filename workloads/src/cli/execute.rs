@@ -93,17 +93,25 @@ fn execute(command: Command) -> Result<u8, Failure> {
         Command::Doctor(Parsed(flags)) => examine(&flags),
         Command::Run(Parsed(flags)) => run(&flags, None),
         Command::Hunt(Parsed(flags)) => flags.configure().map_err(Input)?.run().map_err(Failure::of_run),
-        Command::Soak(Parsed(WithOptions { args, options })) => {
-            soak::repeat(configure(&args.many.run, &options)?, &args).map_err(Failure::of_run)
-        }
-        Command::Matrix(Parsed(WithOptions { args, options })) => {
+        Command::Soak {
+            flags: Parsed(WithOptions { args, options }),
+            jobs,
+        } => soak::repeat(configure(&args.many.run, &options)?, &args, jobs).map_err(Failure::of_run),
+        Command::Matrix {
+            flags: Parsed(WithOptions { args, options }),
+            jobs,
+        } => {
             let matrix = Matrix::with_options(&args, &options).map_err(Input)?;
-            matrix.run(&args).map_err(Failure::of_run)
+            matrix.run_with(&args, jobs).map_err(Failure::of_run)
         }
         Command::Crash(args) => Crash::new(args).map_err(Input)?.run().map_err(Harness),
-        Command::Reduce { args, run_program } => Failing::open_trusting(&args, run_program)
+        Command::Reduce {
+            args,
+            run_program,
+            jobs,
+        } => Failing::open_trusting(&args, run_program)
             .map_err(Input)?
-            .reduce(&args)
+            .reduce_with_jobs(&args, jobs)
             .map_err(Harness),
         Command::Replay(args) => Replay::open(&args).map_err(Input)?.run(&args).map_err(Harness),
         Command::Serve(args) => serve::run(&args).map_err(Input),

@@ -86,8 +86,13 @@ pub fn parse(
     let mut cli = Cli::from_arg_matches(&matches)?;
     let options = match command::Command::of(&matches)? {
         command::Command::Run(Parsed(run)) => run.options,
-        command::Command::Soak(Parsed(soak)) => soak.options,
-        command::Command::Matrix(Parsed(matrix)) => matrix.options,
+        command::Command::Soak {
+            flags: Parsed(soak), ..
+        } => soak.options,
+        command::Command::Matrix {
+            flags: Parsed(matrix),
+            ..
+        } => matrix.options,
         command::Command::Doctor(Parsed(doctor)) => {
             cli.command = Some(Command::Doctor(doctor.args));
             RunOptions {

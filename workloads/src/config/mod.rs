@@ -506,6 +506,11 @@ impl Settings {
         self.knows_leader() || deployment.roles.is_empty() || servers.count() > 1
     }
 
+    /// Whether its nodes are processes that the run starts on this machine.
+    pub(crate) fn is_in_lab(&self) -> bool {
+        self.cluster == ClusterKind::Lab && !self.placement.is_own()
+    }
+
     /// Whether a fault should wait for other nodes to take over.
     pub(crate) fn may_fail_over(&self) -> bool {
         self.system.scope.failover.unwrap_or_else(|| self.has_replicas())

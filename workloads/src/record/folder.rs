@@ -9,6 +9,54 @@ use anyhow::{Context, Result};
 use nemesis::cluster_file;
 use nemesis::control::Client;
 
+/// The environment variable that gives a run its [slot](Links::slot).
+pub(crate) const SLOT: &str = "ORDEAL_SLOT";
+
+/// The links by which a campaign finds the folder of one of its runs.
+#[derive(Debug, Clone)]
+pub(crate) struct Links {
+    pub(crate) store: PathBuf,
+    /// Runs that share the results directory each have a slot, and links of their own, such as `latest.2`.
+    pub(crate) slot: Option<usize>,
+}
+
+impl Links {
+    /// The link `latest` or `current`.
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        (self.store).join(self.slot.map_or(name.to_owned(), |slot| format!("{name}.{slot}")))
+    }
+
+    /// Removes both links.
+    pub(crate) fn remove(&self) -> Result<()> {
+        for link in ["latest", "current"].map(|name| self.path(name)) {
+            match fs::remove_file(&link) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                    return Err(error).with_context(|| format!("cannot remove {}", link.display()));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The shared link of this name, and that of this process's slot if it has one.
+pub(crate) fn link_names(name: &str) -> impl Iterator<Item = String> {
+    let slot = std::env::var(SLOT)
+        .ok()
+        .and_then(|slot| slot.parse::<usize>().ok());
+    [name.to_owned()]
+        .into_iter()
+        .chain(slot.map(|slot| format!("{name}.{slot}")))
+}
+
+/// The links in `store` that have this name, in any slot.
+pub(crate) fn links_named(store: &Path, name: &'static str) -> impl Iterator<Item = PathBuf> + use<> {
+    let entries = fs::read_dir(store).into_iter().flatten().flatten();
+    (entries.map(|entry| entry.path()))
+        .filter(move |it| it.is_symlink() && it.file_stem() == Some(name.as_ref()))
+}
+
 /// The folder of one run.
 #[derive(Debug, Clone)]
 pub struct RunDir {
@@ -46,9 +94,11 @@ impl RunDir {
         }
         super::origin::mark(&path);
         let dir = Self { root, path };
-        let current = dir.root.join("current");
-        if is_run(&current) || !has_an_owner(&current) {
-            dir.link("current").with_context(what)?;
+        for name in link_names("current") {
+            let current = dir.root.join(&name);
+            if is_run(&current) || !has_an_owner(&current) {
+                dir.link(&name).with_context(what)?;
+            }
         }
         Ok(dir)
     }
@@ -89,7 +139,7 @@ impl RunDir {
     /// # Errors
     /// When the links cannot be changed.
     pub fn finish(&self) -> io::Result<PathBuf> {
-        self.link("latest")?;
+        link_names("latest").try_for_each(|name| self.link(&name))?;
         self.release()?;
         Ok(self.root.join("latest"))
     }
@@ -99,17 +149,22 @@ impl RunDir {
     /// # Errors
     /// When the link cannot be removed.
     pub fn release(&self) -> io::Result<()> {
-        let current = self.root.join("current");
-        match fs::read_link(&current) {
-            Ok(target) if self.root.join(&target) == self.path => fs::remove_file(current),
-            _ => Ok(()),
+        for current in link_names("current").map(|name| self.root.join(name)) {
+            if fs::read_link(&current).is_ok_and(|target| self.root.join(target) == self.path) {
+                // Another run may have replaced and removed the link meanwhile.
+                fs::remove_file(&current)
+                    .or_else(|error| if current.is_symlink() { Err(error) } else { Ok(()) })?;
+            }
         }
+        Ok(())
     }
 
     /// Points the link `name` at this run. It is replaced by a rename, so that it is never missing.
     fn link(&self, name: &str) -> io::Result<()> {
         let target = self.path.strip_prefix(&self.root).unwrap_or(&self.path);
-        let aside = self.root.join(format!(".{name}.{}", std::process::id()));
+        // Runs in different labs have the same process id.
+        let run = self.path.file_name().unwrap_or_default().to_string_lossy();
+        let aside = self.root.join(format!(".{name}.{}.{run}", std::process::id()));
         let _ = fs::remove_file(&aside);
         symlink(target, &aside)?;
         fs::rename(&aside, self.root.join(name))

@@ -167,12 +167,11 @@ impl RunIndex {
     }
 }
 
-/// Whether the `current` link points at this run, and its files have changed recently.
+/// Whether a `current` link points at this run, and its files have changed recently.
 fn under_way(folder: &Path) -> bool {
-    let current = folder.ancestors().nth(2).map(|store| store.join("current"));
-    let ours = current
-        .and_then(|link| link.canonicalize().ok())
-        .is_some_and(|target| target == folder);
+    let store = folder.ancestors().nth(2).unwrap_or(folder);
+    let mut current = crate::record::folder::links_named(store, "current");
+    let ours = current.any(|link| link.canonicalize().is_ok_and(|target| target == folder));
     let is_recent = |name: &str| {
         let changed = fs::metadata(folder.join(name)).and_then(|file| file.modified());
         changed.is_ok_and(|changed| changed.elapsed().unwrap_or_default() < QUIET)

@@ -48,6 +48,8 @@ pub(crate) enum DoubtKind {
     Interrupted,
     /// A failure was seen, but not confirmed.
     Unconfirmed,
+    /// A run of a campaign failed while other runs shared its machine, and did not fail alone.
+    FailedBesideOthers,
     /// The check passes even if the results are changed.
     CheckCannotFail,
     /// The budget of an exploration ended before it had tried enough states.

@@ -3,13 +3,14 @@
 //! A run or an exploration is reduced to an [`Assessment`], whose [`Grade`] alone gives the exit code, the last line,
 //! the JUnit tag and the level of an annotation. Commands with many runs apply one of three policies, which answer
 //! different questions: did all runs pass ([`Grade::of_all`]), did a search find nothing ([`search`]), and is a bug
-//! gone ([`absence`]).
+//! gone ([`absence`]). [`company`] decides whether a run that shared its machine with others counts at all.
 //!
 //! Invariants:
 //! - Adding a doubt or a new finding never produces a pass.
 //! - A grade depends on the kinds of the doubts, and never on their messages.
 
 pub(crate) mod absence;
+pub(crate) mod company;
 mod doubt;
 mod grade;
 pub(crate) mod search;

@@ -16,6 +16,8 @@ pub(crate) enum Contribution {
     Pass,
     /// It ended while the system had not recovered.
     Unrecovered,
+    /// It failed beside other runs, but not alone.
+    Unconfirmed,
     /// It may have broken a user's rule.
     RuleOpen,
     Inconclusive,
@@ -35,7 +37,7 @@ pub(crate) enum End {
 pub(crate) struct Search<'a> {
     /// Each run, with the families of the faults that took effect in it.
     pub(crate) runs: Vec<(Contribution, BTreeSet<&'a str>)>,
-    /// The exploration of crash states that came before the runs.
+    /// The exploration of crash states that the search had besides its runs.
     pub(crate) crash_stage: Option<&'a Assessment>,
     pub(crate) has_faults: bool,
     pub(crate) end: End,
@@ -49,6 +51,7 @@ pub(crate) enum Conclusion {
     Broken,
     Unfinished,
     Unrecovered(usize),
+    Unconfirmed(usize),
     RuleOpen(usize),
     CrashStageInconclusive,
     OnlyKnownBugs,
@@ -85,6 +88,8 @@ impl Search<'_> {
             Conclusion::Unfinished
         } else if let Some(run) = first(Contribution::Unrecovered) {
             Conclusion::Unrecovered(run)
+        } else if let Some(run) = first(Contribution::Unconfirmed) {
+            Conclusion::Unconfirmed(run)
         } else if let Some(run) = first(Contribution::RuleOpen) {
             Conclusion::RuleOpen(run)
         } else if stage_doubts.any(|it| it.kind != DoubtKind::OutOfTime) {

@@ -62,6 +62,8 @@ fn a_bug_that_needs_a_fault_is_found_reduced_and_reproduced() {
     );
     assert_eq!(finding["scenario"], "default", "{text}");
     assert!(text.contains("more: use --keep-going"), "{text}");
+    let (early, _) = text.split_once("reducing `").expect("a reduction");
+    assert!(early.contains("its report: "), "{text}");
     let reduced = &finding["reduced"];
     assert!(
         reduced["to"]["faults"].as_u64() < reduced["from"]["faults"].as_u64() || reduced["to"]["faults"] == 1,
@@ -75,7 +77,7 @@ fn a_bug_that_needs_a_fault_is_found_reduced_and_reproduced() {
     let replay = format!("replay {}", out.display());
     assert!(exits(dir.path(), &replay, 1).contains("REPRODUCED"));
     let fixed = format!("{replay} --quick --system {FRAGILE}");
-    assert!(exits(dir.path(), &fixed, 0).contains("Now: 0 of "));
+    assert!(exits(dir.path(), &format!("{fixed} --jobs 3"), 0).contains("Now: 0 of "));
     exits(dir.path(), &format!("{fixed} --budget 1s"), 2);
     exits(dir.path(), &format!("{fixed} --budget 1s --bisect"), 125);
     let page = fs::read_to_string(out.join("hunt.html")).expect("a report");

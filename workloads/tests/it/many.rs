@@ -134,6 +134,46 @@ fn a_soak_goes_on_where_it_was_ended_and_counts_every_seed_once() {
     assert!(text.contains("--fresh"), "{text}");
 }
 
+#[test]
+fn soak_with_several_jobs_keeps_its_finished_runs_through_sigkill_and_ctrl_c() {
+    let dir = folder();
+    let out = dir.path().join("soak");
+    let line = "soak --jobs 2 --runs 6 --system workloads/tests/data/mutant.toml --nemesis none --time-limit 3s --out";
+    let soak = Vec::from_iter(line.split(' ').chain(out.to_str()));
+    let journal = || fs::read_to_string(out.join("trials.jsonl")).unwrap_or_default();
+    let finished = || journal().lines().count().saturating_sub(1);
+    let is_recording = |slot: u32| out.join(format!("runs/current.{slot}/history.jsonl")).is_file();
+    for ending in [Signal::SIGKILL, Signal::SIGINT] {
+        let before = finished();
+        let mut child = workloads(dir.path())
+            .args(&soak)
+            .stdout(Stdio::null())
+            .spawn()
+            .expect("starts");
+        // The first ending meets two clusters, and the second comes after a run has finished.
+        let is_due = || match ending {
+            Signal::SIGKILL => is_recording(1) && is_recording(2),
+            _ => finished() > before,
+        };
+        wait_until(is_due, journal);
+        signal(&child, ending);
+        child.wait().expect("waits");
+        all_gone(dir.path());
+    }
+    let kept = journal();
+    assert_eq!(runs(&out).len(), finished(), "{kept}");
+    let (code, text) = ran(dir.path(), &soak);
+    assert_eq!(code, Some(0), "{text}");
+    assert!(journal().starts_with(&kept), "{text}");
+    assert_eq!((finished(), runs(&out).len()), (6, 6), "{text}");
+    for line in journal().lines().skip(1) {
+        let trial: Value = serde_json::from_str(line).expect("JSON");
+        let run = out.join("runs").join(trial["folder"].as_str().expect("a folder"));
+        assert_eq!(json(&run.join("results.json"))["seed"], trial["seed"], "{text}");
+    }
+    assert!(!out.join("runs/current.1").is_symlink() && !out.join("runs/latest.2").is_symlink());
+}
+
 /// Waits until some run below `dir` has a cluster and records a history.
 fn records(dir: &Path, child: &mut Child) {
     fn recorded(dir: &Path) -> bool {

@@ -15,6 +15,8 @@ pub(crate) fn workloads(dir: &Path) -> Command {
     command
         .args(["--default-signal=INT,QUIT,HUP", env!("CARGO_BIN_EXE_workloads")])
         .env("ORDEAL_STORE", dir.join("store"))
+        // Tests run side by side already, and most rely on the order of their runs.
+        .env("ORDEAL_JOBS", "1")
         .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
         .stdin(Stdio::null());
     // With CARGO set, every run has cargo bring kvnode up to date. `ci/test` has built both kinds already.

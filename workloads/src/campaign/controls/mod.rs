@@ -272,6 +272,7 @@ fn run_row(executor: Executor<'_>, row: &Row, round: u32, runner: &str) -> Resul
         estimate: row.time_limit,
         timeout: bound(row.time_limit * 4, Duration::ZERO),
         log: Some(log.clone()),
+        ..Job::default()
     })?;
     ran.map(|ran| record_of(row, found, ran, &log)).transpose()
 }

@@ -1,22 +1,27 @@
 //! Runs recipes on real clusters.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use rand::RngExt;
+use rand::{RngExt, SeedableRng};
 
 use super::Recipe;
+use super::ahead::assign;
 use super::pressure::Pressure;
+use crate::campaign::execute::{Pool, Ticket, announce_repetition, has_deadlines};
 use crate::campaign::stop::Stop;
-use crate::campaign::{Executor, Job, Ran, Results, Verdict, bound, fits, forget};
-use crate::config::{ClusterKind, Settings};
+use crate::campaign::{Executor, Finished, Job, Limit, Ran, Results, Verdict, bound, fits, forget};
+use crate::config::Settings;
 use crate::finding::{ANY, Finding, KnownBug, Signature};
 use crate::generator::Arrivals;
 use crate::record::folder::write_whole;
 use crate::system::DurationRange;
 use crate::verdict::absence::{Observation, Outcome, Required};
+use crate::verdict::company::Review;
 use crate::workload::{AnyWorkload, DEFAULT};
 
 /// The least time that a run takes in addition to its load.
@@ -28,16 +33,64 @@ const CHECK_LIMIT: Duration = Duration::from_secs(8);
 /// A run is abandoned when it outlasts its load by this, and by three times as much as any finished run did. That
 /// doubles too.
 const OVERTIME: Duration = Duration::from_secs(25);
+/// The most milliseconds by which a varied run delays its faults.
+const MOST_DELAY_MS: u64 = 1000;
+/// The start of the names of the runs' plans.
+pub(crate) const CANDIDATE: &str = "candidate-";
 
+/// A run that a search asks for.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Order {
+    pub(crate) recipe: Recipe,
+    /// Unless it is 0, it chooses another seed and other fault times.
+    pub(crate) variation: u64,
+    /// Replaces the time that the system gets to recover.
+    pub(crate) recovery_limit: Option<Duration>,
+    /// Whether a user's rule gets only the short wait for missing work.
+    pub(crate) short_wait: bool,
+}
+
+impl From<Recipe> for Order {
+    fn from(recipe: Recipe) -> Self {
+        Self {
+            recipe,
+            variation: 0,
+            recovery_limit: None,
+            short_wait: false,
+        }
+    }
+}
+
+/// An order with what earlier runs add to it. A run that was started ahead counts only if all of this still applies.
+#[derive(Clone, PartialEq)]
+struct Terms {
+    order: Order,
+    /// The recipe as it is run.
+    recipe: Recipe,
+    retries: u32,
+    has_bursts: bool,
+    is_masked: bool,
+}
+
+struct Started {
+    terms: Terms,
+    ticket: Ticket,
+    job: Job,
+    plan: PathBuf,
+}
+
+/// Runs one recipe after another. It may start the likely next ones ahead of their turn.
 pub(crate) struct LiveRunner<'a> {
     pub(crate) executor: Executor<'a>,
     pub(crate) config: &'a Settings,
     /// The symptoms that count as the finding.
     symptoms: Vec<Signature>,
-    /// Replaces the time that the system gets to recover.
-    pub(crate) recovery_limit: Option<Duration>,
-    /// Whether a user's rule gets only the short wait for missing work.
-    pub(crate) short_wait: bool,
+    /// Whether the next failure is the command's verdict.
+    pub(crate) awaits_verdict: bool,
+    /// Whether such a failure beside other runs did not recur alone.
+    pub(crate) has_unconfirmed_failure: bool,
+    /// How long the last run took.
+    pub(crate) took: Duration,
     /// What the passes have left open, such as what a known bug may have hidden.
     pub(crate) not_checked: BTreeSet<String>,
     /// The most operations that succeeded in one pass.
@@ -45,16 +98,42 @@ pub(crate) struct LiveRunner<'a> {
     pressure: Pressure,
     /// What each run with a verdict took in addition to its load.
     overtimes: Vec<Duration>,
+    pool: Rc<RefCell<Pool<'a>>>,
+    /// The runs that were started ahead, oldest first.
+    ahead: Vec<Started>,
 }
 
 impl<'a> LiveRunner<'a> {
     pub(crate) fn new(executor: Executor<'a>, config: &'a Settings, symptoms: Vec<Signature>) -> Self {
-        Self {
+        let limit = Limit::of(executor.attempts.jobs, [config]);
+        Self::in_pool(
+            Rc::new(RefCell::new(Pool::new(executor, limit))),
             executor,
             config,
             symptoms,
-            recovery_limit: None,
-            short_wait: false,
+        )
+    }
+
+    /// A runner for another system, whose runs share the machine with this one's.
+    pub(crate) fn beside(&self, config: &'a Settings) -> Self {
+        Self::in_pool(self.pool.clone(), self.executor, config, self.symptoms.clone())
+    }
+
+    fn in_pool(
+        pool: Rc<RefCell<Pool<'a>>>,
+        executor: Executor<'a>,
+        config: &'a Settings,
+        symptoms: Vec<Signature>,
+    ) -> Self {
+        Self {
+            pool,
+            ahead: Vec::new(),
+            executor,
+            config,
+            symptoms,
+            awaits_verdict: false,
+            has_unconfirmed_failure: false,
+            took: Duration::ZERO,
             not_checked: BTreeSet::new(),
             most_successes: 0,
             pressure: Pressure::default(),
@@ -107,50 +186,41 @@ impl<'a> LiveRunner<'a> {
         recipe: &Recipe,
         required: &Required,
     ) -> Result<Option<(Observation, Option<PathBuf>)>> {
-        let (retries, longer) = (self.pressure.retries(recipe), self.pressure.applied(recipe));
-        let estimate = match self.config.simulation {
-            Some(_) => OVERHEAD,
-            None => longer.length() + OVERHEAD.max(self.overtimes.iter().copied().min().unwrap_or_default()),
-        };
-        if !fits(estimate, self.executor.deadline) {
-            return Ok(None);
-        }
-        let mut config = self.configure(&longer, &self.executor.store.join("candidate.json"))?;
-        if self.pressure.needs_bursts(recipe) && !matches!(config.arrivals, Arrivals::Burst(_)) {
-            config.arrivals = Arrivals::Burst(recipe.clients.max(2) as u32);
-        }
-        config.short_wait = self.short_wait;
-        if let Some(limit) = self.recovery_limit {
-            let min = config.recovery.map_or(Duration::from_millis(1), |it| it.min);
-            let max = Some(limit.max(min));
-            config.recovery = Some(DurationRange { min, max });
-        }
-        if let Some(simulation) = &mut config.simulation {
-            // With the same timing, every run of a recipe would be the same run.
-            simulation.timing_seed =
-                rand::make_rng::<rand::rngs::ChaCha12Rng>().random_range(1..1_000_000_000);
-        }
-        config.check_limit = config.check_limit.min(CHECK_LIMIT * (1 << retries));
-        if self.pressure.is_masked(recipe) {
-            config.known_bug.push(KnownBug {
-                signature: Signature::new(ANY),
-                reason: "this experiment looks for another symptom".to_owned(),
-            });
-        }
-        let mut job = job(label, &config);
-        if let Some(overtime) = self.overtime_limit() {
-            job.timeout = job.timeout.min(longer.length() + overtime * (1 << retries));
-        }
-        let timeout = job.timeout;
-        let Some(ran) = run_in_budget(&self.executor, job, &config)? else {
+        self.run_first(label, &[recipe.clone().into()], required)
+    }
+
+    /// How many orders [`LiveRunner::run_first`] can use after the first. Short runs may end while a long one is awaited.
+    pub(crate) fn lookahead(&self) -> usize {
+        2 * (self.pool.borrow().width() - 1)
+    }
+
+    /// Like [`LiveRunner::run`], for the first of the `orders`. The others are likely to follow, in this order.
+    pub(in crate::campaign) fn run_first(
+        &mut self,
+        label: &str,
+        orders: &[Order],
+        required: &Required,
+    ) -> Result<Option<(Observation, Option<PathBuf>)>> {
+        let Some(started) = self.await_first(label, orders)? else {
             return Ok(None);
         };
-        let run = match ran.code {
-            None if ran.took >= timeout => {
+        let Some(ran) = self.reviewed(&started)? else {
+            remove_plan(&started);
+            return Ok(None);
+        };
+        let Terms {
+            order,
+            recipe: longer,
+            ..
+        } = &started.terms;
+        let mut run = match ran.code {
+            None if ran.took >= started.job.timeout => {
                 Outcome::Inconclusive(format!("abandoned after {:.0?}", ran.took)).into()
             }
             _ => observe(&ran, &self.symptoms, &self.config.known_bugs()),
         };
+        (run.is_varied, self.took) = (order.variation > 0, ran.took);
+        self.awaits_verdict &= !run.outcome.is_failure();
         if ran.results.is_some() {
             self.overtimes.push(ran.took.saturating_sub(longer.length()));
         }
@@ -165,47 +235,211 @@ impl<'a> LiveRunner<'a> {
                 .filter(|(it, _)| it.is_success());
             self.most_successes = self.most_successes.max(successes.map(|(_, count)| *count).sum());
         }
-        let held = if longer.plan.steps == recipe.plan.steps {
-            ""
-        } else {
-            ", with longer faults"
+        let note = match longer.plan.steps == order.recipe.plan.steps {
+            _ if run.is_varied => ", with another seed and timing",
+            true => "",
+            false => ", with longer faults",
         };
-        announce(&format!("{label}{held}"), &outcome, ran.took);
-        self.pressure.0.push((recipe.clone(), outcome));
+        announce(&format!("{label}{note}"), &outcome, ran.took);
+        if !run.is_varied {
+            self.pressure.0.push((order.recipe.clone(), outcome));
+        }
         let folder = keep_if_telling(self.executor.store, ran.folder, &run.outcome);
+        if folder.is_none() {
+            remove_plan(&started);
+        }
         Ok(Some((run, folder)))
     }
 
+    fn terms(&self, order: &Order) -> Terms {
+        let mut recipe = self.pressure.applied(&order.recipe);
+        if order.variation > 0 {
+            let delay =
+                rand::rngs::ChaCha8Rng::seed_from_u64(order.variation).random_range(1..=MOST_DELAY_MS);
+            recipe = recipe.delayed(Duration::from_millis(delay));
+        }
+        Terms {
+            order: order.clone(),
+            recipe,
+            retries: self.pressure.retries(&order.recipe),
+            has_bursts: self.pressure.needs_bursts(&order.recipe),
+            is_masked: self.pressure.is_masked(&order.recipe),
+        }
+    }
+
+    /// Keeps the pool busy with the `orders` until the first has ended. `None` if that cannot start.
+    fn await_first(&mut self, label: &str, orders: &[Order]) -> Result<Option<Started>> {
+        let wanted = Vec::from_iter(orders.iter().map(|order| self.terms(order)));
+        let mut runs = assign(&wanted, &mut self.ahead, |terms, run| run.terms == *terms);
+        self.cancel_ahead();
+        loop {
+            for (place, (run, terms)) in runs.iter_mut().zip(&wanted).enumerate() {
+                if run.is_none() && self.pool.borrow().has_room() && self.may_start(terms) {
+                    let label = if place == 0 {
+                        label.to_owned()
+                    } else {
+                        format!("next: {}", terms.recipe)
+                    };
+                    *run = Some(self.start(&label, terms)?);
+                }
+            }
+            match &runs[0] {
+                Some(first) if !self.pool.borrow().is_running(first.ticket) => break,
+                None if !self.may_start(&wanted[0]) => break,
+                _ => self.pool.borrow_mut().wait(),
+            }
+        }
+        self.ahead.extend(runs.drain(1..).flatten());
+        self.ahead.sort_by_key(|run| run.ticket);
+        Ok(runs.remove(0))
+    }
+
+    fn may_start(&self, terms: &Terms) -> bool {
+        let estimate = match self.config.simulation {
+            Some(_) => OVERHEAD,
+            None => {
+                terms.recipe.length() + OVERHEAD.max(self.overtimes.iter().copied().min().unwrap_or_default())
+            }
+        };
+        fits(estimate, self.executor.deadline) && !self.executor.attempts.interrupted()
+    }
+
+    fn start(&self, label: &str, terms: &Terms) -> Result<Started> {
+        let Terms {
+            order,
+            recipe,
+            retries,
+            ..
+        } = terms;
+        let mut plans =
+            (1..).map(|number: u32| self.executor.store.join(format!("{CANDIDATE}{number}.json")));
+        let plan = plans.find(|it| !it.exists()).expect("some name is free");
+        let mut config = self.configure(recipe, &plan)?;
+        config.seed = config.seed.wrapping_add(order.variation);
+        if terms.has_bursts && !matches!(config.arrivals, Arrivals::Burst(_)) {
+            config.arrivals = Arrivals::Burst(recipe.clients.max(2) as u32);
+        }
+        config.short_wait = order.short_wait;
+        if let Some(limit) = order.recovery_limit {
+            let min = config.recovery.map_or(Duration::from_millis(1), |it| it.min);
+            let max = Some(limit.max(min));
+            config.recovery = Some(DurationRange { min, max });
+        }
+        if let Some(simulation) = &mut config.simulation {
+            // With the same timing, every run of a recipe would be the same run.
+            simulation.timing_seed =
+                rand::make_rng::<rand::rngs::ChaCha12Rng>().random_range(1..1_000_000_000);
+        }
+        config.check_limit = config.check_limit.min(CHECK_LIMIT * (1 << retries));
+        if terms.is_masked {
+            config.known_bug.push(KnownBug {
+                signature: Signature::new(ANY),
+                reason: "this experiment looks for another symptom".to_owned(),
+            });
+        }
+        let mut job = job(label, &config);
+        if let Some(overtime) = self.overtime_limit(order) {
+            job.timeout = job.timeout.min(recipe.length() + overtime * (1 << retries));
+        }
+        let ticket = self
+            .pool
+            .borrow_mut()
+            .start(&in_budget(&self.executor, &job, &config))?;
+        Ok(Started {
+            terms: terms.clone(),
+            ticket,
+            job,
+            plan,
+        })
+    }
+
+    /// The result of a run, or of its repetition alone if the other runs may have caused it.
+    fn reviewed(&mut self, started: &Started) -> Result<Option<Ran>> {
+        let run = self.pool.borrow_mut().take(started.ticket)?;
+        let Some(run) = unless_late(&self.executor, run) else {
+            return Ok(None);
+        };
+        let mut assessment = run.ran.results.as_ref().map(Results::assessment);
+        // A run that accepts every bug in order to get past another symptom has still failed.
+        for finding in assessment.iter_mut().flat_map(|it| &mut it.findings) {
+            finding.known.take_if(|_| started.terms.is_masked);
+        }
+        let review = (run.company).review_experiment(
+            assessment.as_ref(),
+            has_deadlines(self.config),
+            self.awaits_verdict,
+        );
+        if review == Review::Accept {
+            return Ok(Some(run.ran));
+        }
+        announce_repetition(&started.job, "may have been disturbed by");
+        run.discard();
+        self.cancel_ahead();
+        let second =
+            self.pool
+                .borrow_mut()
+                .run_alone(&in_budget(&self.executor, &started.job, self.config))?;
+        let second = unless_late(&self.executor, second).map(|it| it.ran);
+        let has_failed = second
+            .iter()
+            .flat_map(|it| &it.results)
+            .any(|it| !it.findings.is_empty());
+        self.has_unconfirmed_failure |= review == Review::Confirm && !has_failed;
+        Ok(second)
+    }
+
+    /// Kills and deletes the runs that were started ahead.
+    pub(crate) fn cancel_ahead(&mut self) {
+        self.pool
+            .borrow_mut()
+            .cancel(&Vec::from_iter(self.ahead.iter().map(|it| it.ticket)));
+        self.ahead.drain(..).for_each(|run| remove_plan(&run));
+    }
+
     /// How long a run may outlast its load, unless it must be waited for.
-    fn overtime_limit(&self) -> Option<Duration> {
+    fn overtime_limit(&self, order: &Order) -> Option<Duration> {
         let must_wait = self.config.simulation.is_some()
             || self.symptoms.iter().any(Signature::is_stall)
-            || self.config.own.is_some() && !self.short_wait;
-        (may_kill(self.config) && !must_wait).then_some(OVERTIME.max(*self.overtimes.iter().max()? * 3))
+            || self.config.own.is_some() && !order.short_wait;
+        // Only the lab can be killed without a trace.
+        (self.config.is_in_lab() && !must_wait).then_some(OVERTIME.max(*self.overtimes.iter().max()? * 3))
     }
 }
 
-/// Only the lab can be killed without a trace.
-fn may_kill(config: &Settings) -> bool {
-    config.cluster == ClusterKind::Lab && !config.placement.is_own()
+impl Drop for LiveRunner<'_> {
+    fn drop(&mut self) {
+        self.cancel_ahead();
+    }
+}
+
+fn remove_plan(run: &Started) {
+    // A plan that stays does no harm.
+    let _ = std::fs::remove_file(&run.plan);
 }
 
 /// Like [`Executor::run`], but the end of the budget also stops the run, which then counts only if it is invalid.
-pub(super) fn run_in_budget(executor: &Executor<'_>, mut job: Job, config: &Settings) -> Result<Option<Ran>> {
-    if let Some(deadline) = executor.deadline.filter(|_| may_kill(config)) {
-        job.timeout = (job.timeout).min(deadline.saturating_duration_since(Instant::now()) + OVERHEAD);
+pub(super) fn run_in_budget(executor: &Executor<'_>, job: Job, config: &Settings) -> Result<Option<Ran>> {
+    let run = Pool::new(*executor, Limit::ONE).run_alone(&in_budget(executor, &job, config))?;
+    Ok(unless_late(executor, run).map(|it| it.ran))
+}
+
+/// The job, stopped at the end of the budget.
+fn in_budget(executor: &Executor<'_>, job: &Job, config: &Settings) -> Job {
+    let left = (executor.deadline.filter(|_| config.is_in_lab()))
+        .map(|it| it.saturating_duration_since(Instant::now()));
+    Job {
+        timeout: left.map_or(job.timeout, |left| job.timeout.min(left + OVERHEAD)),
+        stop: executor.deadline.map(Stop::At),
+        ..job.clone()
     }
-    executor.attempts.interrupt_at(executor.deadline.map(Stop::At));
-    let ran = executor.run(&job);
-    executor.attempts.interrupt_at(None);
-    let (mut ran, is_late) = (ran?, executor.deadline.is_some_and(|it| it <= Instant::now()));
-    if let Some(folder) = ran
-        .take_if(|it| is_late && it.code != Some(1))
-        .and_then(|it| it.folder)
-    {
-        forget(executor.store, &folder);
-    }
-    Ok(ran)
+}
+
+/// Deletes a run that the end of the budget has stopped, unless it is invalid.
+fn unless_late(executor: &Executor<'_>, mut run: Option<Finished>) -> Option<Finished> {
+    let is_late =
+        |run: &mut Finished| executor.deadline.is_some_and(|it| it <= run.at) && run.ran.code != Some(1);
+    run.take_if(is_late).into_iter().for_each(Finished::discard);
+    run
 }
 
 /// Prints the line of one run.
@@ -231,7 +465,7 @@ pub(super) fn job(label: &str, config: &Settings) -> Job {
         arguments: [config.arguments(), vec!["--no-control".to_owned()]].concat(),
         estimate: config.time_limit + OVERHEAD,
         timeout: bound(config.longest_real_load(), config.check_limit),
-        log: None,
+        ..Job::default()
     }
 }
 
@@ -251,5 +485,6 @@ pub(super) fn observe(ran: &Ran, symptoms: &[Signature], known: &[KnownBug]) -> 
     Observation {
         outcome: Outcome::of(&findings, |it| it.shows(symptoms), known, checked),
         reached: reached.map(|(situation, _)| situation.clone()).collect(),
+        is_varied: false,
     }
 }

@@ -3,6 +3,7 @@
 //! `reduce` and `replay` choose [`Recipe`]s and give them to a [`Runner`]. Their choices depend only on the outcomes,
 //! so they are tested against simulated runners. `live.rs` has the real one.
 
+mod ahead;
 mod baseline;
 mod exact;
 mod live;
@@ -14,7 +15,7 @@ use anyhow::Result;
 
 pub(super) use baseline::{Baseline, edition, fingerprint, is_untouched};
 pub(super) use exact::{Exact, Sequel};
-pub(super) use live::{LiveRunner, announce, keep_if_telling};
+pub(super) use live::{CANDIDATE, LiveRunner, Order, announce, keep_if_telling};
 pub(super) use recipe::{Change, Recipe};
 pub(crate) use subject::parse;
 pub(super) use subject::{Subject, findings_of};

@@ -143,6 +143,14 @@ impl Recipe {
         recipe
     }
 
+    /// The recipe with all its faults later by `delay`.
+    pub(crate) fn delayed(&self, delay: Duration) -> Self {
+        let mut recipe = self.clone();
+        recipe.plan.steps.iter_mut().for_each(|step| step.at.0 += delay);
+        recipe.plan.length.0 += delay;
+        recipe
+    }
+
     /// The recipe with only some of its steps, at their old times.
     pub(crate) fn keeping(&self, keep: impl Fn(usize, &FaultStep) -> bool) -> Self {
         let mut recipe = self.clone();

@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Result, anyhow};
 use clap::Args;
 
+use crate::campaign::Jobs;
 use crate::campaign::experiment::parse;
 use crate::campaign::reduce::ReductionArgs;
 use crate::config::{Settings, duration};
@@ -21,6 +22,8 @@ pub(crate) struct HuntArgs {
     /// Stop after this many runs, even if budget is left
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..), value_name = "N")]
     pub(crate) runs: Option<u32>,
+    #[command(flatten)]
+    pub(crate) jobs: Jobs,
     /// Seed for the search; other seeds give other runs
     #[arg(long, default_value_t = 1, value_name = "N")]
     pub(crate) seed: u64,

@@ -10,8 +10,6 @@ use crate::config::triggers::holds_fsyncs;
 
 /// A fault is left out of this many runs after its first finding, and for good after its second.
 const RESPITE: usize = 4;
-/// The search stops waiting for an event once triggers have waited for it in this many runs without ever firing.
-const UNFIRED_RUNS: usize = 2;
 
 /// Whether a finding needs no fault, or only an operator's action. Its workload would then fail in every scenario.
 pub(super) fn is_inherent(finding: &Entry) -> bool {
@@ -49,7 +47,7 @@ pub(super) fn is_among(fault: &FaultSpec, labels: &BTreeSet<&str>) -> bool {
 
 /// Whether a trigger on this event is unlikely to fire. Leader changes and snapshots in the logs show in any run, so
 /// they must have been seen before. Other events, such as disk calls, show only through a trigger, so they are tried
-/// until they have failed to fire in [`UNFIRED_RUNS`] runs.
+/// until a run has waited for them in vain.
 pub(super) fn is_unlikely(event: &str, past: &[Entry]) -> bool {
     let runs = || past.iter().filter_map(|entry| entry.executed.as_ref());
     let is_shown = match event {
@@ -57,6 +55,6 @@ pub(super) fn is_unlikely(event: &str, past: &[Entry]) -> bool {
         "log" => past.iter().any(|entry| entry.observation.logs_snapshots),
         _ => true,
     };
-    let misses = runs().filter(|run| run.unfired.contains(event)).count();
-    !runs().any(|run| run.fired.contains(event)) && (!is_shown || misses >= UNFIRED_RUNS)
+    let was_awaited = runs().any(|run| run.unfired.contains(event));
+    !runs().any(|run| run.fired.contains(event)) && (!is_shown || was_awaited)
 }

@@ -1,18 +1,19 @@
-//! The first stage of a hunt on a single node: `workloads crash`, with a share of the budget.
+//! The `crash` stage of a hunt: `workloads crash` on a single node, with a share of the budget.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::Result;
+use nemesis::Ability;
 use serde::Serialize;
 
 use super::args::{Flags, HuntArgs};
-use crate::campaign::{Attempts, bound};
-use crate::config::{ClusterKind, Settings, fuse_error};
+use super::space::Space;
+use crate::campaign::{Finished, Job, bound};
 use crate::crash::{FindingResult, Summary, unsupported};
+use crate::verdict::company::{Demands, Review};
 use crate::verdict::{Assessment, DoubtKind};
 
-/// The stage gets the hunt's budget divided by this.
+/// The stage gets the hunt's budget divided by this, and twice as much if other runs continue beside it.
 const SHARE: u32 = 5;
 /// The stage is skipped if its share is below the first limit, and never gets more than the second.
 const LIMITS: (Duration, Duration) = (Duration::from_secs(6), Duration::from_secs(60));
@@ -20,6 +21,13 @@ const LIMITS: (Duration, Duration) = (Duration::from_secs(6), Duration::from_sec
 const GRACE: Duration = Duration::from_secs(15);
 /// The stage's results directory, inside the hunt's.
 const FOLDER: &str = "crash";
+/// The file in it that says how long the hunt had searched when the stage began, in seconds.
+const BEGAN: &str = "began";
+/// Each state takes a start of the store. If the budget has time for fewer starts than the larger number, the load has
+/// only as many writes, but at least the smaller number. A longer load would leave most of its calls unchecked.
+const FEW_WRITES: (u32, u32) = (16, 64);
+/// The finding that a slow start can cause.
+const DOES_NOT_OPEN: &str = "does-not-open";
 
 /// The part of `crash.json` that a hunt reports.
 #[derive(Debug, Clone, Serialize)]
@@ -28,64 +36,126 @@ pub(super) struct CrashStage {
     states_checked: u64,
     findings: Vec<FindingResult>,
     report: PathBuf,
+    began_s: f64,
     /// Why the stage is no pass, apart from its findings.
     inconclusive: Option<String>,
     #[serde(skip)]
     pub(super) assessment: Assessment,
 }
 
-/// The command line of the stage, unless the system or the user's flags rule it out.
-pub(super) fn arguments(args: &HuntArgs, typed: &Flags, config: &Settings) -> Option<Vec<String>> {
-    let budget = (args.budget / SHARE).min(LIMITS.1);
-    let is_narrowed = args.runs.is_some()
-        || ["nemesis", "workload", "simulate"]
+/// The stage of a hunt, before it has run.
+#[derive(Debug)]
+pub(super) struct Planned {
+    arguments: Vec<String>,
+    /// The hunt's budget.
+    budget: Duration,
+    /// Whether the hunt's runs have a single node too. The stage then comes first, and must reach a verdict.
+    pub(super) is_main: bool,
+}
+
+impl Planned {
+    /// `None` if the system or the user's flags rule the stage out.
+    pub(super) fn new(args: &HuntArgs, typed: &Flags, space: &Space) -> Option<Self> {
+        let config = &space.config;
+        let has = |flags: &[&str]| flags.iter().any(|flag| typed.contains_key(*flag));
+        let is_narrowed = args.runs.is_some()
+            || has(&["nemesis", "workload", "simulate"])
+            || (args.except.iter()).any(|name| name == "power-failure" || name == "torn-write");
+        // A cluster promises as much as a single node only if the hunt's runs also cut the power of one.
+        let mut alone = space
+            .sizes
             .iter()
-            .any(|flag| typed.contains_key(*flag))
-        || args
-            .except
-            .iter()
-            .any(|name| name == "power-failure" || name == "torn-write");
-    let is_single = config.nodes == 1 && config.cluster == ClusterKind::Lab && !config.placement.is_own();
-    if is_narrowed || !is_single || budget < LIMITS.0 || unsupported(&config.system).is_some() {
-        return None;
-    }
-    // Pass `--skip-creation` to match the hunt's other runs, which inject no fault before the store has been created.
-    let flags = [
-        "crash".to_owned(),
-        "--skip-creation".to_owned(),
-        "--nodes=1".to_owned(),
-        format!("--system={}", config.system_name),
-        format!("--seed={}", args.seed),
-        format!("--budget={}s", budget.as_secs()),
-        format!("--within={}s", args.budget.as_secs() / 4 * 3),
-    ];
-    Some(
-        flags
-            .into_iter()
+            .filter(|set| set.nodes == 1 && !has(&["consistency"]));
+        let has_single_node = config.nodes == 1
+            || alone.any(|set| {
+                set.all()
+                    .iter()
+                    .any(|it| it.kind.needs() == Ability::PowerFailure)
+            });
+        let is_possible = has_single_node && config.is_in_lab() && unsupported(&config.system).is_none();
+        // Pass `--skip-creation` to match the hunt's other runs, which inject no fault before the store has been created.
+        let flags = [
+            "crash".to_owned(),
+            "--skip-creation".to_owned(),
+            "--nodes=1".to_owned(),
+            format!("--system={}", config.system_name),
+            format!("--seed={}", args.seed),
+        ];
+        let flags = (flags.into_iter())
             .chain(config.bug.iter().map(|bug| format!("--bug={bug}")))
-            .chain(config.known_bug.iter().map(|bug| format!("--known-bug={bug}")))
-            .collect(),
-    )
+            .chain(config.known_bug.iter().map(|bug| format!("--known-bug={bug}")));
+        (is_possible && !is_narrowed && args.budget / SHARE >= LIMITS.0).then(|| Self {
+            arguments: flags.collect(),
+            budget: args.budget,
+            is_main: config.nodes == 1,
+        })
+    }
+
+    /// The stage's run, if it is due while the hunt has this much time `left` and runs `width` clusters at once. `startup`
+    /// is `None` until a run has measured it.
+    pub(super) fn job(
+        &self,
+        out: &Path,
+        left: Duration,
+        width: usize,
+        startup: Option<Duration>,
+    ) -> Option<Job> {
+        // With one cluster at a time, the bugs of replication come first.
+        let is_due = self.is_main || startup.is_some() && (width > 1 || left <= self.budget / 2);
+        let budget = ((self.budget / SHARE).min(LIMITS.1) * if width > 1 { 2 } else { 1 }).min(left / 2);
+        let starts = startup.map_or(u32::MAX, |it| budget.div_duration_f64(it) as u32);
+        let mut arguments = self.arguments.clone();
+        arguments.push(format!("--budget={}s", budget.as_secs()));
+        arguments.push(format!("--within={}s", left.as_secs() / 4 * 3));
+        arguments.extend((starts < FEW_WRITES.1).then(|| format!("--writes={}", starts.max(FEW_WRITES.0))));
+        (is_due && budget >= LIMITS.0).then(|| Job {
+            label: format!("{:38}", "crash states"),
+            arguments,
+            timeout: left.saturating_add(GRACE).min(bound(LIMITS.1 * 2, LIMITS.1)),
+            store: Some(out.join(FOLDER)),
+            ..Job::default()
+        })
+    }
 }
 
 impl CrashStage {
-    /// Runs the stage, unless this machine cannot simulate disks.
-    pub(super) fn run(arguments: &[String], attempts: &Attempts, out: &Path, budget: Duration) -> Result<()> {
-        if let Some(why) = fuse_error() {
-            nemesis::say!("  a power failure at each call: skipped ({why})");
-            return Ok(());
+    /// Notes that the stage begins after the hunt has searched for `elapsed`.
+    pub(super) fn begin(out: &Path, elapsed: Duration) -> std::io::Result<()> {
+        Self::discard(out);
+        std::fs::create_dir_all(out.join(FOLDER))?;
+        std::fs::write(out.join(FOLDER).join(BEGAN), elapsed.as_secs_f64().to_string())
+    }
+
+    /// Whether the hunt in `out` has a stage that ran to its end.
+    pub(super) fn is_complete(out: &Path) -> bool {
+        let is_whole = |it: &Summary| {
+            it.assessment()
+                .doubts()
+                .iter()
+                .all(|it| it.kind != DoubtKind::Interrupted)
+        };
+        Self::summary(out).is_some_and(|(_, it)| !it.findings.is_empty() || is_whole(&it))
+    }
+
+    /// A stage that other runs may have disturbed is repeated alone, unless it only ran out of time.
+    pub(super) fn review(out: &Path, run: &Finished) -> Review {
+        let Some(Self { assessment, .. }) = Self::read(out) else {
+            return Review::Accept;
+        };
+        let demands = Demands {
+            has_deadlines: assessment
+                .findings
+                .iter()
+                .all(|it| it.signature.what == DOES_NOT_OPEN),
+            must_pass: assessment
+                .doubts()
+                .iter()
+                .any(|it| it.kind != DoubtKind::OutOfTime),
+        };
+        match run.company.review(Some(&assessment), demands) {
+            Review::Accept => Review::Accept,
+            Review::Repeat | Review::Confirm => Review::Repeat,
         }
-        let limit = budget.saturating_add(GRACE).min(bound(LIMITS.1, LIMITS.1));
-        let spinner = crate::campaign::execute::spinner("  crash states");
-        let ran = attempts.run(arguments, &out.join(FOLDER), limit, |line| {
-            spinner.set_message(line.to_owned());
-        })?;
-        spinner.finish_and_clear();
-        let outcome = Self::summary(out)
-            .and(Self::read(out))
-            .map_or(ran.last_words, |stage| stage.line());
-        nemesis::say!("  a power failure at each call: {outcome}");
-        Ok(())
     }
 
     fn summary(out: &Path) -> Option<(PathBuf, Summary)> {
@@ -109,11 +179,13 @@ impl CrashStage {
                 (folder, summary, Assessment::new(Vec::new(), [doubt]))
             }
         };
+        let began = std::fs::read_to_string(out.join(FOLDER).join(BEGAN));
         Some(Self {
             headline: summary.headline,
             states_checked: summary.states_checked,
             findings: summary.findings,
             report: folder.join("report.html"),
+            began_s: began.ok().and_then(|it| it.parse().ok()).unwrap_or(0.0),
             inconclusive: assessment.listed_doubts().pop(),
             assessment,
         })

@@ -157,6 +157,22 @@ impl Experiment {
         self.scenarios_within(usize::MAX).any(|other| other == scenario)
     }
 
+    /// Whether `next` needs the result of this run. These scenarios continue from what their last turn has found out.
+    pub(super) fn must_precede(&self, next: &Self) -> bool {
+        let measures_failover =
+            self.scenario == Scenario::Failover && matches!(self.faults, Faults::Paced(_));
+        let continued = [
+            Scenario::Survey,
+            Scenario::Exchanges,
+            Scenario::Catchup,
+            Scenario::Triggered,
+        ];
+        measures_failover && next.includes(Scenario::Failover)
+            || continued
+                .into_iter()
+                .any(|it| self.includes(it) && next.includes(it))
+    }
+
     /// Ends the load after `length`, and the faults shortly before that.
     pub(super) fn end_at(&mut self, length: Duration) {
         self.length = Span(length);
@@ -184,6 +200,31 @@ pub(super) struct Entry {
 }
 
 impl Entry {
+    /// What the search assumes of a run that has not ended: that it passes, and takes this long.
+    pub(super) fn assumed(experiment: Experiment, took: Duration) -> Self {
+        Self {
+            trial: Trial {
+                arguments: Vec::new(),
+                seed: experiment.seed,
+                verdict: Verdict::Valid,
+                anomaly: None,
+                sentence: String::new(),
+                load_s: 0.0,
+                operations: 0,
+                wall_s: took.as_secs_f64(),
+                again: String::new(),
+                folder: None,
+            },
+            experiment,
+            observation: Observation::default(),
+            executed: Some(Executed {
+                steps: usize::MAX,
+                ..Executed::default()
+            }),
+            elapsed_s: 0.0,
+        }
+    }
+
     /// The run's directory, given that of the hunt.
     pub(super) fn folder(&self, out: &Path) -> Option<PathBuf> {
         Some(out.join("runs").join(self.trial.folder.as_ref()?))
@@ -258,6 +299,8 @@ impl Entry {
             Contribution::Broken
         } else if self.observation.unrecovered || self.observation.doubts.contains(&DoubtKind::Unrecovered) {
             Contribution::Unrecovered
+        } else if self.observation.doubts.contains(&DoubtKind::FailedBesideOthers) {
+            Contribution::Unconfirmed
         } else if self.leaves_rule_open() {
             Contribution::RuleOpen
         } else if self.has_passed() {

@@ -46,11 +46,13 @@ use super::experiment::Subject;
 use super::reduce::{self, Reduced};
 use super::stop::Stop;
 use super::{
-    Attempts, Edition, Executor, Job, Journal, Ran, STOPPED, Strategy, Trial, Verdict, keep, soak, timeout_of,
+    Attempts, Edition, Executor, Finished, Job, Journal, Limit, Ran, STOPPED, Strategy, Trial, Verdict, bugs,
+    keep, soak, timeout_of,
 };
-use crate::config::Settings;
+use crate::config::{Settings, fuse_error};
 use crate::record::folder::write_whole;
 use crate::verdict::Grade;
+use crate::verdict::company::Review;
 use crate::verdict::search::End;
 use crash::CrashStage;
 use executed::Executed;
@@ -84,8 +86,7 @@ pub struct Hunt {
     args: HuntArgs,
     space: Space,
     store: PathBuf,
-    /// The command line of the `crash` stage, if the hunt has one.
-    crash: Option<Vec<String>>,
+    crash: Option<crash::Planned>,
     /// With `--on kubernetes`, the pods that search instead of this process.
     pub(crate) pods: Option<Pods>,
 }
@@ -95,7 +96,7 @@ impl Hunt {
     pub(crate) fn new(args: HuntArgs, typed: &Flags, store: PathBuf) -> Result<Self> {
         let space = Space::new(typed, &args)?;
         Ok(Self {
-            crash: crash::arguments(&args, typed, &space.config),
+            crash: crash::Planned::new(&args, typed, &space),
             args,
             space,
             store,
@@ -114,26 +115,23 @@ impl Hunt {
         }
         let (out, journal) = self.open()?;
         let (attempts, store) = (
-            Attempts::new()?.with_heartbeat(!super::execute::is_terminal()),
+            Attempts::new()?.with_heartbeat().with_jobs(self.args.jobs),
             out.join("runs"),
         );
         let mut session = Session::new(self, &out, journal);
         session.announce();
-        if let Some(arguments) = self
-            .crash
-            .as_ref()
-            .filter(|_| session.journal.entries().is_empty())
-        {
-            CrashStage::run(arguments, &attempts, &out, self.args.budget)?;
-            page::write(&session.summary(), &out)?;
-        }
+        session.plan_crash_stage();
         let executor = Executor {
             attempts: &attempts,
             store: &store,
             deadline: None,
         };
-        if executor.execute(&mut session)?.interrupted {
+        let limit = Limit::of(self.args.jobs, [&self.space.config]).overbooked();
+        if executor.execute(limit, &mut session)?.interrupted {
             session.end = End::Interrupted;
+        }
+        if session.is_exploring {
+            CrashStage::discard(&out);
         }
         page::write(&session.summary(), &out)?;
         if !self.args.no_reduce {
@@ -289,8 +287,12 @@ struct Session<'a> {
     started: Instant,
     /// How many runs in a row have had no verdict.
     broken: usize,
-    /// How long the next run's cluster may take to start.
-    start_limit: Option<Duration>,
+    /// The number of clusters that run at once.
+    width: usize,
+    /// The `crash` stage, until it starts.
+    crash: Option<&'a crash::Planned>,
+    /// Whether that stage has started, and has no result yet.
+    is_exploring: bool,
     /// Whether the user has been told that the budget is too short.
     has_warned: bool,
     end: End,
@@ -304,7 +306,9 @@ impl<'a> Session<'a> {
             earlier: Duration::from_secs_f64(journal.entries().last().map_or(0.0, |entry| entry.elapsed_s)),
             started: Instant::now(),
             broken: 0,
-            start_limit: None,
+            width: 1,
+            crash: None,
+            is_exploring: false,
             has_warned: false,
             end: End::Running,
             hunt,
@@ -338,6 +342,23 @@ impl<'a> Session<'a> {
         }
     }
 
+    /// A hunt has the stage unless an earlier invocation has completed it, or this machine cannot simulate disks.
+    fn plan_crash_stage(&mut self) {
+        self.crash = self
+            .hunt
+            .crash
+            .as_ref()
+            .filter(|_| !CrashStage::is_complete(self.out));
+        if let Some(why) = self.crash.and_then(|_| fuse_error()) {
+            nemesis::say!("  a power failure at each call: skipped ({why})");
+            self.crash = None;
+        }
+        // A killed hunt may have left a part of the stage. Only a single node must not pass without it.
+        if self.crash.is_some_and(|it| !it.is_main) {
+            CrashStage::discard(self.out);
+        }
+    }
+
     fn elapsed(&self) -> Duration {
         self.earlier + self.started.elapsed()
     }
@@ -351,11 +372,10 @@ impl<'a> Session<'a> {
     }
 
     fn summary(&self) -> Summary<'_> {
-        let (hunt, past) = (self.hunt, self.journal.entries());
-        Summary::of(hunt.name(), &hunt.args, &hunt.space, past, self.out, self.end)
+        Summary::of(self.hunt, self.journal.entries(), self.out, self.end, self.width)
     }
 
-    /// The reason to start no further run, if there is one.
+    /// The reason to need no further run, if there is one.
     fn reason_to_end(&self) -> Option<End> {
         let (args, past) = (&self.hunt.args, self.journal.entries());
         let limit = match past.iter().all(Entry::is_broken) {
@@ -424,63 +444,122 @@ impl<'a> Session<'a> {
     }
 }
 
-impl Strategy for Session<'_> {
-    type Pending = (Experiment, Settings);
+/// A part of a hunt that is in progress.
+enum Pending {
+    Run(Box<(Experiment, Settings)>),
+    CrashStage,
+}
 
-    fn next(&mut self) -> Result<Option<(Job, Self::Pending)>> {
-        if let Some(end) = self.reason_to_end() {
-            self.end = end;
-            return Ok(None);
+impl Strategy for Session<'_> {
+    type Pending = Pending;
+
+    fn next(&mut self, running: &[&Pending], width: usize) -> Result<Option<(Job, Pending)>> {
+        self.width = width;
+        let end = self.reason_to_end();
+        let next = match end {
+            Some(_) => None,
+            None => self.choose(running)?,
+        };
+        if next.is_none() && running.is_empty() {
+            self.end = end.unwrap_or(End::Finished);
         }
+        Ok(next)
+    }
+
+    fn review(&self, pending: &Pending, run: &Finished) -> Review {
+        match pending {
+            Pending::Run(it) => run.review(&it.1, false),
+            Pending::CrashStage => CrashStage::review(self.out, run),
+        }
+    }
+
+    fn record(&mut self, pending: Pending, ran: Ran) -> Result<()> {
+        match pending {
+            Pending::Run(it) => self.record_run(*it, ran),
+            Pending::CrashStage => self.record_crash_stage(&ran),
+        }
+    }
+
+    fn is_decided(&self) -> bool {
+        self.reason_to_end().is_some()
+    }
+}
+
+impl Session<'_> {
+    fn choose(&mut self, running: &[&Pending]) -> Result<Option<(Job, Pending)>> {
         let (hunt, past) = (self.hunt, self.journal.entries());
         let left = hunt.args.budget.saturating_sub(self.elapsed());
         let search = Search::new(&hunt.space, &hunt.args, past, left);
-        let mut refusal = None;
-        for experiment in search.candidates() {
+        let started = || past.iter().filter(|entry| !entry.is_broken());
+        let startup = started().next().map(|_| search.pace(1).startup);
+        if let Some(job) = self
+            .crash
+            .and_then(|it| it.job(self.out, left, self.width, startup))
+        {
+            CrashStage::begin(self.out, self.elapsed())
+                .context("cannot create the folder of the crash stage")?;
+            (self.crash, self.is_exploring) = (None, true);
+            return Ok(Some((job, Pending::CrashStage)));
+        }
+        let running = Vec::from_iter(running.iter().filter_map(|it| match it {
+            Pending::Run(run) => Some(&run.0),
+            Pending::CrashStage => None,
+        }));
+        let (number, mut refusal) = (past.len() + running.len() + 1, None);
+        if hunt.args.runs.is_some_and(|runs| number > runs as usize) {
+            return Ok(None);
+        }
+        let next = search.first_beside(&running, |experiment| {
             let pace = search.pace(experiment.nodes);
-            let estimate = search.cost(&experiment);
             // The name includes the seed, because an earlier hunt's finding in this directory may still refer to its
             // plan.
-            let plan = self
-                .out
-                .join(format!("plans/{}-{}.json", past.len() + 1, experiment.seed));
+            let plan = self.out.join(format!("plans/{number}-{}.json", experiment.seed));
             let config = match hunt.configure(&experiment, &plan, left.saturating_sub(pace.overhead)) {
                 Ok(run) => run,
                 Err(error) => {
                     tracing::debug!(?experiment, "`run` refuses this candidate: {error:#}");
                     refusal = Some(error);
-                    continue;
+                    return None;
                 }
             };
-            let started = || past.iter().filter(|entry| !entry.is_broken());
-            let is_untried =
-                started().next().is_some() && started().all(|it| it.experiment.nodes != experiment.nodes);
-            // A guest's startup is measured in simulated time.
-            self.start_limit = (is_untried && config.simulation.is_none())
-                .then(|| pace.startup * START_FACTOR + START_MARGIN);
+            let is_untried = startup.is_some() && started().all(|it| it.experiment.nodes != experiment.nodes);
             let job = Job {
-                label: summary::label(past.len() + 1, &experiment),
+                label: summary::label(&experiment),
                 arguments: config.arguments(),
-                estimate,
+                estimate: search.cost(&experiment),
                 timeout: timeout_of(&config),
-                log: None,
+                // A guest's startup is measured in simulated time.
+                start_limit: (is_untried && config.simulation.is_none())
+                    .then(|| pace.startup * START_FACTOR + START_MARGIN),
+                stop: self
+                    .deadline()
+                    .map(|at| Stop::UnlessRecording { at, grace: GRACE }),
+                ..Job::default()
             };
-            return Ok(Some((job, (experiment, config))));
+            Some((job, Pending::Run(Box::new((experiment, config)))))
+        });
+        refusal
+            .filter(|_| next.is_none() && number == 1)
+            .map_or(Ok(next), Err)
+    }
+
+    fn record_crash_stage(&mut self, ran: &Ran) -> Result<()> {
+        self.is_exploring = false;
+        let stage = CrashStage::read(self.out).filter(|_| CrashStage::is_complete(self.out));
+        let outcome = stage.as_ref().map_or(ran.last_words.clone(), CrashStage::line);
+        nemesis::say!("  a power failure at each call: {outcome}");
+        match stage {
+            Some(stage) if stage.assessment.grade() == Grade::Fail => {
+                nemesis::say!("{:11}{}", "", stage.problem().unwrap_or_default());
+            }
+            // The system of a cluster need not work on one node.
+            None if self.hunt.crash.as_ref().is_some_and(|it| !it.is_main) => CrashStage::discard(self.out),
+            _ => {}
         }
-        self.end = End::Finished;
-        refusal.filter(|_| past.is_empty()).map_or(Ok(None), Err)
+        page::write(&self.summary(), self.out)
     }
 
-    fn stop(&self) -> Option<Stop> {
-        self.deadline()
-            .map(|at| Stop::UnlessRecording { at, grace: GRACE })
-    }
-
-    fn start_limit(&self) -> Option<Duration> {
-        self.start_limit
-    }
-
-    fn record(&mut self, (experiment, config): Self::Pending, ran: Ran) -> Result<()> {
+    fn record_run(&mut self, (experiment, config): (Experiment, Settings), ran: Ran) -> Result<()> {
         // A cluster that was stopped while it started has not failed to start.
         if matches!(ran.verdict(), Verdict::Broken(_))
             && self.deadline().is_some_and(|at| at <= Instant::now())
@@ -507,6 +586,12 @@ impl Strategy for Session<'_> {
         nemesis::say!("{}", summary::line(self.journal.entries().len(), &entry));
         self.tidy(&entry);
         let summary = self.summary();
+        if let Some(folder) = entry
+            .folder(self.out)
+            .filter(|it| summary.is_first_of_its_bug(it))
+        {
+            bugs::print_proof(&folder);
+        }
         page::write(&summary, self.out)?;
         let is_searching = self.reason_to_end().is_none() && self.hunt.args.runs.is_none();
         if let Some(shortfall) = summary.shortfall().filter(|_| is_searching && !self.has_warned) {

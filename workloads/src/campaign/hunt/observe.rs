@@ -9,8 +9,8 @@ use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 
 use checker::history::{History, Nanos, Operation};
-use nemesis::Target;
 use nemesis::internal::Record;
+use nemesis::{FaultKind, Target};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -104,7 +104,7 @@ pub(super) struct Observation {
     pub(super) restart_ms: Option<u64>,
     /// How long the load lasted.
     pub(super) load_ms: Option<u64>,
-    /// The slowest failover.
+    /// The slowest failover, apart from those in which the leader handed over by itself.
     pub(super) failover_ms: Option<u64>,
     /// The longest that the leader was isolated without a failover.
     pub(super) stalled_ms: Option<u64>,
@@ -151,14 +151,18 @@ impl Observation {
         let mut roles: BTreeMap<String, Role> = BTreeMap::new();
         let mut last_change = String::new();
         let (mut healed, mut restarts) = (None, Vec::new());
+        // The active faults that give a node the time to hand over.
+        let mut graceful = Vec::new();
         for event in history.nemesis_events() {
             match Entry::of(event) {
                 Entry::Record(Record::Applied(applied)) if applied.bit => {
                     *self.faults.entry(applied.fault.label()).or_default() += 1;
                     faults.push((event.time, applied.fault.label()));
+                    graceful.extend(is_graceful(&applied.fault.kind).then_some(applied.id));
                 }
                 Entry::Record(Record::Undone(undone)) => {
                     healed = Some(event.time);
+                    graceful.retain(|id| *id != undone.id);
                     if killed(&undone.fault) == Some(Target::All) {
                         restarts.extend(millis_to_success(history, event.time));
                     }
@@ -176,6 +180,8 @@ impl Observation {
                     self.new.insert(Kind::Assertion, assertion.message);
                 }
                 Entry::Note(Note::Isolation(isolation)) => match isolation.failover_ms {
+                    // A run records the isolation just before it undoes the fault.
+                    Some(_) if !graceful.is_empty() => {}
                     Some(_) => self.failover_ms = self.failover_ms.max(isolation.failover_ms),
                     None => self.stalled_ms = self.stalled_ms.max(Some(isolation.lasted_ms)),
                 },
@@ -239,6 +245,16 @@ impl Observation {
     }
 }
 
+fn is_graceful(fault: &FaultKind) -> bool {
+    matches!(
+        fault,
+        FaultKind::Stop { .. }
+            | FaultKind::Upgrade { .. }
+            | FaultKind::Downgrade { .. }
+            | FaultKind::Membership { .. }
+    )
+}
+
 /// The first words of a line that are likely to be constant: no numbers, times, ids, addresses or paths.
 fn template(line: &str) -> String {
     let is_path = |token: &&str| token.matches('/').count() > 2;
@@ -292,6 +308,27 @@ mod tests {
             get(20, "invoke", None),
             get(21, "ok", None),
         ];
+        assert_eq!(observed(events).recovery_ms, Some(19_000));
+    }
+
+    #[test]
+    fn graceful_handover_is_not_the_failover_time() {
+        let events = |id: u64, kind: &str, failover_ms: u64| {
+            let fault = json!({"fault": kind, "target": "leader"});
+            [
+                json!({"event": "applied", "id": id, "fault": fault, "effect": {}, "over": false, "description": "n1", "bit": true, "seen": []}),
+                json!({"event": "isolation", "aimed": true, "lasted_ms": 5000, "failover_ms": failover_ms, "limit_ms": 30_000}),
+                json!({"event": "undone", "id": id, "fault": fault, "description": "n1", "healed": true, "seen": []}),
+            ]
+            .map(|value| json!({"time": id, "process": "nemesis", "type": "info", "f": kind, "value": value}))
+        };
+        let stop = observed(events(1, "stop", 330));
+        assert_eq!((stop.faults["stop"], stop.failover_ms), (1, None));
+        let both = events(1, "stop", 330).into_iter().chain(events(2, "kill", 1500));
+        assert_eq!(observed(both).failover_ms, Some(1500));
+    }
+
+    fn observed(events: impl IntoIterator<Item = serde_json::Value>) -> Observation {
         let mut text = json!({"ordeal": 1, "model": "kv"}).to_string();
         for (index, mut event) in events.into_iter().enumerate() {
             event["index"] = index.into();
@@ -299,8 +336,7 @@ mod tests {
         }
         let folder = tempfile::tempdir().expect("a folder");
         std::fs::write(folder.path().join("history.jsonl"), text + "\n").expect("written");
-        let observation = Observation::of(folder.path(), &Behaviours::default());
-        assert_eq!(observation.recovery_ms, Some(19_000));
+        Observation::of(folder.path(), &Behaviours::default())
     }
 
     #[test]

@@ -18,6 +18,9 @@ use crate::analysis::count;
 /// The most names in a row; `hunt.json` has them all.
 const SHOWN: usize = 5;
 
+pub(super) const SCENARIOS: &str = "scenarios";
+pub(super) const WORKLOADS: &str = "workloads";
+
 /// One row of the table.
 #[derive(Debug, Serialize)]
 pub(super) struct Row {
@@ -63,6 +66,12 @@ impl Row {
             format!("{reached} of {}", self.reached + missed as u64),
             format!("{names}: {remedy}"),
         ]
+    }
+
+    /// How many members of its list no conclusive run had, such as `3 of 22 scenarios`.
+    pub(super) fn shortfall(&self) -> Option<String> {
+        let missed = self.missed.len() as u64;
+        (missed > 0).then(|| format!("{missed} of {} {}", self.reached + missed, self.name))
     }
 
     /// Its entry in `skipped` of `hunt.json`.
@@ -187,13 +196,13 @@ pub(super) fn lists(space: &Space, past: &[Entry], rest: &[Experiment], more: &s
         .map(str::to_owned);
     let rows = [
         Row::of_list(
-            "scenarios",
+            SCENARIOS,
             scenarios.collect(),
             |name| any(&|it| it.scenarios().any(|it| it.name() == name)),
             more,
         ),
         Row::of_list(
-            "workloads",
+            WORKLOADS,
             workloads.collect(),
             |name| any(&|it| it.experiment.workload == name),
             more,

@@ -596,7 +596,7 @@ fn absence(plan: &mut Timeline<'_>, round: usize) -> Option<()> {
         .pace
         .time_for(ABSENT_OPERATIONS, ABSENCE.end)
         .max(ABSENCE.start);
-    let lasting = lasting * if round > 0 { plan.misses.clamp(1, 3) } else { 1 };
+    let lasting = lasting * plan.misses.clamp(1, 3).min(round as u32 + 1);
     let lasting = plan.start(at_node(&fault, &node), lasting.max(plan.pace.takeover()));
     let end = plan.now + lasting;
     // Restart the other nodes meanwhile. They then keep no log from before their last snapshot, so the absent node

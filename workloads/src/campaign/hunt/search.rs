@@ -1,9 +1,9 @@
 //! Chooses the next run: a pure function of the search space, the seed, the time left and the runs so far.
 //!
-//! The first run is a default run. A sweep then tries each scenario and each distinct workload once, those that find most
-//! bugs first, and tries harder for each goal that it misses. After that the scenarios share the time by weight, and all
-//! else is drawn at random. A run is built around one scenario, and takes further ones that suit its load until its
-//! cluster was worth starting.
+//! The first run is a default run. A sweep then tries each scenario and each workload once, those that find most bugs
+//! first. Only then does it repeat what a run did not reach, and try harder for each goal that it missed. After that the
+//! scenarios share the time by weight, and all else is drawn at random. A run is built around one scenario, and takes
+//! further ones that suit its load until its cluster was worth starting.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,17 +14,14 @@ use rand::{RngExt, SeedableRng};
 
 use super::args::{Flags, HuntArgs};
 use super::chain::{Chain, Link};
-use super::executed::Executed;
 use super::experiment::{Entry, Experiment, Faults, Random, Scenario};
 use super::faults::{FaultSet, plain};
 use super::goal::Goal;
 use super::load::{Style, styles};
-use super::observe::Observation;
 use super::pace::{Failover, Pace};
 use super::space::{LONG_WATCH, Space, Supported};
 use super::timeline::{Timeline, log_uniform, whole_millis};
 use super::{avoid, load, scenarios, timeouts, walks};
-use crate::campaign::Verdict;
 
 /// The scenarios in the order of the sweep, each with its share of the time after it.
 const SCENARIOS: &[(Scenario, f64)] = &[
@@ -56,7 +53,7 @@ const SCENARIOS: &[(Scenario, f64)] = &[
     (Scenario::Timeouts, 1.0),
     (Scenario::Exercise, 4.0),
 ];
-/// The sweep starts with this many scenarios, and then alternates the others with the distinct workloads.
+/// The sweep starts with this many scenarios, and then alternates the others with the workloads.
 const OPENING: usize = 6;
 /// The share of quiet runs is this much larger for transactions, whose anomalies need many interleavings and no fault.
 const TRANSACTIONS: f64 = 4.0;
@@ -78,8 +75,11 @@ const SHORT: Duration = Duration::from_secs(4);
 const OPERATIONS: u32 = 1500;
 /// The maximum length to which a scenario is extended for a slow system.
 const LONG: Duration = Duration::from_secs(12);
-/// A run's load should last this multiple of the run's overhead, but no more than a fifth of the budget.
-const WORTHWHILE: u32 = 4;
+/// A run's load should last this multiple of the run's overhead, but no more than the budget divided by the second
+/// number.
+const WORTHWHILE: (u32, u32) = (4, 5);
+/// Replaces [`WORTHWHILE`] in the sweep, where a repeated scenario delays those that have had no run.
+const WORTHWHILE_IN_SWEEP: (u32, u32) = (3, 20);
 /// During the sweep, the scenarios that are still due are added to a run until its load is at least this long.
 const AGED: Duration = Duration::from_secs(25);
 /// No scenario is added to a load of this length, so that a finding stays quick to reproduce.
@@ -101,12 +101,15 @@ const IDLE_SPEEDUP: u32 = 100;
 type Choice<'a> = (Scenario, &'a Supported, &'a FaultSet);
 
 /// The state of the search.
+#[derive(Clone, Copy)]
 pub(super) struct Search<'a> {
     space: &'a Space,
     args: &'a HuntArgs,
     past: &'a [Entry],
     /// The rest of the budget.
     left: Duration,
+    /// Whether it keeps the workloads and scenarios whose findings would recur.
+    repeats_findings: bool,
 }
 
 impl<'a> Search<'a> {
@@ -116,43 +119,70 @@ impl<'a> Search<'a> {
             args,
             past,
             left,
+            repeats_findings: false,
         }
     }
 
     /// Candidates for the next run that fit the budget, the best first.
     pub(super) fn candidates(&self) -> impl Iterator<Item = Experiment> {
-        let mut random = self.random(1);
-        let scenarios = self.scenarios_by_need(&mut random).into_iter();
-        let variations =
-            scenarios.filter_map(move |scenario| (0..8).find_map(|_| self.variation(scenario, &mut random)));
+        // With `--keep-going`, runs that may meet a finding again are better than none.
+        let last_resort = self.args.keep_going.then_some(Self {
+            repeats_findings: true,
+            ..*self
+        });
+        let variations = [*self].into_iter().chain(last_resort).flat_map(Self::variations);
         // The first run starts however short the budget is.
         let fits = |run: &Experiment| self.past.is_empty() || self.cost(run) <= self.left;
         self.sweep_runs().chain(variations).filter(fits)
     }
 
+    /// A random run around each scenario, the most needed first.
+    fn variations(self) -> impl Iterator<Item = Experiment> {
+        let mut random = self.random(1);
+        let scenarios = self.scenarios_by_need(&mut random).into_iter();
+        scenarios.filter_map(move |scenario| (0..8).find_map(|_| self.variation(scenario, &mut random)))
+    }
+
+    /// The best candidate that `accept` takes, while the runs `running` have not ended.
+    pub(super) fn first_beside<T>(
+        &self,
+        running: &[&Experiment],
+        accept: impl FnMut(Experiment) -> Option<T>,
+    ) -> Option<T> {
+        let assumed = running
+            .iter()
+            .map(|run| Entry::assumed((*run).clone(), self.cost(run)));
+        let all = Vec::from_iter(self.past.iter().cloned().chain(assumed));
+        let search = Search { past: &all, ..*self };
+        // After a run was lost, the search may draw the same numbers again.
+        let is_free = |run: &Experiment| {
+            all.iter().all(|it| it.experiment.seed != run.seed)
+                && !running.iter().any(|it| it.must_precede(run))
+        };
+        if !running.is_empty() && self.past.iter().all(Entry::is_broken) {
+            // A plan needs the pace that the first run measures.
+            let is_calm =
+                |run: &Experiment| run.faults == Faults::Planned(Vec::new()) && search.cost(run) <= self.left;
+            return search
+                .sweep_runs()
+                .filter(is_calm)
+                .filter(is_free)
+                .find_map(accept);
+        }
+        search.candidates().filter(is_free).find_map(accept)
+    }
+
     /// The runs that remain of the sweep, if all of them pass, and the time that they take.
     pub(super) fn forecast(&self) -> (Vec<Experiment>, Duration) {
         let (mut past, mut time) = (self.past.to_vec(), Duration::ZERO);
-        while let Some(last) = past.last() {
+        while !past.is_empty() {
             let search = Search::new(self.space, self.args, &past, Duration::MAX);
             let Some(experiment) = search.sweep_runs().next() else {
                 break;
             };
             let took = search.cost(&experiment);
-            let mut trial = last.trial.clone();
-            (trial.verdict, trial.wall_s) = (Verdict::Valid, took.as_secs_f64());
-            trial.anomaly = None;
             time += took;
-            past.push(Entry {
-                experiment,
-                trial,
-                observation: Observation::default(),
-                executed: Some(Executed {
-                    steps: usize::MAX,
-                    ..Executed::default()
-                }),
-                elapsed_s: 0.0,
-            });
+            past.push(Entry::assumed(experiment, took));
         }
         let runs = past.drain(self.past.len()..).map(|entry| entry.experiment);
         (runs.collect(), time)
@@ -211,7 +241,8 @@ impl<'a> Search<'a> {
             let of_it = |it: &Experiment| it.workload == supported.workload.name();
             let mut findings = self.runs(of_it).filter(|entry| entry.is_finding());
             let starts = |it: &Experiment| sizes.iter().any(|set| set.nodes == it.nodes);
-            !findings.any(avoid::is_inherent) && !self.never_works(2, |it| of_it(it) && starts(it))
+            (self.repeats_findings || !findings.any(avoid::is_inherent))
+                && !self.never_works(2, |it| of_it(it) && starts(it))
         };
         let suits = |it: &&Supported| it.is_exercise() == (scenario == Scenario::Exercise);
         self.space
@@ -240,7 +271,7 @@ impl<'a> Search<'a> {
         scenario == Scenario::Quiet
             || is_possible
                 && !self.never_works(2, |it| it.includes(scenario))
-                && self.past.iter().filter(is_own).count() < FINDINGS
+                && (self.repeats_findings || self.past.iter().filter(is_own).count() < FINDINGS)
     }
 
     /// Whether the system and the faults that the hunt may use allow for a goal.
@@ -282,15 +313,15 @@ impl<'a> Search<'a> {
     /// Candidates for the next run of the sweep.
     fn sweep_runs(&self) -> impl Iterator<Item = Experiment> {
         let (mut random, sweep) = (self.random(0), self.sweep());
-        let (last, first): (Vec<_>, Vec<_>) = (Goal::ALL.into_iter())
-            .filter_map(|goal| self.pursuit(goal, &sweep))
-            .partition(|((scenario, ..), effort)| {
-                *effort > 1 || matches!(scenario, Scenario::Survey | Scenario::Timeouts)
-            });
-        let all = first
-            .into_iter()
-            .chain(sweep.into_iter().map(|choice| (choice, 0)))
-            .chain(last);
+        let mut pursuits = Vec::from_iter(
+            Goal::ALL
+                .into_iter()
+                .filter_map(|goal| self.pursuit(goal, &sweep)),
+        );
+        pursuits.sort_by_key(|((scenario, ..), effort)| {
+            *effort > 1 || matches!(scenario, Scenario::Survey | Scenario::Timeouts)
+        });
+        let all = sweep.into_iter().map(|choice| (choice, 0)).chain(pursuits);
         all.filter_map(move |(choice, effort)| self.run(choice, effort, false, &mut random))
     }
 
@@ -334,13 +365,16 @@ impl<'a> Search<'a> {
                 .iter()
                 .find(|it| it.is_distinct && it.workload.name() == name)
         };
-        // list-append finds most of what the other transactional workloads find, so they wait until after the sweep.
+        // list-append finds most of what the other transactional workloads find, so they come last.
         let transactions = has("list-append");
         let is_covered = |it: &Supported| {
             it.is_transactional() && transactions.is_some_and(|by| by.workload != it.workload)
         };
-        let distinct = workloads.iter().filter(|it| it.is_distinct && !is_covered(it));
-        let mut distinct = distinct.map(|workload| (scenario_for(workload), *workload, usual));
+        let (distinct, similar): (Vec<&Supported>, Vec<_>) = workloads[1..]
+            .iter()
+            .partition(|it| it.is_distinct && !is_covered(it));
+        let distinct = distinct.into_iter();
+        let mut distinct = distinct.map(|workload| (scenario_for(workload), workload, usual));
         let mut sweep: Vec<Choice<'a>> = Vec::new();
         for (place, (scenario, _)) in SCENARIOS.iter().copied().enumerate() {
             if place >= OPENING && scenario != Scenario::Catchup {
@@ -357,7 +391,7 @@ impl<'a> Search<'a> {
                 Scenario::Quiet if self.lease_runs() > 0 => {
                     sweep.extend([Scenario::Timeouts, scenario].map(|it| (it, main, usual)));
                 }
-                // They take long, so they wait for the distinct workloads.
+                // They get their places below.
                 Scenario::Timeouts | Scenario::Exercise => {}
                 _ => sweep.push((scenario, main, usual)),
             }
@@ -370,14 +404,25 @@ impl<'a> Search<'a> {
         sweep.extend(distinct);
         for exercise in self.workloads_for(Scenario::Exercise) {
             // A system with a leader has more bugs in its protocol than in its formats.
-            let place = if self.space.config.knows_leader() {
-                sweep.len()
-            } else {
-                0
-            };
-            sweep.insert(place, (Scenario::Exercise, exercise, usual));
+            let failover = sweep
+                .iter()
+                .position(|(it, ..)| *it == Scenario::Failover && self.space.config.knows_leader());
+            sweep.insert(
+                failover.map_or(0, |place| place + 1),
+                (Scenario::Exercise, exercise, usual),
+            );
         }
         sweep.push((Scenario::Timeouts, main, usual));
+        let is_untried = |it: &&Supported| {
+            self.runs(|run| run.workload == it.workload.name())
+                .all(Entry::is_broken)
+        };
+        sweep.extend(
+            similar
+                .into_iter()
+                .filter(is_untried)
+                .map(|it| (Scenario::Quiet, it, usual)),
+        );
         let is_due = |(scenario, workload, set): &Choice<'a>| {
             let same = |it: &Experiment| {
                 it.includes(*scenario) && it.workload == workload.workload.name() && it.nodes == set.nodes
@@ -397,6 +442,17 @@ impl<'a> Search<'a> {
             }
         };
         sweep.retain(is_due);
+        // A second turn waits until everything has had its first. Those of a role or a lease each have another target.
+        sweep.sort_by_key(|(scenario, workload, _)| {
+            !matches!(
+                scenario,
+                Scenario::Role | Scenario::Exchanges | Scenario::Timeouts
+            ) && self.runs(|it| it.includes(*scenario)).next().is_some()
+                && self
+                    .runs(|it| it.workload == workload.workload.name())
+                    .next()
+                    .is_some()
+        });
         // The other scenarios need the failover time, so keep trying to measure it with longer faults.
         if matches!(self.pace(usual.nodes).failover, Failover::Unseen(stalled) if !stalled.is_zero())
             && self.runs(|it| it.scenario == Scenario::Failover).count() < 3
@@ -593,7 +649,8 @@ impl<'a> Search<'a> {
         varied: bool,
         random: &mut Random,
     ) -> Chain<'a> {
-        let mut worthwhile = (pace.overhead * WORTHWHILE).min(self.args.budget / 5);
+        let (multiple, share) = if varied { WORTHWHILE } else { WORTHWHILE_IN_SWEEP };
+        let mut worthwhile = (pace.overhead * multiple).min(self.args.budget / share);
         if style == Style::Sparse {
             worthwhile = worthwhile.max(AGED);
         }

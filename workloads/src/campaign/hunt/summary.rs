@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::args::HuntArgs;
+use super::Hunt;
 use super::crash::CrashStage;
 use super::experiment::{Entry, Experiment, Scenario};
 use super::observe::{Behaviours, Kind};
 use super::reach::{self, Row};
 use super::search::Search;
-use super::space::Space;
 use crate::analysis::count;
 use crate::campaign::bugs::{Bug, Bugs};
 use crate::campaign::reduce::Reduced;
@@ -125,14 +124,9 @@ pub(super) struct Summary<'a> {
 }
 
 impl<'a> Summary<'a> {
-    pub(super) fn of(
-        system: String,
-        args: &HuntArgs,
-        space: &Space,
-        past: &'a [Entry],
-        out: &Path,
-        end: End,
-    ) -> Self {
+    /// `width` is the number of clusters that run at once.
+    pub(super) fn of(hunt: &Hunt, past: &'a [Entry], out: &Path, end: End, width: usize) -> Self {
+        let (system, args, space) = (hunt.name(), &hunt.args, &hunt.space);
         let (mut behaviours, mut coverage, mut faults) = (Behaviours::default(), Vec::new(), BTreeMap::new());
         for entry in past {
             behaviours.extend(&entry.observation.new);
@@ -157,15 +151,15 @@ impl<'a> Summary<'a> {
         let is_known = judged().next().is_some() && !rest.is_empty();
         let invalid = (1..).zip(past).filter(|(_, entry)| entry.is_new_finding());
         let findings: Vec<Finding> = invalid.map(|(run, entry)| Finding::of(run, entry, out)).collect();
-        let crash = CrashStage::read(out);
-        let (grade, sentence) = verdict(past, crash.as_ref(), !space.sizes[0].all().is_empty(), end);
+        let crash = CrashStage::read(out).filter(|_| end != End::Running || CrashStage::is_complete(out));
+        let (grade, mut sentence) = verdict(past, crash.as_ref(), !space.sizes[0].all().is_empty(), end);
         let verdict = Outcome::from(grade);
         let found = past
             .iter()
             .filter(|entry| entry.trial.has_finding())
             .filter_map(|entry| entry.folder(out));
         let folders = crash.iter().filter_map(CrashStage::folder).chain(found);
-        let needed_s = is_known.then(|| (seconds + time.as_secs_f64()).round());
+        let needed_s = is_known.then(|| (seconds + time.as_secs_f64() / width as f64).round());
         let more = match needed_s.filter(|needed| *needed > args.budget.as_secs_f64()) {
             _ if verdict == Outcome::Invalid && !args.keep_going => "use --keep-going".to_owned(),
             _ if verdict == Outcome::Error => "run `workloads doctor`".to_owned(),
@@ -176,6 +170,14 @@ impl<'a> Summary<'a> {
         };
         let mut reach = reach::goals(&search, space, past, &more);
         reach.extend(reach::lists(space, past, &rest, &more));
+        let lists = reach
+            .iter()
+            .filter(|row| [reach::SCENARIOS, reach::WORKLOADS].contains(&&*row.name));
+        let mut untested = Vec::from_iter(lists.filter_map(Row::shortfall));
+        untested.extend((hunt.crash.is_some() && crash.is_none()).then(|| "the crash states".to_owned()));
+        if grade.is_pass() && !untested.is_empty() {
+            sentence += &format!(". Not tested: {}", untested.join(", "));
+        }
         Self {
             bugs: Bugs::read(folders, &space.config.known_bugs()),
             crash,
@@ -217,6 +219,20 @@ impl<'a> Summary<'a> {
             "too short to try every scenario and feature once in this system; that needs about --budget {}m",
             advised_minutes(needed)
         ))
+    }
+
+    /// Whether the run in `folder` is the only one so far that shows some new bug.
+    pub(super) fn is_first_of_its_bug(&self, folder: &Path) -> bool {
+        let is_invalid = self
+            .findings
+            .iter()
+            .any(|it| it.folder.as_deref() == Some(folder));
+        is_invalid
+            && self
+                .bugs
+                .bugs
+                .iter()
+                .any(|bug| bug.known.is_none() && bug.folders == [folder])
     }
 
     /// The totals, by topic.
@@ -345,6 +361,12 @@ pub(super) fn verdict(
             run + 1,
             past[run].trial.again
         ),
+        Conclusion::Unconfirmed(run) => format!(
+            "UNKNOWN: in run {} ({}), {}",
+            run + 1,
+            past[run].trial.folder.clone().unwrap_or_default().display(),
+            past[run].trial.sentence
+        ),
         Conclusion::RuleOpen(run) => format!(
             "UNKNOWN: run {} may have broken the rule. {}",
             run + 1,
@@ -392,7 +414,7 @@ fn advised_minutes(seconds: f64) -> f64 {
 }
 
 /// The name of a run in the progress display.
-pub(super) fn label(number: usize, experiment: &Experiment) -> String {
+pub(super) fn label(experiment: &Experiment) -> String {
     let nodes = format!(
         "{} node{}",
         experiment.nodes,
@@ -402,17 +424,17 @@ pub(super) fn label(number: usize, experiment: &Experiment) -> String {
     if !experiment.later.is_empty() {
         scenarios += &format!(" +{}", experiment.later.len());
     }
-    format!("{number:>4}  {scenarios:16} {:13} {nodes:7}", experiment.workload)
+    format!("{scenarios:16} {:13} {nodes:7}", experiment.workload)
 }
 
 /// The progress line of a finished run.
 pub(super) fn line(number: usize, entry: &Entry) -> String {
     let (seconds, observation) = (entry.elapsed_s as u64, &entry.observation);
     format!(
-        "{:>3}:{:02} {} {:>3} faults  {}{}",
+        "{:>3}:{:02} {number:>4}  {} {:>3} faults  {}{}",
         seconds / 60,
         seconds % 60,
-        label(number, &entry.experiment),
+        label(&entry.experiment),
         observation.faults.values().sum::<usize>(),
         result(entry),
         (entry.experiment.load.get("param")).map_or(String::new(), |params| format!("  ({params})"))

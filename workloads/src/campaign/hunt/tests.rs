@@ -107,14 +107,7 @@ fn turns(past: &[Entry], scenario: Scenario) -> Vec<Vec<FaultStep>> {
 }
 
 fn summary<'a>(hunt: &Hunt, past: &'a [Entry]) -> Summary<'a> {
-    Summary::of(
-        hunt.name(),
-        &hunt.args,
-        &hunt.space,
-        past,
-        Path::new("hunt"),
-        End::Finished,
-    )
+    Summary::of(hunt, past, Path::new("hunt"), End::Finished, 1)
 }
 
 fn untested(hunt: &Hunt, past: &[Entry]) -> String {
@@ -216,22 +209,125 @@ fn the_sweep_reaches_every_feature_and_operator_action() {
 }
 
 #[test]
-fn the_sweep_leaves_time_for_a_second_round() {
-    let hunt = hunt("").expect("the default");
-    let first = spend(&hunt, 2).remove(0);
-    let (sweep, time) = Search::new(&hunt.space, &hunt.args, &[first], Duration::MAX).forecast();
-    for run in &sweep {
-        let scenarios = Vec::from_iter(run.scenarios_within(usize::MAX));
-        println!("{} {} {} {scenarios:?}", run.length, run.workload, run.nodes);
+fn sweep_gives_every_workload_and_scenario_a_turn_before_it_tries_harder() {
+    for system in ["kvnode", "etcd"] {
+        let hunt = hunt(&format!("--system {system}")).expect(system);
+        let past = simulate(&hunt, 60, |entry| reach_all_but(Some(goal::Goal::Overlap), entry));
+        let sweep = &past[..past
+            .iter()
+            .position(|it| it.experiment.effort > 0)
+            .expect("a pursuit")];
+        for run in sweep.iter().map(|it| &it.experiment) {
+            let scenarios = Vec::from_iter(run.scenarios_within(usize::MAX));
+            println!("{} {} {} {scenarios:?}", run.length, run.workload, run.nodes);
+        }
+        let scenarios = |runs: &[Entry]| BTreeSet::from_iter(runs.iter().flat_map(Entry::scenarios));
+        assert_eq!(scenarios(sweep), scenarios(&past));
+        assert_eq!(
+            values(sweep, |it| it.workload.clone()).len(),
+            hunt.space.workloads.len()
+        );
+        assert_eq!(turns(sweep, Scenario::Absence).len(), 1);
+        assert_eq!(
+            turns(&sweep[..5], Scenario::Exercise).len(),
+            usize::from(hunt.space.config.system.exercise.is_some())
+        );
+        let seconds: f64 = sweep.iter().map(|it| it.trial.wall_s).sum();
+        assert!(
+            seconds < 2.0 * hunt.args.budget.as_secs_f64(),
+            "{system}: {seconds}"
+        );
     }
-    assert!(sweep.len() < 20, "{time:?}");
-    assert!(sweep.iter().any(|run| run.includes(Scenario::Disks)));
-    assert_eq!(
-        sweep.iter().filter(|run| run.includes(Scenario::Absence)).count(),
-        1
+}
+
+#[test]
+fn pass_says_how_much_was_not_tested() {
+    let hunt = hunt("--system etcd").expect("valid");
+    let sentence = summary(&hunt, &simulate(&hunt, 2, |_| {})).sentence;
+    let workloads = hunt.space.workloads.len();
+    let end = format!(
+        " scenarios, {} of {workloads} workloads, the crash states",
+        workloads - 1
     );
-    assert!(sweep.iter().all(|run| run.workload != "bank"));
-    assert!(runs("", 150).iter().any(|it| it.experiment.workload == "bank"));
+    assert!(
+        sentence.starts_with("VALID") && sentence.ends_with(&end),
+        "{sentence}"
+    );
+}
+
+#[test]
+fn runs_in_progress_are_not_chosen_again_and_plans_wait_for_the_first_result() {
+    let hunt = hunt("--system etcd").expect("valid");
+    let beside = |past: &[Entry]| {
+        let (search, mut running) = (
+            Search::new(&hunt.space, &hunt.args, past, Duration::MAX),
+            Vec::new(),
+        );
+        while let Some(next) = search
+            .first_beside(&Vec::from_iter(&running), Some)
+            .filter(|_| running.len() < 12)
+        {
+            running.push(next);
+        }
+        running
+    };
+    let first = beside(&[]);
+    assert!(
+        first.len() > 1
+            && first[1..]
+                .iter()
+                .all(|it| it.faults == Faults::Planned(Vec::new())),
+        "{first:?}"
+    );
+    let later = beside(&simulate(&hunt, 1, |_| {}));
+    let distinct = BTreeSet::from_iter(later.iter().map(|it| (it.scenario, &it.workload, it.nodes)));
+    assert_eq!(distinct.len(), 12, "{distinct:?}");
+}
+
+#[test]
+fn keep_going_continues_when_its_only_workload_fails_without_faults() {
+    for (flag, continues) in [("--keep-going", true), ("", false)] {
+        let hunt = hunt(&format!("--workload register {flag}")).expect("valid");
+        let past = simulate(&hunt, 1, |entry| entry.trial.verdict = Verdict::Illegal);
+        let search = Search::new(&hunt.space, &hunt.args, &past, Duration::MAX);
+        assert_eq!(search.candidates().next().is_some(), continues);
+    }
+}
+
+#[test]
+fn cluster_gets_a_crash_stage_on_one_node_with_few_writes_if_it_starts_slowly() {
+    let limits = |flags: &str, left, width, startup: Option<u64>| {
+        let (left, startup) = (Duration::from_secs(left), startup.map(Duration::from_secs));
+        let job = hunt(flags)
+            .expect(flags)
+            .crash?
+            .job(Path::new("out"), left, width, startup)?;
+        let is_limit = |word: &String| word.starts_with("--budget") || word.starts_with("--writes");
+        Some(Vec::from_iter(job.arguments.into_iter().filter(is_limit)).join(" "))
+    };
+    for (flags, left, width, startup, expected) in [
+        ("--system zookeeper:sync", 300, 3, None, None),
+        (
+            "--system zookeeper:sync",
+            260,
+            3,
+            Some(5),
+            Some("--budget=120s --writes=24"),
+        ),
+        ("--system etcd", 260, 3, Some(1), Some("--budget=120s")),
+        ("--system etcd", 260, 1, Some(1), None),
+        ("--system etcd", 150, 1, Some(1), Some("--budget=60s --writes=60")),
+        ("--system etcd", 10, 3, Some(1), None),
+        ("--system etcd --nodes 3", 260, 3, Some(1), None),
+        ("--system etcd --nodes 1", 300, 1, None, Some("--budget=60s")),
+        ("--system rabbitmq", 260, 3, Some(1), None),
+    ] {
+        assert_eq!(
+            limits(flags, left, width, startup).as_deref(),
+            expected,
+            "{flags}, {left} s, {width}"
+        );
+    }
 }
 
 #[test]
@@ -849,7 +945,7 @@ fn a_relay_reaches_a_second_minority_however_slow_the_failover() {
 
 #[test]
 fn scenarios_are_counted_by_the_result_of_their_run() {
-    let hunt = hunt("").expect("the default");
+    let hunt = hunt("--except exercise").expect("valid");
     let mut past = simulate(&hunt, 5, |_| {});
     past[1].trial.verdict = Verdict::Illegal;
     past[2].trial.verdict = Verdict::Unknown(vec!["never fired".to_owned()]);
@@ -943,7 +1039,7 @@ fn a_trigger_needs_a_sign_that_it_can_fire() {
         }
     });
     let waiting = |event| past.chunks(1).filter(|run| events(run).contains(event)).count();
-    assert_eq!([waiting("log"), waiting("rename")], [0, 2]);
+    assert_eq!([waiting("log"), waiting("rename")], [0, 1]);
     assert!(waiting("fsync") > 2);
     // No run depends on its triggers alone. A catch-up has three timed faults for each.
     let has_more = |run: &Experiment| !run.later.is_empty() || run.scenario == Scenario::Catchup;
@@ -1151,6 +1247,7 @@ fn table_lists_the_settings_that_no_run_drew() {
 
 #[test]
 fn kinds_of_doubt_decide_what_an_unknown_run_contributes() {
+    use crate::verdict::DoubtKind;
     use crate::verdict::DoubtKind::{
         CheckUndecided, FaultHadNoEffect, TooFewOperations, Unrecovered, UnrecoveredWithExcuse,
     };
@@ -1169,6 +1266,7 @@ fn kinds_of_doubt_decide_what_an_unknown_run_contributes() {
         ),
         (&[Unrecovered, FaultHadNoEffect], true, Contribution::Unrecovered),
         (&[UnrecoveredWithExcuse], true, Contribution::Inconclusive),
+        (&[DoubtKind::FailedBesideOthers], true, Contribution::Unconfirmed),
         (&[CheckUndecided], true, Contribution::RuleOpen),
     ] {
         entry.observation.doubts = doubts.to_vec();

@@ -5,7 +5,6 @@ use rand::seq::IndexedRandom;
 
 use super::experiment::{Experiment, Random};
 use super::space::{Space, Supported};
-use crate::config::ClusterKind;
 use crate::system::vary::{Params, VALUE_SIZE, assignments, can_pad};
 
 /// The value sizes of varied runs, unless the table lists its own.
@@ -17,7 +16,7 @@ const MOST_BYTES: f64 = 256e6;
 pub(super) fn applies(space: &Space) -> bool {
     let config = &space.config;
     let is_fixed = config.system.vary.values.is_empty() || space.pins.contains_key("param");
-    !is_fixed && config.cluster == ClusterKind::Lab && !config.placement.is_own()
+    !is_fixed && config.is_in_lab()
 }
 
 pub(super) fn draw(space: &Space, workload: &Supported, varied: bool, experiment: &mut Experiment) {

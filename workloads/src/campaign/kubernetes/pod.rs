@@ -129,7 +129,11 @@ impl<'a> Worker<'a> {
             fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
         }
         std::env::set_current_dir(directory)?;
-        let attempts = Attempts::new()?.with_env(spec.env.clone());
+        // A pod sees all the processors of its node, but has requested those of one cluster.
+        let mut env = spec.env.clone();
+        env.entry(crate::campaign::Jobs::VARIABLE.to_owned())
+            .or_insert("1".to_owned());
+        let attempts = Attempts::new()?.with_env(env);
         Ok(Self {
             home,
             root,

@@ -11,7 +11,7 @@ use nemesis::plan::FAULT_NAMES;
 
 use super::series::Pods;
 use super::soak::{failures, folder, remainder, seeds, settings};
-use super::{Campaign, Edition, ManyArgs, NamedRun, Tally, Trial};
+use super::{Campaign, Edition, Jobs, ManyArgs, NamedRun, Tally, Trial};
 use crate::cluster::binary::Binary;
 use crate::config::{
     ClusterKind, RunArgs, RunOptions, Settings, is_fault, is_fault_of, unsupported_by, workload,
@@ -160,6 +160,11 @@ impl Matrix {
     /// # Errors
     /// When nothing can be run, or the folder cannot be written.
     pub fn run(&self, args: &MatrixArgs) -> Result<u8> {
+        self.run_with(args, Jobs::ONE)
+    }
+
+    /// Like [`Matrix::run`], with the value of `--jobs`.
+    pub(crate) fn run_with(&self, args: &MatrixArgs, jobs: Jobs) -> Result<u8> {
         let configs: Vec<Settings> = self.0.iter().filter_map(|one| one.run.clone().ok()).collect();
         let common: Vec<String> = configs.iter().flat_map(settings).collect();
         let names_faults = !(args.nemeses.is_empty() && args.many.run.nemesis.is_empty());
@@ -177,7 +182,7 @@ impl Matrix {
         {
             return Ok(0);
         }
-        let mut campaign = Campaign::open(&args.many, &out, &edition)?;
+        let mut campaign = Campaign::open_with(&args.many, &out, &edition, jobs)?;
         let ending = campaign.execute(&tasks, pods.as_ref())?;
         let cells = self.0.iter().map(|one| {
             let tasks = seeds.clone().filter_map(|seed| one.task(seed));

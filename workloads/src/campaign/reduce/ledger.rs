@@ -21,7 +21,7 @@ const FEWEST_PASSES: usize = 3;
 /// No fault is blamed before a run of this length without faults. A fault may only hasten what the load alone causes.
 pub(super) const LONG_CALM: Duration = Duration::from_secs(15);
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Ledger {
     pub(super) runs: Vec<(Recipe, Outcome)>,
     /// The finding's own recipe, then each failing recipe that replaced the one before.

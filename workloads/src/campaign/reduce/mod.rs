@@ -3,6 +3,7 @@
 //! A seed determines the load and the faults, but not the timing of threads, sockets and disks. So `search.rs` repeats
 //! its candidates, and `ledger.rs` claims only what the counts support.
 
+mod forecast;
 mod journal;
 mod ledger;
 mod onset;
@@ -12,6 +13,7 @@ mod search;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,15 +26,16 @@ use serde::{Deserialize, Serialize};
 
 pub use released::{Answer, Candidate, Shrunk, shrink};
 
-use super::experiment::{Baseline, LiveRunner, Recipe, Subject, edition, fingerprint};
-use super::{Attempts, Executor, Journal, Results, STOPPED, forget};
+use super::experiment::{Baseline, CANDIDATE, LiveRunner, Order, Recipe, Subject, edition, fingerprint};
+use super::{Attempts, Executor, Jobs, Journal, Results, STOPPED, forget};
 use crate::config::{RunConfig, RunOptions, Settings, command_on, duration, is_in_scope, latest};
 use crate::exercise::Script;
 use crate::finding::{EXPLAINED, Finding};
-use crate::record::folder::write_whole;
+use crate::record::folder::{runs_below, write_whole};
 use crate::record::origin::{Consent, confirm_programs};
 use crate::simulation::Onset;
 use crate::verdict::absence::{Outcome, Rate, listed};
+use forecast::Forecast;
 use journal::{Trials, Tried};
 use ledger::Ledger;
 use search::Search;
@@ -148,12 +151,17 @@ impl Failing {
     /// # Errors
     /// When nothing can be run, or the folder cannot be written.
     pub fn reduce(&self, args: &ReduceArgs) -> Result<u8> {
+        self.reduce_with_jobs(args, Jobs::ONE)
+    }
+
+    /// Like [`Failing::reduce`], with the value of `--jobs`.
+    pub(crate) fn reduce_with_jobs(&self, args: &ReduceArgs, jobs: Jobs) -> Result<u8> {
         if args.fresh {
             Journal::<Tried>::begin_anew(&make(&self.folder)?.join(JOURNAL))?;
             let _ = fs::remove_file(self.folder.join(FOLDER).join(RESULT));
             let _ = fs::remove_file(self.folder.join(EXPLAINED));
         }
-        let attempts = Attempts::new()?;
+        let attempts = Attempts::new()?.with_jobs(jobs);
         let Some(reduced) = reduce_with(&self.folder, &self.config, &args.reduction, &attempts)? else {
             nemesis::say!("{STOPPED}");
             return Ok(2);
@@ -231,6 +239,7 @@ pub(crate) fn reduce_with(
     // The ledger decides again which other symptoms belong to the finding.
     let mut live = LiveRunner::new(executor, config, subject.finding.all_symptoms()[..1].to_vec());
     let mut journal = Journal::<Tried>::open(&out.join(JOURNAL), &edition(config)?)?;
+    remove_leftovers(executor.store, journal.entries());
     let onset = onset::find(
         &subject,
         &live.executor,
@@ -238,12 +247,14 @@ pub(crate) fn reduce_with(
         args.reduce_budget / 2,
     )?;
     let (ledger, complete) = experiment(&subject, onset, &mut live, &mut journal, args.tries.into())?;
+    live.cancel_ahead();
     if attempts.interrupted() {
         return Ok(None);
     }
     let (best, plan) = (ledger.best(), out.join("plan.json"));
     let rate = ledger.rate(best);
     let kept = keep_examples(journal.entries(), best, live.executor.store);
+    remove_leftovers(executor.store, journal.entries());
     let reduced = Reduced {
         from: Size::of(&subject.executed),
         to: Size::of(best),
@@ -305,7 +316,7 @@ fn experiment(
     let was_slow = Trials(journal.entries()).is_only_slow();
     // A fault that the system does not promise to survive would cause a failure of its own.
     let is_fair = |recipe: &Recipe| recipe.faults().iter().all(|fault| is_in_scope(system, fault));
-    let mut runner = |recipe: &Recipe| {
+    let mut run = |recipe: &Recipe, forecast: &Forecast| {
         if is_fair(&original) && !is_fair(recipe) {
             return Ok(Some(Outcome::Broken("outside [scope]".to_owned())));
         }
@@ -313,33 +324,54 @@ fn experiment(
         if trials.is_only_slow() && !was_slow {
             return Ok(None);
         }
-        let may_shorten = live.config.simulation.is_none() && !trials.needs_full_limit(recipe, tries);
-        live.recovery_limit = short_limit.filter(|_| may_shorten);
-        live.short_wait = may_shorten && live.config.own.is_some();
-        let note = live
-            .recovery_limit
+        let order = |recipe: Recipe| {
+            let may_shorten = live.config.simulation.is_none() && !trials.needs_full_limit(&recipe, tries);
+            Order {
+                recovery_limit: short_limit.filter(|_| may_shorten),
+                short_wait: may_shorten && live.config.own.is_some(),
+                ..recipe.into()
+            }
+        };
+        let following = forecast.following(live.lookahead()).into_iter();
+        let following = following.filter(|it| is_fair(it) || !is_fair(&original));
+        let orders = Vec::from_iter([recipe.clone()].into_iter().chain(following).map(order));
+        let Order {
+            recovery_limit,
+            short_wait,
+            ..
+        } = orders[0];
+        let note = recovery_limit
             .map(|it| format!(", {it:.0?} to recover"))
             .unwrap_or_default();
-        let (required, started) = (trials.required_of(recipe), Instant::now());
-        let Some((run, folder)) = live.run(&format!("{recipe}{note}"), recipe, &required)? else {
+        let required = trials.required_of(recipe);
+        let Some((run, folder)) = live.run_first(&format!("{recipe}{note}"), &orders, &required)? else {
             return Ok(None);
         };
         let outcome = required.judge(&run);
-        let failed_at_once = outcome.is_failure() && started.elapsed() < recipe.length() + SHORTEST_RECOVERY;
+        let failed_at_once = outcome.is_failure() && live.took < recipe.length() + SHORTEST_RECOVERY;
         folder.iter().for_each(|run| super::keep::drop_data(run));
         journal.keep(Tried {
             recipe: recipe.clone(),
             outcome: outcome.clone(),
             folder,
             reached: run.reached,
-            has_short_limit: live.recovery_limit.is_some() || live.short_wait && !failed_at_once,
+            has_short_limit: recovery_limit.is_some() || short_wait && !failed_at_once,
         })?;
-        Ok(Some(outcome))
+        anyhow::Ok(Some(outcome))
     };
+    let proof_start = subject.proof()[0];
+    let mut forecast = Forecast {
+        start: ledger.clone(),
+        proof_start,
+        tries,
+        outcomes: Vec::new(),
+    };
+    let mut runner =
+        |recipe: &Recipe| run(recipe, &forecast).inspect(|it| forecast.outcomes.push(it.clone()));
     let search = Search {
         runner: &mut runner,
         ledger: &mut ledger,
-        proof_start: subject.proof()[0],
+        proof_start,
         tries,
         is_cut_short: false,
     };
@@ -351,6 +383,25 @@ fn experiment(
         return experiment(subject, onset, live, journal, tries);
     }
     Ok((ledger, complete))
+}
+
+/// Deletes the plans of the runs in `store`, and the runs that a killed reduction left outside its journal.
+fn remove_leftovers(store: &Path, journal: &[Tried]) {
+    let known = BTreeSet::from_iter(
+        journal
+            .iter()
+            .filter_map(|it| it.folder.as_ref()?.canonicalize().ok()),
+    );
+    runs_below(store)
+        .iter()
+        .filter(|run| !known.contains(*run))
+        .for_each(|run| forget(store, run));
+    super::keep::sweep(store, &known);
+    for file in fs::read_dir(store).into_iter().flatten().flatten() {
+        if file.file_name().to_string_lossy().starts_with(CANDIDATE) {
+            let _ = fs::remove_file(file.path());
+        }
+    }
 }
 
 /// Deletes the runs in `store`, except for one with each other symptom and a failure of `best`, which it returns.

@@ -98,6 +98,28 @@ fn certain_bug_gets_its_weakest_fault_and_its_file_within_three_minutes() {
 }
 
 #[test]
+fn forecast_names_most_runs_before_the_search_asks_for_them() {
+    let (proof_start, outcomes) = (Duration::from_secs(26), Vec::new());
+    let mut forecast = Forecast {
+        start: ledger(),
+        proof_start,
+        tries: 3,
+        outcomes,
+    };
+    let (mut outcome, mut expected, mut hits) = (bug(1, unsynced_log), Vec::new(), 0);
+    let (_, left) = search(&mut ledger(), 1e4, |recipe| {
+        hits += usize::from(expected.contains(recipe));
+        expected = forecast.following(4);
+        assert!(expected.len() <= 4);
+        let outcome = outcome(recipe);
+        forecast.outcomes.push(Some(outcome.clone()));
+        outcome
+    });
+    let runs = forecast.outcomes.len();
+    assert!(left > 0.0 && hits * 2 > runs, "{hits} of {runs}");
+}
+
+#[test]
 fn resumed_search_ends_like_an_uninterrupted_one() {
     let (mut whole, mut resumed) = (ledger(), ledger());
     let (expected, _) = search(&mut whole, 1e4, bug(1, unsynced_log));

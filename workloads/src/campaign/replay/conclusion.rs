@@ -29,9 +29,10 @@ pub(super) fn conclusion(decision: &Decision, before: Rate, now: Rate, waived: &
         Decision::WeakerCheck => "`ignore`, the rule or the consistency model has changed, and now accepts the finding's own \
             history. If the old one was mistaken, there was no bug; otherwise restore it"
             .to_owned(),
-        Decision::Unmeasured => "the finding has never come back, so passes show nothing. Increase --budget, give \
-            --original, or replay it on the unfixed system first"
+        Decision::Unmeasured => "the finding has never come back, so passes show nothing. Give the unfixed system \
+            with --original, or replay the finding on that first, if need be with a larger --budget"
             .to_owned(),
+        Decision::Unconfirmed => "a run failed beside other runs, but not alone. Replay it with --jobs 1".to_owned(),
         Decision::TooFewPasses(needed) => format!(
             "it takes {needed} passes to show a fix. Increase --budget. More failures of the unfixed system, from \
              `reduce` or `replay`, may lower that number"

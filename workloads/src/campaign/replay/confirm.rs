@@ -21,6 +21,10 @@ const MOST_ADDED: Duration = Duration::from_secs(60);
 
 /// The decision, after enough runs of the recipe `passed` have passed. Adds what remains open to `live.not_checked`.
 pub(super) fn confirm(subject: &Subject, live: &mut LiveRunner<'_>, passed: &Recipe) -> Result<Decision> {
+    live.cancel_ahead();
+    if live.has_unconfirmed_failure {
+        return Ok(Decision::Unconfirmed);
+    }
     let (config, finding) = (live.config, &subject.finding);
     // A campaign may have deleted the history to save space.
     let history = History::open(subject.folder.join("history.jsonl"), &Default::default()).ok();
@@ -135,14 +139,12 @@ fn run_own(
 }
 
 /// The recipe with enough load before its faults for so many `operations`, and a quarter more, if each takes `pace`.
-fn with_time_for(operations: u64, mut recipe: Recipe, pace: Duration) -> Recipe {
+fn with_time_for(operations: u64, recipe: Recipe, pace: Duration) -> Recipe {
     let lacking = pace
         .mul_f64(1.25 * operations as f64)
         .saturating_sub(recipe.length());
     let added = Duration::from_secs_f64(lacking.min(MOST_ADDED).as_secs_f64().ceil());
-    recipe.plan.steps.iter_mut().for_each(|step| step.at.0 += added);
-    recipe.plan.length.0 += added;
-    recipe
+    recipe.delayed(added)
 }
 
 #[cfg(test)]

@@ -156,7 +156,7 @@ impl CrashReplay {
             arguments: [self.arguments(system), vec![format!("--enough={enough}")]].concat(),
             estimate: Duration::ZERO,
             timeout: left(),
-            log: None,
+            ..Job::default()
         };
         let Some(ran) = executor.run(&job)? else {
             return Ok(None);
@@ -192,6 +192,7 @@ impl CrashReplay {
             Observation {
                 outcome,
                 reached: now.situations.into_keys().collect(),
+                is_varied: false,
             },
             ran.folder,
         )))

@@ -4,6 +4,7 @@ mod conclusion;
 mod confirm;
 mod crash;
 mod simulated;
+mod variation;
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -15,10 +16,10 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 
 use super::experiment::{
-    Baseline, Exact, LiveRunner, Recipe, Subject, announce, findings_of, fingerprint, is_untouched,
+    Baseline, Exact, LiveRunner, Order, Recipe, Subject, announce, findings_of, fingerprint, is_untouched,
     keep_if_telling,
 };
-use super::{Attempts, Executor};
+use super::{Attempts, Executor, Jobs};
 use crate::config::{Settings, duration, latest};
 use crate::finding::{KnownBug, Signature, principal};
 use crate::record::folder::results_below;
@@ -54,6 +55,8 @@ pub(crate) struct ReplayArgs {
     /// Stop after the fewest passes that show a fix. They do not exclude a bug that has only become rarer
     #[arg(long)]
     quick: bool,
+    #[command(flatten)]
+    jobs: Jobs,
     /// Count passes that lack this situation, such as `failover`, because the fix removes it. `changed-files` states
     /// that the fix is in a file that no command names, such as a library. Repeatable
     #[arg(long, value_name = "SITUATION")]
@@ -192,7 +195,7 @@ impl<'a> Session<'a> {
         nemesis::say!("replaying `{bug}`");
         Ok(Self {
             args,
-            attempts: Attempts::new()?,
+            attempts: Attempts::new()?.with_jobs(args.jobs),
             store,
             started: Instant::now(),
         })
@@ -242,19 +245,24 @@ impl<'a> Session<'a> {
         evidence: &mut Evidence,
         mut target: Side<'_>,
         original: Option<Result<Side<'_>>>,
-        is_untouched: bool,
+        [is_untouched, is_changed]: [bool; 2],
         confirm: impl FnOnce() -> Result<(Decision, BTreeSet<String>)>,
     ) -> Result<u8> {
         let complain = |why: &anyhow::Error| nemesis::say!("cannot run the original: {why:#}");
         let (args, original) = (self.args, original.and_then(|it| it.inspect_err(complain).ok()));
         if evidence.rate().failed == 0 && original.is_none() {
-            nemesis::say!(
-                "  its rate here is not known yet. If this system is already fixed, add --original with one that is not"
-            );
+            let advice = match is_changed {
+                true => {
+                    "and the system has changed, so no run can show a fix. For that, add --original with the unfixed system"
+                }
+                false => "yet. If this system is already fixed, add --original with one that is not",
+            };
+            nemesis::say!("  its rate here is not known {advice}");
         }
         let terms = Terms {
             waived: &args.waive,
             is_untouched,
+            is_changed,
             has_spare_time: &|| !args.quick && (args.budget.is_some() || self.started.elapsed() < SPARE_TIME),
         };
         let (mut decision, before, mut now) = decide(evidence, &mut target, original, &terms)?;
@@ -309,7 +317,7 @@ fn replay_crash(finding: &CrashReplay, args: &ReplayArgs) -> Result<u8> {
         &mut baseline.evidence,
         side("run", args.system.clone())?,
         original,
-        false,
+        [false; 2],
         || Ok((Decision::Gone, finding.not_checked.take())),
     )?;
     baseline.write(&finding.folder)?;
@@ -340,13 +348,33 @@ impl RunReplay {
         let session = Session::start(args, store, bug)?;
         let (executor, recipe) = (session.executor(), &self.baseline.recipe.clone());
         let runner = |config| LiveRunner::new(executor, config, self.subject.finding.all_symptoms());
+        let (live, evidence) = (RefCell::new(runner(&self.target)), &mut self.baseline.evidence);
+        live.borrow_mut().awaits_verdict = true;
         let side = |name, config| {
-            let mut live = runner(config);
+            let mut live = live.borrow().beside(config);
             let run = move |label: &str, required: &Required| live.run(label, recipe, required);
             anyhow::Ok(session.side(name, fingerprint(config)?, run))
         };
-        let (live, evidence) = (RefCell::new(runner(&self.target)), &mut self.baseline.evidence);
-        let run = |label: &str, required: &Required| live.borrow_mut().run(label, recipe, required);
+        let original = self.original.as_ref().filter(|_| args.system != args.original);
+        let may_vary =
+            !args.quick && self.target.script.is_none() && (evidence.rate().failed > 0 || original.is_some());
+        let mut done = 0;
+        let run = |label: &str, required: &Required| {
+            let mut live = live.borrow_mut();
+            let spent = session
+                .started
+                .elapsed()
+                .div_duration_f64(args.budget.unwrap_or(BUDGET));
+            let order = |number| Order {
+                variation: variation::of_run(number, spent) * u64::from(may_vary && live.awaits_verdict),
+                ..recipe.clone().into()
+            };
+            // The first run often decides, and then needs no confirmation.
+            let ahead = if done == 0 { 0 } else { live.lookahead() as u64 };
+            done += 1;
+            let orders = Vec::from_iter((done..=done + ahead).map(order));
+            live.run_first(label, &orders, required)
+        };
         let mut target = session.side("run", fingerprint(&self.target)?, run);
         if args.simulate {
             return simulated::bring_in(runner(&self.target), recipe);
@@ -356,6 +384,7 @@ impl RunReplay {
                 super::reduce::update_reports(folder, &self.target);
             }
             if outcome.is_failure() {
+                live.borrow_mut().awaits_verdict = false;
                 if evidence.rate().failed == 0 {
                     nemesis::say!(
                         "measuring its rate with other timing, to judge a fix by (Ctrl-C skips this)"
@@ -375,13 +404,14 @@ impl RunReplay {
             Some(script) => nemesis::say!("  with {}", script.display()),
             None => nemesis::say!("  with {recipe}"),
         }
-        let original = self.original.as_ref().filter(|_| args.system != args.original);
         let is_untouched = args.system.is_none() && is_untouched(folder, &self.target)?;
+        // Outside the lab, the files of a system are not known.
+        let is_changed = !is_untouched && evidence.place.is_empty() && self.target.is_in_lab();
         let code = session.count(
             evidence,
             target,
             original.map(|it| side(ORIGINAL, it)),
-            is_untouched,
+            [is_untouched, is_changed],
             || {
                 let mut live = live.borrow_mut();
                 let decision = confirm::confirm(&self.subject, &mut live, recipe)?;

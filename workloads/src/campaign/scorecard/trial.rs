@@ -159,7 +159,7 @@ impl Plan {
             arguments: self.arguments(),
             estimate: self.at_most(),
             timeout: self.at_most() + HUNG,
-            log: None,
+            ..Job::default()
         })?;
         let Some(ran) = ran else { return Ok(None) };
         if ran.code == Some(254) {

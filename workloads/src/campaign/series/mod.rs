@@ -2,7 +2,7 @@
 
 mod pods;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,9 +14,11 @@ use clap::Args;
 use super::reduce;
 use super::reduce::{Reduced, ReductionArgs};
 use super::{
-    Attempts, Edition, Ending, Executor, Job, Journal, Ran, Strategy, Trial, Verdict, keep, timeout_of,
+    Attempts, Edition, Ending, Executor, Finished, Job, Jobs, Journal, Limit, Ran, Strategy, Trial, Verdict,
+    keep, timeout_of,
 };
 use crate::config::{RunArgs, RunConfig, RunOptions, Settings, command_on, duration};
+use crate::verdict::company::Review;
 pub(crate) use pods::Pods;
 
 /// The estimated time that a run takes in addition to its load, for budgeting.
@@ -94,6 +96,16 @@ impl<'a> Campaign<'a> {
     /// # Errors
     /// When the folder cannot be read or written, is in use, or holds runs of another edition.
     pub fn open(args: &'a ManyArgs, out: &'a Path, edition: &Edition) -> Result<Self> {
+        Self::open_with(args, out, edition, Jobs::ONE)
+    }
+
+    /// Like [`Campaign::open`], with the value of `--jobs`.
+    pub(super) fn open_with(
+        args: &'a ManyArgs,
+        out: &'a Path,
+        edition: &Edition,
+        jobs: Jobs,
+    ) -> Result<Self> {
         let runs = out.join("runs");
         fs::create_dir_all(&runs).with_context(|| {
             format!(
@@ -112,7 +124,7 @@ impl<'a> Campaign<'a> {
             out,
             runs,
             journal,
-            attempts: Arc::new(Attempts::new()?),
+            attempts: Arc::new(Attempts::new()?.with_jobs(jobs)),
             begun: Instant::now(),
         };
         let known: BTreeSet<PathBuf> = campaign
@@ -202,8 +214,12 @@ impl<'a> Campaign<'a> {
             position: 0,
             width: tasks.iter().map(|task| task.name.len()).max().unwrap_or(0),
             skipped: 0,
+            to_reduce: VecDeque::new(),
         };
-        let ending = executor.execute(&mut remaining)?;
+        let ending = executor.execute(
+            Limit::of(attempts.jobs, tasks.iter().map(|it| &it.config)),
+            &mut remaining,
+        )?;
         Ok(Ending {
             left_out: ending.left_out + remaining.skipped,
             interrupted: attempts.interrupted(),
@@ -222,7 +238,7 @@ impl<'a> Campaign<'a> {
             arguments: task.config.arguments(),
             estimate,
             timeout: timeout_of(&task.config),
-            log: None,
+            ..Job::default()
         }
     }
 
@@ -235,6 +251,11 @@ impl<'a> Campaign<'a> {
     /// Prints a run's line and writes it to the journal.
     fn keep(&mut self, label: &str, trial: &Trial) -> Result<()> {
         nemesis::say!("{label}  {}", trial.line());
+        if trial.verdict == Verdict::Illegal && is_first_violation(self.journal.entries(), trial) {
+            self.folder(trial)
+                .iter()
+                .for_each(|folder| super::bugs::print_proof(folder));
+        }
         if trial.verdict != Verdict::Valid {
             nemesis::say!("{:11}reproduce with: {}", "", self.command(trial));
         }
@@ -261,17 +282,19 @@ impl<'a> Campaign<'a> {
         keep::thin_out(&valid);
     }
 
-    /// Reduces an invalid trial that is not yet reduced. Without `--reduce`, only the first is reduced, within the
-    /// campaign's remaining budget.
+    /// Without `--reduce`, only the first invalid trial is reduced.
+    fn wants_reduction(&self, trial: &Trial) -> bool {
+        let is_chosen = self.args.reduce || is_first_violation(self.journal.entries(), trial);
+        !self.args.no_reduce && trial.verdict == Verdict::Illegal && is_chosen
+    }
+
+    /// Reduces an invalid trial that is not yet reduced. Without `--reduce`, that takes from the campaign's budget.
     fn reduce(&self, task: &NamedRun, trial: &Trial) -> Result<()> {
-        if self.args.no_reduce || trial.verdict != Verdict::Illegal || self.attempts.interrupted() {
+        if !self.wants_reduction(trial) || self.attempts.interrupted() {
             return Ok(());
         }
         let mut reduction = self.args.reduction.clone();
         if !self.args.reduce {
-            if !is_first_violation(self.journal.entries(), trial) {
-                return Ok(());
-            }
             if let Some(budget) = self.args.budget {
                 let left = budget.saturating_sub(self.begun.elapsed());
                 reduction.reduce_budget = reduction.reduce_budget.min(left);
@@ -304,18 +327,37 @@ struct Remaining<'c, 'a> {
     found: bool,
     /// Tasks that `--stop-on-first` skipped.
     skipped: usize,
+    /// The invalid runs whose reduction has not been considered yet.
+    to_reduce: VecDeque<&'c NamedRun>,
 }
 
 impl<'c> Strategy for Remaining<'c, '_> {
     type Pending = (&'c NamedRun, String);
 
-    fn next(&mut self) -> Result<Option<(Job, Self::Pending)>> {
-        while let Some(task) = self.tasks.get(self.position) {
+    fn next(&mut self, running: &[&Self::Pending], _: usize) -> Result<Option<(Job, Self::Pending)>> {
+        loop {
+            // A reduction has the machine to itself.
+            if !self.to_reduce.is_empty() && !running.is_empty() {
+                return Ok(None);
+            }
+            while let Some(task) = self.to_reduce.pop_front() {
+                self.campaign
+                    .judged(task)
+                    .map(|trial| self.campaign.reduce(task, trial))
+                    .transpose()?;
+            }
+            let Some(task) = self
+                .tasks
+                .get(self.position)
+                .filter(|_| !self.campaign.attempts.interrupted())
+            else {
+                return Ok(None);
+            };
             self.position += 1;
-            if let Some(trial) = self.campaign.judged(task) {
+            if self.campaign.judged(task).is_some() {
                 // The task has run already, but its reduction may have been interrupted.
-                self.campaign.reduce(task, trial)?;
-            } else if self.found && self.campaign.args.stop_on_first {
+                self.queue_reduction(task);
+            } else if self.is_decided() {
                 self.skipped += 1;
             } else {
                 let width = self.width;
@@ -323,14 +365,34 @@ impl<'c> Strategy for Remaining<'c, '_> {
                 return Ok(Some((self.campaign.job(task, label.clone()), (task, label))));
             }
         }
-        Ok(None)
+    }
+
+    fn review(&self, (task, _): &Self::Pending, run: &Finished) -> Review {
+        run.review(&task.config, true)
+    }
+
+    fn is_decided(&self) -> bool {
+        self.found && self.campaign.args.stop_on_first
     }
 
     fn record(&mut self, (task, label): Self::Pending, ran: Ran) -> Result<()> {
         let trial = Trial::of(&task.config, ran, &self.campaign.runs);
         self.found |= trial.verdict == Verdict::Illegal;
         self.campaign.keep(&label, &trial)?;
-        self.campaign.reduce(task, &trial)
+        self.queue_reduction(task);
+        Ok(())
+    }
+}
+
+impl<'c> Remaining<'c, '_> {
+    fn queue_reduction(&mut self, task: &'c NamedRun) {
+        if self
+            .campaign
+            .judged(task)
+            .is_some_and(|trial| self.campaign.wants_reduction(trial))
+        {
+            self.to_reduce.push_back(task);
+        }
     }
 }
 

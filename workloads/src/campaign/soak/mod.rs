@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 use super::bugs::Bugs;
 use super::reduce::Reduced;
 use super::series::Pods;
-use super::{Campaign, Edition, Ending, ManyArgs, NamedRun, STOPPED, Tally, Trial, Verdict};
+use super::{Campaign, Edition, Ending, Jobs, ManyArgs, NamedRun, STOPPED, Tally, Trial, Verdict};
 use crate::config::{RunConfig, RunOptions, Settings};
 use crate::record::folder::write_whole;
 
@@ -42,11 +42,11 @@ pub fn run(config: RunConfig, args: &SoakArgs) -> Result<u8> {
 /// # Errors
 /// As [`run`].
 pub fn run_with(config: RunConfig, args: &SoakArgs, options: &RunOptions) -> Result<u8> {
-    repeat(Settings::from_released(&config, options)?, args)
+    repeat(Settings::from_released(&config, options)?, args, Jobs::ONE)
 }
 
 /// See [`run`].
-pub(crate) fn repeat(config: Settings, args: &SoakArgs) -> Result<u8> {
+pub(crate) fn repeat(config: Settings, args: &SoakArgs, jobs: Jobs) -> Result<u8> {
     let configs = std::slice::from_ref(&config);
     let pods = Pods::new("soak", &args.many, configs, !args.many.run.nemesis.is_empty())?;
     let edition = match &pods {
@@ -68,7 +68,7 @@ pub(crate) fn repeat(config: Settings, args: &SoakArgs) -> Result<u8> {
     {
         return Ok(0);
     }
-    let mut campaign = Campaign::open(&args.many, &out, &edition)?;
+    let mut campaign = Campaign::open_with(&args.many, &out, &edition, jobs)?;
     let ending = campaign.execute(&tasks, pods.as_ref())?;
     let trials: Vec<&Trial> = tasks.iter().filter_map(|task| campaign.trial_of(task)).collect();
     let tally = Tally::of(trials.iter().copied());

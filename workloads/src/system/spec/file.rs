@@ -212,6 +212,8 @@ pub(in crate::system) struct RawSystem {
     revisions: Revisions,
     #[serde(default)]
     retention: bool,
+    #[serde(default)]
+    parallel_runs: bool,
     scans: Option<ScanPromise>,
     snapshot_log: Option<String>,
     #[serde(default)]
@@ -313,6 +315,7 @@ impl From<RawSystem> for SystemSpec {
             workloads: raw.workload,
             revisions: raw.revisions,
             retention: raw.retention,
+            allows_parallel_runs: raw.parallel_runs,
             scans: raw.scans,
             snapshot_log: raw.snapshot_log,
             is_piped: false,

@@ -61,6 +61,8 @@ pub(crate) struct SystemSpec {
     pub(crate) revisions: Revisions,
     /// Whether a log may delete its oldest messages.
     pub(crate) retention: bool,
+    /// Whether two clusters in the lab share no file and no server.
+    pub(crate) allows_parallel_runs: bool,
     /// What scans promise. Without it, an operation `scan` belongs to a workload of the user.
     pub(crate) scans: Option<ScanPromise>,
     /// A part of the line that a node logs when it receives a snapshot.
@@ -257,6 +259,7 @@ impl SystemSpec {
             workloads: BTreeMap::new(),
             revisions: Revisions::default(),
             retention: false,
+            allows_parallel_runs: false,
             scans: None,
             snapshot_log: None,
             is_piped: false,

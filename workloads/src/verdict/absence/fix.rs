@@ -16,6 +16,8 @@ use crate::verdict::situation::Situation;
 const FAILURES: usize = 3;
 /// Once the bug is back, its rate is measured in at most this many runs.
 const MOST_MEASURED: usize = 10;
+/// A changed system whose bug has no rate gets this many runs. They can show that the bug is back, but never a fix.
+const MOST_UNMEASURED: usize = 3;
 /// Precedes the fingerprint of a system that has failed and then only passed, perhaps after a fix in another file.
 const SET_ASIDE: char = '?';
 
@@ -106,6 +108,8 @@ pub(crate) struct Terms<'a> {
     pub(crate) waived: &'a [Waiver],
     /// Whether the system is known to have the files of the finding's own run.
     pub(crate) is_untouched: bool,
+    /// Whether it is known to have other files, in the place where the finding was made.
+    pub(crate) is_changed: bool,
     /// Whether there is time for more than the fewest passes.
     pub(crate) has_spare_time: &'a dyn Fn() -> bool,
 }
@@ -141,6 +145,14 @@ impl Side<'_> {
         self.runs.iter().map(|it| Rate::of([&required.judge(it)])).sum()
     }
 
+    /// The passes that the bug's rate applies to. A varied run may show the bug much less often.
+    fn exact_passes(&self, required: &Required) -> usize {
+        self.runs
+            .iter()
+            .filter(|it| !it.is_varied && required.judge(it).is_pass())
+            .count()
+    }
+
     /// The last outcome, if so many runs in a row have neither passed nor failed that more would be wasted.
     fn obstacle(&self, required: &Required) -> Option<Outcome> {
         let outcomes = self.runs.iter().rev().map(|it| required.judge(it));
@@ -171,6 +183,8 @@ pub(crate) enum Decision {
     WeakerCheck,
     /// The bug has never come back, so its rate is not known.
     Unmeasured,
+    /// A run failed beside others, but not alone.
+    Unconfirmed,
     /// The budget ended before this many passes.
     TooFewPasses(usize),
 }
@@ -203,6 +217,13 @@ pub(crate) fn decide(
         {
             evidence.add(&original.fingerprint, &run);
         }
+        if terms.is_changed
+            && original.is_none()
+            && evidence.rate().failed == 0
+            && target.runs.len() >= MOST_UNMEASURED
+        {
+            break;
+        }
         // A rate from elsewhere proves nothing, but tells when to give up.
         let rate = match evidence.rate() {
             Rate { failed: 0, .. } => evidence.affected().map(|(_, rate)| rate).sum(),
@@ -216,6 +237,7 @@ pub(crate) fn decide(
             }
             && target.runs.len() >= enough
             && target.rate(&terms.required(evidence)).runs >= enough
+            && target.exact_passes(&terms.required(evidence)) >= *passes.start()
         {
             break;
         }
@@ -253,7 +275,9 @@ fn conclude(evidence: &Evidence, target: &Side<'_>, terms: &Terms<'_>) -> Decisi
         None if evidence.place.is_empty() => Decision::Unmeasured,
         None => Decision::NotReproducedHere,
         Some(_) if has_failed && !terms.waived.contains(&Waiver::ChangedFiles) => Decision::Unchanged,
-        Some(passes) if now.runs < *passes.start() => Decision::TooFewPasses(*passes.start()),
+        Some(passes) if target.exact_passes(&required) < *passes.start() => {
+            Decision::TooFewPasses(*passes.start())
+        }
         Some(_) => Decision::Gone,
     }
 }

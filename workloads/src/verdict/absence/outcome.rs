@@ -12,12 +12,18 @@ use crate::verdict::situation::Situation;
 pub(crate) struct Observation {
     pub(crate) outcome: Outcome,
     pub(crate) reached: BTreeSet<Situation>,
+    /// Whether it had another seed and other fault times than the runs that measured the rate.
+    pub(crate) is_varied: bool,
 }
 
 impl From<Outcome> for Observation {
     fn from(outcome: Outcome) -> Self {
         let reached = BTreeSet::new();
-        Self { outcome, reached }
+        Self {
+            outcome,
+            reached,
+            is_varied: false,
+        }
     }
 }
 

@@ -10,6 +10,7 @@ const SEEDS: u64 = 2000;
 const PATIENT: Terms<'static> = Terms {
     waived: &[],
     is_untouched: false,
+    is_changed: false,
     has_spare_time: &|| true,
 };
 const HURRIED: Terms<'static> = Terms {
@@ -25,6 +26,7 @@ fn observed(fails: bool, reached: &[&str]) -> Observation {
             Outcome::Passed
         },
         reached: reached.iter().map(|it| it.parse().expect(it)).collect(),
+        is_varied: false,
     }
 }
 
@@ -125,6 +127,43 @@ fn budget_lowers_the_passes_but_never_below_ten() {
     assert_eq!(after(99, &HURRIED), (Decision::Gone, 10));
     assert_eq!(after(12, &PATIENT), (Decision::Gone, 12));
     assert_eq!(after(9, &PATIENT), (Decision::TooFewPasses(10), 9));
+}
+
+#[test]
+fn varied_passes_do_not_count_towards_the_fewest() {
+    let varied = Observation {
+        is_varied: true,
+        ..observed(false, &[])
+    };
+    let after = |budget, terms| {
+        let runs = [observed(false, &[]), varied.clone()]
+            .into_iter()
+            .cycle()
+            .take(budget);
+        replay(&mut measured(20, 20), side("new", runs), terms)
+    };
+    assert_eq!(after(99, &PATIENT), (Decision::Gone, 30));
+    assert_eq!(after(99, &HURRIED), (Decision::Gone, 19));
+    assert_eq!(after(18, &PATIENT), (Decision::TooFewPasses(10), 18));
+}
+
+#[test]
+fn changed_system_without_a_rate_gets_only_a_few_runs() {
+    let changed = Terms {
+        is_changed: true,
+        ..PATIENT
+    };
+    assert_eq!(
+        replay(&mut Evidence::default(), sound("new"), &changed),
+        (Decision::Unmeasured, 3)
+    );
+    assert_eq!(
+        replay(&mut measured(3, 3), sound("new"), &changed),
+        (Decision::Gone, 30)
+    );
+    let original = Some(flaky("old", 0.5, 1));
+    let (decision, ..) = decide(&mut Evidence::default(), &mut sound("new"), original, &changed).unwrap();
+    assert_eq!(decision, Decision::Gone);
 }
 
 #[test]

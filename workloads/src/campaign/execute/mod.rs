@@ -1,0 +1,236 @@
+//! Starts the runs of all commands with many runs. A [`Strategy`] chooses each run from the results so far. The
+//! [`Executor`] keeps as many in progress as its [`Limit`] allows, enforces the time budget and handles Ctrl-C.
+//!
+//! Invariants:
+//! - Each run that a strategy offers is recorded at most once.
+//! - A result that the other runs may have caused is repeated alone before the strategy gets it.
+
+mod limit;
+mod pool;
+mod progress;
+#[cfg(test)]
+mod tests;
+mod usage;
+
+use std::collections::VecDeque;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+
+pub(crate) use limit::{Jobs, Limit};
+pub(crate) use pool::{Finished, Pool, Ticket};
+pub(crate) use progress::spinner;
+
+use super::child::{Attempts, Ran, bound};
+use super::results::{Results, Verdict};
+use super::stop::Stop;
+use crate::config::Settings;
+use crate::verdict::company::{Demands, Review};
+use crate::verdict::{DoubtKind, Validity};
+use crate::workload::Workload;
+
+/// What a command prints when Ctrl-C has stopped it.
+pub(crate) const STOPPED: &str = "stopped; repeat the command to resume";
+/// How often a finding is repeated alone before it counts as unconfirmed.
+const CONFIRMATIONS: usize = 2;
+
+/// Chooses runs and records their results.
+pub(crate) trait Strategy {
+    /// What the strategy needs in order to record a run.
+    type Pending;
+
+    /// The next run, beside those that are `running`, of at most `width` at once. After `None` it is asked again when
+    /// one of them has ended. A run that does not fit the budget is dropped without a call of [`Strategy::record`], and
+    /// must not be offered again.
+    fn next(&mut self, running: &[&Self::Pending], width: usize) -> Result<Option<(Job, Self::Pending)>>;
+
+    /// Whether a run counts as it is.
+    fn review(&self, pending: &Self::Pending, run: &Finished) -> Review;
+
+    /// Takes the result of a run. Runs may end in any order.
+    fn record(&mut self, pending: Self::Pending, ran: Ran) -> Result<()>;
+
+    /// Whether the runs in progress are no longer needed.
+    fn is_decided(&self) -> bool;
+}
+
+/// A run to start.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Job {
+    /// Its name beside the progress spinner.
+    pub(crate) label: String,
+    /// The arguments of `workloads`, without `--store`.
+    pub(crate) arguments: Vec<String>,
+    /// How much of the budget must be left for it to start.
+    pub(crate) estimate: Duration,
+    /// The time after which it counts as hung and is killed.
+    pub(crate) timeout: Duration,
+    /// How long its cluster may take to start, if less than usual.
+    pub(crate) start_limit: Option<Duration>,
+    /// When it is stopped as by Ctrl-C. What it has done by then is checked and recorded.
+    pub(crate) stop: Option<Stop>,
+    /// A file for its standard output.
+    pub(crate) log: Option<PathBuf>,
+    /// Its results directory, if that is not the executor's.
+    pub(crate) store: Option<PathBuf>,
+}
+
+/// How a series of runs ended.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Ending {
+    /// Runs that were skipped because of `--budget` or `--stop-on-first`.
+    pub left_out: usize,
+    /// A signal stopped the series.
+    pub interrupted: bool,
+}
+
+/// Starts runs.
+#[derive(Clone, Copy)]
+pub(crate) struct Executor<'a> {
+    pub(crate) attempts: &'a Attempts,
+    /// The results directory of the runs.
+    pub(crate) store: &'a Path,
+    /// When the time budget ends.
+    pub(crate) deadline: Option<Instant>,
+}
+
+impl Executor<'_> {
+    /// Executes the runs of `strategy` until it has no more, or a signal arrives.
+    pub(crate) fn execute<S: Strategy>(&self, limit: Limit, strategy: &mut S) -> Result<Ending> {
+        let (mut pool, mut left_out) = (Pool::new(*self, limit), 0);
+        let mut running: Vec<(Ticket, Job, S::Pending)> = Vec::new();
+        // The runs that wait for the machine to be free. No other starts meanwhile.
+        let mut suspects: VecDeque<(Review, Finished, Job, S::Pending)> = VecDeque::new();
+        loop {
+            if !(running.is_empty() && suspects.is_empty()) && strategy.is_decided() {
+                left_out += running.len() + suspects.len();
+                pool.cancel(&Vec::from_iter(running.drain(..).map(|(ticket, ..)| ticket)));
+                suspects.drain(..).for_each(|(_, run, ..)| run.discard());
+            }
+            while suspects.is_empty()
+                && pool.has_room()
+                && !self.attempts.interrupted()
+                && let Some((job, pending)) =
+                    strategy.next(&Vec::from_iter(running.iter().map(|(.., it)| it)), pool.width())?
+            {
+                match fits(job.estimate, self.deadline) {
+                    true => running.push((pool.start(&job)?, job, pending)),
+                    false => left_out += 1,
+                }
+            }
+            if running.is_empty() {
+                let Some((review, first, job, pending)) = suspects.pop_front() else {
+                    let interrupted = self.attempts.interrupted();
+                    return Ok(Ending {
+                        left_out,
+                        interrupted,
+                    });
+                };
+                let ran = match review {
+                    Review::Confirm => Some(confirm(&mut pool, first, job)?),
+                    _ => self.repeat(&mut pool, first, &job)?,
+                };
+                ran.map(|ran| strategy.record(pending, ran)).transpose()?;
+                continue;
+            }
+            pool.wait();
+            for (ticket, job, pending) in Vec::from_iter(running.extract_if(.., |it| !pool.is_running(it.0)))
+            {
+                let Some(run) = pool.take(ticket)? else { continue };
+                match strategy.review(&pending, &run) {
+                    Review::Accept => strategy.record(pending, run.ran)?,
+                    review => suspects.push_back((review, run, job, pending)),
+                }
+            }
+        }
+    }
+
+    /// The result of a repetition alone, or the `first` if the budget has no time for one. `None` after a signal.
+    fn repeat(&self, pool: &mut Pool<'_>, first: Finished, job: &Job) -> Result<Option<Ran>> {
+        if !fits(job.estimate, self.deadline.or(job.stop.map(Stop::at))) {
+            return Ok(Some(first.ran));
+        }
+        announce_repetition(job, "may have been disturbed by");
+        first.discard();
+        Ok(pool.run_alone(job)?.map(|it| it.ran))
+    }
+
+    /// Executes one run. After a signal it returns `None` and deletes the run, unless that had found a violation.
+    pub(crate) fn run(&self, job: &Job) -> Result<Option<Ran>> {
+        Ok(Pool::new(*self, Limit::ONE).run_alone(job)?.map(|it| it.ran))
+    }
+}
+
+impl Finished {
+    /// The review of a run with these settings. With `must_pass`, every inconclusive run prevents a pass.
+    pub(crate) fn review(&self, config: &Settings, must_pass: bool) -> Review {
+        let demands = Demands {
+            has_deadlines: has_deadlines(config),
+            must_pass,
+        };
+        self.company.review(
+            self.ran.results.as_ref().map(Results::assessment).as_ref(),
+            demands,
+        )
+    }
+}
+
+/// Whether the run's check waits a limited time for a value, a message or a job, or assumes that a client acts within
+/// its lease.
+pub(crate) fn has_deadlines(config: &Settings) -> bool {
+    let is_eventual = config
+        .consistency
+        .as_deref()
+        .is_some_and(|it| it.starts_with("eventual"));
+    let waits = |it: &Workload| {
+        it.is_checked_at_the_end()
+            || ["lease", "lock", "watch"]
+                .iter()
+                .any(|name| it.name.contains(name))
+    };
+    is_eventual || config.own.is_some() || config.workload.built_in().is_some_and(waits)
+}
+
+pub(crate) fn announce_repetition(job: &Job, what: &str) {
+    let label = Vec::from_iter(job.label.split_whitespace()).join(" ");
+    nemesis::say!("{:11}{label}: {what} other runs; repeating it alone", "");
+}
+
+/// A repetition that fails alone, or else the `first` run without its findings. The budget does not limit this.
+fn confirm(pool: &mut Pool<'_>, first: Finished, job: Job) -> Result<Ran> {
+    let job = Job { stop: None, ..job };
+    announce_repetition(&job, "failed beside");
+    for _ in 0..CONFIRMATIONS {
+        match pool.run_alone(&job)? {
+            Some(second) if second.ran.verdict() == Verdict::Illegal => {
+                first.discard();
+                return Ok(second.ran);
+            }
+            second => second.into_iter().for_each(Finished::discard),
+        }
+    }
+    let mut ran = first.ran;
+    let results = ran.results.get_or_insert_default();
+    let message = format!(
+        "it failed beside other runs, but no repetition alone confirmed that; try `workloads replay` on it, or --jobs 1. \
+         The failure: {}",
+        results.sentence
+    );
+    results.reasons = Some(vec![DoubtKind::FailedBesideOthers.because(&message)]);
+    (results.valid, results.findings) = (Validity::Unknown, Vec::new());
+    (results.doubts, results.sentence) = (vec![message.clone()], message);
+    ran.code = Some(results.assessment().grade().exit_code().into());
+    Ok(ran)
+}
+
+/// Whether a run that takes `estimate` would end before the deadline.
+pub(crate) fn fits(estimate: Duration, deadline: Option<Instant>) -> bool {
+    deadline.is_none_or(|deadline| estimate <= deadline.saturating_duration_since(Instant::now()))
+}
+
+/// The time after which a run counts as hung. With known bugs, it leaves room for several controls.
+pub(crate) fn timeout_of(config: &Settings) -> Duration {
+    let runs = if config.known_bugs().is_empty() { 1 } else { 8 };
+    bound(config.longest_real_load(), config.check_limit) * runs
+}

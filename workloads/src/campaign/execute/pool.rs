@@ -1,0 +1,259 @@
+//! The runs that are in progress: starts them, measures them, and hands over their results.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::Write;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::progress::{Progress, TICK};
+use super::usage::{Machine, Meter, Process, Usage};
+use super::{Executor, Job, Limit};
+use crate::campaign::child::{Exit, Ran};
+use crate::campaign::keep::forget;
+use crate::campaign::results::Verdict;
+use crate::record::folder::Links;
+use crate::verdict::company::Company;
+
+/// How often the runs are measured.
+const SAMPLE: Duration = Duration::from_secs(1);
+/// A run in progress tells what a cluster uses once it has lasted this long, in seconds.
+const TELLING_S: f64 = 10.0;
+/// The time between two starts, since a cluster uses most while it starts.
+const STAGGER: Duration = Duration::from_millis(250);
+
+/// Identifies a run of a pool. A run that started later has a larger one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Ticket(u64);
+
+/// A run that has ended.
+pub(crate) struct Finished {
+    pub(crate) ran: Ran,
+    pub(crate) company: Company,
+    pub(crate) at: Instant,
+    store: PathBuf,
+}
+
+impl Finished {
+    /// Deletes its folder.
+    pub(crate) fn discard(self) {
+        self.ran
+            .folder
+            .iter()
+            .for_each(|folder| forget(&self.store, folder));
+    }
+}
+
+struct Running {
+    label: String,
+    links: Links,
+    last_line: Arc<Mutex<String>>,
+    kill: Arc<Notify>,
+    meter: Meter,
+}
+
+/// Dropping it kills and deletes every run that has not been taken.
+pub(crate) struct Pool<'a> {
+    executor: Executor<'a>,
+    limit: Limit,
+    machine: Machine,
+    running: BTreeMap<Ticket, Running>,
+    /// `None` for a run that a signal cut short.
+    finished: BTreeMap<Ticket, Result<Option<Finished>>>,
+    /// What the finished runs have used.
+    used: Vec<Usage>,
+    exits: (Sender<Ending>, Receiver<Ending>),
+    started: u64,
+    sampled: Instant,
+}
+
+type Ending = (Ticket, Result<Exit>);
+
+impl<'a> Pool<'a> {
+    pub(crate) fn new(executor: Executor<'a>, limit: Limit) -> Self {
+        Self {
+            executor,
+            limit,
+            machine: Machine::now(),
+            running: BTreeMap::new(),
+            finished: BTreeMap::new(),
+            used: Vec::new(),
+            exits: channel(),
+            started: 0,
+            sampled: Instant::now(),
+        }
+    }
+
+    /// How many clusters may run now.
+    pub(crate) fn width(&self) -> usize {
+        // The first run may be long, so others need not wait for its end.
+        let early = self.running.values().map(|it| it.meter.usage);
+        let early = early.filter(|it| self.used.is_empty() && it.wall_s >= TELLING_S);
+        self.limit.width(
+            self.machine,
+            &Vec::from_iter(self.used.iter().copied().chain(early)),
+        )
+    }
+
+    pub(crate) fn has_room(&self) -> bool {
+        self.running.len() < self.width()
+    }
+
+    pub(crate) fn is_running(&self, ticket: Ticket) -> bool {
+        self.running.contains_key(&ticket)
+    }
+
+    /// Starts a run, whether or not there is room.
+    pub(crate) fn start(&mut self, job: &Job) -> Result<Ticket> {
+        if let Some(last) = self.running.values().next_back() {
+            std::thread::sleep(STAGGER.saturating_sub(last.meter.started.elapsed()));
+        }
+        let store = job.store.as_deref().unwrap_or(self.executor.store);
+        // `forget` recognises the links to a run by its canonical path.
+        let store = fs::create_dir_all(store)
+            .and_then(|()| store.canonicalize())
+            .with_context(|| format!("cannot create {}", store.display()))?;
+        let is_free = |slot: &usize| self.running.values().all(|it| it.links.slot != Some(*slot));
+        let slot = (1..).find(is_free).filter(|_| self.limit.is_parallel());
+        let unwritable = format!("cannot write {}", job.log.clone().unwrap_or_default().display());
+        let mut log = job
+            .log
+            .as_ref()
+            .map(File::create)
+            .transpose()
+            .context(unwritable.clone())?;
+        let (links, attempts) = (Links { store, slot }, self.executor.attempts);
+        let child = attempts.spawn(job, &links)?;
+        let run = Running {
+            label: job.label.clone(),
+            meter: Meter::new(child.id()),
+            last_line: Arc::default(),
+            kill: child.kill.clone(),
+            links,
+        };
+        self.started += 1;
+        let (ticket, last_line, exits) = (Ticket(self.started), run.last_line.clone(), self.exits.0.clone());
+        attempts.runtime.spawn(async move {
+            let mut logged = Ok(());
+            let exit = child.follow(|line| {
+                line.trim().clone_into(&mut last_line.lock());
+                if let (Some(log), Ok(())) = (&mut log, &logged) {
+                    logged = writeln!(log, "{line}");
+                }
+            });
+            let exit = exit
+                .await
+                .and_then(|exit| logged.map(|()| exit).context(unwritable));
+            // The pool outlives its runs.
+            let _ = exits.send((ticket, exit));
+        });
+        self.running.insert(ticket, run);
+        let clusters = self.running.len();
+        for run in self.running.values_mut() {
+            run.meter.usage.clusters = run.meter.usage.clusters.max(clusters);
+        }
+        Ok(ticket)
+    }
+
+    /// Shows the progress until a run has ended, or more may run.
+    pub(crate) fn wait(&mut self) {
+        let (width, has_heartbeat) = (self.width(), self.executor.attempts.has_heartbeat);
+        let mut progress = Progress::new(
+            self.running.values().map(|it| (&*it.label, it.meter.started)),
+            has_heartbeat,
+        );
+        while !self.running.is_empty() {
+            progress.show(self.running.values().map(|it| it.last_line.lock().clone()));
+            if let Ok(first) = self.exits.1.recv_timeout(TICK) {
+                let others = Vec::from_iter(self.exits.1.try_iter());
+                return [first].into_iter().chain(others).for_each(|it| self.collect(it));
+            }
+            if self.limit.is_parallel() && self.sampled.elapsed() >= SAMPLE {
+                let processes = Process::all();
+                self.running
+                    .values_mut()
+                    .for_each(|it| it.meter.sample(&processes));
+                self.sampled = Instant::now();
+                if self.width() > width {
+                    return;
+                }
+            }
+        }
+    }
+
+    fn collect(&mut self, (ticket, exit): Ending) {
+        let run = self.running.remove(&ticket).expect("a run ends once");
+        let usage = run.meter.usage;
+        tracing::debug!(?usage, width = self.width(), "{} has ended", run.label);
+        let finished = exit.map(|exit| {
+            let (at, is_interrupted) = (exit.at, exit.is_interrupted);
+            let finished = Finished {
+                ran: exit.read(&run.links),
+                company: Company {
+                    has_others: usage.clusters > 1,
+                    is_starved: usage.is_starved(),
+                    may_collide: self.limit.may_collide,
+                },
+                at,
+                store: run.links.store.clone(),
+            };
+            if is_interrupted && finished.ran.verdict() != Verdict::Illegal {
+                finished.discard();
+                return None;
+            }
+            // A cluster that did not start has used nothing.
+            self.used
+                .extend(Some(usage).filter(|it| it.wall_s > 0.0 && finished.ran.results.is_some()));
+            Some(finished)
+        });
+        self.finished.insert(ticket, finished);
+    }
+
+    /// Waits for a run. After a signal it returns `None` and deletes the run, unless that had found a violation.
+    pub(crate) fn take(&mut self, ticket: Ticket) -> Result<Option<Finished>> {
+        while self.is_running(ticket) {
+            self.wait();
+        }
+        self.finished.remove(&ticket).expect("a run is taken once")
+    }
+
+    /// Waits until no other run is in progress, and executes this one. Returns as [`Pool::take`].
+    pub(crate) fn run_alone(&mut self, job: &Job) -> Result<Option<Finished>> {
+        while !self.running.is_empty() {
+            self.wait();
+        }
+        if self.executor.attempts.interrupted() {
+            return Ok(None);
+        }
+        let ticket = self.start(job)?;
+        self.take(ticket)
+    }
+
+    /// Kills these runs unless they have ended, and deletes them.
+    pub(crate) fn cancel(&mut self, tickets: &[Ticket]) {
+        tickets
+            .iter()
+            .filter_map(|it| self.running.get(it))
+            .for_each(|run| run.kill.notify_one());
+        for ticket in tickets {
+            self.take(*ticket)
+                .into_iter()
+                .flatten()
+                .for_each(Finished::discard);
+        }
+    }
+}
+
+impl Drop for Pool<'_> {
+    fn drop(&mut self) {
+        self.cancel(&Vec::from_iter(
+            self.running.keys().chain(self.finished.keys()).copied(),
+        ));
+    }
+}

@@ -1,0 +1,82 @@
+//! Shows the runs in progress: a live line for each in a terminal, and otherwise a line now and then.
+
+use std::io::{IsTerminal, stderr, stdout};
+use std::time::{Duration, Instant};
+
+use indicatif::{MultiProgress, ProgressBar, ProgressFinish, ProgressStyle};
+use nemesis::out::one_line;
+
+/// How often the live lines are redrawn.
+pub(super) const TICK: Duration = Duration::from_millis(120);
+/// Without a terminal, the longest silence.
+const HEARTBEAT: Duration = Duration::from_secs(15);
+
+fn is_terminal() -> bool {
+    stdout().is_terminal() && stderr().is_terminal()
+}
+
+fn style() -> ProgressStyle {
+    ProgressStyle::with_template("{prefix}  {spinner} {elapsed} {wide_msg:.dim}").expect("a valid template")
+}
+
+/// A live line that redraws itself. Hidden unless the output is a terminal.
+pub(crate) fn spinner(label: &str) -> ProgressBar {
+    if !is_terminal() {
+        return ProgressBar::hidden();
+    }
+    let bar = ProgressBar::new_spinner()
+        .with_style(style())
+        .with_prefix(label.to_owned());
+    bar.enable_steady_tick(TICK);
+    bar
+}
+
+/// Dropping it clears the live lines, so that other output can follow.
+pub(super) enum Progress {
+    Live(Vec<ProgressBar>),
+    /// Reports the oldest run.
+    Heartbeat {
+        started: Instant,
+        last: Instant,
+    },
+    Silent,
+}
+
+impl Progress {
+    /// `runs` are the label and the start of each run, oldest first.
+    pub(super) fn new<'a>(mut runs: impl Iterator<Item = (&'a str, Instant)>, has_heartbeat: bool) -> Self {
+        if !is_terminal() {
+            let oldest = runs.next().filter(|_| has_heartbeat);
+            return oldest.map_or(Self::Silent, |(_, started)| Self::Heartbeat {
+                started,
+                last: Instant::now(),
+            });
+        }
+        let lines = MultiProgress::new();
+        let line = |(label, started): (&str, Instant)| {
+            (lines.add(ProgressBar::new_spinner()).with_style(style()))
+                .with_prefix(label.to_owned())
+                .with_elapsed(started.elapsed())
+                .with_finish(ProgressFinish::AndClear)
+        };
+        Self::Live(runs.map(line).collect())
+    }
+
+    /// Takes the last line that each run has printed.
+    pub(super) fn show(&mut self, mut last_lines: impl Iterator<Item = String>) {
+        match self {
+            Self::Live(lines) => {
+                for (line, text) in lines.iter().zip(last_lines) {
+                    line.set_message(one_line(&text));
+                    line.tick();
+                }
+            }
+            Self::Heartbeat { started, last } if last.elapsed() >= HEARTBEAT => {
+                let text = one_line(&last_lines.next().unwrap_or_default());
+                nemesis::say!("{:12}running for {:.0?}: {text:.110}", "", started.elapsed());
+                *last = Instant::now();
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,157 @@
+//! The executor, with a shell script in place of `workloads`.
+
+use std::fs;
+
+use super::limit::tests::exactly;
+use super::*;
+use crate::campaign::child::tests::program;
+
+/// Runs its first argument as a shell command, which may set `code` and `finding`. `await FILE` waits for another run.
+const SCRIPT: &str = r#"
+    await() { until [ -e $store/$1 ]; do sleep 0.05; done; }
+    mkdir -p $store/t/$$; ln -sfn t/$$ $store/latest${ORDEAL_SLOT:+.$ORDEAL_SLOT}; touch $store/began-$2
+    code=0; eval "$1"
+    echo '{"sentence":"'$2'","findings":['${finding:+'{"signature":"'$finding'"}'}']}' >$store/t/$$/results.json
+    exit $code"#;
+
+/// Offers runs with these names, commands and estimates in seconds. It is decided by the first finding.
+struct Scripted {
+    runs: VecDeque<(&'static str, &'static str, u64)>,
+    recorded: Vec<(&'static str, Ran)>,
+}
+
+impl Strategy for Scripted {
+    type Pending = &'static str;
+
+    fn next(&mut self, _: &[&Self::Pending], _: usize) -> Result<Option<(Job, Self::Pending)>> {
+        Ok(self.runs.pop_front().map(|(name, command, seconds)| {
+            let job = Job {
+                arguments: vec![command.to_owned(), name.to_owned()],
+                estimate: Duration::from_secs(seconds),
+                timeout: Duration::from_secs(100),
+                ..Job::default()
+            };
+            (job, name)
+        }))
+    }
+
+    fn review(&self, _: &Self::Pending, run: &Finished) -> Review {
+        let assessment = run.ran.results.as_ref().map(Results::assessment);
+        run.company.review(assessment.as_ref(), Demands::default())
+    }
+
+    fn record(&mut self, name: Self::Pending, ran: Ran) -> Result<()> {
+        self.recorded.push((name, ran));
+        Ok(())
+    }
+
+    fn is_decided(&self) -> bool {
+        self.recorded
+            .iter()
+            .any(|(_, ran)| ran.verdict() == Verdict::Illegal)
+    }
+}
+
+/// The name and exit code of each recorded run, sorted, and the number of runs that were left out.
+fn execute(jobs: usize, runs: &[(&'static str, &'static str, u64)]) -> (Vec<(&'static str, i32)>, usize) {
+    let folder = tempfile::tempdir().expect("a folder");
+    let store = &folder.path().join("runs");
+    let executor = Executor {
+        attempts: &program(folder.path(), SCRIPT),
+        store,
+        deadline: Some(Instant::now() + Duration::from_secs(1000)),
+    };
+    let mut strategy = Scripted {
+        runs: runs.iter().copied().collect(),
+        recorded: Vec::new(),
+    };
+    let ending = executor.execute(exactly(jobs), &mut strategy).expect("executed");
+    let names = Vec::from_iter(
+        fs::read_dir(store)
+            .expect("there")
+            .flatten()
+            .map(|it| it.file_name()),
+    );
+    assert!(
+        !names.iter().any(|it| it.to_string_lossy().contains('.')),
+        "{names:?}"
+    );
+    assert_eq!(
+        fs::read_dir(store.join("t")).expect("there").count(),
+        strategy.recorded.len()
+    );
+    let mut recorded = Vec::from_iter(strategy.recorded.iter().map(|(name, ran)| {
+        assert!(
+            ran.results.iter().all(|it| it.sentence.ends_with(name)),
+            "{name}: {ran:?}"
+        );
+        (*name, ran.code.expect("it exited"))
+    }));
+    recorded.sort_unstable();
+    (recorded, ending.left_out)
+}
+
+#[test]
+fn run_that_exceeds_the_budget_is_skipped() {
+    let runs = [("a", "", 1), ("b", "", 2000), ("c", "", 1)];
+    assert_eq!(execute(1, &runs), (vec![("a", 0), ("c", 0)], 1));
+}
+
+#[test]
+fn overlapping_runs_get_their_own_results() {
+    let runs = [("a", "await began-c", 1), ("b", "", 1), ("c", "", 1)];
+    assert_eq!(execute(2, &runs), (vec![("a", 0), ("b", 0), ("c", 0)], 0));
+}
+
+#[test]
+fn finding_cancels_the_runs_that_are_no_longer_needed() {
+    let runs = [
+        ("a", "await began-b; code=1 finding=stale-read", 1),
+        ("b", "await never", 1),
+    ];
+    assert_eq!(execute(2, &runs), (vec![("a", 1)], 1));
+}
+
+#[test]
+fn stall_beside_other_runs_counts_only_if_it_recurs_alone() {
+    let always = "await began-b; code=1 finding=no-recovery";
+    let once = "await began-b; mkdir $store/once && code=1 finding=no-recovery";
+    for (command, code) in [(always, 1), (once, 2)] {
+        assert_eq!(
+            execute(2, &[("a", command, 1), ("b", "", 1)]),
+            (vec![("a", code), ("b", 0)], 0)
+        );
+    }
+}
+
+#[test]
+fn run_without_a_verdict_beside_others_is_replaced_by_one_alone() {
+    let runs = [
+        ("a", "await began-b; mkdir $store/once && code=255", 1),
+        ("b", "", 1),
+    ];
+    assert_eq!(execute(2, &runs), (vec![("a", 0), ("b", 0)], 0));
+}
+
+#[test]
+fn output_of_a_run_goes_to_its_log() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let (attempts, store) = (&program(folder.path(), "echo given $1"), folder.path());
+    let job = Job {
+        arguments: vec!["11".to_owned()],
+        timeout: Duration::from_secs(100),
+        log: Some(store.join("log")),
+        ..Job::default()
+    };
+    Executor {
+        attempts,
+        store,
+        deadline: None,
+    }
+    .run(&job)
+    .expect("executed");
+    assert_eq!(
+        fs::read_to_string(store.join("log")).expect("written"),
+        "given 11\n"
+    );
+}

@@ -1,0 +1,60 @@
+//! Predicts the next experiments of a search, so that they can start early.
+//!
+//! The search depends only on its ledger and on the outcomes. So a copy of it is given the outcomes so far, and then
+//! the likeliest ones. A wrong guess wastes a run, and changes no result.
+
+use std::time::Duration;
+
+use anyhow::ensure;
+
+use super::ledger::Ledger;
+use super::search::Search;
+use crate::campaign::experiment::Recipe;
+use crate::verdict::absence::{Outcome, Rate};
+
+/// A search in progress.
+pub(super) struct Forecast {
+    /// Its ledger before its first run.
+    pub(super) start: Ledger,
+    pub(super) proof_start: Duration,
+    pub(super) tries: usize,
+    /// What its runner has returned so far.
+    pub(super) outcomes: Vec<Option<Outcome>>,
+}
+
+impl Forecast {
+    /// Up to `count` recipes that are likely to follow the one that the search asks for now.
+    pub(super) fn following(&self, count: usize) -> Vec<Recipe> {
+        let (mut outcomes, mut known, mut next) = (self.outcomes.iter(), self.start.clone(), Vec::new());
+        let mut runner = |recipe: &Recipe| {
+            if let Some(outcome) = outcomes.next() {
+                known.runs.extend(outcome.clone().map(|it| (recipe.clone(), it)));
+                return Ok(outcome.clone());
+            }
+            next.push(recipe.clone());
+            ensure!(next.len() <= count, "enough");
+            // The original has failed before. Most new candidates pass.
+            let before = usize::from(*recipe == known.adopted[0]);
+            let rate = known.rate(recipe).plus(Rate {
+                failed: before,
+                runs: before,
+            });
+            let fails = rate.failed > 0 && rate.failed * 2 >= rate.runs;
+            Ok(Some(if fails {
+                Outcome::Failed(Default::default())
+            } else {
+                Outcome::Passed
+            }))
+        };
+        let search = Search {
+            runner: &mut runner,
+            ledger: &mut self.start.clone(),
+            proof_start: self.proof_start,
+            tries: self.tries,
+            is_cut_short: false,
+        };
+        // Its only error is the runner's, which ends it early.
+        let _ = (count > 0).then(|| search.run());
+        next.into_iter().skip(1).collect()
+    }
+}

@@ -1,0 +1,202 @@
+//! What the result of a run is worth if other runs shared its machine.
+
+use super::{Assessment, DoubtKind, Grade};
+use crate::finding::{Finding, IncidentKind};
+
+/// The conditions of a finished run.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Company {
+    /// Whether another run of the command overlapped it.
+    pub(crate) has_others: bool,
+    /// Whether its nodes or clients spent much of their time waiting for a processor.
+    pub(crate) is_starved: bool,
+    /// Whether the clusters may have shared a file or a server.
+    pub(crate) may_collide: bool,
+}
+
+/// What must happen before a run counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Review {
+    Accept,
+    /// It has shown nothing, perhaps because of the other runs. A repetition without them replaces it.
+    Repeat,
+    /// Its finding counts only if the run also fails alone. Otherwise it is inconclusive, and never a pass.
+    Confirm,
+}
+
+/// How a command uses a run.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Demands {
+    /// Whether a slow but correct system can fail the workload's check, as with a lease or a background job.
+    pub(crate) has_deadlines: bool,
+    /// Whether every inconclusive run prevents a pass.
+    pub(crate) must_pass: bool,
+}
+
+impl Company {
+    /// `run` is `None` if it has no verdict.
+    pub(crate) fn review(self, run: Option<&Assessment>, demands: Demands) -> Review {
+        let Some(run) = run.filter(|_| self.has_others) else {
+            return if self.has_others {
+                Review::Repeat
+            } else {
+                Review::Accept
+            };
+        };
+        let mut new = run.findings.iter().filter(|it| it.known.is_none());
+        let has_doubt = |kind| run.doubts().iter().any(|it| it.kind == kind);
+        let prevents_pass = demands.must_pass
+            || [DoubtKind::Unrecovered, DoubtKind::CheckUndecided]
+                .into_iter()
+                .any(has_doubt);
+        match run.grade() {
+            Grade::Fail if new.all(|it| self.may_explain(it, demands)) => Review::Confirm,
+            // The kernel kills a process when the clusters together exhaust the memory.
+            Grade::Inconclusive if has_doubt(DoubtKind::KilledFromOutside) => Review::Repeat,
+            Grade::Inconclusive if prevents_pass && (self.is_starved || self.may_collide) => Review::Repeat,
+            _ => Review::Accept,
+        }
+    }
+
+    /// The review of an experiment, whose rate is compared with others. So a starved run does not count, whatever it
+    /// shows. Only if its failure `is_verdict` of the command does that count as it does in a search.
+    pub(crate) fn review_experiment(
+        self,
+        run: Option<&Assessment>,
+        has_deadlines: bool,
+        is_verdict: bool,
+    ) -> Review {
+        if is_verdict && run.is_some_and(|it| it.grade() == Grade::Fail) {
+            self.review(
+                run,
+                Demands {
+                    has_deadlines,
+                    must_pass: true,
+                },
+            )
+        } else if self.has_others && (self.is_starved || self.may_collide && run.is_none()) {
+            Review::Repeat
+        } else {
+            Review::Accept
+        }
+    }
+
+    /// A history that no order of its operations explains is wrong at any speed. A node may exit when its own timer
+    /// expires, and replicas have a limited time to agree.
+    fn may_explain(self, finding: &Finding, demands: Demands) -> bool {
+        let timed = [
+            IncidentKind::Crash,
+            IncidentKind::Assertion,
+            IncidentKind::Divergence,
+        ];
+        let is_timed = demands.has_deadlines || timed.iter().any(|it| it.name() == finding.signature.what);
+        self.may_collide || finding.signature.is_stall() || self.is_starved && is_timed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Review::{Accept, Confirm, Repeat};
+    use super::*;
+    use crate::finding::Signature;
+
+    /// The reviews of a run that was alone and starved, in company, starved in company, and perhaps in a collision.
+    fn reviews(run: Option<&Assessment>, demands: Demands) -> [Review; 4] {
+        let conditions = [
+            (false, true, true),
+            (true, false, false),
+            (true, true, false),
+            (true, false, true),
+        ];
+        conditions.map(|(has_others, is_starved, may_collide)| {
+            Company {
+                has_others,
+                is_starved,
+                may_collide,
+            }
+            .review(run, demands)
+        })
+    }
+
+    #[test]
+    fn finding_is_confirmed_if_the_other_runs_may_explain_it() {
+        for (anomalies, has_deadlines, expected) in [
+            (&["stale-read"][..], false, [Accept, Accept, Accept, Confirm]),
+            (&["no-recovery"], false, [Accept, Confirm, Confirm, Confirm]),
+            (
+                &["no-recovery", "lost-write"],
+                false,
+                [Accept, Accept, Accept, Confirm],
+            ),
+            (&["crash"], false, [Accept, Accept, Confirm, Confirm]),
+            (&["lost-write"], true, [Accept, Accept, Confirm, Confirm]),
+            (&[], true, [Accept; 4]),
+        ] {
+            let run = Assessment::new(anomalies.iter().map(|it| Signature::new(it).into()).collect(), []);
+            let demands = Demands {
+                has_deadlines,
+                must_pass: true,
+            };
+            assert_eq!(reviews(Some(&run), demands), expected, "{anomalies:?}");
+        }
+    }
+
+    #[test]
+    fn starved_experiment_counts_only_as_the_proof_that_ends_a_replay() {
+        let starved = Company {
+            has_others: true,
+            is_starved: true,
+            may_collide: false,
+        };
+        for (anomaly, is_verdict, expected) in [
+            (None, true, [Repeat, Accept]),
+            (Some("lost-write"), false, [Repeat, Accept]),
+            (Some("lost-write"), true, [Accept, Accept]),
+            (Some("no-recovery"), false, [Repeat, Accept]),
+            (Some("no-recovery"), true, [Confirm, Confirm]),
+        ] {
+            let run = Assessment::new(Vec::from_iter(anomaly.map(|it| Signature::new(it).into())), []);
+            let both = [
+                starved,
+                Company {
+                    is_starved: false,
+                    ..starved
+                },
+            ];
+            assert_eq!(
+                both.map(|it| it.review_experiment(Some(&run), false, is_verdict)),
+                expected,
+                "{anomaly:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn inconclusive_run_is_repeated_only_if_it_was_disturbed_and_prevents_a_pass() {
+        for (doubt, must_pass, expected) in [
+            (DoubtKind::TooFewOperations, false, [Accept; 4]),
+            (
+                DoubtKind::TooFewOperations,
+                true,
+                [Accept, Accept, Repeat, Repeat],
+            ),
+            (DoubtKind::Unrecovered, false, [Accept, Accept, Repeat, Repeat]),
+            (
+                DoubtKind::KilledFromOutside,
+                false,
+                [Accept, Repeat, Repeat, Repeat],
+            ),
+        ] {
+            let run = Assessment::new(Vec::new(), [doubt.because("why")]);
+            let demands = Demands {
+                must_pass,
+                ..Demands::default()
+            };
+            assert_eq!(reviews(Some(&run), demands), expected, "{doubt:?}");
+        }
+        assert_eq!(
+            reviews(None, Demands::default()),
+            [Accept, Repeat, Repeat, Repeat]
+        );
+    }
+}
