@@ -56,6 +56,8 @@ struct Running {
     last_line: Arc<Mutex<String>>,
     kill: Arc<Notify>,
     meter: Meter,
+    /// Whether it is like the other runs, and so tells what they use. One with a results directory of its own is not.
+    is_typical: bool,
 }
 
 /// Dropping it kills and deletes every run that has not been taken.
@@ -66,7 +68,7 @@ pub(crate) struct Pool<'a> {
     running: BTreeMap<Ticket, Running>,
     /// `None` for a run that a signal cut short.
     finished: BTreeMap<Ticket, Result<Option<Finished>>>,
-    /// What the finished runs have used.
+    /// What the finished runs have used, after a first measurement of a run in progress.
     used: Vec<Usage>,
     exits: (Sender<Ending>, Receiver<Ending>),
     started: u64,
@@ -92,13 +94,7 @@ impl<'a> Pool<'a> {
 
     /// How many clusters may run now.
     pub(crate) fn width(&self) -> usize {
-        // The first run may be long, so others need not wait for its end.
-        let early = self.running.values().map(|it| it.meter.usage);
-        let early = early.filter(|it| self.used.is_empty() && it.wall_s >= TELLING_S);
-        self.limit.width(
-            self.machine,
-            &Vec::from_iter(self.used.iter().copied().chain(early)),
-        )
+        self.limit.width(self.machine, &self.used)
     }
 
     pub(crate) fn has_room(&self) -> bool {
@@ -133,6 +129,7 @@ impl<'a> Pool<'a> {
         let run = Running {
             label: job.label.clone(),
             meter: Meter::new(child.id()),
+            is_typical: job.store.is_none(),
             last_line: Arc::default(),
             kill: child.kill.clone(),
             links,
@@ -175,16 +172,24 @@ impl<'a> Pool<'a> {
                 return [first].into_iter().chain(others).for_each(|it| self.collect(it));
             }
             if self.limit.is_parallel() && self.sampled.elapsed() >= SAMPLE {
-                let processes = Process::all();
-                self.running
-                    .values_mut()
-                    .for_each(|it| it.meter.sample(&processes));
-                self.sampled = Instant::now();
+                self.sample();
                 if self.width() > width {
                     return;
                 }
             }
         }
+    }
+
+    fn sample(&mut self) {
+        let processes = Process::all();
+        for run in self.running.values_mut() {
+            run.meter.sample(&processes);
+            // The first run may be long, so others need not wait for its end.
+            if self.used.is_empty() && run.is_typical && run.meter.usage.wall_s >= TELLING_S {
+                self.used.push(run.meter.usage);
+            }
+        }
+        self.sampled = Instant::now();
     }
 
     fn collect(&mut self, (ticket, exit): Ending) {

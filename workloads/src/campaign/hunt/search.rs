@@ -159,7 +159,7 @@ impl<'a> Search<'a> {
             all.iter().all(|it| it.experiment.seed != run.seed)
                 && !running.iter().any(|it| it.must_precede(run))
         };
-        if !running.is_empty() && self.past.iter().all(Entry::is_broken) {
+        if running.iter().any(|it| it.scenario == Scenario::Default) {
             // A plan needs the pace that the first run measures.
             let is_calm =
                 |run: &Experiment| run.faults == Faults::Planned(Vec::new()) && search.cost(run) <= self.left;
