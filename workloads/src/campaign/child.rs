@@ -21,8 +21,8 @@ use crate::record::folder::{Links, SLOT};
 use crate::runner::signals::TerminationSignals;
 use crate::verdict::Grade;
 
+use super::job::{Job, Jobs};
 use super::results::{Results, Verdict};
-use super::{Job, Jobs};
 
 /// How long to wait for a child's remaining output after it exits.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);

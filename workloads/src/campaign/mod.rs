@@ -15,6 +15,7 @@ pub(crate) mod controls;
 mod execute;
 mod experiment;
 pub(crate) mod hunt;
+mod job;
 pub(crate) mod journal;
 mod keep;
 pub(crate) mod known;
@@ -32,8 +33,9 @@ mod tally;
 
 pub use child::{Attempts, Ran, bound};
 pub use execute::Ending;
-pub(crate) use execute::{Executor, Finished, Job, Jobs, Limit, STOPPED, Strategy, fits, timeout_of};
+pub(crate) use execute::{Executor, Finished, Limit, STOPPED, Strategy, fits, timeout_of};
 pub use hunt::Hunt;
+pub(crate) use job::{Job, Jobs};
 pub use journal::Journal;
 pub(crate) use keep::forget;
 pub use results::{Results, Verdict};

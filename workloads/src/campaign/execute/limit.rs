@@ -1,8 +1,7 @@
 //! How many clusters run at once: a pure function of the flag, the machine and what the runs so far have used.
 
-use clap::Args;
-
 use super::usage::{Machine, Usage};
+use crate::campaign::job::Jobs;
 use crate::config::Settings;
 
 /// The most clusters at once without `--jobs`.
@@ -13,21 +12,6 @@ const LEAST_PROCESSORS: f64 = 0.25;
 const MEMORY_SHARE: f64 = 0.6;
 /// Without `--jobs`, the number of clusters grows at most by this factor before it is measured again.
 const GROWTH: usize = 4;
-
-/// The flag `--jobs`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Args)]
-#[group(skip)]
-pub(crate) struct Jobs {
-    /// Most clusters to run at once; fewer while their nodes wait for a processor. Default: as many as fit this machine
-    /// if the system file has `parallel_runs = true`, otherwise 1. Always 1 outside the lab
-    #[arg(long, env = Self::VARIABLE, value_parser = clap::value_parser!(u16).range(1..=256), value_name = "N")]
-    pub(crate) jobs: Option<u16>,
-}
-
-impl Jobs {
-    pub(crate) const ONE: Self = Self { jobs: Some(1) };
-    pub(crate) const VARIABLE: &str = "ORDEAL_JOBS";
-}
 
 /// The limit on the clusters of one command.
 #[derive(Debug, Clone, Copy, PartialEq)]

@@ -13,16 +13,17 @@ mod tests;
 mod usage;
 
 use std::collections::VecDeque;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-pub(crate) use limit::{Jobs, Limit};
+pub(crate) use limit::Limit;
 pub(crate) use pool::{Finished, Pool, Ticket};
 pub(crate) use progress::spinner;
 
 use super::child::{Attempts, Ran, bound};
+use super::job::Job;
 use super::results::{Results, Verdict};
 use super::stop::Stop;
 use crate::config::Settings;
@@ -53,27 +54,6 @@ pub(crate) trait Strategy {
 
     /// Whether the runs in progress are no longer needed.
     fn is_decided(&self) -> bool;
-}
-
-/// A run to start.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Job {
-    /// Its name beside the progress spinner.
-    pub(crate) label: String,
-    /// The arguments of `workloads`, without `--store`.
-    pub(crate) arguments: Vec<String>,
-    /// How much of the budget must be left for it to start.
-    pub(crate) estimate: Duration,
-    /// The time after which it counts as hung and is killed.
-    pub(crate) timeout: Duration,
-    /// How long its cluster may take to start, if less than usual.
-    pub(crate) start_limit: Option<Duration>,
-    /// When it is stopped as by Ctrl-C. What it has done by then is checked and recorded.
-    pub(crate) stop: Option<Stop>,
-    /// A file for its standard output.
-    pub(crate) log: Option<PathBuf>,
-    /// Its results directory, if that is not the executor's.
-    pub(crate) store: Option<PathBuf>,
 }
 
 /// How a series of runs ended.
@@ -151,7 +131,7 @@ impl Executor<'_> {
         if !fits(job.estimate, self.deadline.or(job.stop.map(Stop::at))) {
             return Ok(Some(first.ran));
         }
-        announce_repetition(job, "may have been disturbed by");
+        announce_repetition(&job.label, "may have been disturbed by");
         first.discard();
         Ok(pool.run_alone(job)?.map(|it| it.ran))
     }
@@ -192,15 +172,15 @@ pub(crate) fn has_deadlines(config: &Settings) -> bool {
     is_eventual || config.own.is_some() || config.workload.built_in().is_some_and(waits)
 }
 
-pub(crate) fn announce_repetition(job: &Job, what: &str) {
-    let label = Vec::from_iter(job.label.split_whitespace()).join(" ");
+pub(crate) fn announce_repetition(label: &str, what: &str) {
+    let label = Vec::from_iter(label.split_whitespace()).join(" ");
     nemesis::say!("{:11}{label}: {what} other runs; repeating it alone", "");
 }
 
 /// A repetition that fails alone, or else the `first` run without its findings. The budget does not limit this.
 fn confirm(pool: &mut Pool<'_>, first: Finished, job: Job) -> Result<Ran> {
     let job = Job { stop: None, ..job };
-    announce_repetition(&job, "failed beside");
+    announce_repetition(&job.label, "failed beside");
     for _ in 0..CONFIRMATIONS {
         match pool.run_alone(&job)? {
             Some(second) if second.ran.verdict() == Verdict::Illegal => {

@@ -212,9 +212,10 @@ impl<'a> Pool<'a> {
                 finished.discard();
                 return None;
             }
-            // A cluster that did not start has used nothing.
+            // A cluster that did not start tells nothing about the others, unless it was starved.
+            let is_telling = finished.ran.results.is_some() || run.is_typical && usage.is_starved();
             self.used
-                .extend(Some(usage).filter(|it| it.wall_s > 0.0 && finished.ran.results.is_some()));
+                .extend(Some(usage).filter(|it| it.wall_s > 0.0 && is_telling));
             Some(finished)
         });
         self.finished.insert(ticket, finished);

@@ -201,11 +201,7 @@ impl<'a> LiveRunner<'a> {
         orders: &[Order],
         required: &Required,
     ) -> Result<Option<(Observation, Option<PathBuf>)>> {
-        let Some(started) = self.await_first(label, orders)? else {
-            return Ok(None);
-        };
-        let Some(ran) = self.reviewed(&started)? else {
-            remove_plan(&started);
+        let Some((started, ran)) = self.next_result(label, orders)? else {
             return Ok(None);
         };
         let Terms {
@@ -353,27 +349,51 @@ impl<'a> LiveRunner<'a> {
         })
     }
 
-    /// The result of a run, or of its repetition alone if the other runs may have caused it.
-    fn reviewed(&mut self, started: &Started) -> Result<Option<Ran>> {
-        let run = self.pool.borrow_mut().take(started.ticket)?;
-        let Some(run) = unless_late(&self.executor, run) else {
-            return Ok(None);
-        };
+    /// The first run of the first order that counts. `None` after a signal, or when the budget ends.
+    fn next_result(&mut self, label: &str, orders: &[Order]) -> Result<Option<(Started, Ran)>> {
+        while let Some(started) = self.await_first(label, orders)? {
+            let run = self.pool.borrow_mut().take(started.ticket)?;
+            let ran = match unless_late(&self.executor, run).map(|run| (self.review(&started, &run), run)) {
+                Some((Review::Accept, run)) => Some(run.ran),
+                // The pool runs fewer clusters after it.
+                Some((Review::Repeat, run)) if run.company.is_starved => {
+                    nemesis::say!(
+                        "  {}: does not count: it waited too long for a processor",
+                        nemesis::out::one_line(label)
+                    );
+                    run.discard();
+                    remove_plan(&started);
+                    continue;
+                }
+                Some((review, run)) => {
+                    announce_repetition(label, "may have been disturbed by");
+                    run.discard();
+                    self.repeat_alone(&started, review)?
+                }
+                None => None,
+            };
+            if ran.is_none() {
+                remove_plan(&started);
+            }
+            return Ok(ran.map(|ran| (started, ran)));
+        }
+        Ok(None)
+    }
+
+    fn review(&self, started: &Started, run: &Finished) -> Review {
         let mut assessment = run.ran.results.as_ref().map(Results::assessment);
         // A run that accepts every bug in order to get past another symptom has still failed.
         for finding in assessment.iter_mut().flat_map(|it| &mut it.findings) {
             finding.known.take_if(|_| started.terms.is_masked);
         }
-        let review = (run.company).review_experiment(
+        (run.company).review_experiment(
             assessment.as_ref(),
             has_deadlines(self.config),
             self.awaits_verdict,
-        );
-        if review == Review::Accept {
-            return Ok(Some(run.ran));
-        }
-        announce_repetition(&started.job, "may have been disturbed by");
-        run.discard();
+        )
+    }
+
+    fn repeat_alone(&mut self, started: &Started, review: Review) -> Result<Option<Ran>> {
         self.cancel_ahead();
         let second =
             self.pool

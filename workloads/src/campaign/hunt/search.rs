@@ -614,7 +614,7 @@ impl<'a> Search<'a> {
                     steps: std::mem::take(steps),
                     length,
                 };
-                let chain = self.chain(first, choice, (style, &faults, &pace), varied, random);
+                let chain = self.chain(first, choice, (style, rate, &faults, &pace), varied, random);
                 experiment.length = Span(chain.length());
                 let (mut stages, all) = chain.finish();
                 (experiment.scenario, *steps) = (stages.remove(0).scenario, all);
@@ -645,7 +645,7 @@ impl<'a> Search<'a> {
         &self,
         first: Link,
         (lead, workload, set): Choice<'a>,
-        (style, faults, pace): (Style, &FaultSet, &Pace),
+        (style, rate, faults, pace): (Style, f64, &FaultSet, &Pace),
         varied: bool,
         random: &mut Random,
     ) -> Chain<'a> {
@@ -668,7 +668,12 @@ impl<'a> Search<'a> {
         let mut others = self.scenarios_by_need(random);
         others.retain(|scenario| styles(*scenario).contains(&style) && !due.contains(scenario));
         others.retain(|scenario| varied || *scenario != Scenario::Survey);
-        let due = due.into_iter().filter(|scenario| styles(*scenario)[0] == style);
+        // The crashes need a lower rate than this load has, which only a run built around them gets.
+        let needs_own_run =
+            |it: Scenario| it == Scenario::Crashes && set.nodes > 1 && pace.is_saturated_by(rate);
+        let due = due
+            .into_iter()
+            .filter(|it| styles(*it)[0] == style && !needs_own_run(*it));
         let offers = (due.map(|scenario| (scenario, true)))
             .chain(others.repeat(4).into_iter().map(|scenario| (scenario, false)));
         let mut chain = Chain::new(&self.space.config.system, first);

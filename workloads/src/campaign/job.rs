@@ -1,0 +1,44 @@
+//! A run to start, and the flag that says how many may run at once.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+
+use super::stop::Stop;
+
+/// A run to start.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Job {
+    /// Its name beside the progress spinner.
+    pub(crate) label: String,
+    /// The arguments of `workloads`, without `--store`.
+    pub(crate) arguments: Vec<String>,
+    /// How much of the budget must be left for it to start.
+    pub(crate) estimate: Duration,
+    /// The time after which it counts as hung and is killed.
+    pub(crate) timeout: Duration,
+    /// How long its cluster may take to start, if less than usual.
+    pub(crate) start_limit: Option<Duration>,
+    /// When it is stopped as by Ctrl-C. What it has done by then is checked and recorded.
+    pub(crate) stop: Option<Stop>,
+    /// A file for its standard output.
+    pub(crate) log: Option<PathBuf>,
+    /// Its results directory, if that is not the executor's.
+    pub(crate) store: Option<PathBuf>,
+}
+
+/// The flag `--jobs`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Args)]
+#[group(skip)]
+pub(crate) struct Jobs {
+    /// Most clusters to run at once; fewer while their nodes wait for a processor. Default: as many as fit this machine
+    /// if the system file has `parallel_runs = true`, otherwise 1. Always 1 outside the lab
+    #[arg(long, env = Self::VARIABLE, value_parser = clap::value_parser!(u16).range(1..=256), value_name = "N")]
+    pub(crate) jobs: Option<u16>,
+}
+
+impl Jobs {
+    pub(crate) const ONE: Self = Self { jobs: Some(1) };
+    pub(crate) const VARIABLE: &str = "ORDEAL_JOBS";
+}
