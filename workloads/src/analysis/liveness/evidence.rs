@@ -410,7 +410,7 @@ mod tests {
                         name: &word[1..4],
                         writes: &word[1..4] != "get",
                     },
-                    key: word.bytes().nth(5).map(u64::from),
+                    key: word.as_bytes().get(5).copied().map(u64::from),
                     from: at,
                     to: at,
                     reply: match &word[4..5] {
