@@ -11,15 +11,15 @@ pub(super) const SHORT_HELP: ShortHelp = ShortHelp {
         ),
         (
             "hunt",
-            "system budget seed except workload nemesis nodes consistency known-bug keep-going no-reduce fresh simulate bug store",
+            "system budget jobs seed except workload nemesis nodes consistency known-bug keep-going no-reduce fresh simulate bug store",
         ),
         (
             "soak",
-            "system runs budget stop-on-first workload nemesis time-limit nodes seed known-bug no-reduce fresh store",
+            "system runs jobs budget stop-on-first workload nemesis time-limit nodes seed known-bug no-reduce fresh store",
         ),
         (
             "matrix",
-            "systems workloads nemeses runs budget stop-on-first time-limit nodes seed known-bug fresh store",
+            "systems workloads nemeses runs jobs budget stop-on-first time-limit nodes seed known-bug fresh store",
         ),
     ],
     texts: &[

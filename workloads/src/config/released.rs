@@ -6,7 +6,8 @@ use std::time::Duration;
 use anyhow::Result;
 use nemesis::{Fault, Plan};
 
-use super::{ClusterKind, LeftOut, RunArgs, RunOptions, Settings, missing_operation, unsupported_by};
+use super::fit::missing_operation;
+use super::{ClusterKind, LeftOut, RunArgs, RunOptions, Settings, unsupported_by};
 use crate::generator::{Arrivals, KeyChoice, Pace};
 use crate::system::{System, SystemSpec};
 use crate::workload::{AnyWorkload, Load, OwnWorkload, Phase, Reserved, Timing, Weighed, Workload};

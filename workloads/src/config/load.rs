@@ -1,0 +1,82 @@
+//! Builds the generator of a run's operations from its settings.
+
+use anyhow::Result;
+
+use super::{Settings, joined};
+use crate::system::is_write;
+use crate::system::vary::{VALUE_SIZE, can_pad};
+use crate::workload::{AnyWorkload, Load, LoadOptions, Timing, reserve, weigh};
+
+/// Gives the weighted choice of operations its own random stream, so that it does not affect the load's other choices.
+const WEIGHTS_STREAM: u64 = 0x7765_6967_6874_7321;
+/// Gives the intervals between operations their own random stream.
+const ARRIVALS_STREAM: u64 = 0x6172_7269_7661_6c73;
+
+impl Settings {
+    /// The generator of the clients' operations and their timing.
+    ///
+    /// # Errors
+    /// When more clients are reserved than exist, the workload lacks a requested operation, or nothing is written.
+    pub(crate) fn load(&self) -> Result<Box<dyn Load>, String> {
+        self.load_through(|load| load)
+    }
+
+    /// Like [`Self::load`], where the operations pass through `wrap` before they are timed.
+    pub(crate) fn load_through(
+        &self,
+        wrap: impl FnOnce(Box<dyn Load>) -> Box<dyn Load>,
+    ) -> Result<Box<dyn Load>, String> {
+        let options = LoadOptions {
+            choice: self.key_choice,
+            ..LoadOptions::for_system(&self.system, self.seed, self.keys, self.operations_per_key)
+        };
+        let flawed = |flag: &'static str, typed: String| move |why: String| format!("{flag} {typed}: {why}");
+        let load = match (self.workload, &self.own) {
+            (AnyWorkload::BuiltIn(workload), _) if !self.families.is_empty() => {
+                workload.with_lasting_keys(&self.system, &options)
+            }
+            (AnyWorkload::BuiltIn(workload), _) => workload.load_for(&self.system, &options),
+            // It has its own runner, so this load is empty.
+            (AnyWorkload::Exercise, _) => return Ok((self.workload.released().load)(&options)),
+            (AnyWorkload::Own(_), Some(own)) => own.load(self.seed),
+            (AnyWorkload::Own(name), None) => {
+                return Err(format!("the program of [workload.{name}] was not started"));
+            }
+        };
+        let operations = Vec::from_iter(load.shares().iter().map(|(f, _)| *f));
+        if self.system.vary.chosen.contains_key(VALUE_SIZE) && (self.own.is_some() || !can_pad(&operations)) {
+            return Err(
+                "`value_size` works only with workloads of registers, such as mix: remove it from --param"
+                    .to_owned(),
+            );
+        }
+        let load = weigh(load, &self.weights, self.seed ^ WEIGHTS_STREAM)
+            .map_err(flawed("--weights", joined(&self.weights)))?;
+        let load = reserve(load, &self.reserve, self.concurrency)
+            .map_err(flawed("--reserve", joined(&self.reserve)))?;
+        let load = self
+            .timing()
+            .in_bursts(wrap(load), self.bursts)
+            .map_err(flawed("--phases", joined(&self.phases)))?;
+        if self.own.is_none() && !load.shares().iter().any(|(f, _)| is_write(f)) {
+            return Err(
+                "the clients would only read or remove data, which tests nothing: include a write operation"
+                    .to_owned(),
+            );
+        }
+        Ok(load)
+    }
+
+    /// The schedule of the operations.
+    pub(crate) fn timing(&self) -> Timing {
+        Timing {
+            limit: self.time_limit,
+            operations: self.ops,
+            rate: self.rate,
+            phases: self.phases.clone(),
+            pace: self.pace,
+            arrivals: self.arrivals,
+            seed: self.seed ^ ARRIVALS_STREAM,
+        }
+    }
+}

@@ -1,0 +1,400 @@
+//! Tests of the settings that flags and system files give.
+
+use std::fs;
+
+use super::*;
+use crate::cli::{Cli, Command, parse};
+use crate::system::System;
+use clap::Parser;
+
+#[test]
+fn simulated_run_has_bursts_and_latency_unless_it_was_recorded_without() {
+    let timing = |flags: &str, is_recorded| {
+        let line = format!("workloads run --simulate{flags}");
+        let (_, mut options) = parse(line.split(' ').map(str::to_owned)).expect("understood");
+        if is_recorded {
+            options.keep_recorded_timing();
+        }
+        let mut run = typed("run --rate 200");
+        (run.bursts, run.simulation) = (run.largest_burst(&options), options.simulation());
+        let shown = run.options().map(|(name, value)| format!("--{name} {value}"));
+        Vec::from_iter(shown).join(" ")
+    };
+    let usual = "--bursts 30 --guest-latency 1ms";
+    assert_eq!(timing("", false), usual);
+    assert_eq!(timing(&format!(" {usual}"), true), usual);
+    assert_eq!(
+        timing(" --arrivals even", false),
+        "--bursts 1 --guest-latency 1ms"
+    );
+    assert_eq!(timing("", true), "--bursts 1 --guest-latency 0s");
+}
+
+fn config(words: &[String]) -> Settings {
+    let (cli, options) = parse([&["workloads".to_owned()], words].concat()).expect("understood");
+    let args = match cli.command {
+        Some(Command::Run(args)) => args,
+        Some(Command::Soak(args)) => args.many.run,
+        _ => cli.run,
+    };
+    Settings::new(&args, &options).expect("fits together")
+}
+
+fn typed(line: &str) -> Settings {
+    config(&line.split(' ').map(str::to_owned).collect::<Vec<_>>())
+}
+
+#[test]
+fn options_survive_the_command_that_repeats_a_run() {
+    let options = |run: &Settings| {
+        (
+            run.options().collect::<Vec<_>>(),
+            run.discard_data,
+            run.open_ended,
+        )
+    };
+    for (line, open_ended) in [
+        ("--consistency sequential --fault-duration 1s..9s", true),
+        ("run --recovery 2s --discard-data --time-limit 30s", false),
+        ("soak --discard-data", true),
+    ] {
+        let first = typed(line);
+        assert_eq!(first.open_ended, open_ended, "{line}");
+        assert_ne!(options(&first), (Vec::new(), false, open_ended), "{line}");
+        assert_eq!(options(&config(&first.arguments())), options(&first), "{line}");
+    }
+}
+
+#[test]
+fn load_comes_from_the_flags_then_the_file_then_its_operations() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("s.toml");
+    let load = |more: &str, flags: &str| {
+        let text = r#"
+            name = "s"
+            node = { command = ["true"], port = 1 }
+            ready.path = "/"
+            operation.get = { path = "/{key}", rules = [{ outcome = "ok", value = "" }] }
+            operation.set = { path = "/{key}/{value}", rules = [{ outcome = "ok" }] }
+        "#;
+        fs::write(&path, format!("{text}{more}")).expect("written");
+        let run = typed(&format!("run --system {}{flags}", path.display()));
+        (run.workload.name(), run.rate, run.concurrency)
+    };
+    let bundled = if cfg!(debug_assertions) { 300.0 } else { 1500.0 };
+    assert_eq!(
+        (typed("run").rate, typed("run --rate 1500").rate),
+        (bundled, 1500.0)
+    );
+    let usual = "load = { workload = 'register', rate = 7, concurrency = 2 }";
+    assert_eq!(load("", ""), ("register", 1500.0, 30));
+    assert_eq!(load(usual, ""), ("register", 7.0, 2));
+    assert_eq!(
+        load(usual, " --rate 1500 --concurrency 30"),
+        ("register", 1500.0, 30)
+    );
+}
+
+#[test]
+fn without_the_flag_the_system_file_decides_the_nodes_and_the_faults() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("s.toml");
+    let text = r#"
+        name = "alone"
+        variant.scoped.scope = { nodes = [2, 4], except = ["kill-all"] }
+        node = { command = ["true"], port = 1 }
+        ready.path = "/"
+        operation.get = { path = "/{key}", rules = [{ outcome = "ok", value = "" }] }
+        operation.set = { path = "/{key}/{value}", rules = [{ outcome = "ok" }] }
+    "#;
+    fs::write(&path, text).expect("written");
+    let nodes = |rest: &str| {
+        typed(&format!(
+            "run --workload register --system {}{rest}",
+            path.display()
+        ))
+        .nodes
+    };
+    assert_eq!([nodes(""), nodes(":scoped"), nodes(" --nodes 5")], [1, 2, 5]);
+    assert_eq!(typed("run").nodes, 5);
+    let faults = typed(&format!(
+        "run --workload register --system {}:scoped",
+        path.display()
+    ))
+    .nemesis;
+    let has = |name: &str| faults.iter().any(|fault| fault == name);
+    assert!(has("kill-one") && !has("kill-all"), "{faults:?}");
+}
+
+#[test]
+fn a_membership_change_with_a_trigger_is_churn() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("plan.json");
+    let fault = r#"{"fault":"membership","target":"one","change":"remove","when":{"event":"leader-change"}}"#;
+    let step = format!(r#"{{"at":"1s","fault":{fault},"lasting":"1s","recovery":"0s"}}"#);
+    fs::write(&path, format!(r#"{{"seed":1,"length":"5s","steps":[{step}]}}"#)).expect("written");
+    let settings = typed(&format!("run --workload churn --plan {}", path.display()));
+    assert_eq!(settings.families[0][0].label(), "membership-at-leader-change");
+}
+
+#[test]
+fn a_flag_overrides_the_variant_which_overrides_the_file() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let path = folder.path().join("s.toml");
+    let text = format!(
+        "consistency = \"sequential\"\nfault_duration = \"1s\"\nrecovery = \"2s\"\n{}\n[variant.v]\nrecovery = \"3s\"",
+        include_str!("../../../systems/kvnode.toml")
+    );
+    fs::write(&path, text).expect("written");
+    let values = |rest: &str| {
+        let settings = typed(&format!("run --system {}{rest}", path.display()));
+        settings.options().map(|(_, value)| value).collect::<Vec<_>>()
+    };
+    assert_eq!(values(""), ["sequential", "1s", "2s"]);
+    assert_eq!(values(":v"), ["sequential", "1s", "3s"]);
+    assert_eq!(
+        values(":v --recovery 4s --consistency linearizable"),
+        ["linearizable", "1s", "4s"]
+    );
+}
+
+#[test]
+fn the_arguments_of_a_run_give_the_same_run() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let plan = folder.path().join("it's a plan.json");
+    let text = r#"{"seed":1,"length":"5s","steps":[
+        {"at":"1s","fault":{"fault":"kill","target":"one"},"lasting":"2s","recovery":"0s"}]}"#;
+    fs::write(&plan, text).expect("written");
+    let plan = plan.to_str().expect("text");
+    let cases: [&[&str]; 7] = [
+        &["--nemesis", "none"],
+        &[
+            "--phases",
+            "2s:50,1s:900:set",
+            "--weights",
+            "get:3,set:1",
+            "--ops",
+            "700",
+        ],
+        &[
+            "--arrivals",
+            "burst:50",
+            "--reserve",
+            "4:get,1:set",
+            "--key-distribution",
+            "zipf:1.1",
+        ],
+        &[
+            "--nemesis",
+            "kill,pause",
+            "--at-once",
+            "2",
+            "--keep-going",
+            "--net",
+            "switch",
+        ],
+        // This preset defaults to two concurrent faults.
+        &["--nemesis", "network", "--at-once", "1"],
+        &["--plan", plan, "--bug", "no-fsync", "--check-limit", "90"],
+        &[
+            "--workload",
+            "append",
+            "--open-loop",
+            "--rate",
+            "0.5",
+            "--timeout",
+            "1500ms",
+            "--nemesis",
+            "kill",
+        ],
+    ];
+    for words in cases {
+        let words: Vec<String> = ["run", "--seed", "7", "--time-limit", "3.5s"]
+            .iter()
+            .chain(words)
+            .map(|word| (*word).to_owned())
+            .collect();
+        let first = config(&words);
+        let second = config(&first.arguments());
+        assert_eq!(first.to_toml(), second.to_toml(), "{words:?}");
+        assert_eq!(first.settings(), second.settings(), "{words:?}");
+        assert_eq!(first.families, second.families, "{words:?}");
+        assert_eq!(
+            (first.at_once, first.keep_going, first.net),
+            (second.at_once, second.keep_going, second.net)
+        );
+    }
+}
+
+#[test]
+fn a_run_that_names_no_faults_has_the_usual_ones_and_those_of_the_systems_file() {
+    let given = |words: &[&str]| {
+        let config = config(&[&names(&["run"]), &names(words)[..]].concat());
+        let skipped = (config.left_out.iter()).filter_map(|left| left.fault().map(str::to_owned));
+        let mut names: Vec<String> = skipped.chain(config.nemesis.clone()).collect();
+        names.sort_unstable();
+        names
+    };
+    let of_kvnode = System::find("kvnode").expect("shipped").faults;
+    assert!(!of_kvnode.is_empty());
+    let mut all = [names(DEFAULT_FAULTS), of_kvnode].concat();
+    all.sort_unstable();
+    assert_eq!(given(&[]), all);
+    assert!(all.len() <= 15, "each must come in thirty seconds");
+    let mut usual = names(DEFAULT_FAULTS);
+    usual.sort_unstable();
+    assert_eq!(given(&["--cluster", "docker"]), usual);
+    assert_eq!(given(&["--system", "etcd"]), usual);
+    assert_eq!(given(&["--nemesis", "kill"]), ["kill"]);
+    assert_eq!(
+        given(&["--workload", "churn"]),
+        ["kill-one", "membership", "partition-one"]
+    );
+    let maelstrom = "examples/maelstrom/maelstrom.toml";
+    let bearable = config(&names(&["run", "--system", maelstrom])).nemesis;
+    assert!(
+        bearable
+            .iter()
+            .all(|name| name.starts_with("partition") || name.starts_with("pause")),
+        "{bearable:?}"
+    );
+    assert!(bearable.len() > 3, "{bearable:?}");
+}
+
+#[test]
+fn what_the_nodes_program_or_their_number_rules_out_is_skipped() {
+    let folder = tempfile::tempdir().expect("a folder");
+    // An ELF file that asks for no dynamic linker.
+    let mut program = vec![0; 64];
+    program[..6].copy_from_slice(b"\x7fELF\x02\x01");
+    fs::write(folder.path().join("store"), program).expect("written");
+    let file = folder.path().join("static.toml");
+    let system = r#"
+        name = "static"
+        faults = ["clock-leader"]
+        [node]
+        command = ["{here}/store"]
+        port = 1
+        [ready]
+        path = "/"
+        [requests.leader]
+        url = "{url}/leader"
+        pointer = "/leader"
+        [operation.get]
+        path = "/{key}"
+        rules = [{ outcome = "ok", value = "" }]
+        [operation.set]
+        method = "PUT"
+        path = "/{key}"
+        body = "{value}"
+        rules = [{ outcome = "ok" }]
+    "#;
+    fs::write(&file, system).expect("written");
+    let skips = |words: &[&str], fault: &str| {
+        let config = config(&names(words));
+        assert!(
+            config.left_out.iter().any(|left| left.fault() == Some(fault)),
+            "{:?}",
+            config.left_out
+        );
+        assert!(!config.nemesis.iter().any(|name| name == fault));
+    };
+    let file = file.to_str().expect("text");
+    skips(
+        &["run", "--workload", "register", "--system", file],
+        "clock-leader",
+    );
+    skips(
+        &["run", "--workload", "register", "--nodes", "2"],
+        "partition-one",
+    );
+}
+
+#[test]
+fn load_shaping_flags_are_reported_and_invalid_ones_rejected() {
+    let typed = |words: &[&str]| names(&[&["run", "--workload", "register"], words].concat());
+    let shaped = typed(&[
+        "--arrivals",
+        "burst:50",
+        "--reserve",
+        "4:get",
+        "--key-distribution",
+        "zipf",
+        "--rate",
+        "10",
+    ]);
+    let settings: std::collections::BTreeMap<String, String> =
+        config(&shaped).settings().into_iter().collect();
+    assert_eq!(
+        settings["rate"],
+        "10 operations a second, closed loop, in bursts of 50"
+    );
+    assert_eq!(settings["clients"], "30 (reserved: 4:get)");
+    assert_eq!(settings["keys"], "10 at a time, 400 operations each, zipf:1");
+    for (words, expected) in [
+        (
+            ["--ops", "1000"],
+            "1000 operations take only 666ms, which is too short for faults",
+        ),
+        (
+            ["--reserve", "31:get"],
+            "--reserve 31:get: 31 clients are reserved",
+        ),
+        (
+            ["--weights", "get:1,cas:2"],
+            "--weights get:1,cas:2: the workload has no `cas`",
+        ),
+        (
+            ["--phases", "5s:9,5s:7:cas"],
+            "--phases 5s:9,5s:7:cas: the workload has no `cas`",
+        ),
+        (
+            ["--weights", "get:1"],
+            "the clients would only read or remove data",
+        ),
+        (
+            ["--weights", "delete:1"],
+            "--weights delete:1: the workload has no `delete`",
+        ),
+        (
+            ["--reserve", "30:get"],
+            "the clients would only read or remove data",
+        ),
+        (
+            ["--phases", "1s:1:get"],
+            "the clients would only read or remove data",
+        ),
+    ] {
+        let words = [vec!["workloads".to_owned()], typed(&words)].concat();
+        let Some(Command::Run(args)) = Cli::try_parse_from(words).expect("understood").command else {
+            panic!("a run")
+        };
+        let refused = RunConfig::new(&args).expect_err(expected).to_string();
+        assert!(refused.starts_with(expected), "{refused}");
+    }
+}
+
+#[test]
+fn members_that_never_change_are_no_churn() {
+    let refused = |words: &[&str]| {
+        let words = [&["workloads", "run", "--workload", "churn"], words].concat();
+        let Some(Command::Run(args)) = Cli::try_parse_from(words).expect("understood").command else {
+            panic!("a run")
+        };
+        RunConfig::new(&args).expect_err("refused").to_string()
+    };
+    let named = refused(&["--nemesis", "kill"]);
+    assert!(
+        named.ends_with("add `membership` to --nemesis, or omit --nemesis"),
+        "{named}"
+    );
+    let left_out = refused(&["--nodes", "1"]);
+    assert!(
+        left_out.ends_with("membership (needs 2 nodes, and the cluster has 1)"),
+        "{left_out}"
+    );
+}
+
+fn names(words: &[&str]) -> Vec<String> {
+    words.iter().map(|word| (*word).to_owned()).collect()
+}

@@ -1,0 +1,262 @@
+//! Merges the flags with the system file, and refuses combinations that cannot run.
+
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use nemesis::fault::MembershipChange;
+use nemesis::{FaultKind, FaultSpec};
+use rand::RngExt;
+
+use super::args::{ClusterKind, RunArgs};
+use super::faults::{LeftOut, families, planned, usual};
+use super::fit::{fitting_workload, unsupported_by};
+use super::jobs::require_lab;
+use super::options::RunOptions;
+use super::schedule::Schedule;
+use super::{Settings, placement, schedule, triggers};
+use crate::cluster::{ClusterSpec, DOCKER_NODES};
+use crate::generator::{Arrivals, Pace};
+use crate::simulation;
+use crate::system::{CONSISTENCY_MODEL, SystemSpec};
+use crate::workload::{AnyWorkload, OwnWorkload};
+
+impl Settings {
+    /// Like [`Self::new`], with the file that `args` names already read.
+    pub(crate) fn for_system(mut system: SystemSpec, args: &RunArgs, options: &RunOptions) -> Result<Self> {
+        if options.jobs.is_some() {
+            require_lab(args.cluster)?;
+        }
+        if options.simulate {
+            if args.cluster != ClusterKind::Lab
+                || options.placement.is_own()
+                || args.net == nemesis::lab::Net::Iptables
+            {
+                bail!(
+                    "--simulate runs local processes on the lab's switch: remove --cluster, --endpoints and --net"
+                );
+            }
+            system.require_file("--simulate")?;
+            simulation::kernel()?;
+        }
+        system.choose(&options.param)?;
+        system.defaults.is_simulated = options.simulate;
+        system.defaults.spare.clone_from(&options.spare);
+        if let Some(model) = &options.consistency {
+            system.params.insert(CONSISTENCY_MODEL.to_owned(), model.clone());
+        }
+        let consistency = options
+            .consistency
+            .clone()
+            .or(system.defaults.consistency.clone());
+        let args = &options.with_usual_load(args, &system)?;
+        let [is_omitted, ..] = options.picks_load;
+        let workload = fitting_workload(
+            match options.script {
+                Some(_) if is_omitted => AnyWorkload::Exercise,
+                _ => AnyWorkload::from_released(args.workload).resolved(&system),
+            },
+            is_omitted,
+            consistency.as_deref(),
+            &system,
+        )?;
+        let spec = options.placement.spec(args.cluster, args.net, &system)?;
+        let mut args = placement::fitted(args, &spec)?;
+        let is_alone = system.scope.nodes.is_empty() && !system.is_clustered();
+        let picks_nodes = options.picks_nodes && matches!(spec, ClusterSpec::Lab(_));
+        if picks_nodes && (is_alone || system.fixes_sizes()) {
+            args.nodes = system.sizes()[0];
+        }
+        let args = &args;
+        if system.is_embedded() && (args.nodes > 1 || !matches!(spec, ClusterSpec::Lab(_))) {
+            bail!("an embedded store is one process in the lab: remove --nodes, --cluster and --endpoints");
+        }
+        if !options.placement.is_own() {
+            system
+                .require_size(args.nodes.into())
+                .map_err(anyhow::Error::msg)?;
+        }
+        let plan = args
+            .plan
+            .as_deref()
+            .map(|path| planned(path, (!options.open_ended).then_some(args.time_limit)))
+            .transpose()?;
+        let (typed, mut left_out) = match &plan {
+            Some(_) => (Vec::new(), Vec::new()),
+            None if args.nemesis.is_empty() && spec.is_faultless() => (Vec::new(), vec![LeftOut::Everything]),
+            None if args.nemesis.is_empty() => usual(workload, args, &system, &spec),
+            None => (args.nemesis.clone(), Vec::new()),
+        };
+        let (mut families, at_once, leaderless) = match &plan {
+            Some((_, plan)) => (
+                vec![plan.steps.iter().map(|step| step.fault.clone()).collect()],
+                1,
+                Vec::new(),
+            ),
+            None => families(
+                &typed,
+                &system,
+                args.nodes.into(),
+                &spec.dependencies(&system, args.nodes.into()),
+            )?,
+        };
+        left_out.extend(leaderless);
+        left_out.extend(workload.ignored_key_life(args.ops_per_key).map(LeftOut::Note));
+        left_out.extend(
+            (system.scope.failover == Some(false) && !families.is_empty()).then(|| LeftOut::Fault {
+                name: "failover".to_owned(),
+                why: "excluded by [scope]".to_owned(),
+            }),
+        );
+        left_out.extend((picks_nodes && is_alone).then_some(LeftOut::OtherNodes));
+        if let (None, Some(names)) = (&plan, spec.nodes()) {
+            placement::rename_targets(&mut families, &names);
+        }
+        for fault in families.iter().flatten() {
+            if let Some(why) = spec.cannot(fault) {
+                bail!("cannot inject `{fault}` into the running cluster: {why}");
+            }
+        }
+        let removes = |fault: &FaultSpec| matches!(fault.kind, FaultKind::Membership { change, .. } if change != MembershipChange::Transfer);
+        if let Some(fault) = families
+            .iter()
+            .flatten()
+            .find(|it| removes(it) && !spec.can_rejoin(&system))
+        {
+            bail!(
+                "cannot inject `{fault}`: the node could not return, because `rejoin.params` of [node] works only in the lab"
+            );
+        }
+        let changes_members = |fault: &FaultSpec| matches!(fault.kind, FaultKind::Membership { .. });
+        if workload.is_about_members() && !families.iter().flatten().any(changes_members) {
+            let why = left_out.iter().find(|left| left.fault() == Some("membership"));
+            bail!(
+                "the {} workload needs membership changes, but the run has no such fault: {}",
+                workload.name(),
+                why.map_or(
+                    "add `membership` to --nemesis, or omit --nemesis".to_owned(),
+                    LeftOut::to_string
+                )
+            );
+        }
+        let at_once = args.at_once.map_or(at_once, usize::from);
+        if let Some(why) = unsupported_by(workload, &system) {
+            bail!(why);
+        }
+        if matches!(spec, ClusterSpec::BuiltInCompose) {
+            if usize::from(args.nodes) != DOCKER_NODES {
+                bail!(
+                    "docker-compose.yml has {DOCKER_NODES} nodes: remove --nodes {}",
+                    args.nodes
+                );
+            }
+            if args.net != nemesis::lab::Net::Auto {
+                bail!("containers use Docker's network: remove --net {}", args.net);
+            }
+            if args.bug.is_some() {
+                bail!("the Docker image has no planted bugs: remove --bug or --cluster docker");
+            }
+            if system.name != "kvnode" {
+                bail!(
+                    "docker-compose.yml runs only kvnode: remove --system {}, or use --cluster compose with your own \
+                     --compose-file",
+                    args.system
+                );
+            }
+        }
+        if args.timeout >= Duration::from_secs(60) {
+            bail!(
+                "--timeout {:?} is too long: it must be less than a minute",
+                args.timeout
+            );
+        }
+        if args.bug.is_some() && system.node.cargo.is_none() {
+            bail!("--bug works only with kvnode, not with {}", system.name);
+        }
+        if let Some(bug) = args
+            .bug
+            .filter(|bug| bug.preset.is_sharded() && system.name == "kvnode")
+        {
+            bail!("{} shows only when slots move: use {}", bug.name, bug.preset);
+        }
+        let replayed = plan.as_ref().map(|(_, plan)| plan);
+        let time_limit = match replayed {
+            Some(plan) if options.open_ended && !plan.length.0.is_zero() => plan.length.0,
+            _ => args.time_limit,
+        };
+        // By default, a plan is replayed with the seed of the run that recorded it, because that seed chose each
+        // fault's nodes.
+        let recorded_seed = replayed.map(|plan| plan.seed ^ schedule::STREAM);
+        let seed = args
+            .seed
+            .or(recorded_seed.filter(|seed| u32::try_from(*seed).is_ok()));
+        let mut config = Self {
+            own: None,
+            script: options.script.as_ref().map(std::path::absolute).transpose()?,
+            consistency,
+            fault_duration: options.fault_duration.or(system.defaults.fault_duration),
+            recovery: options.recovery.or(system.defaults.recovery),
+            known_bug: options.known_bug.clone(),
+            placement: options.placement.clone(),
+            jobs: options.jobs.clone(),
+            open_ended: options.open_ended,
+            extend_to: options.extend_to,
+            check_gap: options.check_gap,
+            discard_data: options.discard_data,
+            simulation: options.simulation(),
+            system_name: args.system.clone(),
+            system,
+            workload,
+            nemesis: typed.into_iter().filter(|name| *name != "none").collect(),
+            left_out,
+            families,
+            plan,
+            at_once,
+            cluster: args.cluster,
+            net: args.net,
+            time_limit,
+            ops: args.ops,
+            rate: args.rate,
+            phases: args.phases.clone(),
+            pace: if args.open_loop { Pace::Open } else { Pace::Closed },
+            arrivals: (workload.built_in()).map_or(args.arrivals, |it| it.arrivals(args.arrivals)),
+            concurrency: usize::from(args.concurrency),
+            reserve: args.reserve.clone(),
+            bursts: 1,
+            short_wait: options.short_wait,
+            weights: args.weights.clone(),
+            nodes: usize::from(args.nodes),
+            // Short enough to be easy to retype.
+            seed: seed
+                .unwrap_or_else(|| rand::make_rng::<rand::rngs::ChaCha12Rng>().random_range(0..1_000_000)),
+            keys: usize::from(args.keys),
+            key_choice: args.key_distribution,
+            operations_per_key: args.ops_per_key,
+            timeout: args.timeout,
+            keep_going: args.keep_going,
+            bug: args.bug.map(|bug| bug.name.to_owned()),
+            check_limit: args.check_limit,
+            store: args.store.clone(),
+        };
+        config.adapt_to_exercise()?;
+        config.bursts = config.largest_burst(options);
+        config.own = OwnWorkload::examine(config.workload, &config.system, config.seed)?;
+        if let Err(why) = config.load() {
+            bail!(why);
+        }
+        let actions = Vec::from_iter(config.system.deployment.faults.keys().map(String::as_str));
+        crate::finding::validate(&config.known_bugs(), &actions).map_err(anyhow::Error::msg)?;
+        triggers::check(&config)?;
+        Schedule::of(&config)?;
+        Ok(config)
+    }
+
+    /// The value of `--bursts`, or its default. A guest is so fast that evenly spaced operations would never overlap.
+    pub(super) fn largest_burst(&self, options: &RunOptions) -> u32 {
+        // Long gaps between the bursts would leave short faults without load.
+        let usual = ((self.slowest_rate() / 4.0) as u32)
+            .max(4)
+            .min(self.concurrency as u32);
+        let is_usual = options.simulate && options.picks_arrivals && self.arrivals == Arrivals::Even;
+        options.bursts.unwrap_or(if is_usual { usual } else { 1 })
+    }
+}

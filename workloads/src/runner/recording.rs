@@ -1,0 +1,117 @@
+//! The history while it is being written, and what may end the load early.
+
+use std::sync::Arc;
+
+use anyhow::{Context, Result};
+use tokio::sync::watch;
+
+use super::assertions::Assertions;
+use super::faults::Watch;
+use super::observer::Observer;
+use super::progress::Live;
+use super::signals::Signals;
+use super::{Run, node_logs, online};
+use crate::analysis::{Note, Violated};
+use crate::record::recorder::Recorder;
+
+/// The history being written, and everything that may end the load early.
+pub(super) struct Recording {
+    pub(super) recorder: Arc<Recorder>,
+    pub(super) live: Arc<Live>,
+    /// Set to true when the load ends, on time or early.
+    pub(super) stop: watch::Sender<bool>,
+    /// The online checker's first violation.
+    pub(super) violation: watch::Receiver<Option<Violated>>,
+    pub(super) faults: Watch,
+    pub(super) observer: Arc<Observer>,
+    pub(super) assertions: Arc<Assertions>,
+    pub(super) logs: tokio::task::JoinHandle<()>,
+}
+
+impl Recording {
+    /// Why the load was stopped, if a node crashed, reported lost data or failed an assertion.
+    pub(super) fn node_failure(&self) -> Option<String> {
+        (self.assertions.ended_by())
+            .or_else(|| self.faults.ended_by())
+            .or_else(|| self.observer.ended_by())
+    }
+
+    /// Why the load ended early, if it did. Flushes the history to find out whether it can be written.
+    pub(super) fn cut_short(&self, signals: &Signals, keep_going: bool) -> Option<String> {
+        if let Err(error) = self.recorder.flush() {
+            return Some(format!("the history cannot be written: {error}"));
+        }
+        let violation = || self.violation.borrow().as_ref().map(ToString::to_string);
+        (signals.came())
+            .or_else(|| violation().filter(|_| !keep_going))
+            .or_else(|| self.node_failure())
+    }
+
+    /// Records how the run ended: with the note of the final phase, or else by a signal.
+    pub(super) fn record_end(&self, over: Option<Note>, signals: &Signals) {
+        self.assertions.finish();
+        self.logs.abort();
+        // Record the online checker's violation, because the final check may time out before it reaches that key.
+        if let Some(found) = self.violation.borrow().clone() {
+            Note::Violated(found).record(&self.recorder, "violation");
+        }
+        match over {
+            Some(over) => over.record(&self.recorder, "over"),
+            None => Note::CutShort {
+                by: signals.came().unwrap_or_default(),
+            }
+            .record(&self.recorder, "cut-short"),
+        };
+    }
+
+    /// Flushes the rest of the history. After a violation a failure is only printed: the written part may prove it.
+    pub(super) fn close(&self, violated: bool) -> Result<()> {
+        self.live.finish();
+        let flushed = self.recorder.flush().context(
+            "cannot write the end of the history; make room on the disk, then check the written part with \
+             `workloads analyze`",
+        );
+        match flushed {
+            Err(error) if violated => {
+                nemesis::complain!("{error:#}");
+                Ok(())
+            }
+            flushed => flushed,
+        }
+    }
+}
+
+impl Run<'_> {
+    /// Creates the history, which starts the run's clock, and connects the online checker and the nemesis to it.
+    pub(super) fn start_recording(&self, live: &Arc<Live>) -> Result<Recording> {
+        let stop = watch::Sender::new(false);
+        let stop_early = (!self.config.keep_going).then(|| stop.clone());
+        let header = self.header();
+        let judge = online::judge(
+            &header,
+            self.config.stops_at_violation().then(|| stop.clone()),
+            live,
+        )?;
+        let recorder = Recorder::create(&self.dir.join("history.jsonl"), &header, Some(judge.events))?;
+        let recorder = Arc::new(recorder);
+        let faults = Watch::new(recorder.clone(), live.clone(), stop_early.clone());
+        faults.over(&mut self.cluster.nemesis.lock(), &self.cluster.members);
+        let nodes = self.cluster.members.iter().map(|member| member.id.to_string());
+        let snapshot_log = self.config.system.snapshot_log.clone();
+        Ok(Recording {
+            logs: node_logs::follow(self.dir.path(), &header.nodes, snapshot_log, &recorder),
+            assertions: Assertions::follow(
+                self.dir.path(),
+                nodes,
+                recorder.clone(),
+                self.config.stops_at_violation().then(|| stop.clone()),
+            ),
+            recorder,
+            live: live.clone(),
+            stop,
+            violation: judge.violated,
+            faults,
+            observer: Arc::new(Observer::new(stop_early)),
+        })
+    }
+}
