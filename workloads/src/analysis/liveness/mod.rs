@@ -5,7 +5,6 @@
 
 mod declined;
 mod evidence;
-mod keys;
 mod stuck;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,8 +20,7 @@ use super::summary::Conduct;
 use crate::finding::IncidentKind;
 use crate::system::{is_elsewhere, is_reply};
 
-pub(crate) use evidence::{Evidence, Function, Missing, Reply, Request};
-pub(crate) use keys::tracked_key;
+pub(crate) use evidence::{Evidence, Function, Missing, Reply, Request, tracked_key};
 
 /// Families of faults after which a correct system may refuse to serve until it is repaired.
 pub(crate) const NEEDS_REPAIR: [&str; 5] = ["damage", "wipe", "bit-flip", "disk-full", "disk-error"];

@@ -6,7 +6,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use checker::history::Nanos;
 
-use super::evidence::{Missing, Reply, Request, Scope};
+use super::{Missing, Reply, Request, Scope};
 use crate::system::reply_status;
 
 /// A key is failing after this many failures without a success.

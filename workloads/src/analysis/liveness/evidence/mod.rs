@@ -8,12 +8,15 @@
 //!
 //! The runner keeps this evidence to know what to wait for, and the analysis rebuilds it from the history.
 
+mod keys;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use checker::history::{Nanos, Value};
 
-use super::keys::Keys;
 use crate::system::{ErrorCode, is_unconfirmed_ack, reply_status};
+use keys::Keys;
+pub(crate) use keys::tracked_key;
 
 /// How many answers stand for a success, if nothing has failed. Some functions rightly never succeed again.
 const FEW_ANSWERS: u32 = 3;
@@ -95,7 +98,7 @@ impl std::fmt::Display for Function<'_> {
 pub(crate) struct Request<'a> {
     pub(crate) node: usize,
     pub(crate) function: Function<'a>,
-    /// See [`tracked_key`](super::tracked_key).
+    /// See [`tracked_key`].
     pub(crate) key: Option<u64>,
     pub(crate) from: Nanos,
     pub(crate) to: Nanos,
