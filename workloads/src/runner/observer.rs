@@ -154,7 +154,7 @@ impl Observer {
             Outcome::Info { error } => (Some(&**error), false),
             _ => (None, true),
         };
-        let key = tracked_key(function.name, &open.key, error, is_definite).filter(|_| !open.is_own);
+        let key = tracked_key(function.name, open.is_own, &open.key, error, is_definite);
         let redirect = (node != open.node && !open.repeats).then_some((open.node, Reply::Redirect));
         for (node, reply) in redirect.into_iter().chain([(node, reply)]) {
             self.evidence().add(&Request {

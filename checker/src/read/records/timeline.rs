@@ -103,11 +103,7 @@ impl Timeline {
         self.has_return |= returned.is_some();
         let mut completion = self.entry(&mut row, line, meaning.kind, &meaning.f, meaning.output);
         completion.error = meaning.error.map(|error| self.text(&error));
-        // An indeterminate operation's completion is placed at its call time. Its return time is irrelevant, and its
-        // client may have begun the next operation before then.
-        completion.time = returned
-            .filter(|_| meaning.kind != EventKind::Info)
-            .unwrap_or(call);
+        completion.time = returned.unwrap_or(call);
         let pool = &mut self.builder.history.pool;
         let invocation = Entry {
             time: call,
@@ -291,7 +287,25 @@ impl Timeline {
     /// overlap, the ids must mean something else, such as connections, and each operation gets its own process.
     fn order_each_process(&mut self) {
         let (operations, _) = self.entries.as_chunks_mut::<2>();
-        operations.sort_by_key(|[call, end]| (call.actor, call.time, end.time));
+        let known_end = |[call, end]: &[Entry; 2]| {
+            if end.kind == EventKind::Info {
+                call.time
+            } else {
+                end.time
+            }
+        };
+        operations.sort_by_key(|it| (it[0].actor, it[0].time, known_end(it)));
+        // The return time of an indeterminate operation may lie far beyond the history, or after its client's next call.
+        let last = operations.iter().map(known_end).max().unwrap_or_default();
+        let mut next = None::<Entry>;
+        for [call, end] in operations.iter_mut().rev() {
+            let own = next
+                .replace(*call)
+                .filter(|it| it.actor == call.actor && it.actor != Actor::Unnamed);
+            if end.kind == EventKind::Info {
+                end.time = end.time.min(own.map_or(last, |it| it.time));
+            }
+        }
         let overlap = operations.windows(2).find(|pair| {
             let ([_, end], [call, _]) = (&pair[0], &pair[1]);
             matches!(call.actor, Actor::Client(_)) && call.actor == end.actor && call.time < end.time

@@ -269,3 +269,14 @@ fn value_column_may_hold_the_result_of_a_scan_as_an_object() {
         );
     }
 }
+
+#[test]
+fn limit_of_eventual_starts_when_a_write_has_timed_out() {
+    let rows = "0,put,x,1,1,2,ok,a 0,put,x,2,3,10,timeout,a 1,get,x,1,9,10,ok,b 1,get,x,2,60,61,ok,a 1,get,x,2,62,63,ok,b";
+    let header = "client,op,key,value,call_s,return_s,status,node";
+    assert_eq!(table_code("eventual:5s", header, rows), Some(0));
+    assert_eq!(
+        table_code("eventual:5s", header, &rows.replace("3,10", "3,4")),
+        Some(1)
+    );
+}

@@ -32,11 +32,11 @@ pub(super) fn requests(history: &History) -> Vec<(Request<'_>, Operation<'_>)> {
             return None;
         }
         let may_decline = operation.outcome() == Outcome::Fail && operation.said(IS_WRITE).is_some();
-        let key = operation.key().filter(|_| operation.said(IS_WRITE).is_none());
+        let (key, is_own) = (operation.key(), operation.said(IS_WRITE).is_some());
         let error = operation.error().filter(|it| *it != "mismatch");
         let is_definite = operation.outcome() != Outcome::Info;
         let request = Request {
-            key: key.and_then(|key| tracked_key(operation.f(), key.as_str()?, error, is_definite)),
+            key: key.and_then(|key| tracked_key(operation.f(), is_own, key.as_str()?, error, is_definite)),
             node: nodes.iter().position(|it| it == node_of(operation))?,
             function: Function {
                 name: operation.f(),

@@ -14,14 +14,23 @@ const FAILURES: u32 = 2;
 /// The failing keys count as replaced once this many requests have gone to other keys.
 const REPLACED_AFTER: u32 = 100;
 
-/// The identity of a request's key, if the request can show whether that key is served. Other functions may block by
-/// design, and other errors may be about the key's value, such as one that has grown too large.
-pub(crate) fn tracked_key(f: &str, key: &str, error: Option<&str>, is_definite: bool) -> Option<u64> {
+/// Statuses that may be about the key's value, such as one that has grown too large.
+const OF_A_VALUE: [u16; 5] = [400, 413, 414, 422, 431];
+
+/// The identity of a request's key, if the request can show whether that key is served. Most built-in functions and any
+/// of a user's own may block by design, or be refused because of the key's state.
+pub(crate) fn tracked_key(
+    f: &str,
+    is_own: bool,
+    key: &str,
+    error: Option<&str>,
+    is_definite: bool,
+) -> Option<u64> {
     let is_outage = error.is_none_or(|error| match reply_status(error) {
-        Some((status, _)) => status >= 500,
-        None => !is_definite,
+        Some((status, _)) => status >= 500 || !is_own && !OF_A_VALUE.contains(&status),
+        None => !is_definite && !is_own,
     });
-    (is_outage && matches!(f, "get" | "set" | "cas" | "append" | "delete")).then(|| {
+    (is_outage && (is_own || matches!(f, "get" | "set" | "cas" | "append" | "delete"))).then(|| {
         let mut hasher = DefaultHasher::new();
         key.hash(&mut hasher);
         hasher.finish()
@@ -47,7 +56,8 @@ impl<'a> Keys<'a> {
         match request.reply {
             Reply::Success => {
                 self.served.insert(key);
-                if self.failures.remove(&key) >= Some(FAILURES) {
+                // The store is flaky or recovering. Some keys of a flaky store fail every time by chance.
+                if self.failures.remove(&key).is_some() {
                     self.outage = None;
                 }
             }

@@ -25,7 +25,7 @@ const MANY_ANSWERS: u32 = 20;
 /// After this many failures before the first fault, a node counts as one that does not serve the function.
 const REFUSALS: u32 = 5;
 
-/// A node serves a function steadily if it has succeeded this often before the first fault, and never failed.
+/// This many successes or failures in a row show that a node serves a function, or does not.
 const STEADY: u32 = 3;
 
 /// A node that only declines a function is failing once it has done so this often, and each other node has succeeded
@@ -159,6 +159,8 @@ struct Pair {
     period: Option<usize>,
     has_succeeded: bool,
     has_redirected: bool,
+    /// When it first succeeded in that period, if it had kept failing before.
+    resumed: Option<Nanos>,
     /// Its successes before the first fault, and whether it also failed or redirected a client then.
     first_successes: u32,
     has_failed_first: bool,
@@ -238,10 +240,10 @@ impl<'a> Evidence<'a> {
         }
         let failing = std::mem::take(&mut self.keys).map(|keys| keys.missing(Nanos(u64::MAX)));
         self.has_dead_keys |= self.period == 0 && failing.iter().any(Option::is_some);
-        let mut counts = BTreeMap::new();
-        for ((function, _), pair) in &mut self.pairs {
+        let (mut counts, replaced) = (BTreeMap::new(), self.replaced());
+        for (key @ (function, _), pair) in &mut self.pairs {
             if pair.period == Some(self.period) {
-                *counts.entry(*function).or_default() += 1;
+                *counts.entry(*function).or_default() += usize::from(!replaced.contains(key));
             } else if self.period == 0 && pair.service.failures > 0 {
                 self.restricted.insert(*function);
             }
@@ -252,6 +254,21 @@ impl<'a> Evidence<'a> {
             *reach = (*reach).max(count);
         }
         self.period += 1;
+    }
+
+    /// The functions and nodes that succeeded in this calm period, and then seem to have handed over to another node:
+    /// they kept failing, or never succeeded again once a node that had been failing began to.
+    fn replaced(&self) -> Vec<(Function<'a>, usize)> {
+        let current = || {
+            self.pairs
+                .iter()
+                .filter(|(_, pair)| pair.period == Some(self.period))
+        };
+        let replaced = current().filter(|((function, node), pair)| {
+            let mut others = current().filter(|(key, _)| key.0 == *function && key.1 != *node);
+            pair.service.failures >= STEADY || others.any(|(_, other)| other.resumed > pair.service.worked)
+        });
+        replaced.map(|(key, _)| *key).collect()
     }
 
     /// Notes that no fault is active at `at`.
@@ -274,8 +291,8 @@ impl<'a> Evidence<'a> {
         if self.is_disturbed || request.from < self.healed {
             return;
         }
-        if reply == Reply::Success {
-            pair.period = Some(self.period);
+        if reply == Reply::Success && pair.period.replace(self.period) != Some(self.period) {
+            pair.resumed = (pair.service.failures >= STEADY).then_some(request.to);
         }
         if self.period == 0 {
             pair.first_successes += u32::from(reply == Reply::Success);
@@ -478,6 +495,11 @@ mod tests {
         assert_eq!(after("0set+a 0set-b 0set-b"), "0set");
         assert_eq!(after("0set+a 0set-b 0set-b 0set+b"), "");
         assert_eq!(after("0set+b 0set-b 0set-b"), "", "flaky");
+        assert_eq!(
+            after("0set+a 0set-b 0set-b 0set-c 0set+c"),
+            "",
+            "flaky, with short-lived keys"
+        );
         assert_eq!(after("0set+a 1set-b 1set-b"), "", "a follower");
         assert_eq!(
             after(&format!("0set+a 0set-b 0set-b {}", "0set+c ".repeat(100))),
@@ -488,6 +510,18 @@ mod tests {
             missing(&format!("{always} kill heal {always}")),
             "",
             "it never worked"
+        );
+    }
+
+    #[test]
+    fn leader_that_hands_over_without_a_fault_may_refuse_writes() {
+        let after = |calm: &str| missing(&format!("{calm} kill heal 0set+ 1set-"));
+        assert_eq!(after("1set+ 0set- 0set- 0set- 0set+"), "");
+        assert_eq!(after("1set+ 0set+ 1set- 1set- 1set-"), "");
+        assert_eq!(
+            after("1set+ 0set- 0set- 0set- 0set+ 1set+"),
+            "1set",
+            "both served"
         );
     }
 
