@@ -240,8 +240,13 @@ impl<'a> Summary<'a> {
         let failover = self
             .failover_ms
             .map(|millis| format!("{:.1} s", millis as f64 / 1e3));
+        // The runs overlap, so their total time exceeds that of the hunt.
+        let tally = Tally {
+            took_s: self.seconds,
+            ..self.tally.clone()
+        };
         let mut facts = vec![
-            ("Runs", self.tally.line()),
+            ("Runs", tally.line()),
             (
                 "Crash states",
                 self.crash.as_ref().map(CrashStage::line).unwrap_or_default(),
