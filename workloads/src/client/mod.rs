@@ -29,6 +29,7 @@ mod zookeeper;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use checker::history::Value;
@@ -793,10 +794,16 @@ fn bind_params(system: &System) -> Bindings<'_> {
 
 fn bind<'a>(system: &'a System, operation: &Operation, invocation: &'a Invocation) -> Bindings<'a> {
     let encoding = system.values.encode;
-    let name = invocation.repeat.as_ref().map(|repeat| repeat.name.as_str());
+    // Outside a header, the id is sent with every operation. A store would take equal ids for retries.
+    static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+    let name = match &invocation.repeat {
+        Some(repeat) => repeat.name.clone(),
+        None if operation.can_repeat() || !operation.names("request") => String::new(),
+        None => format!("{}-{}", invocation.key, NEXT_ID.fetch_add(1, Ordering::Relaxed)),
+    };
     let bindings = bind_params(system)
         .text("key", invocation.key.as_str())
-        .text("request", name.unwrap_or_default());
+        .text("request", name);
     match &invocation.value {
         Value::List(pair) if invocation.f == "cas" && pair.len() == 2 => bindings
             .value("old", &pair[0], encoding)
@@ -882,6 +889,31 @@ mod tests {
         let lost = asked.await.expect("no panic").expect_err("nobody was let in");
         assert!(!lost.sent, "{lost:?}");
         String::from_utf8_lossy(&heard).replace('\0', " ")
+    }
+
+    #[test]
+    fn request_id_in_a_path_differs_for_each_operation() {
+        let text = r#"
+            name = "ids"
+            ready.path = "/"
+            node = { command = ["true"], port = 8000 }
+            operation.get = { path = "/{key}", rules = [{ outcome = "ok", status = "200", value = "" }] }
+            operation.set = { path = "/{key}/{value}/{request}", rules = [{ outcome = "ok", status = "200" }] }
+        "#;
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, text).expect("written");
+        let system = System::open(file.path()).expect("a system");
+        let (set, invocation) = (
+            &system.operation["set"],
+            Invocation::new("set", "k", Value::Int(1)),
+        );
+        let call = || {
+            format!(
+                "{:?}",
+                set.steps[0].call.fill(&bind(&system, set, &invocation), false)
+            )
+        };
+        assert_ne!(call(), call());
     }
 
     #[tokio::test]
