@@ -97,8 +97,10 @@ impl<'a> Pool<'a> {
         self.limit.width(self.machine, &self.used)
     }
 
+    /// A hunt's `crash` stage gets a longer budget beside other runs. It must not block them if the width then falls.
     pub(crate) fn has_room(&self) -> bool {
-        self.running.len() < self.width()
+        let is_measured = self.limit.is_parallel() && !self.used.is_empty();
+        self.running.len() < self.width() || is_measured && !self.running.values().any(|it| it.is_typical)
     }
 
     pub(crate) fn is_running(&self, ticket: Ticket) -> bool {
@@ -261,5 +263,39 @@ impl Drop for Pool<'_> {
         self.cancel(&Vec::from_iter(
             self.running.keys().chain(self.finished.keys()).copied(),
         ));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::campaign::child::tests::program;
+    use crate::campaign::execute::limit::tests::exactly;
+
+    #[test]
+    fn stage_with_its_own_directory_leaves_room_for_one_run() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let executor = Executor {
+            attempts: &program(folder.path(), "exec sleep 100"),
+            store: &folder.path().join("runs"),
+            deadline: None,
+        };
+        let mut pool = Pool::new(executor, exactly(2));
+        pool.used.push(Usage {
+            wall_s: 10.0,
+            starved_s: 10.0,
+            clusters: 2,
+            ..Usage::default()
+        });
+        assert_eq!(pool.width(), 1);
+        for (store, has_room) in [(Some(folder.path().join("crash")), true), (None, false)] {
+            let job = Job {
+                store,
+                timeout: Duration::from_secs(100),
+                ..Job::default()
+            };
+            pool.start(&job).expect("started");
+            assert_eq!(pool.has_room(), has_room);
+        }
     }
 }
