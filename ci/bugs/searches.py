@@ -68,7 +68,8 @@ class Search:
         # A hunt reports the findings of its `crash` stage when that ends.
         stage = read_json(Path(hunt["crash"]["report"]).with_name("crash.json")) if "crash" in hunt else {}
         began = hunt.get("crash", {}).get("began_s", 0)
-        findings = [Finding.of_crash(it, began + stage["seconds"]) for it in stage.get("findings", ()) if not it["known"]]
+        new = [it for it in stage.get("findings", ()) if not it["known"]]
+        findings = [Finding.of_crash(it, began + stage["seconds"]) for it in new]
         for it in hunt["findings"]:
             folder = Path(it["folder"] or self.folder)
             findings.append(Finding(it["seconds"], folder, it["workload"], it["anomaly"], ",".join(it["faults"])))
