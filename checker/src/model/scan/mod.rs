@@ -12,7 +12,7 @@ mod steps;
 use std::ops::Range;
 
 use crate::history::{History, NEVER, OpId, Value, is_scan};
-use crate::verdict::{Anomaly, AnomalyKind, ConsistencyModel, Evidence};
+use crate::verdict::{Anomaly, AnomalyKind, ConsistencyModel, Evidence, Shape};
 pub(crate) use items::as_registers;
 pub use page::is_continuation;
 
@@ -20,6 +20,8 @@ pub use page::is_continuation;
 pub const SCANS: &str = "scans";
 /// The header's field that is true if a delete returns whether its key existed.
 pub const DELETE_RESULTS: &str = "delete-results";
+/// The anomaly of operations that read each other's writes.
+pub(crate) const CIRCULAR_FLOW: AnomalyKind = AnomalyKind::Cycle(Shape::G1c, Evidence::Data);
 
 /// Whether a history has anything that registers and `rw-register` cannot check.
 pub(super) fn is_needed(history: &History) -> bool {
@@ -131,7 +133,7 @@ impl KeyState {
         KeyState { key, state: 2 * key }
     }
 
-    fn existing(key: u32) -> KeyState {
+    pub(crate) fn existing(key: u32) -> KeyState {
         KeyState {
             key,
             state: 2 * key + 1,
@@ -229,6 +231,11 @@ impl ScanHistory {
             false => read.state as usize,
         };
         &self.sources[self.first_source[state] as usize..self.first_source[state + 1] as usize]
+    }
+
+    /// Whether a read is of a key of the history, and the empty map at the start cannot explain it.
+    pub(crate) fn needs_writer(&self, read: KeyState) -> bool {
+        (read.key as usize) < self.keys.len() && !read.accepts(KeyState::missing(read.key).state)
     }
 
     fn any_write(&self, key: u32) -> usize {

@@ -9,12 +9,12 @@ use super::cases::{ClaimedCase, operation};
 use super::holds;
 use crate::history::{History, OpId, Outcome, available, is_scan};
 use crate::model::CheckError;
-use crate::model::scan::{Gaps, KeyState, OrderKind, ScanHistory};
+use crate::model::scan::{CIRCULAR_FLOW, Gaps, KeyState, OrderKind, ScanHistory};
 use crate::proof::claim::ClaimedVerdict;
 use crate::proof::outcome::{Fault, Proof, UNKNOWN};
 use crate::proof::witness::operations;
 use crate::reference::scan::{has_order, reads_of};
-use crate::verdict::{AnomalyKind, ConsistencyModel, Evidence};
+use crate::verdict::{Anomaly, AnomalyKind, ConsistencyModel, Evidence};
 
 pub(super) fn verify(
     verdict: &ClaimedVerdict,
@@ -183,6 +183,23 @@ fn replay(
     }))
 }
 
+/// Whether one of the `named` operations, which are sorted, has succeeded, although each needs a write of another.
+fn is_circular(history: &History, scans: &ScanHistory, named: &[OpId]) -> bool {
+    let all = 0..scans.parts.len() as u32;
+    let waits = |&op: &OpId| {
+        let mut reads = scans.parts_of(op, &all).flat_map(|part| scans.reads(part));
+        reads.any(|&read| {
+            let mut writers = scans.sources(read).iter().map(|&part| scans.part(part).op);
+            scans.needs_writer(read) && writers.all(|it| it != op && named.binary_search(&it).is_ok())
+        })
+    };
+    !scans.kind.per_key
+        && named
+            .iter()
+            .any(|&op| history.operation(op).outcome() == Outcome::Ok)
+        && named.iter().all(waits)
+}
+
 fn refute(
     found: &Json,
     history: &History,
@@ -202,6 +219,17 @@ fn refute(
             )),
         };
     }
+    named.sort_unstable();
+    named.dedup();
+    if json!(Anomaly::Isolation(CIRCULAR_FLOW)) == found["anomaly"]
+        && models.iter().any(|model| model.forbids(CIRCULAR_FLOW))
+        && is_circular(history, scans, &named)
+    {
+        return Ok(holds(format!(
+            "invalid: each of {} operations read what only the others wrote",
+            named.len()
+        )));
+    }
     if !scans.kind.is_required_by(models) {
         return Err(Fault::new(
             place,
@@ -213,8 +241,6 @@ fn refute(
         .iter()
         .find(|group| group.0.is_none() || group.0 == key);
     let (_, group) = group.ok_or_else(|| Fault::new(place, "names no key of the history"))?;
-    named.sort_unstable();
-    named.dedup();
     let parts: Vec<u32> = named.iter().flat_map(|&op| scans.parts_of(op, group)).collect();
     match has_order(
         scans,

@@ -1,13 +1,14 @@
 //! The checker of model `scan`.
 
 mod describe;
+mod flow;
 mod search;
 mod sequence;
 
 use super::budget::WorkBudget;
 use crate::history::{History, Outcome, Value};
 use crate::model::CheckError;
-use crate::model::scan::{Gaps, OrderKind, ScanHistory, as_registers};
+use crate::model::scan::{CIRCULAR_FLOW, Gaps, OrderKind, ScanHistory, as_registers};
 use crate::verdict::{
     Analysis, Asked, ConsistencyModel, CoreOperation, Evidence, Limit, Linearization, ModelName,
     TransactionOptions, Verdict, Witness,
@@ -47,6 +48,11 @@ pub(crate) fn check(history: &History, options: &TransactionOptions) -> Result<A
             found @ Verdict::Unknown(_) if matches!(verdict, Some(Verdict::Linearizable(_))) => Some(found),
             _ => verdict,
         };
+        if !matches!(verdict, Some(Verdict::Illegal(_))) && models.iter().any(|it| it.forbids(CIRCULAR_FLOW))
+        {
+            verdict = parse(history, kind, Gaps::Live(&[]), &mut budget)?
+                .and_then(|scans| flow::circular_flow(history, &scans).or(verdict));
+        }
     }
     let too_hard =
         "the search for an order reached its limit; use fewer clients, or delete each key less often";
@@ -89,18 +95,24 @@ fn by_dependencies(
 }
 
 /// Returns `None` if a limit was reached.
+fn parse(
+    history: &History,
+    kind: OrderKind,
+    gaps: Gaps<'_>,
+    budget: &mut WorkBudget,
+) -> Result<Option<ScanHistory>, CheckError> {
+    let mut fits = |bytes| budget.goes_on(16) && budget.holds(bytes);
+    Ok(ScanHistory::of(history, kind, gaps, &mut fits)?)
+}
+
+/// Returns `None` if a limit was reached.
 fn decide(
     history: &History,
     kind: OrderKind,
     models: &[ConsistencyModel],
     budget: &mut WorkBudget,
 ) -> Result<Option<Verdict>, CheckError> {
-    let parse = |gaps, budget: &mut WorkBudget| {
-        ScanHistory::of(history, kind, gaps, &mut |bytes| {
-            budget.goes_on(16) && budget.holds(bytes)
-        })
-    };
-    let Some(mut scans) = parse(Gaps::Live(&[]), budget)? else {
+    let Some(mut scans) = parse(history, kind, Gaps::Live(&[]), budget)? else {
         return Ok(None);
     };
     if let Some(wrong) = scans.forbidden(models) {
@@ -125,7 +137,7 @@ fn decide(
     if scans.wrong.is_empty() {
         found = orders(&scans, Evidence::Realtime, false, budget);
         if found.is_err() && kind.respects != Evidence::Realtime {
-            let Some(whole) = parse(Gaps::All, budget)? else {
+            let Some(whole) = parse(history, kind, Gaps::All, budget)? else {
                 return Ok(None);
             };
             scans = whole;

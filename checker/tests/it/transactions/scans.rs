@@ -298,6 +298,74 @@ fn verdicts_and_proofs_agree_with_brute_force() {
     assert_eq!(seen.len(), 2 * kinds.len(), "{seen:?}");
 }
 
+/// Transactions that start by reading. They read what any transaction writes, so that many histories have a cycle.
+fn tangled(seed: u64) -> Vec<Vec<Json>> {
+    let mut random = ChaCha8Rng::seed_from_u64(seed);
+    let writes = Vec::from_iter((0..4).map(|_| (random.random_range(0..3), random.random_range(1..3))));
+    let transaction = |&(key, value): &(i64, i64)| {
+        let (other, seen) = writes[random.random_range(0..writes.len())];
+        let range = json!({"from": other, "to": other + 1});
+        let read = match random.random_range(0..7) {
+            0 => json!(["scan", range, []]),
+            1 | 2 => json!(["range", range, [other]]),
+            3 | 4 => json!(["delete", other, true]),
+            _ => json!(["r", other, seen]),
+        };
+        vec![read, json!(["w", key, value])]
+    };
+    writes.iter().map(transaction).collect()
+}
+
+/// Whether the transactions that are `left` can commit so that each read finds a value of itself or of one before it.
+fn commits_in_some_order(all: &[Vec<Json>], left: &[usize]) -> bool {
+    left.is_empty()
+        || left.iter().any(|&at| {
+            let rest = Vec::from_iter(left.iter().copied().filter(|&other| other != at));
+            let is_source = |writer: usize| {
+                let mut store = Store::new();
+                execute(&all[writer][1..], &mut store);
+                execute(&all[at][..1], &mut store) == all[at][..1]
+            };
+            (all[at][0][2] == json!([]) || (0..all.len()).filter(|it| !rest.contains(it)).any(is_source))
+                && commits_in_some_order(all, &rest)
+        })
+}
+
+#[test]
+fn read_committed_agrees_with_brute_force() {
+    let mut seen = BTreeSet::new();
+    for seed in seeds(setting("CHECKER_SEED", 1), setting("CHECKER_CASES", 300)) {
+        let all = tangled(seed);
+        let events = ["invoke", "ok"].into_iter().enumerate().flat_map(|(time, kind)| {
+            (all.iter().enumerate()).map(move |(process, steps)| event(time, process, kind, steps))
+        });
+        let text = String::from_iter(events);
+        let (history, context) = (read("snapshot", &text), format!("seed {seed}\n{text}"));
+        let is_valid = commits_in_some_order(&all, &[0, 1, 2, 3]);
+        let results = match is_valid {
+            true => json!(check(&history, &options("read-committed")).expect("well-formed")),
+            false => proven(&history, "read-committed", &context),
+        };
+        assert_eq!(results["valid"], is_valid, "{context}");
+        seen.insert(is_valid);
+    }
+    assert_eq!(seen.len(), 2);
+}
+
+#[test]
+fn cycle_through_deletes_is_named_and_needs_all_of_its_operations() {
+    let script = r#"~["r","a",1],["w","c",1]; ~["w","a",1],["delete","b",true]; ~["w","b",1],["scan",{"to":"b"},["a"]]"#;
+    let history = scripted("snapshot", script);
+    let mut results = proven(&history, "read-committed", script);
+    let found = &mut results["counterexample"];
+    assert_eq!(found["anomaly"], "G1c", "{found}");
+    let named = found["operations"].as_array_mut().expect("a list");
+    assert_eq!(named.len(), 2, "{named:?}");
+    named.pop();
+    let proof = verify(&results.to_string(), &history, &options("read-committed")).expect("results");
+    assert!(!matches!(proof, Proof::Holds { .. }), "{proof:?}");
+}
+
 #[test]
 fn long_histories_with_timeouts_are_decided_and_proved() {
     for seed in seeds(

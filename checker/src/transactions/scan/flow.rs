@@ -1,0 +1,113 @@
+//! Finds circular information flow (`G1c`) among reads that several writes could explain.
+//!
+//! A listing of keys, the result of a delete and a repeated value do not say which write was read, so they add no edge to
+//! a dependency graph. Read committed only requires that one of the possible writers commits before the reader. Such an
+//! order can be built greedily, since committing an operation never prevents another from committing.
+
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use super::describe::illegal;
+use crate::history::{History, OpId, Outcome};
+use crate::model::scan::{CIRCULAR_FLOW, KeyState, ScanHistory};
+use crate::verdict::{Anomaly, Verdict};
+
+/// The most reads that a sentence describes.
+const MOST_DESCRIBED: usize = 8;
+
+/// By operation, a read that keeps it from committing.
+type Blocked = FxHashMap<OpId, KeyState>;
+
+/// A set of operations of which each has read what only another of them wrote, if there is one.
+pub(super) fn circular_flow(history: &History, scans: &ScanHistory) -> Option<Verdict> {
+    let blocked = blocked(history, scans);
+    let is_ok = |op: &OpId| history.operation(*op).outcome() == Outcome::Ok;
+    let mut core = awaited(scans, &blocked, blocked.keys().copied().filter(is_ok).min()?);
+    // The first operation may only have read from the cycle.
+    while let Some(smaller) = (core.iter().copied().rfind(is_ok))
+        .map(|last| awaited(scans, &blocked, last))
+        .filter(|smaller| smaller.len() < core.len())
+    {
+        core = smaller;
+    }
+    core.sort_unstable();
+    let reads = core.iter().take(MOST_DESCRIBED).map(|op| {
+        let (read, line) = (blocked[op], history.operation(*op).line());
+        let names = writers(scans, read)
+            .take(MOST_DESCRIBED)
+            .map(|it| format!("T{}", it.0));
+        let more = if scans.sources(read).len() > MOST_DESCRIBED {
+            " or a later one of these operations"
+        } else {
+            ""
+        };
+        format!(
+            "T{} (line {line}) found {}, which only {}{more} wrote",
+            op.0,
+            scans.show(read),
+            Vec::from_iter(names).join(" or ")
+        )
+    });
+    let sentence = format!(
+        "None of {} operations can have committed first: {}",
+        core.len(),
+        Vec::from_iter(reads).join("; ")
+    );
+    Some(illegal(
+        history,
+        Anomaly::Isolation(CIRCULAR_FLOW),
+        sentence,
+        None,
+        &core,
+    ))
+}
+
+fn writers(scans: &ScanHistory, read: KeyState) -> impl Iterator<Item = OpId> {
+    scans.sources(read).iter().map(|&part| scans.part(part).op)
+}
+
+/// Commits every operation whose reads have a committed source, and returns the others.
+fn blocked(history: &History, scans: &ScanHistory) -> Blocked {
+    let all = 0..scans.parts.len() as u32;
+    let states = |op: OpId| {
+        let writes = scans.parts_of(op, &all).flat_map(|part| scans.writes(part));
+        let values = writes.filter(|write| !write.is_missing());
+        values.flat_map(|write| [write.state, KeyState::existing(write.key).state])
+    };
+    // By state, the operations that wait for it, and by operation, the number of its reads that wait.
+    let (mut waiting, mut counts) = (FxHashMap::<_, Vec<_>>::default(), vec![0_u32; history.len()]);
+    for op in history.operations().map(|it| it.id()) {
+        // Reading one's own later write is an anomaly only under stronger models.
+        let own = FxHashSet::from_iter(states(op));
+        for &read in scans.parts_of(op, &all).flat_map(|part| scans.reads(part)) {
+            if scans.needs_writer(read) && !own.contains(&read.state) {
+                waiting.entry(read.state).or_default().push((op, read));
+                counts[op.0 as usize] += 1;
+            }
+        }
+    }
+    let ops = history.operations().map(|it| it.id());
+    let mut ready = Vec::from_iter(ops.filter(|op| counts[op.0 as usize] == 0));
+    while let Some(op) = ready.pop() {
+        for (reader, _) in states(op).filter_map(|state| waiting.remove(&state)).flatten() {
+            counts[reader.0 as usize] -= 1;
+            ready.extend((counts[reader.0 as usize] == 0).then_some(reader));
+        }
+    }
+    // The read with the fewest sources gives the smallest counterexample.
+    let mut reads = Vec::from_iter(waiting.into_values().flatten());
+    reads.sort_unstable_by_key(|&(_, read)| std::cmp::Reverse((scans.sources(read).len(), read.state)));
+    reads.into_iter().collect()
+}
+
+/// `first` and all that it waits for, directly or not, nearest first.
+fn awaited(scans: &ScanHistory, blocked: &Blocked, first: OpId) -> Vec<OpId> {
+    let (mut found, mut next) = (vec![first], 0);
+    let (mut seen, mut states) = (FxHashSet::from_iter([first]), FxHashSet::default());
+    while let Some(read) = found.get(next).map(|op| blocked[op]) {
+        if states.insert(read.state) {
+            found.extend(writers(scans, read).filter(|op| seen.insert(*op)));
+        }
+        next += 1;
+    }
+    found
+}
