@@ -11,10 +11,11 @@ use checker::internal::{
     broker_notes, check_convergence, check_visibility, consistency_note, lacks_sessions, refuse_other_shapes,
     transactions_note,
 };
+use checker::transactions::ConsistencyModel;
 use checker::{
     Analysis, Audit, CheckError, CheckOptions, ModelName, Monitor, SetFull, Stale, StaleBound, StaleLimits,
-    Validity, Violations, Warning, check, comments, durable, model_of, pn_counter, set_full, stale_bound,
-    subkeys, unique_ids, warnings,
+    Validity, Verdict, Violations, Warning, check, comments, durable, model_of, pn_counter, set_full,
+    stale_bound, subkeys, unique_ids, warnings,
 };
 use clap::Args;
 use serde::Serialize;
@@ -29,9 +30,19 @@ use super::program::ProgramFlags;
 use super::transactions::{self, Asked, Flags};
 use super::{INTERNAL, complain, explain, hints, refuse, warn};
 
-/// Refuses the pass of a model about sessions, if the history has none. A violation stands without them.
-fn with_sessions(history: &History, checked: CheckResult) -> Result<CheckResult, String> {
-    match lacks_sessions(history).filter(|_| checked.valid() == Validity::True) {
+/// Refuses the pass of a model about sessions, if the history has none. A violation stands without them. So does the pass
+/// of a linearizable history, which satisfies the model whatever its sessions were.
+fn with_sessions(
+    history: &History,
+    options: &CheckOptions,
+    checked: CheckResult,
+) -> Result<CheckResult, String> {
+    let is_linearizable = || {
+        let mut strict = options.clone();
+        strict.transactions.consistency_models = vec![ConsistencyModel::StrictSerializable];
+        check(history, &strict).is_ok_and(|it| matches!(it.verdict, Verdict::Linearizable(_)))
+    };
+    match lacks_sessions(history).filter(|_| checked.valid() == Validity::True && !is_linearizable()) {
         Some(why) => Err(about(
             history,
             format!(
@@ -336,7 +347,7 @@ impl Check {
             Question::Linearizable => return self.by_inferred_model(history, options),
             Question::Sequential => {
                 let analysis = in_order(history, options).map_err(|error| error.to_string())?;
-                return with_sessions(history, CheckResult::Operations(analysis));
+                return with_sessions(history, options, CheckResult::Operations(analysis));
             }
             Question::SetFull => {
                 let stale = match self.bounds.no_stale {
@@ -469,7 +480,7 @@ impl Check {
             }
         };
         match checked.map_err(|error| error.to_string())? {
-            checked if uses_sessions => with_sessions(history, checked),
+            checked if uses_sessions => with_sessions(history, options, checked),
             checked => Ok(checked),
         }
     }

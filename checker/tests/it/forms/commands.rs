@@ -235,7 +235,7 @@ fn limit_of_eventual_uses_the_unit_that_the_columns_name() {
 }
 
 #[test]
-fn session_models_do_not_pass_a_table_without_sessions() {
+fn session_models_pass_a_table_without_sessions_only_if_it_is_linearizable() {
     let header = "client,op,key,value,call,return";
     let missed = "0,put,x,1,0,1 0,get,x,,4,5";
     for model in ["read-your-writes", "sequential", "causal"] {
@@ -244,6 +244,8 @@ fn session_models_do_not_pass_a_table_without_sessions() {
         assert_eq!(table_code(model, header, &overlap), Some(254), "{model}");
         let unnamed = table_code(model, "op,key,value,call,return", "put,x,1,0,1 get,x,,4,5");
         assert_eq!(unnamed, Some(254), "{model}");
+        let linearizable = table_code(model, "op,key,value,call,return", "put,x,1,0,1 get,x,1,4,5");
+        assert_eq!(linearizable, Some(0), "{model}");
     }
 }
 
