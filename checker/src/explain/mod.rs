@@ -25,7 +25,7 @@ use crate::verdict::{Anomaly, CoreOperation, Counterexample, CycleEdge, Explain,
 use reduce::{Core, reduce, reduce_violation};
 use window::Window;
 
-pub(crate) use own::reported;
+pub(crate) use own::{rejection_in, reported};
 pub use timeline::timeline;
 pub(crate) use words::Words;
 pub(crate) use words::own_terms;

@@ -14,6 +14,17 @@ const STEPS: u64 = 20_000;
 /// The maximum numbers of other operations, and of reasons, in an explanation.
 const OPERATIONS_SHOWN: usize = 6;
 const REASONS_SHOWN: usize = 3;
+/// What separates the parts of a sentence. [`rejection_in`] takes it apart at these again.
+const PROCESS: &str = " (process ";
+const IMPOSSIBLE: &str = " is impossible";
+const GIVEN: &str = "; given ";
+
+/// The operation and the model's reasons in a sentence of [`tell`]. A counterexample has no fields for them.
+pub(crate) fn rejection_in(sentence: &str) -> Option<(&str, &str)> {
+    let (operation, rest) = sentence.split_once(&format!("){IMPOSSIBLE}: "))?;
+    let reasons = rest.rsplit_once(GIVEN).map_or(rest, |(reasons, _)| reasons);
+    Some((operation.rsplit_once(PROCESS)?.0, reasons))
+}
 
 /// Names the operation that the model rejects, the model's reasons, and the counterexample's other operations.
 pub(super) fn tell<D: Domain>(history: &History, domain: &D, story: &Story<'_>) -> Explanation {
@@ -22,13 +33,13 @@ pub(super) fn tell<D: Domain>(history: &History, domain: &D, story: &Story<'_>) 
         let operation = history.operation(op);
         let (what, when) = (own_terms(operation), words.when(operation));
         format!(
-            "{what} (process {}, {})",
+            "{what}{PROCESS}{}, {})",
             operation.process(),
             when.trim_matches(['(', ')'])
         )
     };
     let (rejected, reasons) = rejection(history, domain, story).unwrap_or((story.stuck, Vec::new()));
-    let mut sentence = format!("{} is impossible", name(rejected));
+    let mut sentence = name(rejected) + IMPOSSIBLE;
     if !reasons.is_empty() {
         let more = if reasons.len() > REASONS_SHOWN {
             ", or the like"
@@ -46,7 +57,7 @@ pub(super) fn tell<D: Domain>(history: &History, domain: &D, story: &Story<'_>) 
         given.push(format!("{} more", story.core.len() - OPERATIONS_SHOWN - 1));
     }
     if !given.is_empty() {
-        sentence += &format!("; given {}", given.join(" and "));
+        sentence += &format!("{GIVEN}{}", given.join(" and "));
     }
     Explanation {
         sentence,

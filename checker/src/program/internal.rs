@@ -2,6 +2,7 @@
 
 use super::{Program, ProgramError};
 use crate::history::{History, OpId};
+use crate::verdict::Counterexample;
 
 /// A violation of a program's invariants.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,4 +19,16 @@ pub struct Violation {
 /// If the program fails, or has no invariants.
 pub fn violations(program: &mut Program, history: &History) -> Result<Vec<Violation>, ProgramError> {
     program.violations(history)
+}
+
+/// What the program said of the violated invariant in `found`.
+#[must_use]
+pub fn message(found: &Counterexample) -> &str {
+    super::invariants::message_in(&found.sentence)
+}
+
+/// The operation that the program's model rejected in `found`, and its reasons, if it gave any.
+#[must_use]
+pub fn rejection(found: &Counterexample) -> Option<(&str, &str)> {
+    crate::explain::rejection_in(&found.sentence)
 }

@@ -389,12 +389,8 @@ fn own_words(found: &Counterexample) -> Option<String> {
     if found.anomaly == Anomaly::Invariant {
         return Some(found.sentence.clone());
     }
-    let (operation, rest) = found.sentence.split_once(") is impossible: ")?;
-    let reason = rest.rsplit_once("; given ").map_or(rest, |(reason, _)| reason);
-    Some(format!(
-        "{reason}, so {} is impossible",
-        operation.rsplit_once(" (process ")?.0
-    ))
+    let (operation, reason) = checker::program::internal::rejection(found)?;
+    Some(format!("{reason}, so {operation} is impossible"))
 }
 
 /// What was observed, in a few words.
