@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Instant;
 
 use checker::history::{Event, History, Nanos, Operation, Outcome, Value};
-use checker::program::internal::violations;
+use checker::program::internal::{Violation, message, rejection, violations};
 use checker::{Analysis, Anomaly, CheckOptions, CoreOperation, Counterexample, ModelName, Verdict};
 use nemesis::internal::Record;
 
@@ -151,13 +151,11 @@ impl Search<'_> {
             finding.may_be.insert(anomaly_name(Anomaly::WrongCas));
         }
         if found.anomaly == Anomaly::Invariant {
-            finding = with_message(finding.signature, &rule(&found.sentence, found.key.as_ref()));
+            finding = with_message(finding.signature, &rule(message(found), found.key.as_ref()));
         } else if self.run.program.is_some()
-            && let Some((_, reasons)) = found.sentence.split_once(" is impossible: ")
+            && let Some((_, reasons)) = rejection(found)
         {
-            finding
-                .messages
-                .extend(reasons.split("; given ").next().map(str::to_owned));
+            finding.messages.push(reasons.to_owned());
         }
         let mut times = times(&found.operations);
         // A lost write can break the history at once, although only a read after a later fault shows that.
@@ -232,18 +230,13 @@ impl Search<'_> {
         let (history, mut program) = (self.run.history, self.run.program?.start_silently().ok()?);
         for found in violations(&mut program, history).ok()?.iter().skip(1) {
             let named = || found.operations.iter().map(|id| history.operation(*id));
-            let key = named().next().and_then(Operation::key);
-            let key = key.filter(|key| named().all(|it| it.key().as_ref() == Some(key)));
             let ends = named().flat_map(|it| [Some(it.invoked_at()), it.completed_at()]);
             // As for the first violation, the rule may rest on later operations than it names.
             let times = Vec::from_iter(
                 ends.flatten()
                     .chain([first.prefix.last_time, self.run.diagnosis.failure.1]),
             );
-            let finding = with_message(
-                self.run.diagnosis.signature.clone(),
-                &rule(&found.message, key.as_ref()),
-            );
+            let finding = with_message(self.run.diagnosis.signature.clone(), &rule_of(found, history));
             self.add(self.placed(finding, &times));
             if self.found.iter().filter(|it| it.known.is_none()).count() >= MOST_NEW_RULES {
                 break;
@@ -405,13 +398,24 @@ fn with_message(signature: Signature, message: &str) -> Finding {
     }
 }
 
-/// The message of a user's invariant, without its key and the number of violations.
-fn rule(sentence: &str, key: Option<&Value>) -> String {
-    let counted = sentence
-        .strip_suffix(" violations in all)")
-        .and_then(|it| it.rsplit_once(" ("));
+/// Whether one of `known` accepts a violation of a user's invariants, if the faults that it needs have happened.
+pub(super) fn may_be_known(found: &Violation, history: &History, known: &[KnownBug]) -> bool {
+    let signature = Signature::new(&anomaly_name(Anomaly::Invariant));
+    let finding = with_message(signature, &rule_of(found, history));
+    known.iter().any(|bug| finding.fits(&bug.signature.symptom()))
+}
+
+fn rule_of(found: &Violation, history: &History) -> String {
+    let mut keys = found.operations.iter().map(|id| history.operation(*id).key());
+    let key = keys.next().flatten();
+    let key = key.filter(|key| keys.all(|other| other.as_ref() == Some(key)));
+    rule(&found.message, key.as_ref())
+}
+
+/// The message of a user's invariant, without its key.
+fn rule(message: &str, key: Option<&Value>) -> String {
     let key = key.and_then(|key| key.as_str());
     let is_key = |word: &str| Some(word.trim_matches(|c: char| c.is_ascii_punctuation())) == key;
-    let words = counted.map_or(sentence, |it| it.0).split_whitespace();
+    let words = message.split_whitespace();
     Vec::from_iter(words.map(|word| if is_key(word) { ANY } else { word })).join(" ")
 }

@@ -13,7 +13,7 @@ use super::progress::Tally;
 use super::recording::Recording;
 use super::rereads::Rereads;
 use super::signals::Signals;
-use super::steering::Steering;
+use super::steering::{Steering, WithReads};
 use super::workers::{Workers, client_threads};
 use super::{BRIEF, GREATEST_RATE, Run, checks, driver, leader_probe};
 use crate::analysis::Note;
@@ -155,11 +155,15 @@ impl Run<'_> {
             workers.nodes.len(),
             config.own.is_none(),
         );
+        let load = WithReads {
+            inner: load,
+            steering: driver.steering(),
+        };
         let load = async {
             let load = workers.work(load, stop.subscribe()).await;
             // The load has ended, so stop the faults too.
             stop.send_replace(true);
-            Ok(load?.inner)
+            Ok(load?.inner.inner)
         };
         // A signal does not wait for a fault that is being applied.
         let faults = async {

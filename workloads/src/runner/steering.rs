@@ -1,6 +1,7 @@
 //! Lets the fault driver ask the load for the operations that would show a recovery.
 //!
-//! They replace operations that the load would have drawn, so its rate and its limits still apply.
+//! They replace operations that the load would have drawn, so its rate and its limits still apply. The driver's own reads
+//! are sent on top of the load.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -35,7 +36,7 @@ struct State {
     /// The nodes and the functions to send to them, the next first.
     wanted: VecDeque<(usize, &'static str)>,
     draws: usize,
-    /// The driver's own reads, which go before all else, and the workers that have one in flight.
+    /// The driver's own reads, and the workers that have one in flight.
     reads: VecDeque<Invocation>,
     reading: BTreeSet<usize>,
     is_paused: bool,
@@ -71,6 +72,14 @@ impl Steering {
     pub(super) fn send(&self, reads: Vec<Invocation>, pause: bool) {
         let state = &mut *self.0.lock();
         (state.reads, state.is_paused) = (reads.into(), pause);
+    }
+
+    /// The next of those reads, which the worker must then perform.
+    fn next_read(&self, context: Context) -> Option<Next> {
+        let state = &mut *self.0.lock();
+        let read = state.reads.pop_front()?;
+        state.reading.insert(context.worker);
+        Some(at_once(context, read))
     }
 
     /// Whether some of those reads have not completed.
@@ -113,10 +122,7 @@ impl Generator for Steering {
     fn next(&mut self, context: Context) -> Next {
         let state = &mut *self.0.lock();
         state.draws += 1;
-        if let Some(read) = state.reads.pop_front() {
-            state.reading.insert(context.worker);
-            at_once(context, read)
-        } else if state.is_paused {
+        if state.is_paused {
             let until = Nanos(context.now.0 + POLL_NS);
             Next::Wait { until }
         } else if let Some(next) = state.steered(context) {
@@ -135,9 +141,25 @@ impl Generator for Steering {
     }
 
     fn update(&mut self, context: Context, invocation: &Invocation, outcome: &Outcome) {
-        let state = &mut *self.0.lock();
-        if !state.reading.remove(&context.worker) {
-            state.load.update(context, invocation, outcome);
+        self.0.lock().load.update(context, invocation, outcome);
+    }
+}
+
+/// Wraps a paced load, and sends the driver's reads before all else.
+pub(super) struct WithReads<G> {
+    pub(super) inner: G,
+    pub(super) steering: Steering,
+}
+
+impl<G: Generator> Generator for WithReads<G> {
+    fn next(&mut self, context: Context) -> Next {
+        (self.steering.next_read(context)).unwrap_or_else(|| self.inner.next(context))
+    }
+
+    fn update(&mut self, context: Context, invocation: &Invocation, outcome: &Outcome) {
+        let was_read = self.steering.0.lock().reading.remove(&context.worker);
+        if !was_read {
+            self.inner.update(context, invocation, outcome);
         }
     }
 }

@@ -48,6 +48,42 @@ fn next_fault_cannot_repair_background_work_that_hangs() {
     );
 }
 
+/// Runs a variant whose worker takes a job after a pause of the server, and gives it back when it restarts.
+fn with_restarts(variant: &str, flags: &str, code: i32, texts: &[&str]) {
+    let line = format!(
+        "run --system {SYSTEM}:{variant} --nodes 2 --rate 40 --concurrency 2 --timeout 10s --seed 1 {flags}"
+    );
+    expect(folder().path(), &line, code, texts);
+}
+
+const PAUSES_AND_KILLS: &str = "--nemesis pause-n1,kill-n2";
+const HELD: [&str; 2] = ["background work is still unfinished", "never ran"];
+
+#[test]
+fn held_job_with_its_own_key_is_found_after_a_lease_has_expired() {
+    let flags = format!("--workload each-job {PAUSES_AND_KILLS}");
+    with_restarts("late-held", &flags, 1, &HELD);
+}
+
+#[test]
+fn held_job_is_found_beside_a_known_bug() {
+    let flags = format!("--workload noisy {PAUSES_AND_KILLS} --known-bug invariant:noisy=accepted");
+    with_restarts("held", &flags, 1, &HELD);
+}
+
+#[test]
+fn held_job_is_found_in_a_plan_that_may_be_extended() {
+    let plan = Path::new(SYSTEM).with_file_name("pause-then-kill.json");
+    let flags = format!("--workload briefly --plan {} --extend-to 1m", plan.display());
+    with_restarts("held", &flags, 1, &HELD);
+}
+
+#[test]
+fn jobs_that_wait_for_a_lease_only_delay_the_restarts() {
+    let flags = format!("--workload each-job {PAUSES_AND_KILLS} --time-limit 15s");
+    with_restarts("late", &flags, 0, &[]);
+}
+
 #[test]
 fn run_of_a_blind_rule_is_unknown_also_when_analyzed_again() {
     let (dir, texts) = (folder(), ["may be unable to fail"]);

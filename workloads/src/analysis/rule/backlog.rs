@@ -3,23 +3,28 @@
 //! A few recent writes are sampled, and the final reads are performed as ordinary operations. The rule is then asked
 //! about a copy of the history in which those reads are final, and all other writes are indeterminate. It can therefore
 //! insist only on the work of the sampled writes.
+//!
+//! That shows that some worker is alive. Another may hang while it holds a job, so a round can also ask for the work of
+//! all writes up to a given time.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
-use checker::history::{EventKind, History, Nanos, OpId, Operation, Outcome, Process, ProcessId, Value};
+use checker::history::{EventKind, History, Nanos, Operation, Outcome, Process, ProcessId, Value};
 use checker::program::Program;
+use checker::program::internal::{Violation, violations};
 
-use super::edited::{Op, ops_of};
+use super::edited::{Op, history_of, ops_of};
 use super::settling::unordered;
-use super::violations_of;
+use crate::analysis::findings::may_be_known;
 use crate::analysis::operations::mutates;
+use crate::finding::KnownBug;
 use crate::generator::Invocation;
 use crate::record::notation::IS_FINAL;
 use crate::workload::OwnWorkload;
 
 /// How many writes are sampled.
 const SAMPLE: usize = 3;
-/// The most reads of one round.
+/// The most reads that the sample may need.
 const MOST_READS: usize = 20;
 /// Above the process ids of any run.
 const UNUSED_PROCESS: u64 = 1 << 31;
@@ -28,33 +33,35 @@ const UNUSED_PROCESS: u64 = 1 << 31;
 pub(crate) struct Backlog {
     program: Program,
     reads: Vec<&'static str>,
+    /// A known bug may lose work, for which nothing should wait.
+    known: Vec<KnownBug>,
     /// When the previous round started, and its results.
     previous: Option<(Nanos, Vec<Value>)>,
+    /// The work of the writes that ended before this time has been seen.
+    confirmed: Nanos,
+}
+
+/// Which writes a round asks about.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Question {
+    /// The sample is of the first writes since this time, or of the last ones if the load `is_quiet`.
+    pub(crate) since: Nanos,
+    /// Whether the load has stopped writing.
+    pub(crate) is_quiet: bool,
+    /// If set, the work of every write that ended before this time must be done too.
+    pub(crate) all_before: Option<Nanos>,
 }
 
 /// The reads that show whether the work of some writes is done.
 pub(crate) struct Round {
-    /// The ids of the writes.
+    question: Question,
+    /// The ids of the sampled writes.
     sample: Vec<usize>,
     pub(crate) reads: Vec<Invocation>,
+    /// The keys of the final reads that it leaves out.
+    unread: HashSet<String>,
     /// No read starts before this time.
     from: Nanos,
-    /// Whether the load has stopped writing.
-    is_quiet: bool,
-    /// Whether its reads cover every key.
-    is_whole: bool,
-}
-
-/// What a round shows about the background work.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Progress {
-    Stalled,
-    /// The work of the sampled writes is done, but not that of some old ones. A worker may hang while it holds them.
-    LeavesOldWork,
-    /// The results change, although no client writes.
-    Busy,
-    /// The work of the sampled writes is done.
-    Working,
 }
 
 fn key_of(operation: Operation<'_>) -> String {
@@ -62,115 +69,140 @@ fn key_of(operation: Operation<'_>) -> String {
     key.as_str().unwrap_or_default().to_owned()
 }
 
+fn writes(history: &History) -> impl Iterator<Item = Operation<'_>> {
+    history.operations().filter(|it| mutates(*it))
+}
+
 impl Backlog {
     /// `None` if the workload has no invariants or allows no background work.
-    pub(crate) fn of(workload: &OwnWorkload) -> Option<Self> {
+    pub(crate) fn of(workload: &OwnWorkload, known: Vec<KnownBug>) -> Option<Self> {
         let may_lag = workload.command.settle.is_none_or(|limit| !limit.0.is_zero());
         (workload.has_invariants && may_lag).then_some(())?;
         Some(Self {
             program: workload.command.start_silently().ok()?,
             reads: workload.reads.to_vec(),
+            known,
             previous: None,
+            confirmed: Nanos(0),
         })
     }
 
-    /// Plans a round at `now`, for the first writes since `since`, or for the last ones if the load `is_quiet`. `None` if
-    /// the `final_operations` cannot be used during the load.
+    /// Plans a round at `now`. `None` if the `final_operations` cannot be used during the load.
     pub(crate) fn round(
         &self,
         history: &History,
-        mut final_operations: Vec<Invocation>,
-        (since, now): (Nanos, Nanos),
-        is_quiet: bool,
+        final_operations: Vec<Invocation>,
+        question: Question,
+        now: Nanos,
     ) -> Option<Round> {
         (final_operations.iter().all(|it| self.reads.contains(&it.f))).then_some(())?;
-        let writes = || history.operations().filter(|it| mutates(*it));
-        let mut sample =
-            Vec::from_iter(writes().filter(|it| it.outcome() == Outcome::Ok && it.invoked_at() >= since));
-        if is_quiet {
+        let done = || writes(history).filter(|it| it.outcome() == Outcome::Ok);
+        let mut sample = Vec::from_iter(done().filter(|it| it.invoked_at() >= question.since));
+        if question.is_quiet {
             sample.reverse();
         }
         sample.truncate(SAMPLE);
-        let mut others: HashSet<String> = writes().map(key_of).collect();
+        let mut others: HashSet<String> = writes(history).map(key_of).filter(|it| !it.is_empty()).collect();
         sample.iter().for_each(|it| _ = others.remove(&key_of(*it)));
-        let all = final_operations.len();
-        final_operations.retain(|it| it.key.is_empty() || !others.contains(&it.key));
-        (1..=MOST_READS).contains(&final_operations.len()).then(|| Round {
+        let needed = final_operations.iter().filter(|it| !others.contains(&it.key));
+        (needed.count() <= MOST_READS).then_some(())?;
+        let unconfirmed = Some(self.confirmed)..question.all_before;
+        for write in done().filter(|it| unconfirmed.contains(&it.completed_at())) {
+            others.remove(&key_of(write));
+        }
+        let (unread, reads): (Vec<_>, _) = final_operations
+            .into_iter()
+            .partition(|it| others.contains(&it.key));
+        (!reads.is_empty()).then(|| Round {
+            question,
             sample: sample.iter().map(|it| it.id().0 as usize).collect(),
-            is_whole: final_operations.len() == all,
-            reads: final_operations,
+            reads,
+            unread: unread.into_iter().map(|it| it.key).collect(),
             from: now,
-            is_quiet,
         })
     }
 
-    /// What `round` shows. Writes that ended before `old` count as old. `None` if the rule fails.
-    pub(crate) fn progress(&mut self, history: &History, round: &Round, old: Nanos) -> Option<Progress> {
-        let recent = history
-            .operations()
-            .filter(|it| it.invoked_at() >= round.from && it.outcome() == Outcome::Ok);
-        let recent = Vec::from_iter(recent);
-        let found = round.reads.iter().map(|read| {
-            let is_it = |it: &&Operation<'_>| {
-                it.f() == read.f && key_of(**it) == read.key && it.input() == read.value
-            };
-            recent.iter().rfind(is_it).copied()
-        });
-        let Some(reads) = found
-            .collect::<Option<Vec<_>>>()
-            .filter(|_| round.is_quiet || !round.sample.is_empty())
+    /// Whether `round` shows the work that it asked about. `None` if the rule fails.
+    pub(crate) fn is_done(&mut self, history: &History, round: &Round) -> Option<bool> {
+        let Question {
+            is_quiet, all_before, ..
+        } = round.question;
+        let Some(reads) = round
+            .results(history)
+            .filter(|_| is_quiet || !round.sample.is_empty())
         else {
-            return Some(Progress::Stalled);
+            return Some(false);
         };
         let results = Vec::from_iter(reads.iter().map(|it| unordered(it.output())));
         // Only background work can change a result while no client writes.
-        if let Some((from, before)) = self.previous.replace((round.from, results.clone()))
-            && before != results
-            && (history.operations().filter(|it| mutates(*it)))
-                .all(|it| it.completed_at().is_some_and(|at| at < from))
-        {
-            return Some(Progress::Busy);
-        }
+        let is_busy = (self.previous.replace((round.from, results.clone()))).is_some_and(|(from, before)| {
+            before != results && writes(history).all(|it| it.completed_at().is_some_and(|at| at < from))
+        });
         let ops = ops_of(history);
-        let mut messages = |is_kept: &dyn Fn(usize) -> bool| {
-            let writes = history
-                .operations()
-                .filter(|it| mutates(*it))
-                .map(|it| it.id().0 as usize);
-            let writes = writes.map(|id| {
-                if is_kept(id) {
-                    ops[id].clone()
-                } else {
-                    indeterminate(&ops[id], id)
-                }
-            });
-            let reads = reads.iter().map(|it| {
-                let mut read = ops[it.id().0 as usize].clone();
-                read.invocation.other.insert(IS_FINAL.to_owned(), true.into());
-                read
-            });
-            let found = violations_of(&mut self.program, &Vec::from_iter(writes.chain(reads)))?;
-            Some(Vec::from_iter(found.into_iter().map(|it| it.message)))
+        let mut messages = |is_kept: &dyn Fn(Operation<'_>) -> bool| {
+            let edited = history_of(&as_if_final(history, &ops, &reads, is_kept)).ok()?;
+            let is_new = |it: &Violation| !may_be_known(it, &edited, &self.known);
+            let found = violations(&mut self.program, &edited).ok()?;
+            Some(Vec::from_iter(
+                found.into_iter().filter(is_new).map(|it| it.message),
+            ))
         };
-        // A violation that does not depend on the sample is left to the final check.
-        let sampled = messages(&|id| round.sample.contains(&id))?;
-        let is_working = sampled.is_empty()
-            || sampled == messages(&|_| false)?
-            || round.is_quiet && messages(&|_| true)?.is_empty();
-        if !is_working {
-            return Some(Progress::Stalled);
+        // A violation that does not depend on the chosen writes is left to the final check.
+        let mut has_work_of = |is_kept: &dyn Fn(Operation<'_>) -> bool| {
+            let found = messages(is_kept)?;
+            Some(found.is_empty() || found == messages(&|_| false)?)
+        };
+        let is_working = is_busy
+            || has_work_of(&|it| round.sample.contains(&(it.id().0 as usize)))?
+            || is_quiet && has_work_of(&|_| true)?;
+        let Some(end) = all_before.filter(|_| is_working) else {
+            return Some(is_working);
+        };
+        let is_due = |it: Operation<'_>| it.completed_at() < Some(end) && !round.unread.contains(&key_of(it));
+        // A rule that compares totals may hold only for all writes together.
+        let is_done = has_work_of(&is_due)? || is_quiet && round.unread.is_empty() && has_work_of(&|_| true)?;
+        if is_done {
+            self.confirmed = end;
         }
-        let is_old = |id: usize| history.operation(OpId(id as u32)).completed_at() < Some(old);
-        let left = if round.is_whole && old > Nanos(0) {
-            messages(&is_old)?
-        } else {
-            Vec::new()
-        };
-        Some(match left.is_empty() || left == messages(&|_| false)? {
-            true => Progress::Working,
-            false => Progress::LeavesOldWork,
-        })
+        Some(is_done)
     }
+}
+
+impl Round {
+    /// The last success of each of its reads, if each has one.
+    fn results<'a>(&self, history: &'a History) -> Option<Vec<Operation<'a>>> {
+        let recent =
+            (history.operations()).filter(|it| it.invoked_at() >= self.from && it.outcome() == Outcome::Ok);
+        let latest = BTreeMap::from_iter(recent.map(|it| ((it.f(), key_of(it), it.input()), it)));
+        let result = |read: &Invocation| {
+            latest
+                .get(&(read.f, read.key.clone(), read.value.clone()))
+                .copied()
+        };
+        self.reads.iter().map(result).collect()
+    }
+}
+
+/// The writes of a history, of which only those that are kept are known to have succeeded, and `reads` marked as final.
+fn as_if_final(
+    history: &History,
+    ops: &[Op],
+    reads: &[Operation<'_>],
+    is_kept: &dyn Fn(Operation<'_>) -> bool,
+) -> Vec<Op> {
+    let writes = writes(history).map(|it| {
+        let id = it.id().0 as usize;
+        match is_kept(it) {
+            true => ops[id].clone(),
+            false => indeterminate(&ops[id], id),
+        }
+    });
+    let reads = reads.iter().map(|it| {
+        let mut read = ops[it.id().0 as usize].clone();
+        read.invocation.other.insert(IS_FINAL.to_owned(), true.into());
+        read
+    });
+    writes.chain(reads).collect()
 }
 
 /// `op` as if its success had not been reported. Its process must then end, so it gets one of its own.

@@ -20,7 +20,7 @@ use checker::program::internal::{Violation, violations};
 use checker::{Analysis, Anomaly, Limit, Verdict};
 
 use crate::system::ProgramCommand;
-pub(crate) use backlog::{Backlog, Progress};
+pub(crate) use backlog::{Backlog, Question};
 use edited::{Op, history_of, ops_of, usual_results};
 pub(crate) use sensitivity::MutationTest;
 pub(crate) use settling::Settling;

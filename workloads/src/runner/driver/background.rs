@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use checker::history::{History, Nanos};
 
+use super::recovery::nanos;
 use super::{Driver, TICK};
-use crate::analysis::rule::{Backlog, Progress};
+use crate::analysis::rule::{Backlog, Question};
 use crate::workload::Load;
 
 /// How long the work may take before the first fault, and at most a fifth of the load. Slower work is checked only at the
@@ -20,8 +21,8 @@ const SLOWEST_RULE: Duration = Duration::from_secs(1);
 const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
 
 impl Driver<'_> {
-    /// Waits until the work of some writes since the last heal is done. Stops the load if it is not within the recovery
-    /// limit, which leaves the verdict to the final reads and the rule.
+    /// Waits until the work of some writes since the last heal is done, and before a restart that of all earlier writes.
+    /// Stops the load at the recovery limit, which leaves the verdict to the final reads and the rule.
     pub(super) async fn await_background_work(&mut self) {
         if let Some(mut backlog) = self
             .backlog
@@ -48,7 +49,7 @@ impl Driver<'_> {
                 .map_or(self.pacing.recovery_limit(), |limit| limit.0)
                 .max(config.system.defaults.beyond_timeouts().unwrap_or_default()),
         };
-        let (mut history, mut is_quiet, mut has_left_work) = (self.history()?, false, false);
+        let (mut history, mut is_quiet) = (self.history()?, false);
         while !self.stopped() {
             let waited = self.observe() - began;
             if waited > limit {
@@ -62,26 +63,21 @@ impl Driver<'_> {
             if healed.is_some() && waited > QUIET_AFTER && !std::mem::replace(&mut is_quiet, true) {
                 self.say("waiting for background work to resume");
             }
-            let times = (healed.unwrap_or(Nanos(0)), self.run.recorder.now());
-            let round = backlog.round(&history, self.run.steering.final_reads(0), times, is_quiet)?;
+            let question = Question {
+                since: healed.unwrap_or(Nanos(0)),
+                is_quiet,
+                all_before: (healed.is_some() && self.is_restart_next()).then_some(nanos(began)),
+            };
+            let reads = self.run.steering.final_reads(0);
+            let round = backlog.round(&history, reads, question, self.run.recorder.now())?;
             self.run.steering.send(round.reads.clone(), is_quiet);
             while self.run.steering.is_sending() && !self.stopped() && self.now() <= began + limit {
                 self.sleep_until(self.now() + TICK).await;
             }
             let asked = self.now();
             history = self.history()?;
-            let old = healed
-                .filter(|_| self.awaits_old_work)
-                .map(|_| Nanos(began.as_nanos() as u64));
-            match backlog.progress(&history, &round, old.unwrap_or_default())? {
-                Progress::Busy if has_left_work => {}
-                Progress::Working | Progress::Busy => {
-                    // Old work that ends this late has waited for a lease. One such wait in a run is enough.
-                    self.awaits_old_work &= !(has_left_work && is_quiet);
-                    return (self.now() - asked < SLOWEST_RULE).then_some(is_quiet);
-                }
-                Progress::LeavesOldWork => has_left_work = true,
-                Progress::Stalled => {}
+            if backlog.is_done(&history, &round)? {
+                return (self.now() - asked < SLOWEST_RULE).then_some(is_quiet);
             }
             self.announce_extension(self.now());
             self.sleep_until(self.now() + (waited / 4).clamp(PAUSES.0, PAUSES.1))

@@ -91,8 +91,6 @@ pub(super) struct Driver<'a> {
     announced: bool,
     /// The rule of a user's own workload, while it can show background work between faults.
     backlog: Option<Backlog>,
-    /// Whether a fault also waits for the background work of earlier writes. A known bug may have lost some.
-    awaits_old_work: bool,
     /// When all nodes were ready after the last heal.
     ready_since: Option<Duration>,
     pub(super) check: checks::Request,
@@ -102,11 +100,12 @@ impl<'a> Driver<'a> {
     pub(super) fn new(run: Context<'a>, pacing: Pacing<'a>, named: NamedFaults<'a>) -> Self {
         let config = run.config;
         let may_read = !config.is_shaped() && config.phases.is_empty();
-        let may_wait = pacing.is_paced() || config.check_gap.is_some();
+        let may_wait = pacing.is_paced()
+            || config.check_gap.is_some()
+            || config.extend_to.is_some() && !run.is_experiment;
         let own = (config.own.as_ref()).filter(|_| may_read && may_wait && !config.families.is_empty());
         Self {
-            backlog: own.and_then(|own| Backlog::of(own)),
-            awaits_old_work: pacing.is_paced() && config.known_bugs().is_empty(),
+            backlog: own.and_then(|own| Backlog::of(own, config.known_bugs())),
             run,
             pacing,
             waiting: Vec::new(),
@@ -222,6 +221,10 @@ impl<'a> Driver<'a> {
     /// The nodes whose fault has ended, through which the load rereads its recent keys.
     pub(super) fn returned(&self) -> Returned {
         self.run.events.returned.clone()
+    }
+
+    pub(super) fn steering(&self) -> Steering {
+        self.run.steering.clone()
     }
 
     /// Whether the system file promises recovery from every fault so far.

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use checker::history::Nanos;
+use nemesis::FaultKind;
 use nemesis::internal::faults_if_calm;
 
 use super::{Driver, TICK};
@@ -31,7 +32,7 @@ fn duration(at: Nanos) -> Duration {
     Duration::from_nanos(at.0)
 }
 
-fn nanos(at: Duration) -> Nanos {
+pub(super) fn nanos(at: Duration) -> Nanos {
     Nanos(at.as_nanos() as u64)
 }
 
@@ -85,25 +86,38 @@ impl Driver<'_> {
         !self.stopped()
     }
 
-    /// Holds the next step of a plan whose load can be extended, if it restarts a node and one node has not yet done
-    /// what the others have. Returns whether the step may start.
+    /// Whether the next fault restarts a process, which would repair one that hangs.
+    pub(super) fn is_restart_next(&self) -> bool {
+        self.pacing.next_turn(self.now()).is_some_and(|turn| {
+            let stops = matches!(
+                turn.fault.kind,
+                FaultKind::Stop { .. }
+                    | FaultKind::Upgrade { .. }
+                    | FaultKind::Downgrade { .. }
+                    | FaultKind::Damage { .. }
+                    | FaultKind::HoldFsync { .. }
+            );
+            stops || killed(&turn.fault).is_some()
+        })
+    }
+
+    /// Holds the next step of a plan whose load can be extended, if it restarts a node while one node has not yet done
+    /// what the others have, or background work is unfinished. Returns whether the step may start.
     pub(super) async fn await_step(&mut self) -> bool {
         if self.executed.is_empty() {
             self.await_background_work().await;
         }
-        let (now, next) = (self.observe(), self.pacing.schedule.turns.front());
-        let restarts = next.is_some_and(|turn| killed(&turn.fault).is_some());
+        let now = self.observe();
         let had_time = self
             .ready_since
             .take()
             .is_some_and(|ready| now >= ready + CATCH_UP);
         let is_stuck = |(it, _): &(Missing<'_>, f64)| it.is_partial();
-        if self.run.config.extend_to.is_some()
-            && restarts
-            && had_time
-            && self.missing(now).iter().any(is_stuck)
-        {
-            self.await_evidence(false).await;
+        if self.run.config.extend_to.is_some() && self.is_restart_next() && had_time {
+            if self.missing(now).iter().any(is_stuck) {
+                self.await_evidence(false).await;
+            }
+            self.await_background_work().await;
         }
         !self.stopped()
     }

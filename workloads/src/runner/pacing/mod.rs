@@ -290,7 +290,12 @@ impl<'a> Pacing<'a> {
 
     /// Whether any fault is still to start.
     pub(super) fn has_turn(&self, now: Duration) -> bool {
-        self.schedule.turns.iter().any(|turn| self.is_wanted(turn, now))
+        self.next_turn(now).is_some()
+    }
+
+    /// The turn that [`Pacing::take_turn`] would return.
+    pub(super) fn next_turn(&self, now: Duration) -> Option<&Turn> {
+        self.schedule.turns.iter().find(|turn| self.is_wanted(turn, now))
     }
 
     fn is_wanted(&self, turn: &Turn, now: Duration) -> bool {

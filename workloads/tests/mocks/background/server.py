@@ -1,11 +1,13 @@
 """Jobs that finish late, and a counter behind a lease: server.py FLAW.
 
 POST /OPERATION with a JSON body. FLAW is "none", "slow" (the jobs finish one by one, for a long time), "lossy" (job 5
-never finishes), "hung" (no job finishes between the first pause and the second) or "unfenced" (a write needs no current
-lease).
+never finishes), "hung" (no job finishes between the first pause and the second), "unfenced" (a write needs no current
+lease), or a list such as "late,held". For each of those words, the next job after a pause is taken by the worker. A
+"late" job finishes after 3 s. A "held" one finishes only when the worker restarts.
 """
 
 import json
+import math
 import signal
 import sys
 import threading
@@ -22,18 +24,32 @@ class Service:
         self.jobs: list[int] = []
         self.polls = self.token = self.counter = self.pauses = self.done = 0
         self.expiry = 0.0
+        self.fates = [word for word in FLAW.split(",") if word in ("late", "held")]
+        # When the jobs that the worker has taken finish.
+        self.taken: dict[int, float] = {}
+        self.is_taking = False
+
+    def worker_started(self, _: None) -> None:
+        self.taken.clear()
+
+    def is_finished(self, job: int) -> bool:
+        return job in self.jobs and self.taken.get(job, 0) < time.monotonic()
 
     def submit(self, job: int) -> None:
+        if self.is_taking and self.fates and not self.taken:
+            self.taken[job] = time.monotonic() + (3 if self.fates.pop(0) == "late" else math.inf)
+        self.is_taking = False
         self.jobs += [] if FLAW == "lossy" and job == 5 else [job]
 
     def finished(self, _: None) -> list[int]:
         self.polls += 1
         if FLAW == "hung" and self.pauses == 1:
             return self.jobs[: self.done]
-        return self.jobs[: self.polls] if FLAW == "slow" or self.polls < 3 else self.jobs
+        jobs = self.jobs[: self.polls] if FLAW == "slow" or self.polls < 3 else self.jobs
+        return list(filter(self.is_finished, jobs))
 
     def resumed(self) -> None:
-        self.pauses, self.done = self.pauses + 1, len(self.jobs)
+        self.pauses, self.done, self.is_taking = self.pauses + 1, len(self.jobs), True
 
     def acquire(self, _: None) -> int | None:
         if time.monotonic() < self.expiry:
