@@ -1,6 +1,6 @@
 // Runs Porcupine over one history of ours, for `checker bench --porcupine`.
 //
-//	porcupine FILE [SECONDS]
+//	porcupine FILE [SECONDS [once]]
 //
 // FILE is a history in our own form, of registers with or without keys. Prints one line of JSON: the verdict, the
 // seconds of processor time that the check took beyond reading, with the system's on its behalf and without, and the
@@ -268,9 +268,10 @@ func main() {
 	began := time.Now()
 	result := porcupine.CheckOperationsTimeout(model(), history, limit)
 	_, _, peak := usage()
-	// What is short is repeated, since the clock of the processor ticks coarsely.
+	// The processor's clock is coarse, so a short check is repeated, unless the caller times the whole process.
+	once := len(os.Args) > 3 && os.Args[3] == "once"
 	times := 1.0
-	for time.Since(began) < 100*time.Millisecond {
+	for !once && time.Since(began) < 100*time.Millisecond {
 		porcupine.CheckOperationsTimeout(model(), history, limit)
 		times++
 	}
