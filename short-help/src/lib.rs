@@ -1,4 +1,4 @@
-//! Renders `-h` for Ordeal's programs: the flags of a first day, one line each, and a few examples.
+//! Renders `-h` for Ordeal's programs: the flags that a new user needs, one line each, and a few examples.
 //!
 //! `--help` is clap's own, and lists everything. Both come from the same help texts.
 

@@ -30,8 +30,8 @@ use super::program::ProgramFlags;
 use super::transactions::{self, Asked, Flags};
 use super::{INTERNAL, complain, explain, hints, refuse, warn};
 
-/// Refuses the pass of a model about sessions, if the history has none. A violation stands without them. So does the pass
-/// of a linearizable history, which satisfies the model whatever its sessions were.
+/// Turns a pass under a session-based consistency model into an error if the history records no sessions. A violation
+/// is returned unchanged. So is the pass of a linearizable history, which satisfies the model for any sessions.
 fn with_sessions(
     history: &History,
     options: &CheckOptions,

@@ -40,7 +40,7 @@ fn verdict(history: &History, options: CheckOptions, analysis: &Analysis) -> Opt
     )
 }
 
-/// A hint if an invalid history `is_valid` once strings of digits equal their numbers.
+/// Returns a hint if an invalid history satisfies `is_valid` after strings of digits are converted to numbers.
 pub(crate) fn if_types_differ(
     history: &History,
     options: &CheckOptions,

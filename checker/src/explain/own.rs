@@ -14,7 +14,7 @@ const STEPS: u64 = 20_000;
 /// The maximum numbers of other operations, and of reasons, in an explanation.
 const OPERATIONS_SHOWN: usize = 6;
 const REASONS_SHOWN: usize = 3;
-/// What separates the parts of a sentence. [`rejection_in`] takes it apart at these again.
+/// The separators between the parts of an explanation. [`rejection_in`] splits the explanation at them.
 const PROCESS: &str = " (process ";
 const IMPOSSIBLE: &str = " is impossible";
 const GIVEN: &str = "; given ";

@@ -21,7 +21,8 @@ fn ends(text: &str, most: usize) -> String {
     )
 }
 
-/// A message without the middle of its long values, and then without its own middle if it is still too long.
+/// Shortens a message by cutting out the middle of each long value, and then the middle of the whole message if it is
+/// still too long.
 pub fn abridged(message: String) -> String {
     if message.len() <= 2 * LONGEST_QUOTE {
         return message;

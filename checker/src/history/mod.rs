@@ -77,7 +77,7 @@ pub struct History {
     pub(crate) file: Option<String>,
     /// Notes on what the reader assumed or skipped.
     pub(crate) notes: Vec<String>,
-    /// Why the reader gave each operation a process of its own.
+    /// If the history records no sessions, the reason why the reader assigned a separate process to each operation.
     pub(crate) lacks_sessions: Option<String>,
     pub(crate) records: Vec<Record>,
     /// Whether the keys were split from the values after reading.

@@ -22,8 +22,8 @@ fn retype(value: &mut Value, first: &mut Option<i64>) {
     }
 }
 
-/// The history with numbers in place of strings of digits, if it has any, with the first of them and its line. Keys are
-/// changed only if `in_keys` is set.
+/// Returns a copy of the history with strings of digits converted to numbers, the first converted number, and its line.
+/// Returns `None` if there are no such strings. Keys are converted only if `in_keys` is set.
 pub fn with_numbers(history: &History, in_keys: bool) -> Option<(History, i64, u64)> {
     let mut changed: Option<(History, i64, u64)> = None;
     for (at, operation) in history.operations().enumerate() {

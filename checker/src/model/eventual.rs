@@ -19,7 +19,7 @@ use crate::verdict::{Anomaly, CheckOptions, ModelName};
 const RESTARTS: [&str; 9] = [
     "kill", "start", "crash", "power", "stop", "grade", "wipe", "damage", "member",
 ];
-/// Parts of the names and reports of the faults that restart no node.
+/// Substrings that identify, in a fault's name or report, a fault that restarts no node.
 const HARMLESS: [&str; 19] = [
     "partition",
     "isolat",
@@ -334,8 +334,9 @@ impl<'a> Replicated<'a> {
             .then(|| breach(Anomaly::LostWrite, value, write, sighting))?
     }
 
-    /// An acknowledged write that had seen `source`, and the operation that shows this unless the write itself does.
-    /// `sources` are all writes of the same value.
+    /// Finds an acknowledged write that overwrote `source` after having seen it. Also returns the earlier operation
+    /// which shows that the replica had seen `source`, or `None` if the write itself shows this. `sources` are all the
+    /// writes of the same value as `source`.
     fn replacement(
         &self,
         key: &[Access<'_>],
@@ -394,8 +395,8 @@ fn last_write<'a>(accesses: impl Iterator<Item = &'a Access<'a>>) -> Nanos {
     ends.max().unwrap_or_default()
 }
 
-/// The replicas that a nemesis event leaves alone, if it names other replicas. A node without clients may hold the data
-/// of any replica.
+/// The replicas that a nemesis event does not affect. Returns `None` if the event names no replica, or names a node
+/// that serves no clients, since such a node may hold the data of any replica.
 fn spared<'a>(history: &'a History, event: &Event) -> Option<Vec<&'a str>> {
     let text = event.value.json_text();
     let is_named = |node: &&String| text.contains(node.as_str());

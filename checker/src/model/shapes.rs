@@ -1,4 +1,4 @@
-//! Tells a recorder's other conventions from a store's wrong results.
+//! Distinguishes results that were recorded in an unexpected format from results that the store got wrong.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,7 +56,8 @@ fn written(history: &History, model: ModelName) -> BTreeSet<Shape> {
     shapes.chain([Shape::Single]).collect()
 }
 
-/// Whether a result has a shape that the model expects, and a description of these. `None` if it shows nothing.
+/// Whether a result has a shape that the model expects, and a description of the expected shapes. Returns `None` if the
+/// result gives no evidence either way.
 fn fits(
     model: ModelName,
     f: &str,
@@ -117,7 +118,7 @@ pub fn refuse_other_shapes(history: &History, model: ModelName) -> Result<(), Hi
             .map(Operation::output)
             .filter(|it| shape(it) != Shape::Single),
     );
-    // By function, its first result, unless some result fits.
+    // The first result of each function, unless some result of that function has an expected shape.
     let mut firsts = BTreeMap::new();
     for operation in history
         .operations()

@@ -15,7 +15,8 @@ const GONE: u32 = u32::MAX;
 /// A read and its part.
 pub(crate) type PartRead = (u32, KeyState);
 
-/// When an outside source can explain a read: after the parts that precede it, and before the writers that follow it.
+/// The positions at which an outside source can explain a read: after the parts that precede the source (`after`), and
+/// before the writers that follow the source and overwrite it (`hiding`).
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Help {
     after: u128,

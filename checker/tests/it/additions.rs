@@ -38,7 +38,7 @@ fn other(key: &Json) -> Json {
     }
 }
 
-/// The same event of another process, on other keys. Returns `None` if it is about all keys.
+/// A copy of the event for another process and other keys. Returns `None` if the event covers all keys.
 fn on_other_keys(event: &Json) -> Option<Json> {
     let mut event = event.clone();
     for field in ["process", "key", "rev"] {

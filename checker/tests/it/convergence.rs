@@ -97,8 +97,8 @@ fn remembers(ops: &[Op], earlier: &Op, later: &Op) -> bool {
             .any(|op| restarts(op) && (earlier.from..=later.to).contains(&op.from))
 }
 
-/// Whether each of `reads` has a source such that no acknowledged write had seen `last`. `None` is the initial value.
-/// `seen` has the operations that show a source at their nodes.
+/// Whether each of `reads` can be assigned a source write such that no acknowledged write had seen the write `last`.
+/// `None` stands for the initial value. `seen` lists the operations which show that their node had seen a source.
 fn has_sources(ops: &[Op], reads: &[&Op], seen: &[(&Op, Option<usize>)], last: Option<usize>) -> bool {
     let is_write = |op: &Op| matches!(&*op.f, "set" | "delete");
     let Some((&read, rest)) = reads.split_first() else {

@@ -51,7 +51,8 @@ impl Sample {
         lines.map(|line| format!("{line}\n")).collect()
     }
 
-    /// Options that replace the defaults of each format by the header's. Only transactions get a counterexample.
+    /// Options that use the header's settings instead of each format's defaults. A counterexample is requested only for
+    /// transactional models.
     pub(crate) fn options(&self) -> CheckOptions {
         let mut options = CheckOptions {
             init: Some(self.header["init"].clone().into()),

@@ -1,4 +1,4 @@
-//! Facts about a failure that claim no cause.
+//! Facts about a failure that are reported without claiming that they caused it.
 
 use std::collections::BTreeSet;
 
@@ -65,9 +65,10 @@ pub(super) fn restarts(
     history.header().nodes.iter().filter_map(of_node).collect()
 }
 
-/// The operator actions, membership changes, version changes and damage since `nodes` were last healthy before a failure;
-/// empty stands for all. A node was healthy when it last started and then served, since a running node can hide damaged
-/// files. Of each family, only the last fault on these nodes and the last on others are returned.
+/// The operator actions, membership changes, version changes and file damage since `nodes` were last healthy before a
+/// failure. An empty `nodes` means all nodes. A node counts as healthy at its last start after which it served
+/// requests, because a running node can hide damaged files. For each fault family, returns only the last fault on
+/// `nodes` and the last fault on other nodes.
 pub(super) fn lasting_faults(
     history: &History,
     conduct: &Conduct,

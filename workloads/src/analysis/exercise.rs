@@ -19,7 +19,7 @@ use crate::verdict::situation::Situation;
 
 /// The most requests and faults that a finding lists, and the most names that any other message does.
 const LISTED: usize = 40;
-/// A request hardly ever took effect if fewer than one in this many did.
+/// A kind of request counts as ineffective if fewer than one in this many requests of that kind took effect.
 const RARELY: usize = 20;
 
 fn is_exercise(history: &History) -> bool {
@@ -81,7 +81,7 @@ fn no_recovery(at: Nanos, stuck: &Stuck) -> Incident {
         Failing::Requests => ("requests", format!("{node} refuses all requests after `{fault}`")),
         Failing::Request(name) => (name.as_str(), format!("{node} refuses `{name}` after `{fault}`")),
     };
-    // The error of a start has a path and lines of the log.
+    // A startup error contains a path and log lines, so its text is left out.
     let words = if stuck.failing == Failing::Start {
         ""
     } else {
@@ -277,7 +277,8 @@ impl<'a> Exercised<'a> {
         outcomes.into_keys().collect()
     }
 
-    /// The doubt, if most kinds of request in a search were hardly ever accepted in a sequence that was compared.
+    /// Why the run is inconclusive, if most kinds of request were hardly ever accepted in the sequences that were
+    /// compared.
     fn ineffective(&self) -> Option<String> {
         setting(self.history, "script").is_none().then_some(())?;
         let requests = || {

@@ -14,7 +14,7 @@ use super::versions::{Key, Read, keys};
 
 /// How long a node has to catch up with a write, after its acknowledgement and the node's last rejoin, in nanoseconds.
 const CATCH_UP_NS: u64 = 5_000_000_000;
-/// This many misses without one by a read are no coincidence.
+/// If at least this many cas operations miss a write and no read does, that is not treated as a coincidence.
 const MANY_MISSES: usize = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,9 +39,10 @@ pub(super) struct MissedWrite<'a> {
     pub(super) first_miss: Operation<'a>,
     /// The last moment before that miss at which the system may still have had it.
     pub(super) present_at: Nanos,
-    /// Whether it is undecided, but looks lost: a cut-off node acknowledged it, or the leader or a majority missed it.
+    /// Whether the write's fate is undecided but it looks lost: a partitioned node acknowledged it, or the leader or a
+    /// majority missed it.
     pub(super) is_suspect: bool,
-    /// Whether a node missed it after a restart, and from then on the leader or a majority did.
+    /// Whether a node missed the write after a restart, and the leader or a majority missed it from then on.
     is_missed_after_restart: bool,
     /// Whether a later write was applied to a state without it.
     is_built_over: bool,
@@ -62,7 +63,7 @@ pub(crate) struct Backlog {
 }
 
 impl Backlog {
-    /// It is empty once a loss is shown that no delay explains.
+    /// Computes the backlog. It is empty if the history already proves a loss that replication delay cannot explain.
     pub(crate) fn of(history: &History) -> Self {
         let conduct = Conduct::of(history);
         let all = missed_writes(history, &Timeline::of(history, &conduct), &conduct, true);
@@ -77,8 +78,8 @@ impl Backlog {
     }
 }
 
-/// Every missed write, by invocation. A system that does not promise `real_time` order is allowed to hide writes, so for
-/// it only the lost ones are returned.
+/// Every missed write, in order of invocation. A system that does not promise `real_time` order may hide writes
+/// temporarily, so for such a system only the lost writes are returned.
 pub(super) fn missed_writes<'a>(
     history: &'a History,
     timeline: &Timeline<'_>,
@@ -103,7 +104,8 @@ pub(super) fn missed_writes<'a>(
     if !real_time {
         all.retain(|missed| missed.fate == Fate::Lost);
     }
-    // Later writes soon cover a loss at a restart. It differs from a slow recovery in that no missed write returns.
+    // A write that is lost at a restart is soon overwritten, which leaves its fate undecided. Such a loss differs from
+    // a slow recovery in that none of the missed writes ever reappears.
     let came_back = (all.iter()).any(|it| it.fate == Fate::Hidden && !timeline.is_isolated(it.first_miss));
     for missed in all.iter_mut().filter(|it| it.fate == Fate::Undecided) {
         if missed.is_missed_after_restart && !came_back {
@@ -115,8 +117,8 @@ pub(super) fn missed_writes<'a>(
     all
 }
 
-/// Whether many writes were missed, and always by a successful cas, although reads are more frequent. Reads would have
-/// missed some lost writes too, so the comparison is at fault.
+/// Whether many writes were missed, always by a successful cas, although reads are more frequent. If the writes were
+/// lost, some reads would have missed them too, so the bug is in the cas comparison.
 fn is_missed_only_by_cas(history: &History, missed: &[MissedWrite<'_>]) -> bool {
     let is_ok = |it: Operation<'_>, f| it.f() == f && it.outcome() == Outcome::Ok;
     let count = |f| history.operations().filter(|it| is_ok(*it, f)).count();

@@ -412,7 +412,7 @@ fn rule_of(found: &Violation, history: &History) -> String {
     rule(&found.message, key.as_ref())
 }
 
-/// The message of a user's invariant, without its key.
+/// The message of a user's invariant, with each mention of `key` replaced by a wildcard.
 fn rule(message: &str, key: Option<&Value>) -> String {
     let key = key.and_then(|key| key.as_str());
     let is_key = |word: &str| Some(word.trim_matches(|c: char| c.is_ascii_punctuation())) == key;

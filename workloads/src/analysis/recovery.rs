@@ -104,7 +104,8 @@ fn crash(history: &History, node: &str, how: &str, last_line: Option<String>) ->
     }
 }
 
-/// Older histories and those of containers record no `Death`, but only a quote in one of the two forms read here.
+/// Identifies a crash. Older histories and those from containers record no `Death`, so it is reconstructed from the
+/// quoted log line, which has one of two formats.
 fn crash_identity(recorded: Option<Death>, quote: &str, status: &str) -> Finding {
     let between = |start: &str, end: &str| quote.split_once(start)?.1.split(end).next();
     let (error, last) = (
@@ -114,7 +115,7 @@ fn crash_identity(recorded: Option<Death>, quote: &str, status: &str) -> Finding
     let was_signalled = !status.starts_with("exit code");
     let death = recorded.unwrap_or_else(|| Death::of("", error, last, was_signalled));
     let mut finding = death.finding(status);
-    // Released signatures have the words of this line.
+    // Signatures from earlier releases were built from this line, so keep it for matching known bugs.
     let released = error.or(last.filter(|_| !was_signalled)).unwrap_or(status);
     finding.messages.push(released.to_owned());
     finding.messages.dedup();

@@ -8,7 +8,7 @@ use checker::history::{History, Outcome};
 use super::consistency::Consistency;
 use crate::verdict::{Doubt, DoubtKind};
 
-/// A doubt, if several nodes served under a session model, but each session got all its results from one of them.
+/// Why the run is inconclusive, if it tests a session guarantee on several nodes but each session used only one node.
 pub(crate) fn never_moved(history: &History) -> Option<Doubt> {
     let Ok(Consistency::Sessions(rule)) = Consistency::of(history.header()) else {
         return None;

@@ -130,10 +130,9 @@ fn elements(value: Value) -> Vec<Value> {
     }
 }
 
-/// For each outage that set registers back, when the first missed write began, and the reads that show it.
-/// Later writes soon cover such a loss, and stale
-/// reads look like it. It differs from them in two ways: none of the missed writes returns, and several reads find
-/// their key empty, or further behind than any stale read of the run.
+/// For each outage that rolled registers back: when the first missed write began, and the reads that show the rollback.
+/// Later writes soon overwrite such a loss, so it resembles stale reads. It differs from them in two ways: none of the
+/// missed writes reappears, and several reads find their key empty, or further behind than any stale read of the run.
 fn rollbacks<'a>(keys: &[Key<'a>], outages: &[&Injection]) -> Vec<(Nanos, Vec<Operation<'a>>)> {
     let start = |outage: &Injection| Nanos(outage.record.from_ns);
     let (mut usual_lag, mut survived, mut suspects) = (1, BTreeSet::new(), Vec::new());

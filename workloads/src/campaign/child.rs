@@ -41,7 +41,7 @@ pub struct Attempts {
     pub(super) runtime: Runtime,
     /// The number of termination signals received.
     signals: watch::Receiver<u32>,
-    /// Whether output that is no terminal gets a line now and then about a long run.
+    /// Whether to print an occasional progress line during a long run when the output is not a terminal.
     pub(super) has_heartbeat: bool,
     /// The command's `--jobs`.
     pub(super) jobs: Jobs,

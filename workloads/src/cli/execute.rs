@@ -69,7 +69,7 @@ pub fn main() -> ExitCode {
         Ok(command) => execute(command),
         Err(error) if error.use_stderr() => Err(Failure::Input(anyhow::anyhow!(one_line(&error)))),
         Err(help) => {
-            // The program's own help is short already.
+            // Only subcommands get the short help, because the top-level help is short already.
             let names_command = std::env::args_os().count() > 2;
             match SHORT_HELP
                 .of(&help, interface(), std::env::args_os())

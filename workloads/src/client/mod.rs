@@ -1,8 +1,8 @@
 //! The client: sends one operation to one node and classifies the outcome.
 //!
-//! It never retries, which would hide what the system did. Only a `Router` follows redirects, apart from
-//! Redis Cluster's `ASK`. An error before the
-//! connection is established is `fail`, since nothing was sent. Any later error makes the outcome indeterminate.
+//! It never retries, which would hide what the system did. Only a `Router` follows redirects, apart from Redis
+//! Cluster's `ASK`. An error before the connection is established is `fail`, since nothing was sent. Any later error
+//! makes the outcome indeterminate.
 //!
 //! Each protocol has a `Transport`, which sends one request to one node and returns one complete response. The
 //! system file defines the requests of each operation and the meaning of their responses.

@@ -98,7 +98,8 @@ impl Transport for Redis {
     }
 }
 
-/// The node that `ASK 3999 10.0.0.2:6379` names. Without a host it is that of `node`.
+/// The node named by a redirect such as `ASK 3999 10.0.0.2:6379`. If the redirect has no host, the host of `node` is
+/// used.
 fn ask_target(node: SocketAddr, response: &RedisResult<Value>) -> Option<SocketAddr> {
     let Ok(Value::ServerError(error)) = response else {
         return None;

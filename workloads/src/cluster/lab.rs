@@ -216,7 +216,7 @@ fn upgrades(system: &SystemSpec) -> Result<Vec<PathBuf>> {
 }
 
 /// The processes and the initialisation commands of the node at `place`, for the version whose `{program}` is bound.
-/// `once` are the further arguments of its first start.
+/// `once` holds the extra arguments for the node's first start.
 fn processes(
     plan: &LabSpec<'_>,
     deployment: &Deployment,

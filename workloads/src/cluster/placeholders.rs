@@ -16,7 +16,8 @@ pub(super) fn address(system: &SystemSpec, place: usize) -> Ipv4Addr {
     }
 }
 
-/// Where requests to a node go: to its port for clients, or on a node without clients to that of its first role.
+/// The address to which requests for a node are sent: its client port, or the port of its first role if it serves no
+/// clients.
 pub(super) fn endpoint(system: &SystemSpec, place: usize) -> SocketAddr {
     let deployment = &system.deployment;
     let of_role = deployment.roles_at(place).find_map(|role| role.port);
@@ -32,7 +33,8 @@ fn ports(system: &SystemSpec, place: usize) -> Vec<(String, u16)> {
     system.deployment.startup.ports_at(system.node.port, place)
 }
 
-/// Adds the params to `defaults`. A param overrides a default of the same name, as files from before that default expect.
+/// Adds the params to `defaults`. A param overrides a default of the same name, so that system files written before the
+/// default existed keep working.
 fn with_params<'a>(system: &'a SystemSpec, defaults: Bindings<'a>) -> Bindings<'a> {
     (system.params.iter()).fold(defaults, |bound, (name, text)| bound.text(name, text))
 }

@@ -32,7 +32,7 @@ pub(super) fn fitting_workload(
         .filter(is_usable)
         .min_by_key(|workload| workload.built_in().is_some());
     let workload = match built_in("list-append") {
-        // Files had workloads named `scan` before it was built in.
+        // Older system files may define their own `scan` workload, which takes precedence over the built-in workload.
         _ if system.workloads.contains_key(given.name()) => AnyWorkload::own(given.name()),
         _ if !given.is_default() => given,
         _ if matches!(consistency, Consistency::Queue(_)) => named("broker"),

@@ -179,8 +179,8 @@ impl Settings {
         }
     }
 
-    /// The same in real time, with a recovery limit that the user has set. A simulated run has its own limits, so this is
-    /// generous.
+    /// The longest that the load can take in real time, including any recovery limit that the user has set. For a
+    /// simulated run the bound is generous, because such a run has its own limits.
     pub(crate) fn longest_real_load(&self) -> Duration {
         let recovery = self.recovery.and_then(|range| range.max).unwrap_or_default();
         (self.longest_load() + recovery) * if self.simulation.is_some() { 100 } else { 1 }

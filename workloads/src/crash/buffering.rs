@@ -13,7 +13,7 @@ pub(super) const UNBUFFERED_SHELL: &str = "$(command -v stdbuf >/dev/null && ech
 /// The fewest lines that count as a burst. A program that flushes each line may print two between its calls.
 const BURST: usize = 3;
 
-/// The variables that do the same for Python and Perl.
+/// The environment variables that turn off output buffering in Python and Perl.
 pub(super) fn unbuffered_variables() -> [(OsString, OsString); 2] {
     let mut perl = std::env::var_os("PERL5OPT").unwrap_or_default();
     perl.push(" -M5;$|=1");
@@ -71,10 +71,11 @@ impl Behaviour {
     }
 }
 
-/// The recording of the command without its buffers, if the output then arrives earlier and nothing else changes.
-/// Otherwise `buffered`. Adds notes on what follows from that.
+/// Returns an unbuffered recording of the command if its output arrives earlier that way and nothing else changes.
+/// Otherwise returns `buffered`. Adds notes about the consequences to the recording.
 ///
-/// `record` runs the command again, unbuffered or not. The flag of the result says which it is.
+/// `record` runs the command again, unbuffered if its argument is true. The returned flag is true for an unbuffered
+/// recording.
 pub(super) fn earliest(
     mut buffered: Recording,
     record: impl Fn(bool) -> Result<Recording>,

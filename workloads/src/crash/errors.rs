@@ -27,9 +27,9 @@ pub(super) struct ErrorExplorer<'a> {
     plan: Plan<'a>,
     /// The calls of a run without an error.
     sites: Vec<Site>,
-    /// Whether the time for taking their stacks was enough.
+    /// Whether there was enough time to capture the stack of every call.
     are_traced: bool,
-    /// The places of those to fail, and their errors.
+    /// The calls to fail, as indexes into `sites`, each with the error to inject.
     tasks: Vec<(usize, DiskError)>,
     /// How many of the tasks, from the first, a pass requires.
     required: usize,
@@ -41,21 +41,22 @@ pub(super) struct ErrorExplorer<'a> {
     explored: Mutex<Explored>,
 }
 
-/// A run of the load that has made the call to fail.
+/// A run of the load that reached the call that was chosen to fail.
 struct Run {
     site: Site,
     recording: Arc<Recording>,
     injection: Arc<Injection>,
 }
 
-/// The places of the calls to fail, each with its rank: 0 for the first of its kind, 1 for the last, whose damage nothing
-/// overwrites, and then the others in turn. Of the growth, only new kinds are kept.
+/// The calls to fail, as pairs of a rank and an index into `sites`. Among calls of the same kind, the first has rank 0.
+/// The last has rank 1, because nothing overwrites its damage, and the others follow in reverse order. A call in the
+/// load's growth phase is kept only if it is the first of its kind.
 fn ranked(sites: &[Site], load: &Load, skip_creation: bool) -> Vec<(usize, usize)> {
     let (mut kinds, mut previous) = (HashMap::<_, Vec<usize>>::new(), HashMap::new());
     for (place, site) in sites.iter().enumerate().filter(|(_, it)| !it.errors().is_empty()) {
         let shape = (site.call.verb, &site.file);
         let before = (shape.0 != "read").then(|| previous.insert(site.node, shape));
-        // Without frames, the call before it is the best sign of other code.
+        // Without stack frames, the preceding call is the best way to tell calls from different code apart.
         let before = before.filter(|_| !site.stack.as_ref().is_some_and(|it| it.has_frames()));
         let code = site.stack.as_ref().map(|stack| stack.call_site(&site.file).name);
         let is_early =
@@ -234,8 +235,9 @@ impl<'a> ErrorExplorer<'a> {
         }))
     }
 
-    /// Where the load goes on after the error at `target`: the place of a call of the run without an error, or the end.
-    /// Errors after which it skips to the same call were swallowed by the same code.
+    /// Where the load resumes after the error at `target`: an index into the calls of the error-free run, or their
+    /// number if the load skips to the end. Errors after which the load resumes at the same call were swallowed by the
+    /// same code.
     fn resumption(&self, target: &Site, run: &Run) -> Option<usize> {
         let later = std::mem::take(&mut run.injection.progress.lock().later);
         let start = self.sites.partition_point(|site| site.at <= target.at);
@@ -293,7 +295,7 @@ impl<'a> ErrorExplorer<'a> {
             return Ok(false);
         };
         let load = &run.recording.load;
-        // A program that stops at once has checked the count.
+        // A program that fails immediately after a short write has checked the number of bytes written.
         if run.site.is_probe(error)
             && load.failure.is_some()
             && run.injection.progress.lock().later.is_empty()

@@ -40,7 +40,7 @@ impl Exercise {
         self.names.get()?.get(write.value.as_str()?)
     }
 
-    /// The doubt, if most kinds of request never changed the dump.
+    /// Why the result is inconclusive, if most kinds of request never changed the dump.
     fn ineffective(&self, past: Past<'_>) -> Option<String> {
         let mut effects = BTreeMap::<&str, Vec<bool>>::new();
         for (write, dumps) in past.writes.iter().skip(1).zip(past.results.windows(2)) {
@@ -85,13 +85,14 @@ fn touches(changes: &[Change], path: &str) -> bool {
     })
 }
 
-/// Whether a write is on the keys of `path`, or that has none.
+/// Whether `write` acts on the keys that `path` belongs to. Always true if `path` belongs to no key.
 fn is_related(write: &Invocation, path: &str) -> bool {
     Owner::of(path).is_none_or(|owner| owner.prefix() == write.key)
 }
 
-/// A wrong field of a dump that the store never had, and the place of the write whose effect on it is wrong. That is the
-/// interrupted write if only its fields are wrong, else the first whose effect is missing, else the last to change it.
+/// For a dump that matches no state that the store ever had, returns a wrong field and the index of the write to blame.
+/// If only fields of the interrupted write are wrong, that write is blamed. Otherwise it is the write whose effect on
+/// the field is missing, or else the last write that changed the field.
 fn blame(
     writes: &[Invocation],
     dumps: &[Value],

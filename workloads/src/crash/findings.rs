@@ -40,13 +40,14 @@ pub(super) struct FailureGroup {
     pub(super) after: Duration,
     /// The number of failing states.
     pub(super) states: u64,
-    /// Those states, until their call sites are known.
+    /// The failing states, grouped by lost calls and symptom. They are kept until their call sites are known.
     pub(super) failures: BTreeMap<(Vec<usize>, Symptom), Failure>,
-    /// A lost call of each of its call sites.
+    /// One lost call for each of the group's call sites.
     pub(super) lost_calls: BTreeSet<usize>,
-    /// The number of those states whose call site is not known, although that of others is.
+    /// The number of failing states whose call site is unknown, if other states of the group have a known call site.
     pub(super) unlocated: u64,
-    /// For an injected error: keys of the code that mishandles it. Groups that share one are one bug.
+    /// For an injected error: identifiers of the code that mishandles the error. Groups that share an identifier are
+    /// the same bug.
     pub(super) origins: BTreeSet<String>,
     /// The signatures of the other errors that this code mishandles.
     pub(super) joined: Vec<Signature>,
@@ -349,7 +350,7 @@ pub(super) fn is_known_by_site(group: &FailureGroup) -> bool {
     !group.known.is_empty() && group.known.iter().all(|bug| !bug.signature.sites.is_empty())
 }
 
-/// Drops the known bugs that list call sites, unless they list all those of the group.
+/// Drops each known bug that lists call sites but does not list all of the group's call sites.
 pub(super) fn require_listed(group: &mut FailureGroup) {
     let sites = &group.signature.sites;
     let are_listed = sites.is_subset(&listed(&group.known));

@@ -26,7 +26,7 @@ pub(super) enum DiskError {
     Short,
     /// ENOSPC for every call that needs more blocks than the program has freed since. A write is first cut short.
     StaysFull,
-    /// The same, until the program has seen ENOSPC once.
+    /// Like `StaysFull`, but only until the program has seen ENOSPC once.
     Full,
     Io,
 }
@@ -55,12 +55,14 @@ pub(super) struct Site {
     pub(super) stack: Option<Arc<Stack>>,
     /// Whether it looks like the rest of a write that the kernel has split. The program sees its error as a short write.
     is_rest: bool,
-    /// Whether it appends to a file whose earlier writes needed blocks, as it would itself at another offset.
+    /// Whether the call appends to a file whose earlier writes needed new blocks. At another offset, this call would
+    /// need a block too.
     grows: bool,
 }
 
 impl Site {
-    /// The errors to inject. [`DiskError::Full`] follows if a disk that stays full makes a difference.
+    /// The errors to inject at this call. [`DiskError::Full`] is tried afterwards if a disk that stays full makes a
+    /// difference.
     pub(super) fn errors(&self) -> &'static [DiskError] {
         use DiskError::{Io, Short, StaysFull};
         let needs_space = !self.call.room.is_empty() || self.call.verb == "create";
@@ -78,13 +80,14 @@ impl Site {
         self.call.bytes.end - self.call.bytes.start
     }
 
-    /// The fewest free blocks with which a full disk takes a part of this write, and the length of that part.
+    /// The smallest number of free blocks with which this write partly succeeds, and the number of bytes then written.
     fn cut(&self) -> Option<(u64, u64)> {
         let mut rooms = (0..).zip(self.call.room.iter().copied());
         rooms.find(|(_, room)| *room > 0 && !self.is_rest)
     }
 
-    /// Whether `error` cuts it within a block. No full disk does, so that only tests whether the count is checked.
+    /// Whether `error` cuts this write short in the middle of a block. A full disk never does that, so the error only
+    /// tests whether the program checks the number of bytes written.
     pub(super) fn is_probe(&self, error: DiskError) -> bool {
         error == DiskError::Short && !self.is_rest && self.cut().is_none()
     }
@@ -180,7 +183,7 @@ pub(super) struct Injection {
     /// `None` in a control, whose load ends as if the target had failed.
     pub(super) error: Option<DiskError>,
     pub(super) names: Arc<StableNames>,
-    /// Takes the stack of the target, or else those of all calls until `traces_until`.
+    /// Captures the stack of the target call or, without a target, the stacks of all calls until `traces_until`.
     pub(super) tracer: Option<Arc<Tracer>>,
     pub(super) traces_until: Option<Instant>,
     pub(super) progress: Mutex<Progress>,
@@ -201,7 +204,8 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// `None` for the rest of a split write that needs no space, whose error the program would not see.
+    /// Builds the `Site` of a call. Returns `None` for the remainder of a split write that needs no space, because the
+    /// program would not see its error.
     fn site(&mut self, node: usize, call: PendingCall) -> Option<Site> {
         let PendingCall { path, bytes, .. } = std::mem::replace(&mut self.previous, call.clone());
         let continues = path == call.path && !bytes.is_empty() && bytes.end == call.bytes.start;

@@ -3,7 +3,8 @@
 //! A [`Subject`] is a store (`system.rs`) or a command (`command.rs`). Its load is recorded once. `timeline.rs` lists the
 //! states between the calls, and `points.rs` and `rounds.rs` order them. `explore.rs` tests each and minimises the
 //! failures, which `cause.rs` words and `findings.rs` groups. `second.rs` does the same for the calls of a recovery.
-//! `sites.rs` splits the findings by the code that made their calls. With `--errors`, `errors.rs` takes the place of `explore.rs`.
+//! `sites.rs` splits the findings by the code that made their calls. With `--errors`, `errors.rs` takes the place of
+//! `explore.rs`.
 //! The method follows ALICE (Pillai et al., OSDI 2014) and PACE (Alagappan et al., OSDI 2016).
 
 mod args;
@@ -264,7 +265,8 @@ impl Crash {
         Ok(results.assessment().grade())
     }
 
-    /// Records the load again, to find the code that made the calls of the findings, and splits them by it. Returns notes.
+    /// Records the load again to find the call sites of the findings, and splits the findings by call site. Returns
+    /// notes for the report.
     fn locate(
         &self,
         plan: Plan<'_>,
@@ -331,7 +333,7 @@ impl Crash {
             });
         }
         findings::locate(&mut explored.findings, timeline, &second, &stacks);
-        // The growth mostly repeats the calls of the script.
+        // The load's growth phase mostly repeats the calls of the script.
         let load = &timeline.recording.load;
         let script = (load.growth.as_ref()).map(|growth| load.sent.partition_point(|at| *at < growth.start));
         if was_cut_short

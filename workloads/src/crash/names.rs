@@ -100,7 +100,7 @@ impl RandomNames {
 pub(super) struct StableNames(HashSet<String>);
 
 impl StableNames {
-    /// Those in the `paths` of one run, except the names that it has created and `other` has not.
+    /// Collects the names in the `paths` of `run`, except names that `run` created and `other` did not.
     pub(super) fn new<'a>(
         paths: impl Iterator<Item = &'a str>,
         run: &Timeline<'_>,
@@ -116,7 +116,8 @@ impl StableNames {
         )
     }
 
-    /// Like [`pattern`], with `*` for every other name. So it does not depend on what a random name looks like.
+    /// Like [`pattern`], but replaces each name that is not stable with `*`, so that the result does not depend on
+    /// random names.
     pub(super) fn pattern(&self, path: &str) -> String {
         let stable = |name| {
             if self.0.contains(&without_digits(name)) {

@@ -51,7 +51,7 @@ pub(crate) struct Summary {
     pub(crate) exit_code: Option<u8>,
     /// Why it is no pass, apart from its findings.
     pub(crate) inconclusive: Option<String>,
-    /// The same reason with its kind.
+    /// The reason why the result is inconclusive, together with its kind.
     reasons: Vec<Doubt>,
     pub(crate) arguments: Vec<String>,
     pub(crate) headline: String,

@@ -83,8 +83,8 @@ pub(super) fn split(
     Ok(groups)
 }
 
-/// One mishandled error shows at several calls and with several errors, and its signature names only the first. So a
-/// known bug that has shown accepts every error at the call sites that it lists.
+/// Lets a known bug that has matched a finding also accept every other error at the call sites that it lists. One
+/// error-handling bug appears at several calls and with several errors, but its signature names only the first.
 pub(super) fn accept_other_errors(groups: &mut [FailureGroup]) {
     groups.iter_mut().for_each(require_listed);
     let shown = groups.iter().flat_map(|group| {

@@ -81,7 +81,7 @@ pub(super) struct Violation {
 }
 
 impl Violation {
-    /// What tells two failures of `--check`, or those of two requests, apart.
+    /// A key that distinguishes different failures of `--check`, or the failures of different requests.
     pub(super) fn check_key(&self) -> Option<(String, String)> {
         let check = self.check.as_ref();
         (check.map(|check| (check.status.clone(), check.words.clone())))

@@ -93,7 +93,7 @@ impl Change {
 /// What a dump request for each key has returned. A refusal may only mean that the key does not exist.
 #[derive(Debug, Default)]
 pub(crate) struct Yield {
-    /// The first response, which is for an empty store: `None` inside for a refusal.
+    /// The first response, which is what an empty store returns. `Some(None)` means that the request was refused.
     blank: Option<Option<String>>,
     has_data: bool,
     last_error: Option<String>,

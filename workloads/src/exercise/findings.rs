@@ -12,7 +12,7 @@ use crate::finding::Signature;
 /// The most sequences that confirm a fix.
 const MOST_ORIGINALS: usize = 20;
 
-/// What a finding stands for.
+/// The differences that a finding explains.
 struct Kind {
     fields: BTreeSet<String>,
     culprit: Option<String>,
@@ -20,7 +20,7 @@ struct Kind {
 }
 
 impl Ledger {
-    /// What led to a difference of a sequence.
+    /// The requests and faults that led to a difference, if the difference belongs to a sequence.
     pub(crate) fn case(&self, difference: &Difference) -> Option<Case> {
         let (round, comparison) = (&self.rounds[difference.round], &difference.comparison);
         let end = comparison.after + usize::from(comparison.follows_requests);
@@ -33,7 +33,8 @@ impl Ledger {
         })
     }
 
-    /// The name of the last request that a difference needs, if it is shrunk.
+    /// The *culprit* of a shrunk difference: the name of the last request that it needs. `None` if it has not been
+    /// shrunk.
     pub(crate) fn culprit(&self, difference: &Difference) -> Option<String> {
         (self.rounds[difference.round].purpose == Purpose::Shrunk).then_some(())?;
         Some(self.case(difference)?.requests.pop()?.name)
@@ -63,7 +64,8 @@ impl Ledger {
         }
     }
 
-    /// The differences without their unstable fields, and with one for each sequence of an earlier round.
+    /// The differences without their unstable fields, each split into one difference per sequence that owns a changed
+    /// key.
     fn stable_differences(&self) -> Vec<Difference> {
         let mut all = Vec::new();
         for difference in &self.differences {
@@ -99,8 +101,9 @@ impl Ledger {
             .unwrap_or_default()
     }
 
-    /// The simplest difference of each kind, with the changes that no earlier one stands for. A shrunk one stands for
-    /// its fields after its culprit and its power failure, and any other for its fields after any request.
+    /// The simplest difference of each kind, keeping only the changes that no simpler finding explains. A shrunk
+    /// finding explains changes to its fields in sequences that contain its culprit request, and a power failure if it
+    /// needs one. A finding that is not shrunk explains changes to its fields after any request.
     pub(crate) fn findings(&self) -> Vec<Difference> {
         let mut all = self.stable_differences();
         all.sort_by_cached_key(|it| {
@@ -152,7 +155,8 @@ impl Ledger {
         all
     }
 
-    /// The failing sequences of the search, without the requests that findings name. One that still fails has another bug.
+    /// The failing sequences of the search, with the culprit requests of all findings removed. A sequence that still
+    /// fails shows another bug.
     pub(crate) fn without_culprits(&self) -> Vec<Case> {
         let culprits = BTreeSet::from_iter(self.differences.iter().filter_map(|it| self.culprit(it)));
         let strip = |mut case: Case| {
@@ -186,7 +190,8 @@ impl Ledger {
         }
     }
 
-    /// The sequences of the search that a shrunk difference stands for.
+    /// A script of the search's failing sequences that differ in the same field as `shrunk` and contain its culprit
+    /// request.
     pub(crate) fn originals(&self, shrunk: &Difference) -> Option<Script> {
         let (name, mut rounds) = (self.culprit(shrunk)?, Vec::<Round>::new());
         let cases = (self.searched())

@@ -33,8 +33,8 @@ fn counts<'a>(names: impl Iterator<Item = &'a String>) -> BTreeMap<String, usize
     counts
 }
 
-/// A different name for each different template, since a known bug accepts a request by its name. Those that share their first
-/// words also get a slash and a word that only they have, or else a number.
+/// Gives each distinct template a distinct name, because known bugs refer to requests by name. Templates that start
+/// with the same words get a suffix: a slash, followed by a word that only that template has, or else by a number.
 fn names(start: &[Pattern], others: &[Pattern]) -> Vec<String> {
     let short = Vec::from_iter(others.iter().map(|it| it.name(0)));
     let shared = counts(short.iter());

@@ -357,7 +357,8 @@ impl Ledger {
                 difference.changes.push(change);
             }
         }
-        // A count or a digest of all keys differs as soon as one key does, and between replicas it may do so for good.
+        // A count or digest of all keys differs as soon as any key does, and between replicas that difference may be
+        // permanent.
         let have_diverged =
             || (self.differences.iter()).any(|it| it.has_key() && it.node != it.comparison.writer);
         let is_explained =

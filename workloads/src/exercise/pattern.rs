@@ -217,7 +217,7 @@ impl Pattern {
         })
     }
 
-    /// The short words that each of its requests has.
+    /// The short words that occur in every request generated from this pattern.
     pub(super) fn words(&self) -> BTreeSet<String> {
         let words = |part: &Part| match part {
             Part::Text(text) => {
@@ -249,7 +249,7 @@ impl Pattern {
     }
 }
 
-/// About how many bytes [`render`] makes of a drawn request.
+/// The approximate size in bytes of a generated request after [`render`] has expanded it.
 fn rendered_size(text: &str) -> usize {
     // For each open brace, its place and the size before it.
     let (mut open, mut size) = (Vec::new(), 0_usize);

@@ -98,7 +98,7 @@ pub(crate) fn abridged(text: &str) -> String {
 }
 
 impl Case {
-    /// The same for two cases that send the same requests around the same faults.
+    /// An identifier that is equal for two cases with the same requests and the same faults.
     pub(crate) fn id(&self) -> String {
         serde_json::json!([self.faults, self.requests]).to_string()
     }
@@ -166,7 +166,7 @@ impl Script {
         script.marker.iter().try_for_each(check).context("marker")?;
         for (number, round) in (1..).zip(&script.rounds) {
             let (count, mut requests) = (round.sequences.len(), round.sequences.iter().flatten());
-            // A round of trials has three times as many as one of the search.
+            // A round of trials may have three times as many sequences as a round of the search.
             let most = if round.purpose == Purpose::Search {
                 MOST_SEQUENCES
             } else {

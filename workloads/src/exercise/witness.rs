@@ -14,7 +14,7 @@ use super::script::Request;
 
 /// The most witnesses that are kept of one request.
 pub(crate) const WITNESSES: usize = 3;
-/// A request has worked once it has this many. One alone may owe its success to chance.
+/// A request counts as working once it has this many witnesses. A single success may be due to chance.
 const ENOUGH: usize = 2;
 /// The most texts and errors that are remembered of one request.
 const REMEMBERED: usize = 1000;
@@ -93,15 +93,16 @@ pub(crate) struct Refusal {
 /// What is known of the requests with one name.
 #[derive(Debug, Default)]
 struct Record {
-    /// The shortest ones, each from a different sequence.
+    /// The shortest witnesses, each from a different sequence.
     witnesses: Vec<(Owner, Vec<Request>)>,
-    /// The texts without a key that were accepted. Only one that is accepted twice can be repeated.
+    /// The accepted request texts that contain no key. A text counts as repeatable only after it was accepted twice.
     texts: BTreeSet<String>,
     /// The [kinds](kind_of) of its errors while it worked.
     errors: BTreeSet<String>,
-    /// Its last error, if it has not been accepted since a fault or a new error. That is empty until it has been sent.
+    /// The last error, if the request has not been accepted since a fault or a new error. The string is empty until the
+    /// request has been sent again.
     unconfirmed: Option<String>,
-    /// The kind of the new error that made it unconfirmed, if it was not a fault that did.
+    /// The kind of the new error that made the request unconfirmed. `None` if a fault made it unconfirmed.
     novelty: Option<String>,
     is_abandoned: bool,
 }
@@ -180,7 +181,7 @@ impl Witnesses {
         record.witnesses.truncate(WITNESSES);
     }
 
-    /// Called after a fault.
+    /// Requires every request that has worked to be accepted again. Called after a fault.
     pub(crate) fn require_again(&mut self) {
         for record in self.0.values_mut().filter(|it| it.has_worked()) {
             record.unconfirmed.get_or_insert_default();
@@ -207,7 +208,8 @@ impl Witnesses {
         self.of(scope).any(|(_, it)| it.unconfirmed.is_some())
     }
 
-    /// A witness of each unconfirmed request. On shared state, any other request may be what it needs first.
+    /// One witness for each unconfirmed request. For `Scope::Store`, retries include all other requests too, because
+    /// any of them may set up the state that an unconfirmed request needs.
     pub(crate) fn probes(&self, scope: Scope, attempt: usize) -> Vec<Vec<Request>> {
         let due = (self.of(scope))
             .filter(|(_, it)| it.unconfirmed.is_some() || scope == Scope::Store && attempt > 0);

@@ -102,13 +102,13 @@ fn check_name(noun: &str, typed: &str, names: &[&str]) -> Result<(), String> {
     }
 }
 
-/// A sentence for each known bug that none of the findings fits, and for each that accepts more than was typed or
-/// than one finding's signature.
+/// Returns a note for each known bug that matches no finding, and for each that matches more broadly than the user
+/// typed it or covers several signatures.
 pub(crate) fn unseen(known: &[KnownBug], findings: &[Finding]) -> Vec<String> {
     notes(known, findings, "")
 }
 
-/// Like [`unseen`], for one run. Its check ends at a new finding.
+/// Like [`unseen`], but for a single run, whose check stops at a new finding and may therefore miss a known bug.
 pub(crate) fn unseen_in_run(known: &[KnownBug], findings: &[Finding]) -> Vec<String> {
     match findings.iter().any(|it| it.known.is_none()) {
         true => notes(known, findings, ". The new finding may hide it"),

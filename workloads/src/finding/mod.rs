@@ -54,7 +54,7 @@ pub(crate) struct Finding {
     /// The other anomalies that this known bug may have hidden in its run, or [`ANY`].
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) hides: BTreeSet<String>,
-    /// The other anomalies that it can be, which releases named it.
+    /// The other anomalies that this finding may really be. Earlier releases reported it under these names.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) may_be: BTreeSet<String>,
     #[serde(flatten)]
@@ -130,7 +130,8 @@ impl Finding {
                 Some(own) => file_pattern(own) == file,
                 None => around.lost_files.contains(&file),
             });
-        // Releases gave several requests one name. Each now has a suffix after a `/`.
+        // Earlier releases gave several requests the same name. Each name now has a suffix after a `/`, so also match
+        // without it.
         let stem = own.frame.as_deref().and_then(|it| Some(it.split_once('/')?.0));
         let has_frame = bug.frame.is_none() || bug.frame == own.frame || bug.frame.as_deref() == stem;
         let has_what = bug

@@ -66,8 +66,8 @@ impl Signature {
         Self { frame, ..self }
     }
 
-    /// The signature of a failed assertion. Its words leave out numbers and punctuation, and are also a part of longer
-    /// messages, so a digest of the whole message tells it from every other assertion.
+    /// The signature of a failed assertion. A signature's words omit numbers and punctuation, and also match longer
+    /// messages, so a digest of the whole message is added to distinguish this assertion from all others.
     pub(crate) fn of_assertion(message: &str) -> Self {
         let digest = String::from_iter(
             Sha256::digest(message)[..4]

@@ -117,7 +117,8 @@ pub(crate) fn packed_name(path: &Path) -> PathBuf {
 /// Gives the `renamed` files of the bundle's `run`, and the folders above them, their real names.
 fn restore_names(run: &Path, renamed: &BTreeSet<PathBuf>) -> Result<()> {
     let mut paths = Vec::from_iter(renamed.iter().flat_map(|path| path.ancestors()));
-    // Folders come first. A real name can be the packed name of a shorter one, which must be moved before it.
+    // Shortest first, so that folders precede their contents. Also, one file's real name can equal the packed name of a
+    // file with a shorter name, which must be renamed first.
     paths.sort_by_key(|path| path.as_os_str().len());
     for path in paths {
         let Some(name) = path.file_name() else { continue };

@@ -11,7 +11,7 @@ use crate::verdict::Assessment;
 
 #[derive(Debug, Default)]
 pub(crate) struct Details {
-    /// `None` for a caller of the library, whose input implies it.
+    /// `None` if the report is built through the library API, in which case the assessment is derived from the input.
     pub(crate) assessment: Option<Assessment>,
     /// For the workload `exercise`, whose input has no analysis.
     pub(crate) dumps: Option<DumpCheck>,

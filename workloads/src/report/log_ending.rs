@@ -1,5 +1,5 @@
-//! Cuts from the log of a process that has died the errors that did not end it: those that it survived, and those of its
-//! cleanup.
+//! Trims the log of a dead process by removing the errors that did not kill it: errors that it survived, and errors
+//! from its cleanup.
 
 use jiff::SignedDuration;
 use jiff::tz::TimeZone;
@@ -13,11 +13,11 @@ use super::logs::stamp_in;
 pub(crate) const FAILURES: [&str; 6] = ["fail", "fatal", "cannot", "could not", "unable", "refus"];
 /// A process that lives this long after an error did not die of it.
 pub(crate) const SURVIVED: SignedDuration = SignedDuration::from_secs(2);
-/// The same for one that logs this many lines of ordinary work.
+/// A process that logs this many lines of ordinary work after an error did not die of that error.
 const WORK_LINES: usize = 3;
 /// How many of the last entries are examined.
 const MOST_ENTRIES: usize = 400;
-/// How many entries before an error of the cleanup the real error may be.
+/// The largest number of entries by which the real error may precede an error from the cleanup.
 const CLEANUP_ENTRIES: usize = 8;
 const ROUTINE: [&str; 9] = [
     "INFO",
@@ -206,7 +206,7 @@ pub(crate) fn log_ending(log: &str, status: Option<EndStatus>, is_stale: bool) -
     while remove_cleanup(&mut all) {}
     let is_killed = matches!(status, Some(EndStatus::Signaled(signal)) if signal != nix::libc::SIGABRT);
     let mut start = all.len().saturating_sub(MOST_ENTRIES);
-    // A dump of all threads can be longer than that.
+    // A dump of all threads can be longer than `MOST_ENTRIES`, so start no later than the first abort.
     start = all
         .iter()
         .position(|it| it.kind == Kind::Abort)
@@ -215,7 +215,8 @@ pub(crate) fn log_ending(log: &str, status: Option<EndStatus>, is_stale: bool) -
         let later = &all[place + 1..];
         let is_repeated = || {
             let alike = |it: &Entry<'_>| it.kind == entry.kind && template(it.text) == template(entry.text);
-            // A failing attempt may be repeated until the process gives up, but an exception is logged only once.
+            // A caught exception that was logged before did not kill the process. Other errors may be retries that end
+            // in an exit.
             let earlier = &all[place.saturating_sub(MOST_ENTRIES)..place];
             entry.kind == Kind::Caught && earlier.iter().any(alike)
         };
@@ -238,7 +239,7 @@ pub(crate) fn log_ending(log: &str, status: Option<EndStatus>, is_stale: bool) -
             later.is_empty() || entry.kind == Kind::Uncaught && status == Some(EndStatus::Exited(1));
         match entry.kind {
             _ if has_survived => start = place + 1,
-            // An exception has any name, and its message any number of lines.
+            // An exception can have any name, and its message can span any number of lines.
             Kind::Uncaught | Kind::Caught if is_last && entry.text.contains(TRACEBACK) => {
                 return entry.text.trim_end().to_owned();
             }

@@ -215,7 +215,7 @@ impl ReportInput<'_> {
         RunOutcome::of(&self.assessment())
     }
 
-    /// The assessment of a caller of the library, who has no known bugs, and only sentences for doubts.
+    /// The assessment for input from the library API, which has no known bugs and gives its reasons only as text.
     fn assessment(&self) -> Assessment {
         let violation = counterexample::counterexample(self).map(|found| anomaly_name(found.anomaly));
         let anomalies = self.run.anomalies.iter().map(|it| &it.kind);
@@ -257,7 +257,7 @@ impl ReportInput<'_> {
     }
 }
 
-/// The doubt, if the checker has no verdict.
+/// Why the run is inconclusive, if the checker reached no verdict.
 pub(crate) fn undecided(analysis: Option<&Analysis>) -> Option<Doubt> {
     let message = match analysis.map(|analysis| &analysis.verdict) {
         Some(Verdict::Linearizable(_) | Verdict::Illegal(_)) => return None,

@@ -323,8 +323,8 @@ impl Checking<'_> {
         Ok(analysis)
     }
 
-    /// Adds the reasons not to rely on the checker's verdict. Returns the online checker's violation, if only a check
-    /// of its key proves that.
+    /// Adds the reasons not to rely on the checker's verdict. Returns the online checker's violation if only a separate
+    /// check of its key proves the violation.
     fn review_model(
         &self,
         analysis: &Analysis,

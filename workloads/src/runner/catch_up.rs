@@ -38,7 +38,8 @@ impl CatchUp {
     /// Whether to repeat the final reads. If so, it pauses first.
     pub(super) async fn needs_round(&mut self, recorder: &Recorder) -> Result<bool> {
         let is_needed = if self.rounds == 0 {
-            // In any case, a deposed leader may not have stepped down yet.
+            // Even without a backlog, a violation gets one more round, because a deposed leader may not have stepped
+            // down yet.
             let is_violated = async { self.violation.wait_for(Option::is_some).await.is_ok() };
             tokio::time::timeout(CHECKER_LAG, is_violated).await == Ok(true)
         } else {

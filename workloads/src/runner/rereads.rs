@@ -66,7 +66,7 @@ impl Rereads {
         }
     }
 
-    /// Continues with `load`, after the earlier one has ended.
+    /// Continues with `load` after the previous load has ended.
     pub(super) fn resume(&mut self, load: Box<dyn Load>) {
         (self.load, self.is_over) = (load, false);
         self.reading.clear();

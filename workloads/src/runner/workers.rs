@@ -63,7 +63,7 @@ pub(super) struct Workers {
     /// Whether only the leader serves, so that workers follow it. One worker stays at each node, to catch stale reads
     /// there.
     pub(super) follows_leader: bool,
-    /// Whether every other worker changes nodes after each operation, which a session guarantee needs for a test.
+    /// Whether every second worker switches nodes after each operation, which is needed to test session guarantees.
     pub(super) moves_sessions: bool,
     /// Follows keys to their nodes, if the system has redirects.
     pub(super) router: Option<Arc<Router>>,

@@ -377,7 +377,8 @@ impl Rule {
         Ok(())
     }
 
-    /// Whether it matches a scan's response that has fewer entries than the limit, and says that there are more.
+    /// Whether the rule matches a scan response that has fewer entries than the limit, but reports that more entries
+    /// exist.
     fn is_short_page(&self, answer: &Answer, bindings: &Bindings<'_>) -> bool {
         let is_scan = [VERBATIM, "after"]
             .iter()

@@ -72,7 +72,7 @@ impl Startup {
     /// clients if all nodes have the same; that port comes first.
     pub(crate) fn ports_at(&self, shared: u16, place: usize) -> Vec<(String, u16)> {
         let shared = self.port.is_none().then(|| ("port".to_owned(), shared));
-        // `require_ports` rejects a cluster in which one is missing.
+        // `require_ports` rejects a cluster in which a node lacks a port.
         let own = self
             .all_ports()
             .map(|(name, port)| (name, port.at(place).unwrap_or(0)));

@@ -12,9 +12,9 @@ use super::{JsonTemplate, Pointer, SystemSpec};
 /// The texts of one table that may contain placeholders.
 #[derive(Default)]
 struct Texts {
-    /// Those in which the table's placeholders are replaced.
+    /// The texts in which the table's placeholders are replaced.
     filled: Vec<String>,
-    /// Those in which none is replaced.
+    /// The texts in which no placeholder is replaced.
     literal: Vec<String>,
 }
 

@@ -1,4 +1,4 @@
-//! What the result of a run is worth if other runs shared its machine.
+//! Decides whether a run's result can be trusted if other runs shared its machine.
 
 use super::{Assessment, DoubtKind, Grade};
 use crate::finding::{Finding, IncidentKind};
@@ -18,7 +18,7 @@ pub(crate) struct Company {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Review {
     Accept,
-    /// It has shown nothing, perhaps because of the other runs. A repetition without them replaces it.
+    /// The run was inconclusive, perhaps because of the other runs. It is replaced by a repetition that runs alone.
     Repeat,
     /// Its finding counts only if the run also fails alone. Otherwise it is inconclusive, and never a pass.
     Confirm,
@@ -58,8 +58,9 @@ impl Company {
         }
     }
 
-    /// The review of an experiment, whose rate is compared with others. So a starved run does not count, whatever it
-    /// shows. Only if its failure `is_verdict` of the command does that count as it does in a search.
+    /// Reviews a run of an experiment whose failure rate is compared with other rates. A run that was starved of CPU is
+    /// repeated, whatever its result. The exception is a failure that decides the command's verdict (`is_verdict`),
+    /// which is reviewed as in a search.
     pub(crate) fn review_experiment(
         self,
         run: Option<&Assessment>,
@@ -81,8 +82,9 @@ impl Company {
         }
     }
 
-    /// A history that no order of its operations explains is wrong at any speed. A node may exit when its own timer
-    /// expires, and replicas have a limited time to agree.
+    /// Whether sharing the machine could have caused `finding`. Slowness cannot excuse a consistency violation. It can
+    /// cause a stall, a crash (a node may exit when its own timer expires), or a divergence (replicas have a limited
+    /// time to agree).
     fn may_explain(self, finding: &Finding, demands: Demands) -> bool {
         let timed = [
             IncidentKind::Crash,
@@ -100,7 +102,8 @@ mod tests {
     use super::*;
     use crate::finding::Signature;
 
-    /// The reviews of a run that was alone and starved, in company, starved in company, and perhaps in a collision.
+    /// The reviews of a run under four conditions: alone and starved, beside other runs, beside other runs and starved,
+    /// and possibly sharing a file or server with other runs.
     fn reviews(run: Option<&Assessment>, demands: Demands) -> [Review; 4] {
         let conditions = [
             (false, true, true),

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// One reason. Decisions use its kind; its message is only for people.
+/// A reason why a run is inconclusive. Decisions depend only on its kind; the message is for display.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Doubt {
     pub(crate) kind: DoubtKind,
@@ -26,7 +26,7 @@ pub(crate) enum DoubtKind {
     CutShort,
     /// This version cannot read a part of the history.
     Unreadable,
-    /// A node exited under a fault that may or may not explain that.
+    /// A node exited during a fault, and it is unclear whether the fault explains the exit.
     SuspectExit,
     /// The run ended before the system was seen to recover, although it promises to.
     Unrecovered,

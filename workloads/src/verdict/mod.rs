@@ -27,7 +27,7 @@ use crate::finding::Finding;
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Assessment {
     pub(crate) findings: Vec<Finding>,
-    /// Causes come before their consequences.
+    /// The reasons why the run is inconclusive, ordered so that causes come before their consequences.
     doubts: Vec<Doubt>,
 }
 

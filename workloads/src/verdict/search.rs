@@ -11,7 +11,7 @@ const PASSES_OF: usize = 3;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Contribution {
     NewBug,
-    /// It met a known bug that may hide others, so it counts neither for a pass nor against one.
+    /// The run hit a known bug that may hide other bugs, so it counts neither for nor against a pass.
     KnownBug,
     Pass,
     /// It ended while the system had not recovered.

@@ -78,7 +78,7 @@ RESTARTED = (OWN / "started").exists()
 STARTED = time.monotonic()
 (OWN / "started").touch()
 PEER_PORT = 9000
-# The share of requests that an effect with a wrong answer strikes.
+# The share of requests that get a wrong response under an effect that produces wrong responses.
 RARE = 0.05
 lock = threading.Lock()
 writes = 0

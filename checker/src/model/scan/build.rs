@@ -30,9 +30,9 @@ struct Builder<'a> {
     op: OpId,
     reads: Vec<KeyState>,
     written: Vec<u32>,
-    /// The keys that its scans read even if they are not live; `None` for all.
+    /// The keys that the current operation's scans read even if the keys are not live. `None` means all keys.
     needed: Option<Vec<u32>>,
-    /// Whether its scans omit any key, live or not.
+    /// Whether the current operation's scans omit any key, live or not.
     has_gaps: bool,
     groups: Vec<Vec<Part>>,
 }
@@ -135,8 +135,9 @@ fn keys_of(steps: &Steps<'_>, key: Packed<'_>, step: Step<'_>) -> Vec<u32> {
         .collect()
 }
 
-/// The writes that can make a key exist. An indeterminate one had taken effect when its key was first found, if it is the
-/// key's only write. If its key was never found and its operation does nothing else, no order needs it.
+/// The writes that can create a key. If an indeterminate write is its key's only write, it must have taken effect by
+/// the time the key was first found. If the key was never found and the operation does nothing else, the write can be
+/// left out of every order.
 fn key_writes(history: &History, steps: &Steps<'_>) -> Vec<KeyWrite> {
     let (mut writes, mut counts) = (Vec::new(), vec![0_u32; steps.keys.len()]);
     for &(op, key, step) in &steps.all {

@@ -10,8 +10,9 @@ use crate::verdict::{TransactionOptions, Unwritten};
 /// A history with only the reads that can be traced to their writes, and options to check it as `rw-register`.
 /// Operations keep their ids.
 ///
-/// A scan reads the values that it returns. Deletes are left out, and so are reads of nil from deleted keys, and reads
-/// and writes of repeated values. That only removes constraints, so each anomaly of the rest is one of the whole.
+/// A scan becomes reads of the values that it returned. Deletes, reads of nil from deleted keys, and reads and writes
+/// of repeated values are left out. This only removes constraints, so every anomaly of the reduced history is also an
+/// anomaly of the full history.
 pub(crate) fn as_registers(
     history: &History,
     options: &TransactionOptions,

@@ -19,12 +19,13 @@ pub(super) struct KeyWrite {
 
 /// A sweep over the operations in the order of their numbers.
 pub(super) struct LiveKeys {
-    /// By operation. The first `begun` belong to the current operation and the earlier ones.
+    /// Sorted by operation. The first `begun` writes belong to the current operation and to earlier operations.
     writes: Vec<KeyWrite>,
     begun: usize,
-    /// By operation, the first invocation from it on. Within an instant, invocations may not follow their numbers.
+    /// For each operation, the earliest invocation among that operation and all higher-numbered operations. Operations
+    /// that are invoked at the same instant may not be numbered in invocation order.
     earliest: Vec<u32>,
-    /// By key, when its begun writes had all taken effect.
+    /// For each key, the time by which all of its writes that have begun had taken effect.
     written_until: Vec<u32>,
     /// The completion and the invocation of each operation that left a live key missing, and that key.
     absences: BinaryHeap<Reverse<(u32, u32, u32)>>,

@@ -111,14 +111,14 @@ impl OrderKind {
 /// The keys that scans read as missing.
 #[derive(Clone, Copy)]
 pub(crate) enum Gaps<'a> {
-    /// All that they omit.
+    /// Every key in a scan's range that the scan did not return.
     All,
-    /// Only those that may exist at the time, which suffices for orders that respect real time. The scans of these
-    /// operations still read all.
+    /// Only the omitted keys that may exist at the time, which suffices for orders that respect real time. The scans of
+    /// the listed operations still read every omitted key.
     Live(&'a [OpId]),
 }
 
-/// Marks a read that accepts every state but its own.
+/// A flag that inverts a read: the read accepts every state except the one in the remaining bits.
 const DIFFERS: u32 = 1 << 31;
 
 /// A read or a write. Each state belongs to one key: it is missing, it exists, or it has a certain value.
@@ -144,7 +144,7 @@ impl KeyState {
         self.state == 2 * self.key
     }
 
-    /// Whether this is the read of a mismatch, which found any other state.
+    /// Whether this is the read of a failed cas, which found some state other than the expected state.
     pub(crate) fn is_mismatch(self) -> bool {
         self.state & DIFFERS != 0
     }
@@ -160,8 +160,8 @@ impl KeyState {
 
 /// What happens at one moment: an operation, its share of one key, or a transaction's snapshot or commit.
 ///
-/// An indeterminate part can come last in any order, which is as good as never. It reads nothing, unless it is a cas:
-/// then its read is a condition, without which it has no effect.
+/// An indeterminate part can be placed last in any order, which is equivalent to never taking effect. It has no reads
+/// unless it is a cas, whose read is the condition under which the part takes effect.
 #[derive(Clone, Copy)]
 pub(crate) struct Part {
     pub(crate) op: OpId,
@@ -198,8 +198,8 @@ pub(crate) struct ScanHistory {
     /// The deletes whose snapshot may have lacked their key. They count as writes, although SQL would write nothing.
     pub(crate) blind_deletes: Vec<(OpId, u32)>,
     accesses: Vec<KeyState>,
-    /// The parts that leave each state, and by state where they start. The states from `4 * keys.len()` stand for any
-    /// write of each key.
+    /// The parts that write each state, grouped by state. `first_source` holds the index at which each group starts.
+    /// The states from `4 * keys.len()` on, one per key, stand for any write of that key.
     sources: Vec<u32>,
     first_source: Vec<u32>,
 }
@@ -233,7 +233,7 @@ impl ScanHistory {
         &self.sources[self.first_source[state] as usize..self.first_source[state + 1] as usize]
     }
 
-    /// Whether a read is of a key of the history, and the empty map at the start cannot explain it.
+    /// Whether a read needs a write to explain it: its key occurs in the history, and it does not accept a missing key.
     pub(crate) fn needs_writer(&self, read: KeyState) -> bool {
         (read.key as usize) < self.keys.len() && !read.accepts(KeyState::missing(read.key).state)
     }

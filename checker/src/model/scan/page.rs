@@ -8,7 +8,7 @@ pub(super) struct Page<'a> {
     pub(super) entries: Vec<(Packed<'a>, Option<Packed<'a>>)>,
     /// Whether the entries are in order. A map promises no order.
     pub(super) is_ordered: bool,
-    /// Whether the store said that the range continues after them.
+    /// Whether the store reported that the range has more entries after this page.
     pub(super) continues: bool,
 }
 

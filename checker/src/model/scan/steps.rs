@@ -15,7 +15,7 @@ use crate::model::Function;
 pub(super) enum Step<'a> {
     Read(Packed<'a>),
     Exists(bool),
-    /// A mismatch found any other value.
+    /// A failed cas found some value other than this one.
     Differs(Packed<'a>),
     /// An indeterminate cas had its effect only if it found this value.
     Expects(Packed<'a>),
@@ -31,7 +31,7 @@ pub(super) struct Steps<'a> {
     pub(super) all: Vec<(OpId, Packed<'a>, Step<'a>)>,
     /// In ascending order.
     pub(super) keys: Vec<Value>,
-    /// By key, its place among `keys`.
+    /// The index of each key in `keys`.
     pub(super) numbers: FxHashMap<Packed<'a>, u32>,
 }
 
@@ -114,7 +114,8 @@ fn parse<'a>(
     {
         match operation.outcome() {
             Outcome::Info => add(key, Step::Expects(expected)),
-            // A reported value says more, unless it is the expected one.
+            // If the failed cas reported the value that it found, that value is more informative, unless it equals the
+            // expected value.
             Outcome::Fail
                 if operation.record().mismatched && (current(operation).is_none() || output == expected) =>
             {

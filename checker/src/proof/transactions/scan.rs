@@ -183,7 +183,7 @@ fn replay(
     }))
 }
 
-/// Whether one of the `named` operations, which are sorted, has succeeded, although each needs a write of another.
+/// Whether the `named` operations (sorted) form a cycle: each needs a write of another, and at least one succeeded.
 fn is_circular(history: &History, scans: &ScanHistory, named: &[OpId]) -> bool {
     let all = 0..scans.parts.len() as u32;
     let waits = |&op: &OpId| {

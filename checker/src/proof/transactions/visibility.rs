@@ -215,7 +215,8 @@ impl<'f> Members<'f> {
             .min()
     }
 
-    /// Whether each list that a session read has all elements that it had appended or read before, as the rule says.
+    /// Whether each list that a session read contains the elements that the session had earlier appended or read, as
+    /// the rule requires.
     fn lists_grow(&self, session: &[OpId], key: &Value) -> bool {
         let mut required: Vec<&Value> = Vec::new();
         for &id in session {

@@ -505,7 +505,8 @@ impl<R: Read> Parser<R> {
         }
     }
 
-    /// Skips the fields of a map up to the value of one that names a list of operations. Returns whether it has one.
+    /// Skips a map's fields up to the value of a field that holds the list of operations. Returns whether there is such
+    /// a field.
     fn skip_to_events(&mut self, opened: Spot) -> Result<bool, Stop> {
         const LISTS: [&str; 8] = [
             "ops",
@@ -519,7 +520,7 @@ impl<R: Read> Parser<R> {
         ];
         while !self.closes('}', opened, 0)? {
             let name = self.name()?.unwrap_or_default().to_ascii_lowercase();
-            // A header or an operation has no others in it.
+            // These fields mark a header or an operation, neither of which contains a list of operations.
             if matches!(&*name, "ordeal" | "process" | "f" | "op") {
                 return Ok(false);
             }

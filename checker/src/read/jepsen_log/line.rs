@@ -105,7 +105,7 @@ fn after_time(text: &str) -> Option<Line<'_>> {
     let rest = rest.trim_start_matches(is_separator);
     match columns(rest) {
         Ok(columns) => columns.map(Line::Logged),
-        // The brackets may be a process that is a vector.
+        // The brackets may hold a process id that is a vector, and not a time.
         Err(problem) => (!rest.starts_with(':')).then_some(Line::Broken(problem)),
     }
 }

@@ -22,7 +22,7 @@ pub(super) struct Fields {
     /// The name of a process that is neither a number nor the nemesis.
     pub(super) process_name: Option<Box<str>>,
     pub(super) kind: Option<EventKind>,
-    /// Whether the type is capitalized, as the function then may be.
+    /// Whether the event's type has capital letters, in which case the function name may have them too.
     has_capitals: bool,
     pub(super) f: Option<String>,
     pub(super) key: Option<Value>,

@@ -332,7 +332,7 @@ fn values(
         };
     }
     if is_scan(f) || f == "watch" {
-        // A single column has the result, unless it has the fields of a range.
+        // If there is only one value column, it holds the result, unless its fields are the bounds of a range.
         let is_bound =
             |(name, _): &(Value, Value)| matches!(name.as_str(), Some("prefix" | "from" | "to" | "limit"));
         let has_range = [Role::Input, Role::Prefix, Role::From]

@@ -212,7 +212,8 @@ impl Row {
         Ok(row)
     }
 
-    /// If the record is a scan or a watch, leaves only its range in its input. Returns whether it is one.
+    /// If the record is a scan or a watch, reduces its input to the range. Returns whether the record is a scan or a
+    /// watch.
     fn separate_range(&mut self, renames: &Renames) -> bool {
         let is_range = |f: &Value| {
             let f = f.to_string();
@@ -227,7 +228,8 @@ impl Row {
             && let Some(at) = fields.iter().position(names_range)
         {
             let (_, f) = fields.remove(at);
-            // A structure that serves all functions also has their fields.
+            // A recorder may use one input struct for all functions, so drop the fields that were left at their zero
+            // values.
             fields.retain(|(_, value)| !matches!(value, Value::Nil) && value.as_str() != Some(""));
             fields.retain(|(name, value)| role(name) != Some(Role::Value) || *value != Value::Int(0));
             self.set(Role::Function, f);

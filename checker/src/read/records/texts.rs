@@ -1,6 +1,7 @@
 //! Decides whether the cells of a CSV file that look like numbers are strings.
 //!
-//! A cell does not say, but a collection in a cell does: if a scan returns `[["7", "12"]]`, then 7 and 12 are strings.
+//! A plain cell has no type, but the items of a collection do: if a scan returns `[["7", "12"]]`, then 7 and 12 are
+//! strings.
 
 use crate::history::{Value, is_scan};
 

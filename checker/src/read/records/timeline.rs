@@ -26,7 +26,7 @@ pub(super) struct Timeline {
     has_return: bool,
     /// Whether the entries have times; without them they are in the order of their rows or indexes.
     has_times: Option<bool>,
-    /// The unit that the names of the times state.
+    /// The time unit given by the names of the time columns, as in `call_ms`.
     unit: Option<Unit>,
     pub(super) renames: Renames,
     /// For each assumption, the number of records that needed it and the line of the first.

@@ -4,8 +4,8 @@
 //! in order of completion. Where a read misses, either it precedes the wrong writer, or one of its sources comes between
 //! the two. Each way orders one pair of parts, and the search learns a clause from each cycle that its choices close.
 //!
-//! A source that is already between the two is an indeterminate cas whose condition failed. The ways to repair that
-//! condition then take its place.
+//! If a source is already between the wrong writer and the read, that source is an indeterminate cas whose condition
+//! failed. The search then tries the ways to satisfy that condition, instead of moving the source.
 //!
 //! At first only nearby sources are tried. The others, such as timed-out deletes, of which each can explain only one
 //! disappearance, are added when a refutation depends on their omission.
@@ -54,7 +54,8 @@ struct Search<'a> {
     distant: FxHashMap<(u32, u32), Vec<u32>>,
     /// By state, the indeterminate sources that were put in the order, and the completions of their readers.
     used: FxHashMap<u32, Vec<(u32, u32)>>,
-    /// For the current miss: its reader and each cas that could explain it, with what they must find and their `sources`.
+    /// For the read that currently fails: the reader, and each cas that could explain the read. Each entry has the
+    /// part, the state that the part must find, and the range of its sources in `sources`.
     needs: Vec<(u32, KeyState, Range<usize>)>,
     sources: Vec<u32>,
     ways: Vec<(u32, u32)>,

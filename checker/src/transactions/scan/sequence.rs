@@ -1,7 +1,7 @@
 //! An order of parts that grows at its end, is rearranged on demand, and is replayed as far as its reads are right.
 //!
-//! Invariant: it respects `edges`, and real time and process order if required. No completed reader passes its only
-//! source.
+//! Invariant: the order respects `edges`, and also real time and process order if they are required. A completed reader
+//! is never placed before its only source.
 
 use std::ops::Range;
 

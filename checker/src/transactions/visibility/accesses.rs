@@ -18,7 +18,7 @@ pub(super) struct Read {
     start: usize,
 }
 
-/// The reads and writes of all transactions. Those of lists are meaningful only if all reads agree on one order, or
+/// The reads and writes of all transactions. For lists, they are meaningful only if all reads agree on one order, or if
 /// [`Self::shown`] is kept.
 pub(in crate::transactions) struct Accesses<'a> {
     pub(super) transactions: &'a Transactions<'a>,

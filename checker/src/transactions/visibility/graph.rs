@@ -78,7 +78,7 @@ impl Stage {
 pub(super) struct Graph<'a> {
     pub(super) accesses: &'a Accesses<'a>,
     pub(super) rule: Visibility,
-    /// Whether each session has its own order of the writes. The graph then has only reads and sessions.
+    /// Whether each session has its own order of the writes. The graph then has only read edges and session edges.
     has_own_orders: bool,
     /// The edges that leave each transaction.
     pub(super) edges: Vec<Vec<(Reason, OpId)>>,

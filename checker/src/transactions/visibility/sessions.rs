@@ -25,7 +25,7 @@ struct View {
 struct Sessions<'g, 'a> {
     graph: &'g mut Graph<'a>,
     accesses: &'a Accesses<'a>,
-    /// By session and version, a read of it that is outdated.
+    /// For each session and outdated version, a read in which the session saw that version.
     outdated: FxHashMap<(u64, WriteId), u32>,
     /// By session, key and writing process, the latest outdated version.
     newest: FxHashMap<(u64, u32, u64), WriteId>,

@@ -316,7 +316,8 @@ fn tangled(seed: u64) -> Vec<Vec<Json>> {
     writes.iter().map(transaction).collect()
 }
 
-/// Whether the transactions that are `left` can commit so that each read finds a value of itself or of one before it.
+/// Whether the transactions in `left` can commit in an order in which each read returns a value written by its own
+/// transaction or by an earlier transaction.
 fn commits_in_some_order(all: &[Vec<Json>], left: &[usize]) -> bool {
     left.is_empty()
         || left.iter().any(|&at| {

@@ -15,9 +15,10 @@ pub struct PendingCall {
     pub path: String,
     /// The bytes of the file that a write covers.
     pub bytes: std::ops::Range<u64>,
-    /// For each new block that it needs, the number of bytes that it can write without that block and the later ones.
+    /// For each new block that the call needs, how many bytes the call can write if that block and all later blocks are
+    /// unavailable.
     pub room: Vec<u64>,
-    /// The number of blocks that are in use, if it needs one or creates a file.
+    /// The number of blocks in use on the disk. Set only if the call needs a block or creates a file.
     pub used: u64,
     /// Whether it writes beyond the end of the file, and beyond the space that was reserved for it.
     pub appends: bool,

@@ -75,8 +75,8 @@ pub fn listening(lab: &Lab, node: &NodeId) -> io::Result<Vec<SocketAddr>> {
     machine.namespace().inside(|| Ok(super::net::listening()))
 }
 
-/// Removes the first of a node's processes, to become the program of its `NodeSpec`. It keeps its user and its first
-/// arguments.
+/// Removes and returns the first of a node's processes, so that it can become the program of the node's `NodeSpec`. The
+/// process keeps its user and its arguments for the first start.
 pub fn take_main_process(extras: &mut NodeExtras) -> Launch {
     let main = extras.processes.remove(0);
     extras.user.clone_from(&main.user);

@@ -74,7 +74,7 @@ pub struct NodeExtras {
     pub(super) user: Option<String>,
     /// The arguments of the node's program at its first start, if they differ.
     pub(super) first_args: Option<Vec<OsString>>,
-    /// The ports of 127.0.0.1 on which the other nodes and the runner reach it.
+    /// The ports of 127.0.0.1 on which the other nodes and the runner reach this node.
     pub(super) localhost_ports: Vec<u16>,
     /// Whether its working directory is its data directory.
     pub(super) runs_in_data: bool,

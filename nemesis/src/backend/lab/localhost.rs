@@ -64,7 +64,7 @@ impl Localhost {
         (self.declared.get(&port).copied()).or_else(|| outgoing().filter(|owner| *owner <= self.nodes))
     }
 
-    /// The ports that belong to others than `owner`, as inclusive ranges.
+    /// The ports that belong to any owner other than `owner`, as inclusive ranges.
     fn foreign_ports(&self, owner: usize) -> Vec<[u16; 2]> {
         let mut ranges: Vec<[u16; 2]> = Vec::new();
         for port in (1..=*OUTGOING.end()).filter(|port| self.owner(*port).is_some_and(|it| it != owner)) {

@@ -1,4 +1,5 @@
-//! The cause of a failure. A single run shows only unsynced data in a named file. Any other cause needs experiments.
+//! Determines the cause of a failure. A single run can establish only one kind of cause: unsynced data in a specific
+//! file. Any other cause needs further experiments.
 
 use std::collections::BTreeSet;
 
@@ -28,7 +29,7 @@ pub(super) struct Evidence<'a> {
     run: &'a Observations<'a>,
     pub(super) symptom: Symptom,
     pub(super) scope: Scope<'a>,
-    /// The files that fit the failure, of those that the power failures in its scope took.
+    /// The files that were lost in the relevant power failures and could explain the failure.
     pub(super) files: Vec<DecisiveFile>,
 }
 
@@ -72,7 +73,7 @@ impl<'a> Evidence<'a> {
         self.symptom == Lost && !self.scope.tied.is_empty()
     }
 
-    /// Lost writes that cluster at some faults exclude the others.
+    /// Whether `fault` may be responsible. If the lost writes cluster around certain faults, only those faults may be.
     fn can_blame(&self, fault: &Injection) -> bool {
         !self.is_tied() || self.scope.tied.iter().any(|tied| tied.record == fault.record)
     }
@@ -87,7 +88,8 @@ impl<'a> Evidence<'a> {
         }
     }
 
-    /// What ties a lost file to the failure, if anything does. A correct system loses files too.
+    /// Describes the evidence that links a lost file to the failure, if there is any. The loss alone is not evidence,
+    /// because a correct system also loses unsynced files.
     fn link(&self, DecisiveFile { file, .. }: &DecisiveFile) -> Option<&'static str> {
         if let Some(first) = self.scope.writes.first() {
             let since = Nanos(file.from_ns.max(0) as u64);
@@ -96,7 +98,8 @@ impl<'a> Evidence<'a> {
             return (self.is_tied() && Some(since) <= first.completed_at() && starts_together)
                 .then_some("the lost writes were acknowledged meanwhile");
         }
-        // A bad recovery would fail on the file that was being written too.
+        // A file that was being written at the power failure is not evidence: a recovery bug would also fail on that
+        // file.
         let outage = self.power_failures().last()?.record.from_ns as i64;
         let was_in_flight = matches!(file.lost, LossKind::Writes | LossKind::Torn)
             && file.from_ns + IN_FLIGHT_NS as i64 >= outage;
@@ -108,7 +111,7 @@ impl<'a> Evidence<'a> {
             .errors
             .iter()
             .map(|error| error.to_lowercase())
-            // A sync does not help against a file that is in the way.
+            // Ignore "already exists" errors, which a sync would not have prevented.
             .any(|error| error.contains(&name) && !error.contains(" exists") && !is_scratch(&file.path));
         (self.symptom.is_node_failure() && is_named && !was_in_flight).then_some("an error names that file")
     }
@@ -118,7 +121,8 @@ impl<'a> Evidence<'a> {
     pub(super) fn unsynced_file(&self) -> Option<Candidate> {
         let linked = Vec::from_iter(self.files.iter().filter(|it| self.link(it).is_some()));
         let last = self.scope.writes.last().map(|it| it.invoked_at().0 as i64);
-        // A file may be a mere access log, if a synced one can hold the lost writes.
+        // If another file was synced after the lost writes, that file may hold them, and the lost file may be only an
+        // access log.
         let is_redundant = |DecisiveFile { file, .. }: &DecisiveFile| {
             matches!(file.lost, LossKind::File | LossKind::Writes | LossKind::Torn)
                 && last.is_some()
@@ -164,7 +168,8 @@ impl<'a> Evidence<'a> {
     }
 }
 
-/// Acknowledged writes are torn only if they were not synced.
+/// The cause that the loss of `file` indicates. A torn file counts as unsynced data if acknowledged writes were lost,
+/// because synced writes cannot be torn.
 fn cause_of_loss(file: &DecisiveFile, has_lost_writes: bool) -> CauseKind {
     match file.file.lost {
         LossKind::Torn if !has_lost_writes => CauseKind::TornWrite,
@@ -174,7 +179,7 @@ fn cause_of_loss(file: &DecisiveFile, has_lost_writes: bool) -> CauseKind {
     }
 }
 
-/// What it would mean for this failure if experiments showed that it needs some kinds of fault.
+/// Maps the kinds of fault that experiments show to be necessary for this failure to its possible causes.
 #[derive(Debug, Clone)]
 pub(super) struct Interpreter {
     symptom: Symptom,
@@ -213,14 +218,15 @@ impl Interpreter {
 
     /// The cause that the `needed` kinds of fault show, if they leave only one.
     pub(super) fn cause(&self, needed: &BTreeSet<String>, files: &[DecisiveFile]) -> Option<CauseKind> {
-        // Next to another fault, these may only set the scene or reveal the damage.
+        // When combined with another fault, these faults may only set up the failure or reveal the damage.
         let is_plain = |kind: &&String| matches!(kind.as_str(), "kill" | "stop" | "pause" | "partition");
         let (plain, others): (Vec<_>, Vec<_>) = needed.iter().partition(is_plain);
         let kinds = if others.is_empty() { plain } else { others };
         let each = Vec::from_iter(kinds.iter().map(|kind| self.causes(kind, files)));
         let causes = Vec::from_iter(BTreeSet::from_iter(each.concat()));
         match causes[..] {
-            // The loss of the torn file's data was enough, so neither cause is shown.
+            // The failure recurs without torn writes, when the file's data is simply lost, so neither a torn write nor
+            // a missing sync is established.
             [CauseKind::TornWrite] if !needed.contains("torn-write") => None,
             [only] if each.iter().all(|it| !it.is_empty()) => Some(only),
             _ => None,

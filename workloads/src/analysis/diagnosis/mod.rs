@@ -47,7 +47,7 @@ pub(crate) struct Diagnosis {
     /// Its symptom as a part of a signature.
     #[serde(skip)]
     pub(crate) signature: Signature,
-    /// The other anomalies that a stale read can be, because no later read shows the missed write's fate.
+    /// The other anomalies that a stale read may really be, when no later read shows whether the missed write survived.
     #[serde(skip)]
     pub(crate) may_be: BTreeSet<String>,
     /// The stated cause, or else those that experiments could show.
@@ -360,7 +360,8 @@ impl<'a> Observations<'a> {
         candidates
     }
 
-    /// What else a stale read can be. Releases gave it these names, so their signatures must fit it.
+    /// The other anomalies that a stale read may really be. Earlier releases reported it under these names, so
+    /// known-bug signatures from those releases must still match.
     fn alternatives(&self, class: &str, evidence: &Evidence<'_>) -> BTreeSet<String> {
         let is_missing = evidence.symptom == Symptom::Missing;
         let mut misses = self.missed.iter().flat_map(|it| &it.misses);
@@ -418,7 +419,8 @@ impl<'a> Observations<'a> {
             }
             Symptom::Stale => "stale-read",
             Symptom::Missing if is_undecided && follows_outage => "stale-read",
-            // Where single writes cannot be followed, a miss after the restart of all that had the state must do.
+            // If individual writes cannot be tracked, it is enough that a write is missing after all nodes that held it
+            // restarted.
             Symptom::Lost | Symptom::Missing if follows_outage => "lost-after-power-failure",
             Symptom::Missing if claims_more && self.rollback.is_none() => "stale-read",
             Symptom::Lost => "lost-write",
@@ -479,9 +481,9 @@ impl<'a> Observations<'a> {
 }
 
 impl Diagnosis {
-    /// States the cause that experiments have shown, or withdraws one that they refute. `needed` has the kinds of fault
-    /// that the failure needs: it came back with only these, and neither with weaker ones nor without faults. `file` is the
-    /// pattern of the file whose loss it needs.
+    /// Sets the cause that experiments have established, or withdraws a cause that they refute. `needed` lists the
+    /// kinds of fault that the failure needs: it recurred with only these faults, but not with weaker faults or with
+    /// none. `file` is the pattern of the file that must be lost for the failure to occur.
     pub(crate) fn narrow(&mut self, needed: &BTreeSet<String>, file: Option<&str>) {
         let count = self.files.len();
         let is_needed = |it: &DecisiveFile| file.is_none_or(|file| file == file_pattern(&it.file.path));

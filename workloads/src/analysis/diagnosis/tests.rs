@@ -370,7 +370,7 @@ fn followers_that_serve_their_copy_during_an_outage_have_lost_nothing() {
     run.set(3000, "n3", "k", 3).get(3100, "n2", "k", 3);
     let finding = finding_before(&mut run, 3000);
     assert_eq!(finding.signature.to_string(), "stale-read");
-    // Releases printed the first two for it.
+    // Earlier releases printed the first two signatures for this run.
     for (released, fits) in [
         ("lost-write needs kill", true),
         ("missing-write", true),

@@ -12,7 +12,8 @@ use super::evidence::{MANY_DECLINES, Reply};
 use super::stuck::{fault_log, requests};
 use crate::analysis::numbers::seconds;
 
-/// Independent keys run out one after another. This many at once point to the store.
+/// Independent keys reach their limits at different times. If this many keys start being declined at once, the store is
+/// the likely cause.
 const MANY_KEYS: usize = 3;
 
 /// A request that succeeded, or that was declined with `error`.
@@ -65,7 +66,7 @@ fn suspicious<'a, 'b>(attempts: &'a [Attempt<'b>], faults: &[(Nanos, Nanos)]) ->
 const RESTART: Nanos = Nanos(500_000_000);
 
 impl Healed<'_> {
-    /// The doubt, if the declines of a function look like a store that has stopped serving it.
+    /// Why the run is inconclusive, if the declined requests suggest that the store has stopped serving a function.
     pub(super) fn declined_function(&self) -> Option<String> {
         let log = fault_log(self.history);
         let faults = log.intervals().iter().filter(|it| it.record.applied);

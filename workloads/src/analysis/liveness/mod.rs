@@ -386,7 +386,7 @@ impl<'a> Healed<'a> {
         ))
     }
 
-    /// The doubt, if the runner stopped waiting for a function that was still failing.
+    /// Why the run is inconclusive, if the runner stopped waiting for a function that was still failing.
     fn unrecovered(&self, excuse: Option<&str>) -> Option<String> {
         notes(self.history).find_map(|(at, note)| {
             let Note::Unrecovered {

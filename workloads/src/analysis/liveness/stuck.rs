@@ -1,4 +1,4 @@
-//! Finds in a history the functions that have stopped working, at one node or at all, and describes them.
+//! Finds and describes the functions that have stopped working in a history, at one node or at all nodes.
 
 use std::collections::BTreeSet;
 
@@ -104,8 +104,8 @@ fn onset(faults: &[&Interval], node: Option<&str>, worked: Nanos) -> Option<(Nan
 }
 
 impl Healed<'_> {
-    /// The signature of a failure to recover. It names the functions that fail, if others still work, so that accepting
-    /// one as a known bug accepts no other.
+    /// The signature of a failure to recover. If only some functions fail, the signature names them, so that a known
+    /// bug for one function does not also match the failure of another.
     pub(super) fn signature(&self, load_end: Nanos) -> Signature {
         let (log, requests) = (fault_log(self.history), requests(self.history));
         let faults = Vec::from_iter(log.intervals().iter().filter(|it| it.record.applied));
@@ -118,7 +118,7 @@ impl Healed<'_> {
             .iter()
             .filter(is_stuck)
             .partition(|it| it.scope == Scope::Keys);
-        // A rare function may fail for a while only because it meets those keys.
+        // A rarely called function may fail for a while only because its requests happen to use the failing keys.
         let is_overdue =
             |it: &&Missing<'_>| self.counted_ms(it.since, it.last.0) >= self.measured.recovery_limit_ms;
         if !keys.is_empty() && !functions.iter().any(is_overdue) {

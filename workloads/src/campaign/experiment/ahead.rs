@@ -1,7 +1,7 @@
 //! Matches the runs that were started ahead of their turn with those that are wanted now.
 
-/// For each of the `wanted` runs, the earliest of those in `started` that `is_same` and has not been given to another.
-/// The unwanted ones stay in `started`. Nothing here depends on a result, so runs that fail early get no advantage.
+/// For each `wanted` run, takes the earliest run from `started` that matches it according to `is_same`. Unmatched runs
+/// stay in `started`. The matching ignores results, so it is not biased towards runs that fail early.
 pub(super) fn assign<W, S>(
     wanted: &[W],
     started: &mut Vec<S>,

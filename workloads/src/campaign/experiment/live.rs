@@ -35,14 +35,14 @@ const CHECK_LIMIT: Duration = Duration::from_secs(8);
 const OVERTIME: Duration = Duration::from_secs(25);
 /// The most milliseconds by which a varied run delays its faults.
 const MOST_DELAY_MS: u64 = 1000;
-/// The start of the names of the runs' plans.
+/// The prefix of the names of the runs' plan files.
 pub(crate) const CANDIDATE: &str = "candidate-";
 
 /// A run that a search asks for.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Order {
     pub(crate) recipe: Recipe,
-    /// Unless it is 0, it chooses another seed and other fault times.
+    /// A nonzero value selects a different seed and different fault times.
     pub(crate) variation: u64,
     /// Replaces the time that the system gets to recover.
     pub(crate) recovery_limit: Option<Duration>,
@@ -61,7 +61,8 @@ impl From<Recipe> for Order {
     }
 }
 
-/// An order with what earlier runs add to it. A run that was started ahead counts only if all of this still applies.
+/// An `Order` together with the adjustments that follow from earlier runs. A run that was started ahead of its turn is
+/// used only if its terms are still the same when its turn comes.
 #[derive(Clone, PartialEq)]
 struct Terms {
     order: Order,
@@ -85,9 +86,9 @@ pub(crate) struct LiveRunner<'a> {
     pub(crate) config: &'a Settings,
     /// The symptoms that count as the finding.
     symptoms: Vec<Signature>,
-    /// Whether the next failure is the command's verdict.
+    /// Whether the next failing run decides the command's verdict.
     pub(crate) awaits_verdict: bool,
-    /// Whether such a failure beside other runs did not recur alone.
+    /// Whether a run that would decide the verdict failed in parallel with other runs, but did not fail alone.
     pub(crate) has_unconfirmed_failure: bool,
     /// How long the last run took.
     pub(crate) took: Duration,
@@ -263,7 +264,7 @@ impl<'a> LiveRunner<'a> {
         }
     }
 
-    /// Keeps the pool busy with the `orders` until the first has ended. `None` if that cannot start.
+    /// Runs the `orders` in the pool until the first of them has ended. Returns `None` if the first cannot be started.
     fn await_first(&mut self, label: &str, orders: &[Order]) -> Result<Option<Started>> {
         let wanted = Vec::from_iter(orders.iter().map(|order| self.terms(order)));
         let mut runs = assign(&wanted, &mut self.ahead, |terms, run| run.terms == *terms);
@@ -349,13 +350,14 @@ impl<'a> LiveRunner<'a> {
         })
     }
 
-    /// The first run of the first order that counts. `None` after a signal, or when the budget ends.
+    /// Runs the first of the `orders` until it gives a usable result. Returns `None` after a signal, or when the budget
+    /// ends.
     fn next_result(&mut self, label: &str, orders: &[Order]) -> Result<Option<(Started, Ran)>> {
         while let Some(started) = self.await_first(label, orders)? {
             let run = self.pool.borrow_mut().take(started.ticket)?;
             let ran = match unless_late(&self.executor, run).map(|run| (self.review(&started, &run), run)) {
                 Some((Review::Accept, run)) => Some(run.ran),
-                // The pool runs fewer clusters after it.
+                // After a run was starved of CPU, the pool runs fewer clusters at once, so try again.
                 Some((Review::Repeat, run)) if run.company.is_starved => {
                     nemesis::say!(
                         "  {}: does not count: it waited too long for a processor",
@@ -433,7 +435,7 @@ impl Drop for LiveRunner<'_> {
 }
 
 fn remove_plan(run: &Started) {
-    // A plan that stays does no harm.
+    // A leftover plan file does no harm.
     let _ = std::fs::remove_file(&run.plan);
 }
 

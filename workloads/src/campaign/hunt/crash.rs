@@ -23,8 +23,9 @@ const GRACE: Duration = Duration::from_secs(15);
 const FOLDER: &str = "crash";
 /// The file in it that says how long the hunt had searched when the stage began, in seconds.
 const BEGAN: &str = "began";
-/// Each state takes a start of the store. If the budget has time for fewer starts than the larger number, the load has
-/// only as many writes, but at least the smaller number. A longer load would leave most of its calls unchecked.
+/// The lower and upper limits for a shortened load. Checking a crash state takes one start of the store. If the budget
+/// allows fewer starts than the upper limit, the load has one write per start, but no fewer than the lower limit. A
+/// longer load would leave most of its calls unchecked.
 const FEW_WRITES: (u32, u32) = (16, 64);
 /// The finding that a slow start can cause.
 const DOES_NOT_OPEN: &str = "does-not-open";
@@ -37,7 +38,7 @@ pub(super) struct CrashStage {
     findings: Vec<FindingResult>,
     report: PathBuf,
     began_s: f64,
-    /// Why the stage is no pass, apart from its findings.
+    /// Why the stage is inconclusive, regardless of its findings.
     inconclusive: Option<String>,
     #[serde(skip)]
     pub(super) assessment: Assessment,
@@ -61,7 +62,8 @@ impl Planned {
         let is_narrowed = args.runs.is_some()
             || has(&["nemesis", "workload", "simulate"])
             || (args.except.iter()).any(|name| name == "power-failure" || name == "torn-write");
-        // A cluster promises as much as a single node only if the hunt's runs also cut the power of one.
+        // A clustered system is held to single-node durability only if the hunt's own runs also include power failures
+        // on a single node.
         let mut alone = space
             .sizes
             .iter()
@@ -100,7 +102,7 @@ impl Planned {
         width: usize,
         startup: Option<Duration>,
     ) -> Option<Job> {
-        // With one cluster at a time, the bugs of replication come first.
+        // If only one cluster runs at a time, spend the first half of the budget looking for replication bugs.
         let is_due = self.is_main || startup.is_some() && (width > 1 || left <= self.budget / 2);
         let budget = ((self.budget / SHARE).min(LIMITS.1) * if width > 1 { 2 } else { 1 }).min(left / 2);
         let starts = startup.map_or(u32::MAX, |it| budget.div_duration_f64(it) as u32);

@@ -157,7 +157,8 @@ impl Experiment {
         self.scenarios_within(usize::MAX).any(|other| other == scenario)
     }
 
-    /// Whether `next` needs the result of this run. These scenarios continue from what their last turn has found out.
+    /// Whether `next` needs the result of this run, because its scenario continues from the results of its previous
+    /// run.
     pub(super) fn must_precede(&self, next: &Self) -> bool {
         let measures_failover =
             self.scenario == Scenario::Failover && matches!(self.faults, Faults::Paced(_));
@@ -279,7 +280,8 @@ impl Entry {
     /// may be broken, as opposed to waiting for a backlog.
     fn leaves_rule_open(&self) -> bool {
         let is_undecided = match &self.observation.doubts[..] {
-            // In a journal without kinds, the only reason of such a run is its headline.
+            // Older journals do not record the kinds of reasons. In those journals, such a run's only reason equals its
+            // headline.
             [] => self.trial.verdict == Verdict::Unknown(vec![self.trial.sentence.clone()]),
             doubts => doubts == [DoubtKind::CheckUndecided],
         };

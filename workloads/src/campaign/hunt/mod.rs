@@ -342,7 +342,7 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// A hunt has the stage unless an earlier invocation has completed it, or this machine cannot simulate disks.
+    /// Drops the `crash` stage if an earlier invocation has completed it, or if this machine cannot simulate disks.
     fn plan_crash_stage(&mut self) {
         self.crash = self
             .hunt
@@ -353,7 +353,8 @@ impl<'a> Session<'a> {
             nemesis::say!("  a power failure at each call: skipped ({why})");
             self.crash = None;
         }
-        // A killed hunt may have left a part of the stage. Only a single node must not pass without it.
+        // A killed hunt may have left an incomplete stage behind. Discard it, unless this is a single-node hunt, which
+        // must not pass without the stage.
         if self.crash.is_some_and(|it| !it.is_main) {
             CrashStage::discard(self.out);
         }
@@ -552,7 +553,7 @@ impl Session<'_> {
             Some(stage) if stage.assessment.grade() == Grade::Fail => {
                 nemesis::say!("{:11}{}", "", stage.problem().unwrap_or_default());
             }
-            // The system of a cluster need not work on one node.
+            // A system that is meant to run as a cluster need not work on a single node.
             None if self.hunt.crash.as_ref().is_some_and(|it| !it.is_main) => CrashStage::discard(self.out),
             _ => {}
         }

@@ -108,7 +108,7 @@ pub(super) struct Observation {
     pub(super) failover_ms: Option<u64>,
     /// The longest that the leader was isolated without a failover.
     pub(super) stalled_ms: Option<u64>,
-    /// The kinds of its doubts.
+    /// The kinds of reasons for which the run is inconclusive.
     pub(super) doubts: Vec<DoubtKind>,
     /// Only in journals without `doubts`: whether the system failed to recover although it promises to.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -117,7 +117,8 @@ pub(super) struct Observation {
     pub(super) logs_snapshots: bool,
     /// How often each node sent each command to another.
     pub(super) commands: BTreeMap<String, BTreeMap<String, u64>>,
-    /// Only in journals without `doubts`: the reasons that are due to faults that had no effect, beside one that had.
+    /// Only in older journals without `doubts`: the reasons that report faults without effect, in a run in which some
+    /// other fault did take effect.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) missing_faults: Vec<String>,
 }

@@ -68,7 +68,7 @@ impl Row {
         ]
     }
 
-    /// How many members of its list no conclusive run had, such as `3 of 22 scenarios`.
+    /// How many items of this list were not covered by any conclusive run, such as `3 of 22 scenarios`.
     pub(super) fn shortfall(&self) -> Option<String> {
         let missed = self.missed.len() as u64;
         (missed > 0).then(|| format!("{missed} of {} {}", self.reached + missed, self.name))

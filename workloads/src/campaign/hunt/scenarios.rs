@@ -210,8 +210,8 @@ fn outage(plan: &mut Timeline<'_>) -> Option<()> {
     }
     let later = plan.deck([all, holds, power.unwrap_or_default()].concat());
     inject_all(plan, later)?;
-    // Nodes differ, and other scenarios pause only some of them for long enough that their timers expire. This comes
-    // last, because a restart would repair a node that is stuck after it.
+    // Nodes differ, and the other scenarios pause only some nodes for long enough that their timers expire. This pause
+    // comes last, because a later restart would repair a node that the pause has left stuck.
     let pause = |target| FaultSpec::from(FaultKind::Pause { target });
     let majority = pause(Target::Majority);
     if plan.round == 0

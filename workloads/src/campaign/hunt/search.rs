@@ -1,9 +1,10 @@
 //! Chooses the next run: a pure function of the search space, the seed, the time left and the runs so far.
 //!
-//! The first run is a default run. A sweep then tries each scenario and each workload once, those that find most bugs
-//! first. Only then does it repeat what a run did not reach, and try harder for each goal that it missed. After that the
-//! scenarios share the time by weight, and all else is drawn at random. A run is built around one scenario, and takes
-//! further ones that suit its load until its cluster was worth starting.
+//! The first run uses the defaults. A sweep then tries each scenario and each workload once, starting with those that
+//! find the most bugs. Only then does the search repeat what a run did not reach, and try harder for each missed goal.
+//! After that, the scenarios share the time by weight, and all other settings are drawn at random. Each run is built
+//! around one scenario. Further scenarios that suit its load are added until the run is long enough to justify the cost
+//! of starting a cluster.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -108,7 +109,7 @@ pub(super) struct Search<'a> {
     past: &'a [Entry],
     /// The rest of the budget.
     left: Duration,
-    /// Whether it keeps the workloads and scenarios whose findings would recur.
+    /// Whether to keep trying the workloads and scenarios that would repeat an earlier finding.
     repeats_findings: bool,
 }
 
@@ -391,7 +392,7 @@ impl<'a> Search<'a> {
                 Scenario::Quiet if self.lease_runs() > 0 => {
                     sweep.extend([Scenario::Timeouts, scenario].map(|it| (it, main, usual)));
                 }
-                // They get their places below.
+                // These scenarios are inserted into the sweep below.
                 Scenario::Timeouts | Scenario::Exercise => {}
                 _ => sweep.push((scenario, main, usual)),
             }
@@ -442,7 +443,8 @@ impl<'a> Search<'a> {
             }
         };
         sweep.retain(is_due);
-        // A second turn waits until everything has had its first. Those of a role or a lease each have another target.
+        // Postpone a scenario's second run until everything has had its first. Role, exchange and timeout scenarios are
+        // exempt, because each of their runs has a different target.
         sweep.sort_by_key(|(scenario, workload, _)| {
             !matches!(
                 scenario,

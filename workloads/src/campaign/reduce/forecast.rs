@@ -1,7 +1,7 @@
 //! Predicts the next experiments of a search, so that they can start early.
 //!
-//! The search depends only on its ledger and on the outcomes. So a copy of it is given the outcomes so far, and then
-//! the likeliest ones. A wrong guess wastes a run, and changes no result.
+//! The search depends only on its ledger and on the outcomes of its runs. To predict it, a copy of the search is given
+//! the real outcomes so far, and then the most likely outcomes. A wrong guess wastes a run, but changes no result.
 
 use std::time::Duration;
 
@@ -53,7 +53,7 @@ impl Forecast {
             tries: self.tries,
             is_cut_short: false,
         };
-        // Its only error is the runner's, which ends it early.
+        // The search can fail only with the error that the runner returns to end it early.
         let _ = (count > 0).then(|| search.run());
         next.into_iter().skip(1).collect()
     }

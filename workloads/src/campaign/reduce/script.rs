@@ -61,7 +61,8 @@ pub(super) fn reduce(
         rate = Rate { failed: 1, runs: 1 };
         let mut requests = script.requests();
         complete = minimize(&mut script, |candidate| {
-            // A candidate with all the requests differs in its faults. Only its pass shows that those are needed.
+            // A candidate that keeps all the requests differs only in its faults. It must pass to prove that the
+            // removed faults are needed, so an inconclusive run is retried.
             let is_control = candidate.requests() == requests;
             let mut outcome = run(candidate, &recipe)?;
             if is_control && outcome.as_ref().is_some_and(is_open) {

@@ -199,8 +199,8 @@ impl CrashReplay {
     }
 }
 
-/// Whether a finding is the bug. With other timing, a weaker fault may cause its symptom. An attempted fix may rename
-/// its call site, so only an accepted site counts as another bug.
+/// Whether `finding` is a recurrence of `bug`. With different timing, a weaker fault may cause the same symptom. An
+/// attempted fix may rename the call site, so a different site counts as another bug only if a known bug accepts it.
 fn is_back(bug: &Signature, finding: &Finding) -> bool {
     let own = &finding.signature;
     let mut faults = bug.needs.iter().flatten().zip(own.needs.iter().flatten());

@@ -369,7 +369,8 @@ impl RunReplay {
                 variation: variation::of_run(number, spent) * u64::from(may_vary && live.awaits_verdict),
                 ..recipe.clone().into()
             };
-            // The first run often decides, and then needs no confirmation.
+            // Start no other runs beside the first: it often decides the verdict, and needs no confirmation if it ran
+            // alone.
             let ahead = if done == 0 { 0 } else { live.lookahead() as u64 };
             done += 1;
             let orders = Vec::from_iter((done..=done + ahead).map(order));

@@ -4,8 +4,8 @@
 /// The share of the budget in which runs are varied. The rest is left for the passes that a fix needs in any case.
 const SHARE: f64 = 1.0 / 3.0;
 
-/// The variation of the run with this number, from 1, after this share of the budget is `spent`; 0 for none. Every
-/// replay has the same variations, so one that has failed is tried again after the next fix.
+/// The variation for run `number` (counted from 1), given the share of the budget already `spent`. Returns 0 for no
+/// variation. Every replay uses the same variations, so a variation that failed is tried again after the next fix.
 pub(super) fn of_run(number: u64, spent: f64) -> u64 {
     if number.is_multiple_of(2) && spent < SHARE {
         number / 2

@@ -336,7 +336,7 @@ impl<'c> Strategy for Remaining<'c, '_> {
 
     fn next(&mut self, running: &[&Self::Pending], _: usize) -> Result<Option<(Job, Self::Pending)>> {
         loop {
-            // A reduction has the machine to itself.
+            // A reduction runs alone, so wait for the running trials to finish.
             if !self.to_reduce.is_empty() && !running.is_empty() {
                 return Ok(None);
             }

@@ -49,7 +49,7 @@ use crate::system::{
 const ELECTED: Duration = Duration::from_secs(5);
 /// The section of a finding about how the nodes are started.
 const NODE: &str = "node";
-/// Replaces the section in a finding for which the store is at fault, and not its file.
+/// Used as a finding's section when the problem is in the store and not in the system file.
 const STORE: &str = "store";
 
 /// Flags of `doctor`.

@@ -121,14 +121,15 @@ pub(super) async fn examine(
                     } if wanted.is_some() && writer.id == first.id => {
                         unreached.push(reader.id.as_str());
                     }
-                    // The checks of the first node report a wrong value, and an unreached node explains the rest.
+                    // If the write went to the first node, that node's own checks report a wrong value. A node that
+                    // writes do not reach is reported below.
                     _ if writer.id == first.id || unreached.contains(&member.id.as_str()) => {}
                     read => findings.extend(complaint(writer, reader, &read, wanted)),
                 }
             }
         }
     }
-    // If the first node does not return its own writes either, its checks have reported the rules.
+    // If the first node does not return its own writes either, its own checks have already reported the problem.
     let own = Invocation::new("get", "doctor-probe", Value::Nil);
     if !unreached.is_empty() && !lacks(&client.invoke(system, first.client, &own).await, &Value::Int(1)) {
         let seen = format!(

@@ -73,7 +73,7 @@ impl Stacks {
         stacks.reduce(|one, other| one?.shared_with(&other?))?
     }
 
-    /// The call sites from which the call with this number may come. `file` is the pattern of its path.
+    /// The possible call sites of the call with this number. `file` is the pattern of the call's path.
     pub(super) fn sites_of(&self, number: usize, file: &str) -> Vec<CallSite> {
         let counterparts = self.matcher.counterparts(number - 1).into_iter();
         let stacks = counterparts.filter_map(|place| self.second[place].as_ref());

@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 const SHOWN: usize = 6;
 /// The number of frames that identify a place in stripped code, whose standard library cannot be left out.
 const STRIPPED_SITE: usize = 12;
-/// The number of frames that the name of a call site depends on. A stripped program has twice as many.
+/// The number of frames that the name of a call site depends on. For a stripped program, twice as many are used.
 const NAMED: usize = 4;
 
 static RUNTIME_MODULE: LazyLock<Regex> =
@@ -61,7 +61,7 @@ pub(in crate::crash) struct Frame {
     pub(super) module: Option<String>,
     /// The address that `addr2line` takes.
     pub(super) offset: Option<u64>,
-    /// What identifies its line within the function, wherever that line is.
+    /// Identifies the frame's source line within its function, without depending on the line number.
     pub(super) statement: Option<String>,
     /// The place of the call within the function's machine code.
     pub(super) position: Option<String>,
@@ -186,7 +186,7 @@ impl Stack {
     /// Its call site. Without frames, that is the process and the pattern of the `file` that the call concerns.
     pub(in crate::crash) fn call_site(&self, file: &str) -> CallSite {
         let mut marks = Vec::from_iter(self.named.iter().enumerate().map(|(depth, frame)| {
-            // Any edit of a caller moves its machine code, so its name must do.
+            // Any edit of a caller moves its machine code, so a caller is identified by its name alone.
             let position = frame
                 .position
                 .as_ref()

@@ -19,7 +19,7 @@ const CALM_START: Duration = Duration::from_secs(3);
 const CATCH_UP: Duration = Duration::from_millis(500);
 /// The least and the most time that the load gets to send a function that has not been tried.
 const GRACE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(5));
-/// How much longer it gets to repeat one that failed, since workers back off.
+/// The extra time that the load gets to retry a function that failed, since workers back off.
 const BACKOFF: Duration = Duration::from_millis(1250);
 /// Replaces [`BACKOFF`] if giving up would make the run inconclusive.
 const LAST_BACKOFF: Duration = Duration::from_secs(10);
@@ -101,8 +101,8 @@ impl Driver<'_> {
         })
     }
 
-    /// Holds the next step of a plan whose load can be extended, if it restarts a node while one node has not yet done
-    /// what the others have, or background work is unfinished. Returns whether the step may start.
+    /// Delays the next step of a plan if the load can be extended and the step restarts a node. Waits for any function
+    /// that has recovered on only some nodes or keys, and for background work. Returns whether the step may start.
     pub(super) async fn await_step(&mut self) -> bool {
         if self.executed.is_empty() {
             self.await_background_work().await;
@@ -129,13 +129,13 @@ impl Driver<'_> {
         is_missing && self.pacing.recovery.overdue.is_none() && self.must_recover()
     }
 
-    /// Stops such a load once the evidence is complete, or the recovery limit has passed.
+    /// Stops the extended load once everything has been seen to work, or the recovery limit has passed.
     pub(in crate::runner) async fn await_last_evidence(&mut self) {
         self.await_evidence(true).await;
         self.run.stop.send_replace(true);
     }
 
-    /// What is missing among the functions of the load, each with its share.
+    /// The load's functions that have not been seen to work since the last heal, each with its share of the load.
     fn missing(&self, checkpoint: Duration) -> Vec<(Missing<'static>, f64)> {
         let missing = self.run.observer.evidence().missing(nanos(checkpoint));
         let with_share = |it: Missing<'static>| {
@@ -145,8 +145,8 @@ impl Driver<'_> {
         missing.into_iter().filter_map(with_share).collect()
     }
 
-    /// Waits for what is missing as long as the load keeps trying it, and stops the load at the recovery limit. The
-    /// wait that `is_last` also covers rare functions, and needs an acknowledged write.
+    /// Waits until every function has been seen to work, for as long as the load keeps trying, and stops the load at
+    /// the recovery limit. If `is_last` is set, also waits for rare functions and for an acknowledged write.
     pub(super) async fn await_evidence(&mut self, is_last: bool) {
         let checkpoint = self.observe();
         let (mut busy, mut is_announced, mut began) = (checkpoint, false, None);
@@ -189,8 +189,8 @@ impl Driver<'_> {
         self.run.steering.want(&[]);
     }
 
-    /// What is missing, and the nodes and functions among it that the load may still try. `busy` is the last time that a
-    /// request in flight was in the way.
+    /// Returns what has not been seen to work yet, and the nodes and functions among those that the load may still try.
+    /// `busy` tracks the last time that a request in flight blocked such an attempt.
     fn awaited(
         &self,
         checkpoint: Duration,

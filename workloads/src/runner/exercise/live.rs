@@ -226,7 +226,7 @@ impl Testbed for LiveTestbed<'_> {
     async fn clear(&mut self, node: usize, keys: (usize, usize)) {
         let address = self.cluster.serving()[node].client;
         for template in &self.exerciser.table.clear {
-            // What remains only takes up room.
+            // Ignore errors: leftover data only takes up space.
             let _ = self
                 .exerciser
                 .query(&self.workers.client, address, template, keys)

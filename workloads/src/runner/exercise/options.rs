@@ -32,7 +32,7 @@ pub(super) struct Options {
     pub(super) known: Vec<KnownBug>,
     pub(super) is_script: bool,
     pub(super) time_limit: Duration,
-    /// The time limit while some fault has not had a round.
+    /// The time limit that applies until every fault has had a round.
     pub(super) longest_load: Duration,
     pub(super) ops: Option<u64>,
     pub(super) settle: Duration,

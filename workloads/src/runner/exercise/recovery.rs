@@ -62,7 +62,7 @@ impl<T: Testbed> Session<T> {
         }
         let is_total = refusals.len() > 1 && refusals.len() == self.witnesses.count(scope);
         self.witnesses.give_up(scope);
-        // The others may fail only because they depend on these.
+        // Report only the new refusals: the other requests may fail merely because they depend on these.
         if refusals.iter().any(|it| it.is_new) {
             refusals.retain(|it| it.is_new);
         }
@@ -86,7 +86,8 @@ impl<T: Testbed> Session<T> {
         Ok(())
     }
 
-    /// Records that something has failed since the last fault, unless it may. Returns the reason for unknown.
+    /// Records that something has kept failing since the last fault, unless the system promises no recovery from that
+    /// fault. Returns the reason why the run is inconclusive.
     pub(super) fn stuck(&mut self, node: String, failing: Failing, error: &str) -> String {
         let fault = self.injected.last().expect("it follows a fault");
         let stuck = Stuck {

@@ -26,7 +26,7 @@ pub(super) struct Session<T> {
     pub(super) ledger: Ledger,
     pub(super) witnesses: Witnesses,
     pub(super) marker: Vec<Request>,
-    /// The reasons for unknown that did not end the load.
+    /// The reasons why the run is inconclusive that did not end the load.
     pub(super) doubts: Vec<String>,
     /// The fields that have had a control round.
     pub(super) controlled: BTreeSet<String>,
@@ -97,11 +97,13 @@ impl<T: Testbed> Session<T> {
             if after == 0 || !due.is_empty() || must_probe {
                 self.find_writer().await?;
                 if is_search {
-                    // A request for the whole store, such as a checkpoint, would hide the differences of earlier ones.
+                    // Probe whole-store requests first. Later on, such a request (a checkpoint, for example) would hide
+                    // the differences that earlier requests caused.
                     if after == 0 {
                         self.confirm_requests(Scope::Store).await?;
                     }
-                    // A probe at the end would sync the writes that lack their own sync.
+                    // Send the last sequence after the probes. A probe at the end would sync earlier writes, and so
+                    // hide a missing sync.
                     let bulk = Vec::from_iter(due.drain(..due.len().saturating_sub(1)));
                     self.send(self.writer, bulk).await?;
                     self.confirm_requests(Scope::Keys).await?;
@@ -151,7 +153,8 @@ impl<T: Testbed> Session<T> {
     }
 
     async fn send_marker(&mut self, sequence: usize) -> Result<()> {
-        // One node needs no marker, whose sync would also save a request that lacks its own.
+        // A single node needs no marker. Syncing the marker would also persist earlier requests, and so hide a missing
+        // sync.
         let needs_marker = self.marker.is_empty() && self.options.nodes.len() > 1;
         if needs_marker && self.keys.0 > 0 && self.dump(self.writer).await.is_ok() {
             let writer = &self.options.nodes[self.writer];

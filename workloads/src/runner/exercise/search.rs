@@ -65,7 +65,7 @@ impl<T: Testbed> Session<T> {
         Ok(())
     }
 
-    /// In every second pass, another fault also interrupts the sequences.
+    /// Draws a random round. In every second pass, an additional fault interrupts the sequences.
     fn draw_round(&self, generator: &mut Sequences, count: usize, (pass, turn): (usize, usize)) -> Round {
         let (faults, mut round) = (&self.options.faults, Round::default());
         if pass % 2 == 1 {

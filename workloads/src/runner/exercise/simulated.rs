@@ -28,9 +28,9 @@ pub(super) const TEMPLATES: [&str; 6] = [
 pub(super) enum Bug {
     /// A restart changes the argument of the operation, if it ends with this text.
     Mangles(&'static str, &'static str),
-    /// The same on the last node, at once.
+    /// Like `Mangles`, but only on the last node and without a restart.
     ReplicaMangles(&'static str, &'static str),
-    /// After the fault with this number, the operation is refused, or every one if it is empty.
+    /// After the fault with this number, the operation `op` is refused. An empty `op` refuses every operation.
     Refuses {
         op: &'static str,
         fault: usize,

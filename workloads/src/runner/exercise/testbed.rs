@@ -18,7 +18,8 @@ pub(super) enum Injection {
     NotReady { node: String, error: String },
 }
 
-/// A cluster and its history. Nodes are given by their index, and `keys` are a round with its number of sequences.
+/// A cluster and its history. Nodes are identified by index. A `keys` argument is a pair of a round's number and its
+/// number of sequences.
 pub(super) trait Testbed {
     /// The time on the history's clock.
     fn now(&self) -> Duration;

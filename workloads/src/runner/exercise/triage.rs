@@ -13,7 +13,7 @@ use crate::finding::Finding;
 
 /// No further shrinking starts this long after the search. `workloads reduce` continues from there.
 const SHRINKING: Duration = Duration::from_secs(60);
-/// The same with known bugs, where the verdict depends on it.
+/// Replaces `SHRINKING` if there are known bugs, because the verdict then depends on the result of shrinking.
 const SHRINKING_KNOWN: Duration = Duration::from_secs(180);
 /// Without known bugs, the culprits of only this many failing sequences are verified.
 const MOST_VERIFIED: usize = 60;
@@ -89,7 +89,7 @@ impl<T: Testbed> Session<T> {
             let Some(case) = self.ledger.case(&difference).filter(|_| is_open) else {
                 continue;
             };
-            // The time that the faults took may be all that the change needs.
+            // The field may change merely because time passed during the faults, so test it without faults too.
             if !difference.comparison.follows_requests && self.controlled.insert(difference.field()) {
                 idle.sequences.push(case.requests.clone());
                 wait = wait.max(Duration::from_nanos(
@@ -108,7 +108,8 @@ impl<T: Testbed> Session<T> {
         Ok(shrinkers)
     }
 
-    /// Shrinkers for failing sequences that contain a culprit, but whose difference does not begin with it.
+    /// Creates shrinkers for failing sequences that contain the culprit request of a finding, but whose difference does
+    /// not first appear at that request.
     async fn unexplained(&mut self, progress: &mut Progress) -> Result<Vec<Shrinker>> {
         let (culprits, mut suspects) = (self.ledger.culprits(), Vec::new());
         for difference in self.ledger.searched() {

@@ -596,7 +596,8 @@ impl<'a> Pacing<'a> {
         self.recovery.slowest_part = self.recovery.slowest_part.max(after);
     }
 
-    /// The recovery deadline, if the system has not served since the last heal, or a part of it has missed one.
+    /// The recovery deadline, if the system has not served since the last heal, or if a function or a node has already
+    /// missed its deadline.
     pub(super) fn recovery_deadline(&self) -> Option<Duration> {
         (self.recovery.overdue).or_else(|| Some(self.deadline_after(self.recovery.since?)))
     }

@@ -16,7 +16,8 @@ use crate::verdict::situation::Situation;
 const FAILURES: usize = 3;
 /// Once the bug is back, its rate is measured in at most this many runs.
 const MOST_MEASURED: usize = 10;
-/// A changed system whose bug has no rate gets this many runs. They can show that the bug is back, but never a fix.
+/// The number of runs for a changed system if the bug's reproduction rate is unknown. These runs can show that the bug
+/// is still there, but cannot prove a fix.
 const MOST_UNMEASURED: usize = 3;
 /// Precedes the fingerprint of a system that has failed and then only passed, perhaps after a fix in another file.
 const SET_ASIDE: char = '?';
@@ -108,7 +109,7 @@ pub(crate) struct Terms<'a> {
     pub(crate) waived: &'a [Waiver],
     /// Whether the system is known to have the files of the finding's own run.
     pub(crate) is_untouched: bool,
-    /// Whether it is known to have other files, in the place where the finding was made.
+    /// Whether the system's files are known to have changed, and it runs in the same place as when the bug was found.
     pub(crate) is_changed: bool,
     /// Whether there is time for more than the fewest passes.
     pub(crate) has_spare_time: &'a dyn Fn() -> bool,

@@ -44,7 +44,7 @@ pub(super) struct Keys<'a> {
     failures: HashMap<u64, u32>,
     /// The time for which some keys have been failing without any of them recovering.
     outage: Option<Missing<'a>>,
-    /// The requests since the last failure of that outage.
+    /// The number of requests to other keys since the last failure in `outage`.
     others: u32,
 }
 

@@ -18,9 +18,11 @@ use crate::system::{ErrorCode, is_unconfirmed_ack, reply_status};
 use keys::Keys;
 pub(crate) use keys::tracked_key;
 
-/// How many answers stand for a success, if nothing has failed. Some functions rightly never succeed again.
+/// How many correct responses without an effect (`Reply::Answer`) count as one success, if no request has failed. Some
+/// functions legitimately never succeed again.
 const FEW_ANSWERS: u32 = 3;
-/// The same after a failure. A node that cannot write may still report mismatches, so each failure cancels two answers.
+/// Replaces `FEW_ANSWERS` after a failure. A node that cannot write may still report mismatches, so each failure also
+/// cancels two such responses.
 const MANY_ANSWERS: u32 = 20;
 /// After this many failures before the first fault, a node counts as one that does not serve the function.
 const REFUSALS: u32 = 5;
@@ -108,13 +110,13 @@ pub(crate) struct Request<'a> {
 /// The requests of one function at one node since the last heal.
 #[derive(Debug, Clone, Copy, Default)]
 struct Streak {
-    /// The start of the last request that showed it to work.
+    /// The start of the last request which showed that the function works.
     worked: Option<Nanos>,
     answers: u32,
-    /// The failures since then.
+    /// The number of failures since `worked`.
     failures: u32,
     first_failed: Nanos,
-    /// The start and end of the last of them.
+    /// The start and end of the last failure.
     last: (Nanos, Nanos),
 }
 
@@ -146,7 +148,7 @@ impl Streak {
         }
     }
 
-    /// Whether it has worked, and was not failing at `checkpoint`.
+    /// Whether the function has worked, and was not failing at `checkpoint`.
     fn holds(&self, checkpoint: Nanos) -> bool {
         self.worked.is_some() && (self.failures == 0 || self.first_failed > checkpoint)
     }
@@ -155,7 +157,7 @@ impl Streak {
 /// One function at one node.
 #[derive(Debug, Clone, Copy, Default)]
 struct Pair {
-    /// The last calm period in which it succeeded.
+    /// The last fault-free period in which the function succeeded at this node.
     period: Option<usize>,
     has_succeeded: bool,
     has_redirected: bool,
@@ -167,9 +169,9 @@ struct Pair {
     /// Its declines since its last success, and the successes of other nodes since the first of them.
     declines: usize,
     successes_elsewhere: usize,
-    /// Here a redirect counts as a failure.
+    /// The streak in which a redirect counts as a failure.
     service: Streak,
-    /// Here it counts as a success.
+    /// The streak in which a redirect counts as a success.
     response: Streak,
 }
 
@@ -190,9 +192,9 @@ pub(crate) struct Missing<'a> {
     pub(crate) function: Function<'a>,
     /// The last heal, or the last time after it that the condition was met.
     pub(crate) since: Nanos,
-    /// The failures since then. There are none if it has not been tried.
+    /// The number of failures after `since`. Zero if the function has not been tried.
     pub(crate) failures: u32,
-    /// The start and end of the last of them.
+    /// The start and end of the last failure.
     pub(crate) last: (Nanos, Nanos),
 }
 
@@ -221,8 +223,8 @@ pub(crate) struct Evidence<'a> {
     period: usize,
     is_disturbed: bool,
     healed: Nanos,
-    /// For each function, the most nodes at which it has succeeded within one calm period. In different periods they
-    /// may have been the leader in turn.
+    /// For each function, the largest number of nodes at which it succeeded within one fault-free period. Periods are
+    /// not combined, because a different node may have been the leader in each.
     reach: BTreeMap<Function<'a>, usize>,
     /// The functions that some node did not serve before the first fault.
     restricted: BTreeSet<Function<'a>>,
@@ -308,7 +310,8 @@ impl<'a> Evidence<'a> {
         pair.response.add(request, response);
     }
 
-    /// The request's reply, or a failure if it is one of many declines while the other nodes succeed.
+    /// Returns the request's reply. A decline becomes a failure if this node has declined many times while other nodes
+    /// succeeded.
     fn weigh(&mut self, request: &Request<'a>) -> Reply {
         let Request {
             function,
@@ -416,8 +419,9 @@ impl<'a> Evidence<'a> {
 mod tests {
     use super::*;
 
-    /// Reads a story: `kill` and `heal` are faults, and `0set+` is a set at node 0 that succeeds. `-` is a failure, `=` a
-    /// mismatch, `!` a decline and `>` a redirect. A letter after that is a key. Returns what is missing at the end, with `?` if it has not been tried.
+    /// Replays a list of events: `kill` and `heal` are faults, and `0set+` is a set at node 0 that succeeds. `-` is a
+    /// failure, `=` a mismatch, `!` a decline and `>` a redirect. A letter after the symbol is a key. Returns what is
+    /// missing at the end, with `?` if it has not been tried.
     fn missing(story: &str) -> String {
         let mut evidence = Evidence::default();
         for (at, word) in (0..).map(Nanos).zip(story.split_whitespace()) {

@@ -143,8 +143,8 @@ impl Contents {
         Ok(contents)
     }
 
-    /// Learns the credentials in the environment, the commands and the files. Then leaves out the files that have one
-    /// and must not change, and finds the lines that need a review.
+    /// Collects the credentials in the environment, the commands and the files. Then leaves out each file that contains
+    /// a credential but must not be modified, and finds the lines that the user should review.
     fn search_for_credentials(&mut self, run: &Found) {
         let variables = std::env::vars_os()
             .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
@@ -164,7 +164,7 @@ impl Contents {
                 (Source::Compressed(path), Kind::Log) | (Source::File(path), Kind::Results) => {
                     hinted_lines((1..).zip(lines_of(path)))
                 }
-                // A program has the words around credentials, as in `password=%s`.
+                // Skip executables, which contain strings such as `password=%s` that only look like credentials.
                 (Source::Exact(path), _) if !is_executable(path) => hinted_lines(printable_parts(path)),
                 _ => continue,
             };
@@ -497,7 +497,7 @@ fn printable_parts(path: &Path) -> impl Iterator<Item = (usize, String)> + use<>
     })
 }
 
-/// Those of the numbered lines that have a sign of a credential.
+/// The numbered lines that appear to contain a credential.
 fn hinted_lines(lines: impl Iterator<Item = (usize, String)>) -> Vec<(usize, String)> {
     let mut counts = BTreeMap::new();
     let hinted = lines.filter(|(_, line)| {

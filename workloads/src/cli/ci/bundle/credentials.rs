@@ -291,8 +291,8 @@ impl Credentials {
         has_any
     }
 
-    /// Whether one of the remembered values is in a file's lines. An executable has almost any word, so there only a
-    /// value that is no word counts.
+    /// Whether any remembered credential occurs in a file's lines. An executable contains almost every ordinary word,
+    /// so for an executable only values that do not look like words count.
     pub(super) fn occur_in(&self, mut lines: impl Iterator<Item = String>, is_executable: bool) -> bool {
         let counts = |value: &&String| !is_executable || is_mixed(value) || looks_random(value);
         let values = Vec::from_iter(self.values.iter().filter(counts));
