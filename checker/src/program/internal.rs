@@ -21,10 +21,22 @@ pub fn violations(program: &mut Program, history: &History) -> Result<Vec<Violat
     program.violations(history)
 }
 
+/// The end of a sentence that counts the violations.
+const IN_ALL: &str = " violations in all)";
+
+/// The sentence for the first of `count` violations. A counterexample has no field for the message alone.
+pub(super) fn counted(message: String, count: usize) -> String {
+    match count {
+        1 => message,
+        _ => format!("{message} ({count}{IN_ALL}"),
+    }
+}
+
 /// What the program said of the violated invariant in `found`.
 #[must_use]
 pub fn message(found: &Counterexample) -> &str {
-    super::invariants::message_in(&found.sentence)
+    let counted = (found.sentence.strip_suffix(IN_ALL)).and_then(|it| it.rsplit_once(" ("));
+    counted.map_or(&found.sentence, |it| it.0)
 }
 
 /// The operation that the program's model rejected in `found`, and its reasons, if it gave any.

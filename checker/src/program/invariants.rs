@@ -2,21 +2,12 @@
 
 use serde::Serialize;
 
-use super::internal::Violation;
+use super::internal::{Violation, counted};
 use super::process::{Request, field};
 use super::{Offer, Program, ProgramError};
 use crate::explain::{own_terms, reported};
 use crate::history::{Exact, History, NEVER, Nanos, OpId, Operation, Outcome, ProcessId, Value};
 use crate::verdict::{Anomaly, Counterexample};
-
-/// The end of a sentence that counts the violations.
-const IN_ALL: &str = " violations in all)";
-
-/// The program's message in the sentence of a violation. A counterexample has no field for it.
-pub(super) fn message_in(sentence: &str) -> &str {
-    let counted = sentence.strip_suffix(IN_ALL).and_then(|it| it.rsplit_once(" ("));
-    counted.map_or(sentence, |it| it.0)
-}
 
 /// An operation as an invariant sees it.
 #[derive(Serialize)]
@@ -115,10 +106,7 @@ impl Program {
         let mut keys = involved.iter().map(|&op| history.operation(op).key());
         let key = keys.next().flatten();
         let key = key.filter(|key| keys.all(|other| other.as_ref() == Some(key)));
-        let sentence = match violations.len() {
-            1 => message,
-            count => format!("{message} ({count}{IN_ALL}"),
-        };
+        let sentence = counted(message, violations.len());
         Ok(Some(reported(
             history,
             Anomaly::Invariant,

@@ -183,14 +183,15 @@ fn replay(
     }))
 }
 
-/// Whether the `named` operations (sorted) form a cycle: each needs a write of another, and at least one succeeded.
+/// Whether each of the `named` operations has a read that only they can explain, so that none can commit first, and yet
+/// one of them has succeeded. `named` is sorted.
 fn is_circular(history: &History, scans: &ScanHistory, named: &[OpId]) -> bool {
     let all = 0..scans.parts.len() as u32;
     let waits = |&op: &OpId| {
         let mut reads = scans.parts_of(op, &all).flat_map(|part| scans.reads(part));
         reads.any(|&read| {
             let mut writers = scans.sources(read).iter().map(|&part| scans.part(part).op);
-            scans.needs_writer(read) && writers.all(|it| it != op && named.binary_search(&it).is_ok())
+            scans.needs_writer(read) && writers.all(|it| named.binary_search(&it).is_ok())
         })
     };
     !scans.kind.per_key
@@ -226,7 +227,7 @@ fn refute(
         && is_circular(history, scans, &named)
     {
         return Ok(holds(format!(
-            "invalid: each of {} operations read what only the others wrote",
+            "invalid: each of {} operations read a value that none of them can have committed yet",
             named.len()
         )));
     }

@@ -17,7 +17,7 @@ const MOST_DESCRIBED: usize = 8;
 /// By operation, a read that keeps it from committing.
 type Blocked = FxHashMap<OpId, KeyState>;
 
-/// A set of operations of which each has read what only another of them wrote, if there is one.
+/// A set of operations of which each has read a write that only they can have made, if there is one.
 pub(super) fn circular_flow(history: &History, scans: &ScanHistory) -> Option<Verdict> {
     let blocked = blocked(history, scans);
     let is_ok = |op: &OpId| history.operation(*op).outcome() == Outcome::Ok;
@@ -48,8 +48,7 @@ pub(super) fn circular_flow(history: &History, scans: &ScanHistory) -> Option<Ve
         )
     });
     let sentence = format!(
-        "None of {} operations can have committed first: {}",
-        core.len(),
+        "No operation can have committed first: {}",
         Vec::from_iter(reads).join("; ")
     );
     Some(illegal(
@@ -76,10 +75,8 @@ fn blocked(history: &History, scans: &ScanHistory) -> Blocked {
     // By state, the operations that wait for it, and by operation, the number of its reads that wait.
     let (mut waiting, mut counts) = (FxHashMap::<_, Vec<_>>::default(), vec![0_u32; history.len()]);
     for op in history.operations().map(|it| it.id()) {
-        // Reading one's own later write is an anomaly only under stronger models.
-        let own = FxHashSet::from_iter(states(op));
         for &read in scans.parts_of(op, &all).flat_map(|part| scans.reads(part)) {
-            if scans.needs_writer(read) && !own.contains(&read.state) {
+            if scans.needs_writer(read) {
                 waiting.entry(read.state).or_default().push((op, read));
                 counts[op.0 as usize] += 1;
             }

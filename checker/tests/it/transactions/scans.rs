@@ -316,8 +316,7 @@ fn tangled(seed: u64) -> Vec<Vec<Json>> {
     writes.iter().map(transaction).collect()
 }
 
-/// Whether the transactions in `left` can commit in an order in which each read returns a value written by its own
-/// transaction or by an earlier transaction.
+/// Whether the transactions that are `left` can commit in an order in which each read finds the write of an earlier one.
 fn commits_in_some_order(all: &[Vec<Json>], left: &[usize]) -> bool {
     left.is_empty()
         || left.iter().any(|&at| {
@@ -327,7 +326,7 @@ fn commits_in_some_order(all: &[Vec<Json>], left: &[usize]) -> bool {
                 execute(&all[writer][1..], &mut store);
                 execute(&all[at][..1], &mut store) == all[at][..1]
             };
-            (all[at][0][2] == json!([]) || (0..all.len()).filter(|it| !rest.contains(it)).any(is_source))
+            (all[at][0][2] == json!([]) || (0..all.len()).filter(|it| !left.contains(it)).any(is_source))
                 && commits_in_some_order(all, &rest)
         })
 }
