@@ -8,7 +8,8 @@ use std::time::Instant;
 use nix::unistd::{SysconfVar, sysconf};
 
 /// A run is starved between two samples if one of its threads waited for a processor for more than this share of the time.
-const WAITING_SHARE: f64 = 0.5;
+/// A search overbooks the processors on purpose, so a busy thread often waits for half of the time.
+const WAITING_SHARE: f64 = 0.75;
 /// The run counts as starved if that was so for this share of its time, and for at least [`LEAST_STARVED_S`]. Nodes
 /// that start together compete for a moment on any machine.
 const STARVED_SHARE: f64 = 0.25;
@@ -191,7 +192,7 @@ mod tests {
         };
         assert!(is_starved(&[0, 900, 900, 900, 0, 0]));
         assert!(!is_starved(&[900, 900, 0, 0]));
-        assert!(!is_starved(&[400; 20]));
+        assert!(!is_starved(&[700; 20]));
         assert!(!is_starved(&[[900; 3].as_slice(), &[0; 20]].concat()));
     }
 
