@@ -24,8 +24,6 @@ use crate::workload::OwnWorkload;
 
 /// How many writes are sampled.
 const SAMPLE: usize = 3;
-/// The most reads that the sample may need.
-const MOST_READS: usize = 20;
 /// Above the process ids of any run.
 const UNUSED_PROCESS: u64 = 1 << 31;
 
@@ -95,7 +93,8 @@ impl Backlog {
         question: Question,
         now: Nanos,
     ) -> Option<Round> {
-        (final_operations.iter().all(|it| self.reads.contains(&it.f))).then_some(())?;
+        let only_reads = final_operations.iter().all(|it| self.reads.contains(&it.f));
+        (only_reads && !final_operations.is_empty()).then_some(())?;
         let done = || writes(history).filter(|it| it.outcome() == Outcome::Ok);
         let mut sample = Vec::from_iter(done().filter(|it| it.invoked_at() >= question.since));
         if question.is_quiet {
@@ -104,8 +103,6 @@ impl Backlog {
         sample.truncate(SAMPLE);
         let mut others: HashSet<String> = writes(history).map(key_of).filter(|it| !it.is_empty()).collect();
         sample.iter().for_each(|it| _ = others.remove(&key_of(*it)));
-        let needed = final_operations.iter().filter(|it| !others.contains(&it.key));
-        (needed.count() <= MOST_READS).then_some(())?;
         let unconfirmed = Some(self.confirmed)..question.all_before;
         for write in done().filter(|it| unconfirmed.contains(&it.completed_at())) {
             others.remove(&key_of(write));
@@ -113,7 +110,7 @@ impl Backlog {
         let (unread, reads): (Vec<_>, _) = final_operations
             .into_iter()
             .partition(|it| others.contains(&it.key));
-        (!reads.is_empty()).then(|| Round {
+        Some(Round {
             question,
             sample: sample.iter().map(|it| it.id().0 as usize).collect(),
             reads,
@@ -129,7 +126,7 @@ impl Backlog {
         } = round.question;
         let Some(reads) = round
             .results(history)
-            .filter(|_| is_quiet || !round.sample.is_empty())
+            .filter(|reads| !reads.is_empty() && (is_quiet || !round.sample.is_empty()))
         else {
             return Some(false);
         };
@@ -152,15 +149,14 @@ impl Backlog {
             let found = messages(is_kept)?;
             Some(found.is_empty() || found == messages(&|_| false)?)
         };
-        let is_working = is_busy
-            || has_work_of(&|it| round.sample.contains(&(it.id().0 as usize)))?
-            || is_quiet && has_work_of(&|_| true)?;
-        let Some(end) = all_before.filter(|_| is_working) else {
-            return Some(is_working);
+        let is_sampled = |it: Operation<'_>| round.sample.contains(&(it.id().0 as usize));
+        // A rule that compares totals may hold only for all writes together.
+        let Some(end) = all_before else {
+            return Some(is_busy || has_work_of(&is_sampled)? || is_quiet && has_work_of(&|_| true)?);
         };
         let is_due = |it: Operation<'_>| it.completed_at() < Some(end) && !round.unread.contains(&key_of(it));
-        // A rule that compares totals may hold only for all writes together.
-        let is_done = has_work_of(&is_due)? || is_quiet && round.unread.is_empty() && has_work_of(&|_| true)?;
+        let is_done = has_work_of(&|it| is_due(it) || is_sampled(it))?
+            || is_quiet && round.unread.is_empty() && has_work_of(&|_| true)?;
         if is_done {
             self.confirmed = end;
         }

@@ -10,28 +10,53 @@ use super::{Driver, TICK};
 use crate::analysis::rule::{Backlog, Question};
 use crate::workload::Load;
 
-/// How long the work may take before the first fault, and at most a fifth of the load. Slower work is checked only at the
-/// end of the run.
+/// How long the first fault waits for the work of the first writes. It also waits for no more than a fifth of the load.
 const CALM_LIMIT: Duration = Duration::from_secs(3);
 /// After this long, the clients stop writing until the work resumes.
 const QUIET_AFTER: Duration = Duration::from_secs(2);
-/// A rule that takes longer would delay the faults too much.
-const SLOWEST_RULE: Duration = Duration::from_secs(1);
+/// If the reads and the rule take longer than this, only restarts wait for them.
+const SLOW_ROUND: Duration = Duration::from_secs(1);
 /// The shortest and the longest pause between two rounds of reads.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
+/// Asks whether the work of the run's first writes is done.
+const FIRST_WRITES: Question = Question {
+    since: Nanos(0),
+    is_quiet: false,
+    all_before: None,
+};
+
+/// What the driver knows about the background work of a run.
+pub(super) struct Background {
+    backlog: Backlog,
+    /// When the work of the first writes was seen. Until then no fault waits, since the rule may be unable to show any
+    /// work during the load.
+    first_seen: Option<Duration>,
+    /// Whether the work or the rule takes so long that only restarts wait for it.
+    is_slow: bool,
+}
+
+impl Background {
+    pub(super) fn new(backlog: Backlog) -> Self {
+        Self {
+            backlog,
+            first_seen: None,
+            is_slow: false,
+        }
+    }
+}
 
 impl Driver<'_> {
     /// Waits until the work of some writes since the last heal is done, and before a restart that of all earlier writes.
     /// Stops the load at the recovery limit, which leaves the verdict to the final reads and the rule.
     pub(super) async fn await_background_work(&mut self) {
-        if let Some(mut backlog) = self
-            .backlog
-            .take()
-            .filter(|_| self.must_recover() && !self.has_active_fault())
+        if self.background.is_some()
+            && self.must_recover()
+            && !self.has_active_fault()
+            && let Some(mut background) = self.background.take()
         {
-            let was_quiet = self.read_in_rounds(&mut backlog).await;
+            let was_quiet = self.read_in_rounds(&mut background).await;
             self.run.steering.send(Vec::new(), false);
-            self.backlog = was_quiet.map(|_| backlog);
+            self.background = was_quiet.map(|_| background);
             if was_quiet == Some(true) {
                 // The next fault should find work in progress.
                 self.await_fresh_writes().await;
@@ -40,50 +65,82 @@ impl Driver<'_> {
     }
 
     /// Returns whether the clients had to stop writing, or `None` if the work cannot be checked in this run.
-    async fn read_in_rounds(&mut self, backlog: &mut Backlog) -> Option<bool> {
-        let (config, began) = (self.run.config, self.now());
-        let healed = self.run.observer.evidence().healed();
-        let limit = match healed {
-            None => CALM_LIMIT.min(config.time_limit / 5),
-            Some(_) => (config.own.as_ref()?.command.settle)
-                .map_or(self.pacing.recovery_limit(), |limit| limit.0)
-                .max(config.system.defaults.beyond_timeouts().unwrap_or_default()),
+    async fn read_in_rounds(&mut self, background: &mut Background) -> Option<bool> {
+        let (config, healed) = (self.run.config, self.run.observer.evidence().healed());
+        if background.first_seen.is_none() {
+            self.await_first_work(background, healed.is_none()).await?;
+        }
+        let (Some(since), Some(first_seen)) = (healed, background.first_seen) else {
+            return Some(false);
         };
-        let (mut history, mut is_quiet) = (self.history()?, false);
-        while !self.stopped() {
+        let limit = (config.own.as_ref()?.command.settle)
+            .map_or(self.pacing.recovery_limit().max(2 * first_seen), |limit| limit.0)
+            .max(config.system.defaults.beyond_timeouts().unwrap_or_default());
+        let (began, mut is_quiet) = (self.now(), false);
+        while !self.stopped() && (!background.is_slow || self.is_restart_next()) {
             let waited = self.observe() - began;
+            if waited > QUIET_AFTER && !std::mem::replace(&mut is_quiet, true) {
+                self.say("waiting for background work to resume");
+            }
+            let question = Question {
+                since,
+                is_quiet,
+                all_before: self.is_restart_next().then_some(nanos(began)),
+            };
+            if self.ask(background, question, limit).await? {
+                break;
+            }
             if waited > limit {
-                healed?;
                 self.say(&format!(
                     "background work is still unfinished after {waited:.0?}; stopping the load"
                 ));
                 self.run.stop.send_replace(true);
                 break;
             }
-            if healed.is_some() && waited > QUIET_AFTER && !std::mem::replace(&mut is_quiet, true) {
-                self.say("waiting for background work to resume");
-            }
-            let question = Question {
-                since: healed.unwrap_or(Nanos(0)),
-                is_quiet,
-                all_before: (healed.is_some() && self.is_restart_next()).then_some(nanos(began)),
-            };
-            let reads = self.run.steering.final_reads(0);
-            let round = backlog.round(&history, reads, question, self.run.recorder.now())?;
-            self.run.steering.send(round.reads.clone(), is_quiet);
-            while self.run.steering.is_sending() && !self.stopped() && self.now() <= began + limit {
-                self.sleep_until(self.now() + TICK).await;
-            }
-            let asked = self.now();
-            history = self.history()?;
-            if backlog.is_done(&history, &round)? {
-                return (self.now() - asked < SLOWEST_RULE).then_some(is_quiet);
-            }
             self.announce_extension(self.now());
             self.sleep_until(self.now() + (waited / 4).clamp(PAUSES.0, PAUSES.1))
                 .await;
         }
         Some(is_quiet)
+    }
+
+    /// Looks for the work of the first writes: repeatedly if the load `is_calm` so far, and otherwise once.
+    async fn await_first_work(&mut self, background: &mut Background, is_calm: bool) -> Option<()> {
+        let end = self.now() + CALM_LIMIT.min(self.run.config.time_limit / 5) * u32::from(is_calm);
+        while !self.ask(background, FIRST_WRITES, CALM_LIMIT).await? {
+            if self.observe() >= end || self.stopped() {
+                return Some(());
+            }
+            self.sleep_until(self.now() + 2 * PAUSES.0).await;
+        }
+        background.first_seen = Some(self.now());
+        background.is_slow |= !is_calm;
+        Some(())
+    }
+
+    /// Performs one round of reads, for which it waits up to `limit`. Returns whether the work is done.
+    async fn ask(
+        &mut self,
+        background: &mut Background,
+        question: Question,
+        limit: Duration,
+    ) -> Option<bool> {
+        let (began, reads) = (self.now(), self.run.steering.final_reads(0));
+        let history = self.history()?;
+        let round = (background.backlog).round(&history, reads, question, self.run.recorder.now())?;
+        self.run.steering.send(round.reads.clone(), question.is_quiet);
+        let end = self.now() + limit;
+        while self.run.steering.is_sending() && !self.stopped() && self.now() <= end {
+            self.sleep_until(self.now() + TICK).await;
+        }
+        let is_done = background.backlog.is_done(&self.history()?, &round)?;
+        if is_done && self.now() - began > SLOW_ROUND && !std::mem::replace(&mut background.is_slow, true) {
+            self.say(
+                "checking background work is slow, so only restarts wait for it; if the system has none, set \
+                 `settle = \"0s\"` in its [workload] table",
+            );
+        }
+        Some(is_done)
     }
 
     fn history(&self) -> Option<History> {

@@ -19,6 +19,7 @@ use nemesis::{FaultPlan, FaultSpec, Nemesis, NemesisError, Span};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use self::background::Background;
 use super::events::Events;
 use super::faults::Watch;
 use super::named::NamedFaults;
@@ -90,7 +91,7 @@ pub(super) struct Driver<'a> {
     /// Whether the extension of the load has been announced.
     announced: bool,
     /// The rule of a user's own workload, while it can show background work between faults.
-    backlog: Option<Backlog>,
+    background: Option<Background>,
     /// When all nodes were ready after the last heal.
     ready_since: Option<Duration>,
     pub(super) check: checks::Request,
@@ -105,7 +106,9 @@ impl<'a> Driver<'a> {
             || config.extend_to.is_some() && !run.is_experiment;
         let own = (config.own.as_ref()).filter(|_| may_read && may_wait && !config.families.is_empty());
         Self {
-            backlog: own.and_then(|own| Backlog::of(own, config.known_bugs())),
+            background: own
+                .and_then(|own| Backlog::of(own, config.known_bugs()))
+                .map(Background::new),
             run,
             pacing,
             waiting: Vec::new(),

@@ -7,6 +7,7 @@ from urllib.request import urlopen
 while True:
     try:
         urlopen(f"http://{sys.argv[1]}:8000/worker_started", b"null").close()
+        print("started", flush=True)
         time.sleep(600)
     except OSError:
         time.sleep(0.05)
