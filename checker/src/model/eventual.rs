@@ -83,6 +83,8 @@ pub(crate) struct Access<'a> {
     /// The register's value, or the set's elements.
     pub(crate) saw: Option<BTreeSet<Value>>,
     pub(crate) wrote: Option<Value>,
+    /// When it ended. See [`delay_late_writes`] for an indeterminate write.
+    ended: Nanos,
 }
 
 impl Access<'_> {
@@ -210,7 +212,7 @@ impl<'a> Replicated<'a> {
             {
                 return self.unsettled(key, among, &[read, other]);
             }
-            written = written.max(access.op.completed_at().unwrap_or(at));
+            written = written.max(access.ended);
         }
         None
     }
@@ -391,8 +393,38 @@ impl<'a> Replicated<'a> {
 /// When the last of these writes had ended.
 fn last_write<'a>(accesses: impl Iterator<Item = &'a Access<'a>>) -> Nanos {
     let writes = accesses.filter(|it| it.wrote.is_some());
-    let ends = writes.map(|it| it.op.completed_at().unwrap_or(it.op.invoked_at()));
-    ends.max().unwrap_or_default()
+    writes.map(|it| it.ended).max().unwrap_or_default()
+}
+
+/// An indeterminate write can take effect at any time. It ends no earlier than the last read without its value at the
+/// replica that first returned that value.
+fn delay_late_writes(key: &mut [Access<'_>]) {
+    let (mut unseen, mut last_reads) = (FxHashMap::<&Value, Vec<usize>>::default(), FxHashMap::default());
+    let mut delays = Vec::new();
+    for (at, access) in key.iter().enumerate() {
+        if let Some(saw) = &access.saw
+            && let Some(before) = last_reads.insert(&access.replica, access.op.invoked_at())
+        {
+            let writes = saw.iter().filter_map(|value| unseen.remove(value)).flatten();
+            delays.extend(writes.map(|write| (write, before)));
+        } else {
+            access
+                .saw
+                .iter()
+                .flatten()
+                .for_each(|value| _ = unseen.remove(value));
+        }
+        if let Some(value) = access
+            .wrote
+            .as_ref()
+            .filter(|_| access.op.outcome() == Outcome::Info)
+        {
+            unseen.entry(value).or_default().push(at);
+        }
+    }
+    for (write, before) in delays {
+        key[write].ended = key[write].ended.max(before);
+    }
 }
 
 /// The replicas that a nemesis event does not affect. Returns `None` if the event names no replica, or names a node
@@ -522,7 +554,9 @@ fn accesses<'a>(
             replica,
             saw,
             wrote,
+            ended: op.completed_at().unwrap_or(op.invoked_at()),
         });
     }
+    keys.values_mut().for_each(|key| delay_late_writes(key));
     Ok(keys)
 }

@@ -225,6 +225,21 @@ fn verdicts_agree_with_brute_force_and_their_proofs_hold() {
 }
 
 #[test]
+fn time_limit_starts_when_an_indeterminate_write_is_seen_to_land() {
+    for (reads, code) in [
+        ("40 n1 get 1; 40 n2 get 1; 41 n1 get 2; 41 n2 get 2", 0),
+        ("40 n1 get 1; 41 n1 get 2; 42 n2 get 1", 2),
+        ("40 n1 get 1; 41 n1 get 2; 55 n1 get 2; 55 n2 get 1", 1),
+        ("40 n1 get 2; 40 n2 get 1; 41 n2 get 2", 1),
+    ] {
+        let ops = script(&format!("1 n1 set 1; 2 n1 set 2 info; {reads}"));
+        let analysis = checked(&ops).analysis;
+        assert_eq!(analysis.verdict.exit_code(), code, "{reads}");
+        assert_eq!(verified(&ops, &json!(analysis)), code & 2, "{reads}");
+    }
+}
+
+#[test]
 fn only_a_restart_excuses_a_lost_write() {
     for (faults, code) in [
         (
