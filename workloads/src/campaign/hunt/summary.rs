@@ -398,6 +398,10 @@ pub(super) fn verdict(
                 if has_known { "new " } else { "" },
                 past.len() - known,
             );
+            let is_partial = |it: &&Entry| it.has_passed() && matches!(it.trial.verdict, Verdict::Unknown(_));
+            if let partial @ 1.. = past.iter().filter(is_partial).count() {
+                sentence += &format!(" ({partial} only for the faults that took effect)");
+            }
             if known > 0 {
                 sentence += &format!(". {known} more met known bugs, and do not count as passes");
             }
