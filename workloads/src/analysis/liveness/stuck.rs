@@ -117,7 +117,7 @@ impl Healed<'_> {
         let (keys, functions): (Vec<&Missing<'_>>, Vec<_>) = missing
             .iter()
             .filter(is_stuck)
-            .partition(|it| it.scope == Scope::Keys);
+            .partition(|it| it.scope.is_of_keys());
         // A rarely called function may fail for a while only because its requests happen to use the failing keys.
         let is_overdue =
             |it: &&Missing<'_>| self.counted_ms(it.since, it.last.0) >= self.measured.recovery_limit_ms;
@@ -139,8 +139,12 @@ impl Healed<'_> {
             node_of(*last),
             if stuck.function.writes { "write" } else { "read" },
         );
+        let place = match stuck.scope {
+            Scope::KeysAtNode => format!(" at {node}"),
+            _ => String::new(),
+        };
         let headline = format!(
-            "Every {kind} of some keys has failed since {}, while other keys work",
+            "Every {kind} of some keys{place} has failed since {}, while other keys work",
             seconds(stuck.since.0 / 1_000_000)
         );
         let error = last.error().unwrap_or("no response");
@@ -167,11 +171,11 @@ impl Healed<'_> {
             .retain(|it| it.failures >= FEWEST_FAILURES && counted_ms(it) >= self.measured.recovery_limit_ms);
         let first = *stuck
             .iter()
-            .min_by_key(|it| (it.scope == Scope::Keys, it.since))?;
-        if first.scope == Scope::Keys {
+            .min_by_key(|it| (it.scope.is_of_keys(), it.scope == Scope::KeysAtNode, it.since))?;
+        if first.scope.is_of_keys() {
             return self.stuck_keys(&first, &requests);
         }
-        stuck.retain(|it| it.scope != Scope::Keys);
+        stuck.retain(|it| !it.scope.is_of_keys());
 
         let name = |node: usize| self.history.header().nodes[node].as_str();
         let is_everywhere = first.scope == Scope::Function && self.history.header().nodes.len() > 1;

@@ -1,7 +1,7 @@
-//! Tracks the keys that have only failed since the last heal, at nodes that serve other keys. A lost shard or a corrupt
-//! file looks like that, and the successes on other keys would hide it.
+//! Tracks the keys that keep failing after a heal, at nodes that serve other keys. A lost shard, a corrupt file or a
+//! lock that is never released looks like that, and the successes on other keys would hide it.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use checker::history::Nanos;
@@ -9,7 +9,7 @@ use checker::history::Nanos;
 use super::{Missing, Reply, Request, Scope};
 use crate::system::reply_status;
 
-/// A key is failing after this many failures without a success.
+/// A key that has not been served is part of an outage after this many failures.
 const FAILURES: u32 = 2;
 /// The failing keys count as replaced once this many requests have gone to other keys.
 const REPLACED_AFTER: u32 = 100;
@@ -37,52 +37,86 @@ pub(crate) fn tracked_key(
     })
 }
 
-/// The reads or the writes of one period without faults.
+/// The reads or the writes of one period without faults, at one node or at all.
 #[derive(Debug, Default)]
 pub(super) struct Keys<'a> {
+    requests: u32,
+    last_success: Nanos,
     served: HashSet<u64>,
+    /// The failures of each key that has not been served.
     failures: HashMap<u64, u32>,
-    /// The time for which some keys have been failing without any of them recovering.
-    outage: Option<Missing<'a>>,
-    /// The number of requests to other keys since the last failure in `outage`.
-    others: u32,
+    /// The time for which such keys have been failing without any key recovering. It lasts while the load replaces
+    /// one failing key by another.
+    outage: Option<Failing<'a>>,
+    /// The keys in use whose last request failed.
+    failing: BTreeMap<u64, Failing<'a>>,
+}
+
+/// Failures without a success in between.
+#[derive(Debug, Clone, Copy)]
+struct Failing<'a> {
+    missing: Missing<'a>,
+    /// The number of the last failed request.
+    number: u32,
 }
 
 impl<'a> Keys<'a> {
     /// `node_works` says whether the request's node has served its function since the last heal.
-    pub(super) fn add(&mut self, request: &Request<'a>, node_works: bool) {
+    pub(super) fn add(&mut self, scope: Scope, request: &Request<'a>, node_works: bool) {
         let Some(key) = request.key else { return };
-        self.others += 1;
+        self.requests += 1;
+        let number = self.requests;
+        let extended = |before: Option<Failing<'a>>, first: u32| Failing {
+            number,
+            missing: Missing {
+                scope,
+                node: request.node,
+                function: request.function,
+                since: before.map_or(request.to, |it| it.missing.since),
+                failures: before.map_or(first, |it| it.missing.failures + 1),
+                last: (request.from, request.to),
+            },
+        };
         match request.reply {
             Reply::Success => {
+                self.last_success = request.to;
                 self.served.insert(key);
+                self.failing.remove(&key);
                 // The store is flaky or recovering. Some keys of a flaky store fail every time by chance.
                 if self.failures.remove(&key).is_some() {
                     self.outage = None;
                 }
             }
-            Reply::Failure if node_works && !self.served.contains(&key) => {
-                let failures = self.failures.entry(key).or_default();
-                *failures += 1;
-                if *failures >= FAILURES {
-                    self.others = 0;
-                    self.outage = Some(Missing {
-                        scope: Scope::Keys,
-                        node: request.node,
-                        function: request.function,
-                        since: self.outage.map_or(request.to, |it| it.since),
-                        failures: self.outage.map_or(FAILURES, |it| it.failures + 1),
-                        last: (request.from, request.to),
-                    });
+            Reply::Failure if node_works => {
+                self.failing
+                    .insert(key, extended(self.failing.get(&key).copied(), 1));
+                if !self.served.contains(&key) {
+                    let failures = self.failures.entry(key).or_default();
+                    *failures += 1;
+                    if *failures >= FAILURES {
+                        self.outage = Some(extended(self.outage, FAILURES));
+                    }
                 }
             }
             _ => {}
         }
-        self.outage.take_if(|_| self.others > REPLACED_AFTER);
+        let is_current = |it: &Failing<'_>| number - it.number <= REPLACED_AFTER;
+        self.outage = self.outage.filter(is_current);
+        self.failing.retain(|_, it| is_current(it));
     }
 
-    /// The outage, if it had begun at `checkpoint`.
+    /// Whether some keys have failed repeatedly and never succeeded.
+    pub(super) fn has_outage(&self) -> bool {
+        self.outage.is_some()
+    }
+
+    /// The longest of the failures that had begun at `checkpoint`. Another key must have been served during their second
+    /// half, since a node that has lost its leadership fails on every key.
     pub(super) fn missing(&self, checkpoint: Nanos) -> Option<Missing<'a>> {
-        self.outage.filter(|it| it.since <= checkpoint)
+        let all = self.outage.iter().chain(self.failing.values());
+        let is_due = |it: &Missing<'_>| {
+            it.since <= checkpoint && self.last_success.0 > it.since.0.midpoint(it.last.1.0)
+        };
+        all.map(|it| it.missing).filter(is_due).min_by_key(|it| it.since)
     }
 }

@@ -4,7 +4,8 @@
 //! 2. Each node that ever served a read or redirected a client must respond again.
 //! 3. A function that every node serves must succeed at each node again. A redirect suffices if (1) holds. The same goes
 //!    for several nodes that served a function side by side before the first fault, while the others refuse it.
-//! 4. Reads and writes must not keep failing on some keys, while they succeed on others.
+//! 4. Reads and writes must not keep failing on some keys, while they succeed on others. If no request failed before the
+//!    first fault, this also holds for each node by itself.
 //!
 //! The runner keeps this evidence to know what to wait for, and the analysis rebuilds it from the history.
 
@@ -182,6 +183,13 @@ pub(crate) enum Scope {
     Node,
     FunctionAtNode,
     Keys,
+    KeysAtNode,
+}
+
+impl Scope {
+    pub(crate) fn is_of_keys(self) -> bool {
+        matches!(self, Self::Keys | Self::KeysAtNode)
+    }
 }
 
 /// A function at a node, whose success would meet a condition that is not met yet.
@@ -206,7 +214,7 @@ impl Missing<'_> {
 
     /// The requests that fail, such as `cas` or `set of some keys`.
     pub(crate) fn requests(&self) -> String {
-        let keys = if self.scope == Scope::Keys {
+        let keys = if self.scope.is_of_keys() {
             " of some keys"
         } else {
             ""
@@ -230,6 +238,10 @@ pub(crate) struct Evidence<'a> {
     restricted: BTreeSet<Function<'a>>,
     /// The keys of reads and of writes since the last heal.
     keys: [Keys<'a>; 2],
+    /// The same for each node.
+    node_keys: BTreeMap<usize, [Keys<'a>; 2]>,
+    /// Whether a read, and a write, failed or was redirected before the first fault. A node may then own only some keys.
+    has_refused: [bool; 2],
     /// Whether some keys were failing before the first fault.
     has_dead_keys: bool,
 }
@@ -240,8 +252,9 @@ impl<'a> Evidence<'a> {
         if std::mem::replace(&mut self.is_disturbed, true) {
             return;
         }
-        let failing = std::mem::take(&mut self.keys).map(|keys| keys.missing(Nanos(u64::MAX)));
-        self.has_dead_keys |= self.period == 0 && failing.iter().any(Option::is_some);
+        let keys = std::mem::take(&mut self.keys);
+        self.node_keys.clear();
+        self.has_dead_keys |= self.period == 0 && keys.iter().any(Keys::has_outage);
         let (mut counts, replaced) = (BTreeMap::new(), self.replaced());
         for (key @ (function, _), pair) in &mut self.pairs {
             if pair.period == Some(self.period) {
@@ -296,11 +309,17 @@ impl<'a> Evidence<'a> {
         if reply == Reply::Success && pair.period.replace(self.period) != Some(self.period) {
             pair.resumed = (pair.service.failures >= STEADY).then_some(request.to);
         }
+        let kind = usize::from(request.function.writes);
         if self.period == 0 {
             pair.first_successes += u32::from(reply == Reply::Success);
             pair.has_failed_first |= matches!(reply, Reply::Failure | Reply::Redirect);
+            self.has_refused[kind] |= pair.has_failed_first;
         }
-        self.keys[usize::from(request.function.writes)].add(request, pair.period == Some(self.period));
+        let node_works = pair.period == Some(self.period);
+        self.keys[kind].add(Scope::Keys, request, node_works);
+        if !self.has_refused[kind] {
+            self.node_keys.entry(request.node).or_default()[kind].add(Scope::KeysAtNode, request, node_works);
+        }
         pair.service.add(request, reply);
         let response = if reply == Reply::Redirect {
             Reply::Success
@@ -410,6 +429,7 @@ impl<'a> Evidence<'a> {
             }
         }
         let keys = self.keys.iter().filter(|_| !self.has_dead_keys);
+        let keys = keys.chain(self.node_keys.values().flatten());
         missing.extend(keys.filter_map(|keys| keys.missing(checkpoint)));
         missing
     }
@@ -494,15 +514,25 @@ mod tests {
     }
 
     #[test]
+    fn key_is_due_at_each_node_if_no_node_refused_a_request_before_the_first_fault() {
+        let stuck = "kill heal 0set+a 1set+a 1set-b 0set+b 1set+a";
+        assert_eq!(missing(&format!("0set+a 1set+a {stuck}")), "1set");
+        assert_eq!(missing(&format!("0set+a 1set+a {stuck} 1set+b")), "");
+        assert_eq!(missing(&format!("0set+a 1set+a 1set-b {stuck}")), "", "sharded");
+        let deposed = "0set+a kill heal 0set+a 0set-b 0set+a 0set-a 0set-b 0set-a 0set-b 1set+a 1set+b";
+        assert_eq!(missing(deposed), "");
+    }
+
+    #[test]
     fn keys_that_only_fail_are_due_until_they_succeed_or_are_replaced() {
         let after = |rest: &str| missing(&format!("0set+a 1set-a kill heal {rest} 0set+a"));
         assert_eq!(after("0set+a 0set-b 0set-b"), "0set");
         assert_eq!(after("0set+a 0set-b 0set-b 0set+b"), "");
-        assert_eq!(after("0set+b 0set-b 0set-b"), "", "flaky");
+        assert_eq!(after("0set+b 0set-b"), "0set", "it broke after a success");
         assert_eq!(
             after("0set+a 0set-b 0set-b 0set-c 0set+c"),
-            "",
-            "flaky, with short-lived keys"
+            "0set",
+            "another key has recovered"
         );
         assert_eq!(after("0set+a 1set-b 1set-b"), "", "a follower");
         assert_eq!(
