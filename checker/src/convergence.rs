@@ -86,7 +86,8 @@ pub fn check_convergence(
     })
 }
 
-/// Whether the user has set a limit that is far longer than the history, and most operations took under 10 µs.
+/// Whether the history's times appear to be in a coarser unit than nanoseconds. This is assumed if the user has set a
+/// convergence limit of over ten times the history's length, and most operations seem to take under 10 µs.
 fn has_coarse_times(history: &History, promise: Eventual) -> bool {
     let ends = || {
         history

@@ -20,7 +20,7 @@ pub fn declare(history: &mut History, field: &str, value: serde_json::Value) {
     history.header.other.insert(field.to_owned(), value);
 }
 
-/// Why a history does not say which operations belong to one session.
+/// If the history does not record which operations belong to the same session, returns the reason.
 pub fn lacks_sessions(history: &History) -> Option<&str> {
     history.lacks_sessions.as_deref()
 }

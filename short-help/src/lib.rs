@@ -7,17 +7,17 @@ use std::ffi::OsString;
 use clap::error::ErrorKind;
 use clap::{Arg, Command};
 
-/// The most flags that a command lists.
+/// The maximum number of flags in one command's short help.
 const MOST_FLAGS: usize = 20;
 const MOST_EXAMPLES: usize = 4;
 /// The width of a line, in characters.
 const WIDTH: usize = 115;
 
-/// What a program's `-h` needs besides its help texts.
+/// A program's settings for `-h`, which supplement the help texts from clap.
 #[derive(Debug, Clone, Copy)]
 pub struct ShortHelp {
-    /// For each command with too many flags, its name and the flags to list, separated by spaces. Other commands list
-    /// the flags that have no heading of their own.
+    /// Pairs of a command name and the space-separated flags to show, for commands that have too many flags to show
+    /// all. Any other command shows the flags that are not under a custom help heading.
     pub flags: &'static [(&'static str, &'static str)],
     /// Shorter texts for the arguments whose first sentence does not fit in a line.
     pub texts: &'static [(&'static str, &'static str)],
@@ -26,7 +26,8 @@ pub struct ShortHelp {
 }
 
 impl ShortHelp {
-    /// The short help, if clap has returned `error` because `words` contain `-h`. `words` begin with the program's name.
+    /// Returns the short help if clap returned `error` because the user passed `-h`. `words` is the command line,
+    /// including the program's name.
     pub fn of(
         &self,
         error: &clap::Error,
@@ -41,7 +42,8 @@ impl ShortHelp {
         })
     }
 
-    /// What is wrong with the short help of the program and its commands. Each program has a test that calls this.
+    /// Checks the short help of the program and its subcommands, and returns the problems found. Each program has a
+    /// test that calls this.
     pub fn problems(&self, mut program: Command) -> Vec<String> {
         let refused = self.examples.iter().filter_map(|example| {
             let error = program.clone().try_get_matches_from(example.split(' ')).err()?;
@@ -110,7 +112,7 @@ impl ShortHelp {
         examples
     }
 
-    /// The line of an argument, whose name is padded to `column`.
+    /// Formats the help line for `arg`, with its name padded to a width of `column`.
     fn line(&self, arg: &Arg, column: usize) -> String {
         let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
         let key = arg.get_long().unwrap_or(arg.get_id().as_str());
@@ -170,7 +172,7 @@ impl ShortHelp {
     }
 }
 
-/// The program, and the commands within it that `words` name.
+/// Returns the path from `program` to the subcommand that the command line `words` selects.
 fn descend<'a, 'b>(program: &'a Command, words: impl Iterator<Item = &'b str>) -> Vec<&'a Command> {
     let mut path = vec![program];
     for word in words.skip(1) {
@@ -197,7 +199,8 @@ fn name(arg: &Arg) -> String {
     format!("{}{arg}", short.unwrap_or_default())
 }
 
-/// As many sentences of a help text as fit in `room`, or else the first one without its examples.
+/// Returns as many whole sentences of `help` as fit in `room` bytes. If none fits, cuts the first one before its
+/// examples ("such as", "as in"). Returns `None` if that does not fit either.
 fn summary(help: &str, room: usize) -> Option<&str> {
     let help = help.split(" [default").next()?;
     let before = |mark: &str| help.rmatch_indices(mark).map(|(at, _)| at).find(|at| *at <= room);

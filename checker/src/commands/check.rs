@@ -30,8 +30,9 @@ use super::program::ProgramFlags;
 use super::transactions::{self, Asked, Flags};
 use super::{INTERNAL, complain, explain, hints, refuse, warn};
 
-/// Turns a pass under a session-based consistency model into an error if the history records no sessions. A violation
-/// is returned unchanged. So is the pass of a linearizable history, which satisfies the model for any sessions.
+/// Turns a valid verdict under a session-based consistency model into an error if the history records no sessions.
+/// Other verdicts are returned unchanged. A linearizable history also stays valid, because it satisfies the model
+/// however its operations are divided into sessions.
 fn with_sessions(
     history: &History,
     options: &CheckOptions,

@@ -30,7 +30,7 @@ fn brief(options: CheckOptions, original: Duration) -> CheckOptions {
     }
 }
 
-/// The verdict under other options.
+/// Checks the history again with different `options` and a short time limit. Returns `None` if that check fails to run.
 fn verdict(history: &History, options: CheckOptions, analysis: &Analysis) -> Option<Validity> {
     Some(
         check(history, &brief(options, analysis.elapsed))

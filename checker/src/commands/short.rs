@@ -1,8 +1,8 @@
-//! The flags and examples of `-h`.
+//! Selects the flags and examples that the short help (`-h`) shows.
 
 use short_help::ShortHelp;
 
-/// The flags of the commands that explain a verdict.
+/// The flags that `-h` lists for the commands that explain a verdict.
 const OF_A_VERDICT: &str = "model consistency-models init independent rename program time-limit output";
 
 pub(crate) const SHORT_HELP: ShortHelp = ShortHelp {

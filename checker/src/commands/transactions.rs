@@ -160,7 +160,8 @@ pub(crate) enum Asked {
 }
 
 impl Asked {
-    /// Whether the property orders the operations of a session, and does not order them by time as well.
+    /// Whether the requested property depends on the order of operations within each session. Properties that also
+    /// require real-time order do not count.
     pub(crate) fn uses_sessions(&self) -> bool {
         use ConsistencyModel as M;
         match self {

@@ -19,7 +19,8 @@ const PROCESS: &str = " (process ";
 const IMPOSSIBLE: &str = " is impossible";
 const GIVEN: &str = "; given ";
 
-/// The operation and the model's reasons in a sentence of [`tell`]. A counterexample has no fields for them.
+/// Extracts the rejected operation and the model's reasons from a sentence written by [`tell`]. The sentence must be
+/// parsed because a counterexample does not store them separately.
 pub(crate) fn rejection_in(sentence: &str) -> Option<(&str, &str)> {
     let (operation, rest) = sentence.split_once(&format!("){IMPOSSIBLE}: "))?;
     let reasons = rest.rsplit_once(GIVEN).map_or(rest, |(reasons, _)| reasons);

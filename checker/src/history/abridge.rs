@@ -1,10 +1,10 @@
 //! Bounds the length of a message that quotes its input.
 
-/// The most bytes of one quoted value or word, and of a whole message.
+/// The length limits in bytes for one quoted value or word, and for a whole message.
 const LONGEST_QUOTE: usize = 300;
 const LONGEST_MESSAGE: usize = 2000;
 
-/// The beginning and the end of a text, in about `most` bytes.
+/// Shortens `text` to about `most` bytes by cutting out its middle.
 fn ends(text: &str, most: usize) -> String {
     if text.len() <= most {
         return text.to_owned();
@@ -37,7 +37,7 @@ pub fn abridged(message: String) -> String {
         }
         character == ' ' && depth == 0 && !is_quoted
     });
-    // A value that was abridged before stays as it is.
+    // The margin of 60 bytes prevents a value that is already abridged from being cut again.
     let words = words.map(|word| match word.len() > LONGEST_QUOTE + 60 {
         true => ends(word, LONGEST_QUOTE),
         false => word.to_owned(),

@@ -3,7 +3,7 @@
 use super::pool::Parts;
 use super::{History, Value, Word};
 
-/// Replaces each string of digits by its number, and notes the first one.
+/// Converts each string of digits within `value` to a number, and stores the first such number in `first`.
 fn retype(value: &mut Value, first: &mut Option<i64>) {
     match value {
         Value::Str(text) => {

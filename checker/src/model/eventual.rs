@@ -1,8 +1,8 @@
 //! The rules of eventual consistency, for registers and grow-only sets.
 //!
-//! Reads return only written values. Once a key's writes and all faults have ended, the replicas get a limited time. After
-//! that, all reads of the key agree, on a register value that no acknowledged write had seen and replaced, or on a set with every
-//! acknowledged element.
+//! Reads return only written values. Once a key's writes and all faults have ended, the replicas have a limited time to
+//! converge. After that, all reads of the key must agree. A register must not hold a value that an acknowledged write
+//! had seen and replaced, and a set must contain every acknowledged element.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -19,7 +19,7 @@ use crate::verdict::{Anomaly, CheckOptions, ModelName};
 const RESTARTS: [&str; 9] = [
     "kill", "start", "crash", "power", "stop", "grade", "wipe", "damage", "member",
 ];
-/// Substrings that identify, in a fault's name or report, a fault that restarts no node.
+/// Substrings of a fault's name or report which suggest that the fault does not restart any node.
 const HARMLESS: [&str; 19] = [
     "partition",
     "isolat",
@@ -83,7 +83,7 @@ pub(crate) struct Access<'a> {
     /// The register's value, or the set's elements.
     pub(crate) saw: Option<BTreeSet<Value>>,
     pub(crate) wrote: Option<Value>,
-    /// When it ended. See [`delay_late_writes`] for an indeterminate write.
+    /// When the operation ended. For an indeterminate write, [`delay_late_writes`] may move this time later.
     ended: Nanos,
 }
 
@@ -116,7 +116,7 @@ pub(crate) struct Breach<'a> {
 /// A time at which nodes may have forgotten what they had seen.
 struct Restart<'a> {
     time: RangeInclusive<Nanos>,
-    /// The replicas that it did not affect.
+    /// The replicas that this restart did not affect.
     spared: Vec<&'a str>,
 }
 
@@ -128,7 +128,8 @@ pub(crate) struct Replicated<'a> {
     /// When the last write and the last fault had ended; `None` if the faults were not healed.
     pub(crate) quiet: Option<Nanos>,
     healed: Option<Nanos>,
-    /// When each fault was active. `None` for a run, which shows only at its end that every node was ready.
+    /// The time span of each fault. `None` if the header has a `plan`: such a run confirms only at its end that every
+    /// node is ready, so reads in the middle of the history are not required to agree.
     faults: Option<Vec<RangeInclusive<u64>>>,
     restarts: Vec<Restart<'a>>,
     /// The nodes that never responded.
@@ -185,7 +186,8 @@ impl<'a> Replicated<'a> {
             .or_else(|| self.earlier_divergence(key, among, promise))
     }
 
-    /// Two reads that differ between two writes of their key, after the limit has passed without a write or a fault.
+    /// Looks for divergence in the middle of the history: two reads that disagree although they lie between the same
+    /// two writes of their key, and the time limit had passed without a write or a fault.
     fn earlier_divergence(
         &self,
         key: &'a [Access<'a>],
@@ -325,7 +327,7 @@ impl<'a> Replicated<'a> {
         let is_source =
             |it: &&Access<'_>| it.wrote.as_ref() == Some(value) && it.op.outcome() != Outcome::Fail;
         let sources = Vec::from_iter(key.iter().filter(is_source));
-        // Any of the value's sources may be the one that was read, so all must have been replaced.
+        // The read may have seen any of the writes of this value, so a write is lost only if all of them were replaced.
         let (all, mut others) = (Vec::from_iter(key), sources.iter().rev());
         let (write, sighting) = match others.next() {
             Some(last) => self.replacement(key, among, last, &sources)?,
@@ -379,7 +381,8 @@ impl<'a> Replicated<'a> {
         })
     }
 
-    /// Whether the replica of `later` must have known of `earlier`.
+    /// Whether the replica that served `later` must have known about `earlier`: it had completed `earlier` first, and
+    /// cannot have restarted in between.
     fn is_remembered(&self, earlier: &Access<'_>, later: &Access<'_>) -> bool {
         let is_between = |Restart { time, spared }: &Restart<'_>| {
             earlier.op.invoked_at() <= *time.end()
@@ -390,14 +393,15 @@ impl<'a> Replicated<'a> {
     }
 }
 
-/// When the last of these writes had ended.
+/// The latest end time of the writes among `accesses`, or zero if there are none.
 fn last_write<'a>(accesses: impl Iterator<Item = &'a Access<'a>>) -> Nanos {
     let writes = accesses.filter(|it| it.wrote.is_some());
     writes.map(|it| it.ended).max().unwrap_or_default()
 }
 
-/// An indeterminate write can take effect at any time. It ends no earlier than the last read without its value at the
-/// replica that first returned that value.
+/// Postpones the end time of indeterminate writes, which can take effect long after they time out. At the first replica
+/// to return a write's value, the preceding read did not see that value yet. The write is treated as ending no earlier
+/// than the start of that read.
 fn delay_late_writes(key: &mut [Access<'_>]) {
     let (mut unseen, mut last_reads) = (FxHashMap::<&Value, Vec<usize>>::default(), FxHashMap::default());
     let mut delays = Vec::new();
@@ -433,7 +437,8 @@ fn spared<'a>(history: &'a History, event: &Event) -> Option<Vec<&'a str>> {
     let text = event.value.json_text();
     let is_named = |node: &&String| text.contains(node.as_str());
     let is_replica = |node: &String| history.nodes.contains(node);
-    // `n1` is part of `n10`, so a node is spared if its name occurs nowhere, and named only if it occurs in quotes.
+    // A substring match can confuse `n1` with `n10`. To be safe, a node counts as spared only if its name occurs
+    // nowhere in the text, and as targeted only if its name occurs in quotes.
     let is_targeted = history
         .nodes
         .iter()
@@ -444,7 +449,8 @@ fn spared<'a>(history: &'a History, event: &Event) -> Option<Vec<&'a str>> {
 }
 
 fn restarts(history: &History) -> Vec<Restart<'_>> {
-    // Jepsen's plain `start` and `stop` stand for any fault. Only their values say which.
+    // Jepsen uses plain `start` and `stop` events for any kind of fault, so the kind must be inferred from their
+    // values.
     let is_plain =
         |event: &Event| matches!(&*event.f, "start" | "stop") && event.value.to_json()["event"].is_null();
     let plain = history.nemesis.iter().filter(|event| is_plain(event));
@@ -472,7 +478,8 @@ fn restarts(history: &History) -> Vec<Restart<'_>> {
         spared: Vec::new(),
     });
     let events = events.map(|(at, event)| {
-        // The request for a fault may name no node. The next event then reports what was done.
+        // The event that requests a fault may not name a node. In that case, use the next event, which reports the
+        // result.
         let report = history.nemesis.get(at + 1).filter(|next| next.f == event.f);
         let spared = spared(history, event).or_else(|| spared(history, report?));
         Restart {
@@ -483,7 +490,8 @@ fn restarts(history: &History) -> Vec<Restart<'_>> {
     events.chain(loops).collect()
 }
 
-/// The nodes at which no operation had a result. A run's header also lists nodes that serve no clients.
+/// The nodes at which no operation had a result. If the header has a `plan`, its node list is ignored, because it may
+/// include nodes that serve no clients.
 fn silent<'a>(history: &'a History, keys: &BTreeMap<Option<Value>, Vec<Access<'a>>>) -> Vec<&'a str> {
     let is_complete = !history.nodes.is_empty() && !history.header().other.contains_key("plan");
     let listed = history.header().nodes.iter().filter(|_| is_complete);

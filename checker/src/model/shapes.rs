@@ -21,7 +21,7 @@ fn shape(value: &Value) -> Shape {
     }
 }
 
-/// The function and the value of each step of a transaction, or of an operation without steps.
+/// Splits a transaction into a (function, value) pair for each step. Any other operation yields a single pair.
 fn accesses(model: ModelName, f: &str, value: Value) -> Vec<(String, Value)> {
     use ModelName::{ListAppend, LongFork, MultiRegister, RwRegister};
     if f != "txn" && !matches!(model, ListAppend | RwRegister | MultiRegister | LongFork) {
@@ -109,7 +109,7 @@ pub fn refuse_other_shapes(history: &History, model: ModelName) -> Result<(), Hi
         return Ok(());
     }
     let written = written(history, model);
-    // Some recorders give the stored value only in the completion of a write.
+    // Some histories record the stored value only in a write's completion, so accept results that equal such a value.
     let writes = history
         .operations()
         .filter(|it| Function::named(it.f()) == Some(Function::Set));
@@ -118,7 +118,8 @@ pub fn refuse_other_shapes(history: &History, model: ModelName) -> Result<(), Hi
             .map(Operation::output)
             .filter(|it| shape(it) != Shape::Single),
     );
-    // The first result of each function, unless some result of that function has an expected shape.
+    // Maps each function to its first result with an unexpected shape, or to `None` if any of its results has an
+    // expected shape.
     let mut firsts = BTreeMap::new();
     for operation in history
         .operations()

@@ -21,10 +21,11 @@ pub fn violations(program: &mut Program, history: &History) -> Result<Vec<Violat
     program.violations(history)
 }
 
-/// The end of a sentence that counts the violations.
+/// The suffix that follows the number of violations in a counterexample's sentence.
 const IN_ALL: &str = " violations in all)";
 
-/// The sentence for the first of `count` violations. A counterexample has no field for the message alone.
+/// Appends the total number of violations to the first one's message, if there are several. A counterexample stores
+/// only this combined sentence, so `message` has to strip the count again.
 pub(super) fn counted(message: String, count: usize) -> String {
     match count {
         1 => message,
@@ -32,7 +33,7 @@ pub(super) fn counted(message: String, count: usize) -> String {
     }
 }
 
-/// What the program said of the violated invariant in `found`.
+/// The program's own message about the violated invariant in `found`, without the count of violations.
 #[must_use]
 pub fn message(found: &Counterexample) -> &str {
     let counted = (found.sentence.strip_suffix(IN_ALL)).and_then(|it| it.rsplit_once(" ("));

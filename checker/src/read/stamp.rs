@@ -1,7 +1,7 @@
 //! Times as other recorders write them: integers, decimals and RFC 3339.
 //!
-//! All times of a file are scaled alike, so their order is exact. Unless a column names the unit, the unit is a guess.
-//! It affects what is displayed, and limits such as that of `eventual:10s`.
+//! All times in a file are scaled by the same factor, so their order is exact. The unit is guessed unless a column name
+//! gives it. A wrong guess affects the displayed times, and time limits such as that of `eventual:10s`.
 
 use std::time::UNIX_EPOCH;
 

@@ -15,8 +15,8 @@ const GONE: u32 = u32::MAX;
 /// A read and its part.
 pub(crate) type PartRead = (u32, KeyState);
 
-/// The positions at which an outside source can explain a read: after the parts that precede the source (`after`), and
-/// before the writers that follow the source and overwrite it (`hiding`).
+/// Describes when a write from outside the searched parts can explain a read. The read must come after the parts that
+/// precede that write (`after`), and before the parts that follow and overwrite it (`hiding`). Both are bit masks.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Help {
     after: u128,
@@ -71,7 +71,8 @@ pub(crate) fn has_order(
         };
         let mut helps = Vec::new();
         if history.part(reader).completed == NEVER {
-            // An indeterminate cas precedes none of its sources, but the reader of its write may.
+            // An indeterminate cas never completes, so no source is ruled out for coming after it. But a part that
+            // reads the cas's write may precede a source, so keep the constraints of each source separately.
             helps.extend(outside.iter().map(|&source| Help {
                 after: those(&|part| history.precedes(part, source, respects)),
                 hiding: hiding(&[source]),

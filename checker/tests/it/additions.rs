@@ -1,4 +1,4 @@
-//! An invalid history stays invalid when operations on other keys are added, or faults.
+//! Tests that an invalid history stays invalid when faults, or operations on other keys, are added to it.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use crate::transactions::setting;
 /// The processes, keys and revisions of the added operations start here.
 const OTHER: i64 = 1_000_000;
 
-/// The sample with `added` at random places, in their order.
+/// Returns a copy of `sample` with the `added` events inserted at random positions, keeping their relative order.
 fn merged(sample: &Sample, added: &[Json], random: &mut ChaCha8Rng) -> Sample {
     let (mut sample, mut at) = (sample.clone(), 0);
     for (left, event) in (1..=added.len()).rev().zip(added) {
@@ -201,7 +201,7 @@ fn no_session_model_excuses_a_violation() {
     assert!(invalid > 0);
 }
 
-/// The two searches share no code.
+/// The register model and the scan model share no search code, so each serves as an independent check of the other.
 #[test]
 fn registers_have_the_same_verdict_under_model_scan() {
     for (seed, at) in some_seeds(1).zip(0..) {

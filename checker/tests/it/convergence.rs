@@ -1,4 +1,4 @@
-//! Eventual consistency, against a search over the writes that each read may have returned.
+//! Tests the eventual consistency checker against a brute-force search over the writes that each read may have seen.
 
 use checker::history::History;
 use checker::internal::{Convergence, Eventual, check_convergence};
@@ -82,8 +82,8 @@ fn verified(ops: &[Op], results: &Json) -> u8 {
         .exit_code()
 }
 
-/// Whether the node of `later` had responded to `earlier`, and has not restarted since. A restart that names no node
-/// may have been that of any.
+/// Whether the node that served `later` had already responded to `earlier`, and has not restarted since. A restart that
+/// names no node is assumed to affect every node.
 fn remembers(ops: &[Op], earlier: &Op, later: &Op) -> bool {
     let restarts = |op: &Op| {
         (op.f == "start-kill" || op.f == "stop-kill")
@@ -112,7 +112,8 @@ fn has_sources(ops: &[Op], reads: &[&Op], seen: &[(&Op, Option<usize>)], last: O
     };
     let fits = |op: &Op| is_write(op) && op.outcome != "fail" && op.value == read.value && op.from <= read.to;
     let mut sources = Vec::from_iter((0..ops.len()).filter(|&at| fits(&ops[at])).map(Some));
-    // A node that has had another value returns the initial one only if nothing else explains its read.
+    // If the node has already held another value, attribute a null read to the initial value only when no write
+    // explains it.
     let had_other = ops
         .iter()
         .any(|op| (is_write(op) || !op.value.is_null()) && remembers(ops, op, read));
@@ -122,7 +123,7 @@ fn has_sources(ops: &[Op], reads: &[&Op], seen: &[(&Op, Option<usize>)], last: O
         .any(|source| has_sources(ops, rest, &[seen, &[(read, source)]].concat(), last))
 }
 
-/// The exit code. The last two operations are the final reads of the two nodes.
+/// Computes the expected exit code by brute force. The last two operations must be the final reads of the two nodes.
 fn brute_force(ops: &[Op]) -> u8 {
     let reads = Vec::from_iter(
         ops.iter()

@@ -163,7 +163,7 @@ fn history(model: M, mut header: Json, mutation: Option<Mutation>, seed: u64) ->
     text
 }
 
-/// For each model, a history without a mutation and one with a mutation that it forbids.
+/// Returns two histories for each built-in model: an unmodified one, and one with a mutation that the model forbids.
 pub(crate) fn samples(seed: u64) -> Vec<String> {
     let of = |&model: &M| {
         let promises = promises(model);

@@ -1,4 +1,4 @@
-//! Random histories of every built-in model, valid and invalid, for the properties that hold for all of them.
+//! Generates valid and invalid random histories of every built-in model, for tests that apply to all models.
 
 use checker::generate::{Bug, CollectionKind, CollectionSimulation, Mix, Simulation, Values};
 use checker::history::History;
@@ -9,7 +9,7 @@ use serde_json::{Value as Json, json};
 use crate::mutations;
 use crate::transactions::{banks, numbers, random, scans, watches};
 
-/// A history whose order is that of its events, which every format can express.
+/// A history that is ordered only by the sequence of its events, so that every file format can express it.
 #[derive(Clone)]
 pub(crate) struct Sample {
     pub(crate) model: ModelName,
@@ -37,7 +37,7 @@ impl Sample {
         }
     }
 
-    /// The events, with their places as their indexes and times.
+    /// Returns the events with each one's `index` and `time` set to its position in the list.
     pub(crate) fn numbered(&self) -> Vec<Json> {
         let mut events = self.events.clone();
         for (index, event) in events.iter_mut().enumerate() {
@@ -91,7 +91,7 @@ pub(crate) fn registers(seed: u64, keys: u64, values: Values) -> Simulation {
     }
 }
 
-/// Concurrent histories of the models that have a simulation, and sequential ones of all.
+/// Returns sequential histories of every model, and concurrent histories of the models that have a simulation.
 pub(crate) fn all(seed: u64) -> Vec<Sample> {
     let collections = [
         CollectionKind::Set,

@@ -292,7 +292,7 @@ impl AdminClient {
     fn node_named(&self, name: &str) -> Option<NodeId> {
         let nodes = self.endpoints.iter();
         let named = Vec::from_iter(nodes.filter(|(node, endpoint)| refers_to(name, node, &endpoint.address)));
-        // Nodes that share a host differ by their client ports.
+        // If several nodes match because they share a host, tell them apart by their client ports.
         let has_port = |url: &str| {
             let port = url.rfind(':').map(|at| &url[at..]);
             port.is_some_and(|port| name.split('/').any(|part| part.ends_with(port)))

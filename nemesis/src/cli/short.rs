@@ -1,4 +1,4 @@
-//! The flags and examples of `-h`.
+//! Selects the flags and examples that the short help (`-h`) shows.
 
 use short_help::ShortHelp;
 

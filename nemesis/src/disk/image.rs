@@ -263,7 +263,7 @@ impl Image {
         all.sum()
     }
 
-    /// The number of blocks that the directories and files occupy. A file without a name keeps them while it is open.
+    /// The number of blocks that the directories and files occupy. An unlinked file still counts while it is open.
     pub(crate) fn blocks(&self, is_open: impl Fn(Inode) -> bool) -> u64 {
         let kept = (self.nodes.iter()).filter(|(inode, node)| node.links > 0 || is_open(**inode));
         kept.map(|(_, node)| match &node.kind {

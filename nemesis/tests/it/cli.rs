@@ -82,7 +82,7 @@ fn run_in(folder: &Path, args: &[&str]) -> Output {
         .expect("nemesis runs")
 }
 
-/// What a lab without clock faults advises on this machine.
+/// The advice expected when clock faults are unavailable. It depends on whether libfaketime is installed.
 fn remedy_for_clocks() -> &'static str {
     match nemesis::backend::doctor::find_faketime() {
         Ok(_) => "nemesis lab --clocks",

@@ -10,7 +10,8 @@ use super::timeline::Timeline;
 /// Shell code that starts `sh` with the standard output of C's stdio unbuffered, if `stdbuf` is installed.
 pub(super) const UNBUFFERED_SHELL: &str = "$(command -v stdbuf >/dev/null && echo stdbuf -o0) sh";
 
-/// The fewest lines that count as a burst. A program that flushes each line may print two between its calls.
+/// The minimum number of lines in a burst. Even a program that flushes every line may print two lines between
+/// consecutive file-system calls.
 const BURST: usize = 3;
 
 /// The environment variables that turn off output buffering in Python and Perl.
@@ -20,7 +21,7 @@ pub(super) fn unbuffered_variables() -> [(OsString, OsString); 2] {
     [("PYTHONUNBUFFERED".into(), "1".into()), ("PERL5OPT".into(), perl)]
 }
 
-/// What a command did, apart from its timing.
+/// A command's output and file-system calls, and their relative order. It has no times, so runs can be compared.
 struct Behaviour {
     output: Vec<u8>,
     /// The verb and the size of each of its calls.
@@ -44,14 +45,15 @@ impl Behaviour {
         }
     }
 
-    /// The mean share of the calls that precede a byte of the output.
+    /// Measures how late the output arrives: the fraction of all calls that precede an output byte, averaged over the
+    /// bytes.
     fn delay(&self) -> f64 {
         let sum: usize = self.pieces.iter().map(|(bytes, calls)| bytes * calls).sum();
         sum as f64 / (self.output.len() * self.calls.len()) as f64
     }
 
-    /// Whether most lines of the output arrived in bursts, each after many calls without any output. One process of a
-    /// script may buffer its output until it exits, while the others do not.
+    /// Whether most output lines arrived in bursts, each after many calls without any output. This detects a script in
+    /// which one process buffers its output until it exits, while the other processes do not.
     fn arrives_in_bursts(&self) -> bool {
         let (mut rest, mut before, mut late) = (&self.output[..], 0, 0);
         for burst in self.pieces.chunk_by(|one, other| one.1 == other.1) {
@@ -91,7 +93,8 @@ pub(super) fn earliest(
     let is_earlier = unbuffered.load.failure.is_none() && after.delay() < before.delay();
     let mut is_same = (&after.output, &after.calls) == (&before.output, &before.calls);
     if is_earlier && !is_same {
-        // Times and random values differ between any two runs.
+        // The difference may come from timestamps or random values rather than from buffering. Record a second buffered
+        // run, and ignore the kinds of difference that also occur between the two buffered runs.
         let again = Behaviour::of(&record(false)?);
         is_same = (after.output == before.output
             || again.output != before.output && after.lines() == before.lines())

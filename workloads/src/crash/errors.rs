@@ -25,7 +25,7 @@ const HANG: Duration = Duration::from_secs(60);
 
 pub(super) struct ErrorExplorer<'a> {
     plan: Plan<'a>,
-    /// The calls of a run without an error.
+    /// The file-system calls that the load makes when no error is injected.
     sites: Vec<Site>,
     /// Whether there was enough time to capture the stack of every call.
     are_traced: bool,
@@ -94,7 +94,7 @@ fn add_stacks(sites: &mut [Site], tracer: &Tracer) -> Vec<String> {
     notes
 }
 
-/// Gives the group of an error at `site` the code and the call site of `stack`.
+/// Records in `group` where the failed call `site` was made: the lines of `stack`, and its call site.
 fn locate(group: &mut FailureGroup, site: &Site, stack: &Stack) {
     let code = stack.call_site(&site.file);
     group.code = stack.lines(site.call.verb);
@@ -102,7 +102,8 @@ fn locate(group: &mut FailureGroup, site: &Site, stack: &Stack) {
 }
 
 impl<'a> ErrorExplorer<'a> {
-    /// Runs the load without an error, to list its calls. That does not count against the budget.
+    /// Runs the load once without errors to list the calls that can be failed. This run does not count against the
+    /// budget.
     pub(super) fn new(mut plan: Plan<'a>, tester: &mut dyn Tester, skip_creation: bool) -> Result<Self> {
         let (began, tracer) = (Instant::now(), Arc::new(Tracer::new()?));
         let (usual, share) = (plan.started.elapsed() * 3, (plan.deadline - began) / 4);
@@ -235,9 +236,9 @@ impl<'a> ErrorExplorer<'a> {
         }))
     }
 
-    /// Where the load resumes after the error at `target`: an index into the calls of the error-free run, or their
-    /// number if the load skips to the end. Errors after which the load resumes at the same call were swallowed by the
-    /// same code.
+    /// Finds where the load resumed after the error at `target`, as an index into the calls of the error-free run.
+    /// Returns the number of those calls if the load skipped to its end. If the load resumes at the same call after two
+    /// errors, the same code is assumed to have swallowed both.
     fn resumption(&self, target: &Site, run: &Run) -> Option<usize> {
         let later = std::mem::take(&mut run.injection.progress.lock().later);
         let start = self.sites.partition_point(|site| site.at <= target.at);
@@ -295,7 +296,8 @@ impl<'a> ErrorExplorer<'a> {
             return Ok(false);
         };
         let load = &run.recording.load;
-        // A program that fails immediately after a short write has checked the number of bytes written.
+        // A program that fails immediately after a short write has checked the number of bytes written, so it passes
+        // this probe.
         if run.site.is_probe(error)
             && load.failure.is_some()
             && run.injection.progress.lock().later.is_empty()
@@ -372,7 +374,8 @@ impl<'a> ErrorExplorer<'a> {
             return Ok(());
         };
         nemesis::say!("{:>6.1} s  {}", group.after.as_secs_f64(), group.cause.sentence);
-        // The calls of a load may vary, so this one may come from other code than that of the first run.
+        // A load's calls may vary between runs, so the failed call may come from different code than in the error-free
+        // run. Capture its stack in another run with the error injected.
         let tracer = Tracer::new().ok().filter(|_| site.call.verb != "read");
         let stack = tracer.map(Arc::new).and_then(|tracer| {
             self.run(tester, site, Some(error), Some(tracer.clone())).ok()?;

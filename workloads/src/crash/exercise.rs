@@ -15,9 +15,9 @@ use crate::system::Durability;
 pub(super) const ROUND: (usize, usize) = (1, 30);
 /// The writes before each of the two restarts. The others are the growth.
 const STRETCH: usize = 25;
-/// A load of this many writes is expected to reach each part of the dump.
+/// A load with at least this many writes is expected to have written data for every dump request to read.
 pub(super) const TYPICAL_WRITES: usize = 2 * STRETCH;
-/// A request has no effect if it was sent this often, and never changed the dump.
+/// A request is considered ineffective if it was sent at least this many times and never changed the dump.
 const OFTEN: usize = 10;
 
 pub(super) struct Exercise {
@@ -40,7 +40,7 @@ impl Exercise {
         self.names.get()?.get(write.value.as_str()?)
     }
 
-    /// Why the result is inconclusive, if most kinds of request never changed the dump.
+    /// If most kinds of request never changed the dump, returns a message that explains why the result is inconclusive.
     fn ineffective(&self, past: Past<'_>) -> Option<String> {
         let mut effects = BTreeMap::<&str, Vec<bool>>::new();
         for (write, dumps) in past.writes.iter().skip(1).zip(past.results.windows(2)) {
@@ -75,7 +75,7 @@ pub(super) fn change(from: &Value, to: &Value) -> Option<Change> {
     changes(from, to).into_iter().next()
 }
 
-/// Whether one of the changes is at `path`, inside it or around it.
+/// Whether any of the changes affects `path` itself, one of its descendants or one of its ancestors.
 fn touches(changes: &[Change], path: &str) -> bool {
     changes.iter().any(|it| {
         it.path
@@ -111,7 +111,7 @@ fn blame(
     let related = (1..=last)
         .rev()
         .filter(|it| is_related(&writes[*it], &change.path));
-    // Each comparison reads a whole dump.
+    // Stop after a few matching writes, because each comparison reads a whole dump.
     let changers = Vec::from_iter(
         related
             .filter(|it| differs(&dumps[it - 1], &dumps[*it]))
@@ -267,7 +267,8 @@ mod tests {
         )
     }
 
-    /// The workload, its writes and their dumps, for requests of these names that each lead to an entry.
+    /// Builds a workload, its writes and the dump after each write. Each step gives a request's name and the dump entry
+    /// that results from it.
     fn load(steps: &[(&str, Json)]) -> (Exercise, Vec<Invocation>, Vec<Value>) {
         let exercise = Exercise::new(0);
         exercise.names.get_or_init(|| {

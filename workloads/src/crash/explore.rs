@@ -78,7 +78,7 @@ pub(super) struct Explored {
     pub(super) injected: Option<BTreeMap<&'static str, usize>>,
     /// Why it could not continue.
     pub(super) doubt: Option<String>,
-    /// What was not tested.
+    /// Notes for the report about what was not tested.
     pub(super) notes: Vec<String>,
 }
 

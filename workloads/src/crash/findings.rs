@@ -103,7 +103,7 @@ pub(crate) fn is_same_bug(finding: &Finding, bug: &Signature) -> bool {
     {
         finding.signature.file = Some(glob);
     }
-    // After a disk error, the bug may name the call without the request.
+    // For a disk error, the finding's frame may be `call/request`. A known bug that names only the call matches too.
     let is_error = own.needs.iter().flatten().any(|fault| fault.starts_with("disk-"));
     if is_error && own.frame.as_deref().and_then(|it| it.split('/').next()) == bug.frame.as_deref() {
         finding.signature.frame.clone_from(&bug.frame);
@@ -157,7 +157,8 @@ impl FailureGroup {
         self.states += 1;
     }
 
-    /// Notes the symptom of one of its states, and the known bugs that it fits, whatever call sites they name.
+    /// Records the symptom of one failing state, and the known bugs that match that state. The bugs' call sites are not
+    /// compared here.
     pub(super) fn note(&mut self, violation: &Violation, known: &[KnownBug]) {
         self.symptoms.insert(violation.symptom);
         let mut own = signature(&self.cause, violation);
@@ -257,7 +258,7 @@ impl FailureGroup {
         is_related && may_join(self, other)
     }
 
-    /// Takes over the failures of `other`, which is the same bug.
+    /// Merges `other`, a group that was found to be the same bug, into this group.
     fn join(&mut self, other: Self) {
         self.states += other.states;
         self.unlocated += other.unlocated;
@@ -340,7 +341,7 @@ pub(super) fn locate(
     }
 }
 
-/// The call sites that these bugs list.
+/// All call sites that the signatures of the `known` bugs list.
 pub(super) fn listed(known: &[KnownBug]) -> BTreeSet<String> {
     known.iter().flat_map(|bug| bug.signature.sites.clone()).collect()
 }
@@ -350,7 +351,9 @@ pub(super) fn is_known_by_site(group: &FailureGroup) -> bool {
     !group.known.is_empty() && group.known.iter().all(|bug| !bug.signature.sites.is_empty())
 }
 
-/// Drops each known bug that lists call sites but does not list all of the group's call sites.
+/// Removes the group's known bugs that do not match its call sites. A bug that lists call sites is kept only if it
+/// lists one of the group's, and the group's known bugs together list all of them. If the group's call sites are
+/// unknown, every bug is kept.
 pub(super) fn require_listed(group: &mut FailureGroup) {
     let sites = &group.signature.sites;
     let are_listed = sites.is_subset(&listed(&group.known));
@@ -360,7 +363,8 @@ pub(super) fn require_listed(group: &mut FailureGroup) {
     });
 }
 
-/// Whether `other` may become a part of `one` without changing which call sites are accepted.
+/// Whether `other` can be merged into `one`. Merging must not hide an unlisted call site behind a known bug, or turn a
+/// listed call site into part of a new finding.
 fn may_join(one: &FailureGroup, other: &FailureGroup) -> bool {
     match is_known_by_site(one) {
         true => other.signature.sites.is_subset(&listed(&one.known)),

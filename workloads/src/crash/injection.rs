@@ -15,7 +15,8 @@ use super::stacks::{Stack, Tracer};
 const PAGE: u64 = 4096;
 /// The kernel splits a write into parts of about this size.
 const LARGEST_WRITE: u64 = (1 << 20) - PAGE;
-/// A disk stays full for at most this long and this many refusals, so that a program that waits for space ends.
+/// The disk stays full for at most this duration and this number of refused calls, so that a program that waits for
+/// free space eventually finishes.
 const LONGEST_FULL: (Duration, usize) = (Duration::from_secs(10), 1000);
 /// The number of calls after an error that are kept, to find where the load resumes.
 const LATER_CALLS: usize = 100;
@@ -24,7 +25,8 @@ const LATER_CALLS: usize = 100;
 pub(super) enum DiskError {
     /// A write takes only a part of its bytes. The rest can be written.
     Short,
-    /// ENOSPC for every call that needs more blocks than the program has freed since. A write is first cut short.
+    /// The disk fills up and stays full: a call gets ENOSPC if it needs more blocks than the program has freed since. A
+    /// write that partly fits is cut short first.
     StaysFull,
     /// Like `StaysFull`, but only until the program has seen ENOSPC once.
     Full,
@@ -50,10 +52,11 @@ pub(super) struct Site {
     pub(super) at: Instant,
     /// The pattern of its path.
     pub(super) file: String,
-    /// Its number among the node's calls with this verb and `file`.
+    /// How many earlier calls on the same node have the same verb and `file`. This identifies the call in another run.
     pub(super) nth: usize,
     pub(super) stack: Option<Arc<Stack>>,
-    /// Whether it looks like the rest of a write that the kernel has split. The program sees its error as a short write.
+    /// Whether this call appears to continue a write that the kernel has split. If such a call fails, the program sees
+    /// a short write instead of the error.
     is_rest: bool,
     /// Whether the call appends to a file whose earlier writes needed new blocks. At another offset, this call would
     /// need a block too.
@@ -61,8 +64,8 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// The errors to inject at this call. [`DiskError::Full`] is tried afterwards if a disk that stays full makes a
-    /// difference.
+    /// The errors to inject at this call. [`DiskError::Full`] is not listed: it is tried afterwards, and only if
+    /// `StaysFull` refused further calls after the program had seen ENOSPC.
     pub(super) fn errors(&self) -> &'static [DiskError] {
         use DiskError::{Io, Short, StaysFull};
         let needs_space = !self.call.room.is_empty() || self.call.verb == "create";
@@ -124,7 +127,7 @@ impl Site {
     }
 }
 
-/// Gives each of a run's calls its `file` and `nth`.
+/// Counts a run's calls in order to fill in the `file` and `nth` fields of each `Site`.
 #[derive(Default)]
 pub(super) struct Counter(HashMap<(usize, &'static str, String), usize>);
 
@@ -143,10 +146,11 @@ impl Counter {
 struct FullDisk {
     /// Its size in blocks.
     capacity: u64,
-    /// Whether it cannot create a file either. That needs an inode, and usually no block.
+    /// Whether creating a file fails too. This is tracked separately because a new file needs an inode, but usually no
+    /// block.
     lacks_inodes: bool,
     refused: usize,
-    /// It has space again after this many refusals, or at this time.
+    /// Space becomes available again after this many refused calls or at this time, whichever comes first.
     until: (usize, Instant),
 }
 
@@ -196,7 +200,7 @@ pub(super) struct Progress {
     pub(super) later: Vec<(&'static str, String)>,
     counter: Counter,
     previous: PendingCall,
-    /// The files whose writes have needed a block, with their nodes.
+    /// The (node, path) of each file for which a write has needed a new block.
     growing: HashSet<(usize, String)>,
     hit: Option<Site>,
     full: Option<FullDisk>,
@@ -338,7 +342,7 @@ mod tests {
         sites
     }
 
-    /// The result of each call if the one at `place` gets `error`.
+    /// Injects `error` at the call with index `place`, and returns the result of every call.
     fn results(calls: &[PendingCall], place: usize, error: DiskError) -> Vec<Result<u64, Errno>> {
         let injection = Injection {
             target: Some(survey(calls).swap_remove(place)),

@@ -333,7 +333,8 @@ impl Crash {
             });
         }
         findings::locate(&mut explored.findings, timeline, &second, &stacks);
-        // The load's growth phase mostly repeats the calls of the script.
+        // The load's growth phase mostly repeats the calls of the script. A recording that was cut short therefore
+        // makes the result inconclusive only if it did not finish the script.
         let load = &timeline.recording.load;
         let script = (load.growth.as_ref()).map(|growth| load.sent.partition_point(|at| *at < growth.start));
         if was_cut_short
@@ -352,7 +353,7 @@ impl Crash {
         Ok(notes)
     }
 
-    /// Tests a failure again in a new process. If it recurs, it becomes the example of a group.
+    /// Tests a failure again in a new process. If it recurs, returns a new group with this failure as its example.
     fn confirm(
         &self,
         failure: &Failure,

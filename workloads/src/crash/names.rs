@@ -95,7 +95,7 @@ impl RandomNames {
     }
 }
 
-/// The names that every run of a load uses, without their digits.
+/// The file and directory names that are the same in every run of a load, stored with their digits removed.
 #[derive(Default)]
 pub(super) struct StableNames(HashSet<String>);
 

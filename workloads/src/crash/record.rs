@@ -112,7 +112,8 @@ pub(super) fn record(store: &mut Store<'_>, size: Size, rerun: Option<&Rerun>) -
     if recorder.follow_script()? {
         recorder.write_concurrently()?;
         recorder.grow(size)?;
-        // A short load may never write what a dump request reads.
+        // Report a failing dump request only after enough writes. A short load may not have created the data that the
+        // request reads.
         if let Some((exerciser, _)) = &recorder.store.exerciser
             && recorder.load.acknowledged.len() >= super::exercise::TYPICAL_WRITES
             && let Some(why) = exerciser.failing_dump_request()

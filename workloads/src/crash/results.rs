@@ -161,7 +161,8 @@ impl Summary {
         (path.is_file().then(read).transpose()).with_context(|| format!("cannot read {}", path.display()))
     }
 
-    /// What the exploration has shown. Older files lack signatures, and the kind of their doubt.
+    /// Converts the summary to an assessment. Older files lack signatures and the kind of reason for an inconclusive
+    /// result, so generic ones are substituted.
     pub(crate) fn assessment(&self) -> Assessment {
         let findings = self.findings.iter().map(|it| Finding {
             known: it.known.clone(),

@@ -1,6 +1,7 @@
-//! The call sites of findings: splits a group of failures by them, and limits a known bug to those that it lists.
+//! Splits groups of failures by call site, and restricts each known bug to the call sites that it lists.
 //!
-//! Stacks come from a second recording. Until then, a known bug matches whatever call sites it names.
+//! Call sites come from the stacks of a second recording. Until that exists, known bugs are matched without regard to
+//! call sites.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +12,7 @@ use super::findings::{Failure, FailureGroup, is_known_by_site, listed, require_l
 use super::stacks::CallSite;
 use crate::finding::{KnownBug, Signature};
 
-/// The call site of every failure during a recovery, which has no stacks.
+/// The placeholder call site for all failures during a recovery, because no stacks are captured for a recovery.
 pub(super) const RECOVERY: &str = "recovery";
 
 /// Whether these bugs list a call site of the group.
@@ -19,14 +20,16 @@ pub(super) fn is_listed(group: &FailureGroup, known: &[KnownBug]) -> bool {
     !group.signature.sites.is_disjoint(&listed(known))
 }
 
-/// The failures of one line of code, and a lost call for each chain of its callers.
+/// The failures whose lost calls come from the same line of code. `calls` maps each call site (that line with one chain
+/// of callers) to an example of a lost call.
 #[derive(Default)]
 struct Part {
     failures: Vec<Failure>,
     calls: BTreeMap<String, usize>,
 }
 
-/// One group for each line of code that made the lost calls. Callers that no known bug lists get a group of their own.
+/// Splits `group` into one group for each line of code that made the lost calls. If a line is also reached through
+/// callers that no known bug lists, those failures get a separate group.
 ///
 /// `confirm` tests a failure again, and returns it as the example of a new group if it recurs.
 pub(super) fn split(
@@ -100,7 +103,8 @@ pub(super) fn accept_other_errors(groups: &mut [FailureGroup]) {
     }
 }
 
-/// Why it is not certain that the known bugs accept these findings.
+/// Returns a reason to call the result inconclusive if a finding has no stack, but matches only known bugs that are
+/// restricted to certain call sites.
 pub(super) fn doubt(groups: &[FailureGroup]) -> Option<String> {
     let group = (groups.iter()).find(|group| group.signature.sites.is_empty() && is_known_by_site(group))?;
     Some(format!(
@@ -115,7 +119,7 @@ pub(super) fn accepts_unlocated(group: &FailureGroup) -> bool {
     group.unlocated > 0 && is_known_by_site(group)
 }
 
-/// What the known bugs have accepted besides the call sites that they list.
+/// Returns notes for the report about failures that a known bug accepted without listing their call sites.
 pub(super) fn notes(groups: &[FailureGroup], known: &[KnownBug]) -> Vec<String> {
     let broad = known.iter().filter(|bug| bug.signature.sites.is_empty());
     let covered = broad.filter_map(|bug| {
@@ -171,7 +175,8 @@ mod tests {
         FailureGroup::new(cause, violation, Vec::new(), String::new(), Duration::ZERO)
     }
 
-    /// The findings if call N fails and comes from the Nth of `sites`. A site is `LINE#CALLERS`, or empty if unknown.
+    /// Builds the findings for a load in which every call fails, and call N comes from `sites[N]`. Each site has the
+    /// form `LINE#CALLERS`, or is empty if unknown.
     fn findings(sites: &[&str], bug: &str) -> (Vec<FailureGroup>, [KnownBug; 1]) {
         let known = [format!("{bug}=reported").parse::<KnownBug>().expect(bug)];
         let mut group = group_of(0);

@@ -55,7 +55,8 @@ pub(super) fn faults(faults: &[FaultSpan], moments: &[Nanos], diagnosis: Option<
     lines
 }
 
-/// The operator actions and other lasting faults before a failure, except those that are `listed` already.
+/// Describes the operator actions and other faults with lasting effects that preceded a failure. Omits the faults that
+/// are already in `listed`.
 pub(super) fn earlier_faults(
     input: &ReportInput<'_>,
     diagnosis: &Diagnosis,

@@ -1,5 +1,5 @@
-//! The verdict at a glance: what broke, the proof, the faults and log lines around it, any cause that is shown, and
-//! the next command.
+//! Summarizes a verdict: what failed, the proof, the nearby faults and log lines, the cause if one was established, and
+//! the command to run next.
 //!
 //! The page, the summary, `junit.xml` and the terminal all show one [`Brief`]. A headline names only what was
 //! observed.
@@ -104,10 +104,11 @@ impl Brief {
         brief
     }
 
-    /// Adds the cause if it is shown, and else the lost files that fit the failure.
+    /// Adds the cause and its evidence, if a cause was established. Without such evidence, lists the lost files that
+    /// may explain the failure.
     fn cause(&mut self, input: &ReportInput<'_>, details: &Details) {
         let diagnosis = details.diagnosis.as_ref();
-        // A caller of the library may state a cause of its own.
+        // A cause that differs from the diagnosis was supplied through the library API, so always show it.
         let is_stated = |cause: &&Cause| diagnosis.is_none_or(|it| it.has_cause() || it.summary != **cause);
         let cause = input.run.cause.iter().filter(is_stated);
         self.add("Cause", cause.map(|it| it.sentence.clone()));
@@ -355,7 +356,8 @@ impl Brief {
         lines
     }
 
-    /// `proof` of `results.json`: the lines below the headline of an invalid run, up to its cause.
+    /// The lines for the `proof` field of `results.json`: everything below the headline, up to and including the cause.
+    /// Empty unless the run is invalid.
     pub(crate) fn proof(&self) -> Vec<String> {
         match self.outcome {
             RunOutcome::Invalid => self.body(&self.sections[..self.proof_sections]),

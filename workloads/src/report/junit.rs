@@ -44,7 +44,7 @@ pub(crate) fn junit_with(input: &ReportInput<'_>, brief: &Brief) -> String {
             .first()
             .map(|first| ("error", "no-evidence".to_owned(), first.clone(), doubts)),
     });
-    // Only the problems that decide the grade count.
+    // Only problems of the kind that determines the run's grade keep their tag. The others are reported as skipped.
     for (tag, ..) in cases.iter_mut().filter_map(|case| case.problem.as_mut()) {
         if *tag != brief.grade.junit_tag() {
             *tag = Grade::KnownOnly.junit_tag();
@@ -65,7 +65,7 @@ pub(crate) fn junit_with(input: &ReportInput<'_>, brief: &Brief) -> String {
     suite.xml(&cases)
 }
 
-/// A test suite of one case, such as an exploration of `crash`.
+/// Renders JUnit XML for a suite with a single test case, such as one run of `workloads crash`.
 pub(crate) fn junit_of_one(suite: &str, case: &str, seconds: f64, grade: Grade, lines: &[String]) -> String {
     let (message, text) = (lines.first().cloned().unwrap_or_default(), lines.join("\n"));
     let case = Case {

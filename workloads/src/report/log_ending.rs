@@ -9,15 +9,15 @@ use super::exceptions::{CHAINS, TRACEBACK};
 use super::log_line::{Severity, severity, template};
 use super::logs::stamp_in;
 
-/// Words with which a line reports a failure, even without a log level.
+/// Substrings that mark a line as an error even if it has no log level.
 pub(crate) const FAILURES: [&str; 6] = ["fail", "fatal", "cannot", "could not", "unable", "refus"];
-/// A process that lives this long after an error did not die of it.
+/// If a process keeps running for longer than this after an error, that error is not considered the cause of its exit.
 pub(crate) const SURVIVED: SignedDuration = SignedDuration::from_secs(2);
 /// A process that logs this many lines of ordinary work after an error did not die of that error.
 const WORK_LINES: usize = 3;
 /// How many of the last entries are examined.
 const MOST_ENTRIES: usize = 400;
-/// The largest number of entries by which the real error may precede an error from the cleanup.
+/// How many entries before a cleanup error are searched for the error that really ended the process.
 const CLEANUP_ENTRIES: usize = 8;
 const ROUTINE: [&str; 9] = [
     "INFO",
@@ -32,11 +32,11 @@ const ROUTINE: [&str; 9] = [
 ];
 /// Words that announce an exit.
 const EXITS: [&str; 6] = ["shut", "stop", "exit", "bye", "abort", "terminat"];
-/// Words of a cleanup, in a message or in a function's name.
+/// Substrings that indicate cleanup work when they occur in a message or a function name.
 const CLEANUP: [&str; 7] = [
     "clos", "clean", "flush", "final", "teardown", "release", "__del__",
 ];
-/// Words with which a program introduces an exception that it has dealt with.
+/// Substrings that indicate that the program has handled the exception that it logs next.
 const HANDLED: [&str; 6] = [
     "ignor",
     "retry",
@@ -48,16 +48,16 @@ const HANDLED: [&str; 6] = [
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
-    /// It reports no error.
+    /// An entry that reports no error.
     Plain,
     Error,
     /// An exception that a handler has printed, or that has ended only a thread.
     Caught,
-    /// A line of the highest level, or the panic of one thread.
+    /// A line logged at the fatal level, or a panic in a thread other than the main thread.
     Fatal,
     /// A Python exception that has reached the top of the program.
     Uncaught,
-    /// A panic, a failed assertion or a signal, which ends the process whatever follows.
+    /// A panic, a failed assertion or a signal. It is taken to end the process even if more lines follow.
     Abort,
 }
 
@@ -65,7 +65,7 @@ enum Kind {
 #[derive(Debug)]
 struct Entry<'a> {
     text: &'a str,
-    /// Its first line or, of a Python traceback, the last.
+    /// The entry's first line. For a Python traceback it is the last line, which names the exception.
     message: &'a str,
     kind: Kind,
 }
@@ -78,7 +78,8 @@ fn has(text: &str, words: &[&str]) -> bool {
 impl<'a> Entry<'a> {
     fn new(text: &'a str) -> Self {
         let first = text.lines().next().unwrap_or_default();
-        // A traceback begins at the frame that caught it.
+        // A Python traceback starts at the frame that caught the exception. If that frame is the top level, treat the
+        // exception as uncaught.
         if let Some((_, last)) = text.rsplit_once(TRACEBACK) {
             let outermost = last.trim_start().lines().next().unwrap_or_default();
             let is_top = outermost.ends_with("<module>") || outermost.ends_with("_run_module_as_main");
@@ -90,7 +91,7 @@ impl<'a> Entry<'a> {
         }
         let name = first.split([' ', ':']).next().unwrap_or_default();
         let kind = match severity(first) {
-            // Python introduces some tracebacks like this.
+            // A line such as "Exception ignored in ..." only introduces a Python traceback, and is not an error itself.
             _ if first.starts_with("Exception ") && has(first, &HANDLED) => Kind::Plain,
             _ if first.starts_with("thread 'main' ") || first.contains("in thread \"main\"") => Kind::Abort,
             Some(Severity::Panic) if has(first, &["http: panic serving", "recovered"]) => Kind::Caught,
@@ -109,7 +110,7 @@ impl<'a> Entry<'a> {
         }
     }
 
-    /// Whether it gives a reason for an exit, and does not merely announce one.
+    /// Whether this entry could explain why the process exited, rather than merely announcing the exit.
     fn is_reason(&self) -> bool {
         match self.kind {
             Kind::Plain => false,
@@ -145,7 +146,7 @@ fn entries(log: &str) -> Vec<Entry<'_>> {
             if !(is_open || is_chain || continues.iter().any(|it| line.starts_with(it))) {
                 starts.push(at);
             }
-            // After these, the next line that is not indented belongs to the same entry.
+            // After a line that introduces an exception or a panic, the next unindented line belongs to the same entry.
             let is_header = line.starts_with("Exception in thread ") || line.contains(" panicked at ");
             is_open = is_chain || line.ends_with(TRACEBACK) || is_header && line.ends_with(':');
         }
@@ -155,8 +156,9 @@ fn entries(log: &str) -> Vec<Entry<'_>> {
     Vec::from_iter((starts.iter().zip(ends)).map(|(start, end)| Entry::new(&log[*start..end])))
 }
 
-/// Removes a last exception that a cleanup has caught after the real error, with the line that introduces it. Returns
-/// whether there was one.
+/// Removes the last error if it is a caught exception that did not end the process: either it occurred during cleanup
+/// after the real error, or the program logged it as handled. A line that introduces the exception is removed too.
+/// Returns whether anything was removed.
 fn remove_cleanup(entries: &mut Vec<Entry<'_>>) -> bool {
     let last = entries.iter().rposition(|it| it.kind != Kind::Plain);
     let Some(place) = last.filter(|it| *it > 0 && entries[*it].kind == Kind::Caught) else {
@@ -185,7 +187,8 @@ fn remove_cleanup(entries: &mut Vec<Entry<'_>>) -> bool {
     is_removed
 }
 
-/// Whether `later` shows ordinary work, or the passing of time, before it announces an exit.
+/// Whether the process kept running after `entry`: before it starts to shut down, the `later` entries show enough
+/// ordinary work or elapsed time.
 fn goes_on(entry: &Entry<'_>, later: &[Entry<'_>]) -> bool {
     let until = later
         .iter()
@@ -193,13 +196,15 @@ fn goes_on(entry: &Entry<'_>, later: &[Entry<'_>]) -> bool {
     let work = later[..until.unwrap_or(later.len())].iter();
     let stamp = |it: &Entry<'_>| stamp_in(it.message, &TimeZone::UTC);
     let span = stamp(entry).zip(work.clone().rev().find_map(stamp));
-    // Without a level, the lines may be the rest of the error's message.
+    // A line with neither a log level nor a timestamp is not counted as work, because it may continue the error
+    // message.
     let is_work = |it: &&Entry<'_>| it.kind == Kind::Plain && (is_routine(it.message) || stamp(it).is_some());
     span.is_some_and(|(from, to)| to.duration_since(from) > SURVIVED)
         || work.filter(is_work).count() >= WORK_LINES
 }
 
-/// The part of `log` that can say why its process died. `is_stale` says that it lived on after its last line.
+/// Returns the part of `log` that may explain why the process died. `is_stale` means that the process kept running for
+/// some time after its last log line.
 pub(crate) fn log_ending(log: &str, status: Option<EndStatus>, is_stale: bool) -> String {
     let mut all = entries(log);
     all.retain(|it| it.text.contains(char::is_alphanumeric));
@@ -229,7 +234,7 @@ pub(crate) fn log_ending(log: &str, status: Option<EndStatus>, is_stale: bool) -
                     || status.is_some_and(|it| it != EndStatus::Exited(1)) && goes_on(entry, later)
             }
             Kind::Caught if later.iter().any(Entry::is_reason) => true,
-            // A last line without a level may give a reason too.
+            // If the log ends with a line that has no log level, that line may be the real reason for the exit.
             Kind::Caught if entry.text.contains(TRACEBACK) && later.last().is_some_and(Entry::is_bare) => {
                 true
             }
@@ -239,7 +244,7 @@ pub(crate) fn log_ending(log: &str, status: Option<EndStatus>, is_stale: bool) -
             later.is_empty() || entry.kind == Kind::Uncaught && status == Some(EndStatus::Exited(1));
         match entry.kind {
             _ if has_survived => start = place + 1,
-            // An exception can have any name, and its message can span any number of lines.
+            // Return the whole traceback, because an exception can have any name and a message of any number of lines.
             Kind::Uncaught | Kind::Caught if is_last && entry.text.contains(TRACEBACK) => {
                 return entry.text.trim_end().to_owned();
             }
@@ -247,7 +252,7 @@ pub(crate) fn log_ending(log: &str, status: Option<EndStatus>, is_stale: bool) -
             _ => {}
         }
     }
-    // Ordinary work says nothing about an exit.
+    // If only ordinary work remains, the log does not explain the exit, so return nothing.
     let rest = &all[start..];
     let is_work = |it: &Entry<'_>| is_stale || is_routine(it.message);
     if rest.iter().all(|it| it.kind == Kind::Plain) && rest.last().is_some_and(is_work) {

@@ -55,7 +55,8 @@ impl ScanHistory {
                 Gaps::Live(whole) if !whole.contains(&builder.op) => Some(Vec::new()),
                 _ => None,
             };
-            // The steps of a transaction must agree with each other on every key.
+            // The steps of a transaction must be consistent with each other, so its scans read every key that any of
+            // its steps mentions, even a key that is not live.
             if let Some(needed) = &mut builder.needed
                 && of_one.len() > 1
                 && of_one.iter().any(|it| matches!(it.2, Step::Scan(_)))
@@ -122,7 +123,7 @@ impl ScanHistory {
     }
 }
 
-/// The keys that a step names, or that a scan returned.
+/// The numbers of the keys that a step involves: its own key or, for a scan, the keys that the scan returned.
 fn keys_of(steps: &Steps<'_>, key: Packed<'_>, step: Step<'_>) -> Vec<u32> {
     let Step::Scan(result) = step else {
         return vec![steps.numbers[&key]];
@@ -135,9 +136,9 @@ fn keys_of(steps: &Steps<'_>, key: Packed<'_>, step: Step<'_>) -> Vec<u32> {
         .collect()
 }
 
-/// The writes that can create a key. If an indeterminate write is its key's only write, it must have taken effect by
-/// the time the key was first found. If the key was never found and the operation does nothing else, the write can be
-/// left out of every order.
+/// Lists the writes that can create a key. If an indeterminate write is its key's only write, it must have taken effect
+/// by the time the key was first observed to exist. An indeterminate write is omitted if its key was never observed and
+/// its operation changes nothing else, because no order needs it.
 fn key_writes(history: &History, steps: &Steps<'_>) -> Vec<KeyWrite> {
     let (mut writes, mut counts) = (Vec::new(), vec![0_u32; steps.keys.len()]);
     for &(op, key, step) in &steps.all {
@@ -315,7 +316,8 @@ impl<'a> Builder<'a> {
             wrong("scan", wanted, result)
         })?;
         let is_complete = entries.len() < range.limit && !continues;
-        // A map promises no order, so any keys may have been cut off.
+        // An incomplete page shows that keys are absent only up to its last entry. If the page is unordered (a map),
+        // any key may have been cut off, so it shows no absences at all.
         let shown_until = match entries.last().and_then(|last| self.numbers.get(&last.0)) {
             _ if is_complete => range.end,
             Some(&last) if is_ordered => (last as usize).clamp(range.start, range.end),

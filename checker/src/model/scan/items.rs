@@ -1,4 +1,4 @@
-//! The part of a history of scans that `rw-register` can check.
+//! Reduces a history with scans to the reads and writes that the `rw-register` checker supports.
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -50,7 +50,7 @@ pub(crate) fn as_registers(
     }
     let mut rewritten = history.clone();
     for (record, mut list) in rewritten.records.iter_mut().zip(lists) {
-        // A mismatch is a read of the value that it reports.
+        // A cas that failed with a mismatch still observed the value that it reports, so keep it as a successful read.
         let is_read = |step: &Value| step.as_list().is_some_and(|step| step[0].as_str() == Some("r"));
         if record.outcome == Outcome::Fail && list.iter().any(is_read) {
             list.retain(is_read);

@@ -1,8 +1,8 @@
-//! The keys that may exist while an operation runs, in any order that respects real time.
+//! Tracks the live keys: those that may exist while an operation runs, in some order that respects real time.
 //!
-//! A key is certainly missing once an operation has deleted or missed it, if that operation began after all writes of the
-//! key had ended and no other write has begun since. A scan need not read such a key. Without this, the scans of a queue
-//! would read every key that it ever held.
+//! A key is certainly missing once an operation has deleted it or found it missing, provided that the operation began
+//! after all writes of the key had ended and no other write has begun since. A scan need not read such a key. Without
+//! this optimization, each scan of a queue would read every key that the queue ever held.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
@@ -17,7 +17,7 @@ pub(super) struct KeyWrite {
     pub(super) until: u32,
 }
 
-/// A sweep over the operations in the order of their numbers.
+/// Maintains the set of live keys while the operations are visited in the order of their ids.
 pub(super) struct LiveKeys {
     /// Sorted by operation. The first `begun` writes belong to the current operation and to earlier operations.
     writes: Vec<KeyWrite>,
@@ -27,7 +27,8 @@ pub(super) struct LiveKeys {
     earliest: Vec<u32>,
     /// For each key, the time by which all of its writes that have begun had taken effect.
     written_until: Vec<u32>,
-    /// The completion and the invocation of each operation that left a live key missing, and that key.
+    /// A queue of (completion, invocation, key) for each operation that deleted a live key or found it missing. The
+    /// earliest completion comes first.
     absences: BinaryHeap<Reverse<(u32, u32, u32)>>,
     live: BTreeSet<u32>,
 }
@@ -72,7 +73,8 @@ impl LiveKeys {
         }
     }
 
-    /// The keys of `range` that may exist between the current invocation and `completed`, in no order and with repeats.
+    /// The keys of `range` that may exist between the current invocation and `completed`. The result is unsorted and
+    /// may contain duplicates.
     pub(super) fn among(&self, range: Range<u32>, completed: u32) -> impl Iterator<Item = u32> {
         let concurrent = self.writes[self.begun..]
             .iter()

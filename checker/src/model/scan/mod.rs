@@ -20,7 +20,7 @@ pub use page::is_continuation;
 pub const SCANS: &str = "scans";
 /// The header's field that is true if a delete returns whether its key existed.
 pub const DELETE_RESULTS: &str = "delete-results";
-/// The anomaly of operations that read each other's writes.
+/// The anomaly reported when operations read each other's writes in a cycle.
 pub(crate) const CIRCULAR_FLOW: AnomalyKind = AnomalyKind::Cycle(Shape::G1c, Evidence::Data);
 
 /// Whether a history has anything that registers and `rw-register` cannot check.
@@ -108,7 +108,7 @@ impl OrderKind {
     }
 }
 
-/// The keys that scans read as missing.
+/// Selects which of the keys that a scan did not return are recorded as reads of a missing key.
 #[derive(Clone, Copy)]
 pub(crate) enum Gaps<'a> {
     /// Every key in a scan's range that the scan did not return.
@@ -222,8 +222,8 @@ impl ScanHistory {
         &self.accesses[start as usize..end as usize]
     }
 
-    /// The parts that may leave a state which a read accepts, by invocation. For a mismatch, only some of them
-    /// [explain](Self::explains) it.
+    /// The parts that may write a state that `read` accepts, sorted by invocation. For a mismatch, this is every writer
+    /// of the key, so filter the result with [`explains`](Self::explains).
     #[inline]
     pub(crate) fn sources(&self, read: KeyState) -> &[u32] {
         let state = match read.is_mismatch() {
@@ -242,7 +242,7 @@ impl ScanHistory {
         4 * self.keys.len() + key as usize
     }
 
-    /// Whether one of a read's sources leaves a state that the read accepts.
+    /// Whether `source`, which must be one of the sources of `read`, writes a state that the read accepts.
     #[inline]
     pub(crate) fn explains(&self, source: u32, read: KeyState) -> bool {
         let is_accepted = |write: &KeyState| write.key == read.key && read.accepts(write.state);

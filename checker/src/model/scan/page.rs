@@ -1,9 +1,9 @@
-//! The result of a scan, in the shapes that recorders write.
+//! Parses the result of a scan from the various formats in which histories record it.
 
 use super::steps::{fields, is_like};
 use crate::history::{Packed, Value};
 
-/// The keys that a scan returned, each with its value unless it lists only keys.
+/// The keys that a scan returned, with their values if the scan returned values too.
 pub(super) struct Page<'a> {
     pub(super) entries: Vec<(Packed<'a>, Option<Packed<'a>>)>,
     /// Whether the entries are in order. A map promises no order.
@@ -41,7 +41,7 @@ fn is_empty(value: &Value) -> bool {
     matches!(value, Value::Nil | Value::Bool(false)) || value.as_str() == Some("")
 }
 
-/// The field of a map that has one of these names.
+/// Finds the first field of `map` whose name is one of `names`, and returns its name and value.
 fn field<'a>(map: Packed<'a>, names: &[&str]) -> Option<(Packed<'a>, Packed<'a>)> {
     map.entries()?
         .find(|(name, _)| name.as_str().is_some_and(|name| is_one_of(name, names)))
@@ -63,7 +63,8 @@ impl<'a> Page<'a> {
                 let value = value.to_value();
                 match is_continuation(name.as_str()?, &value) {
                     true => continues = true,
-                    // Any other field, such as an error, could change what the entries mean.
+                    // Reject any other non-empty field except `count`. It might be an error, which would change what
+                    // the entries mean.
                     false => (is_empty(&value) || name.as_str() == Some("count")).then_some(())?,
                 }
             }

@@ -29,14 +29,14 @@ pub(super) enum Step<'a> {
 pub(super) struct Steps<'a> {
     /// Each step with its operation and its key.
     pub(super) all: Vec<(OpId, Packed<'a>, Step<'a>)>,
-    /// In ascending order.
+    /// The distinct keys, in ascending order.
     pub(super) keys: Vec<Value>,
     /// The index of each key in `keys`.
     pub(super) numbers: FxHashMap<Packed<'a>, u32>,
 }
 
 impl<'a> Steps<'a> {
-    /// `packed` comes from [`pack`].
+    /// Parses the steps of every operation. `packed` must be the result of [`pack`] for the same history.
     pub(super) fn of(history: &History, packed: &'a Packer) -> Result<Steps<'a>, HistoryError> {
         let checks_deletes = history
             .header()
@@ -222,7 +222,7 @@ impl KeyRange {
             Value::Map(fields) => fields,
             _ => return Err(malformed()),
         };
-        // Go's zero values, "" and a limit of 0, restrict nothing. Nor does Redis's limit of -1.
+        // Ignore bounds that mean "unrestricted": Go's zero values ("" and a limit of 0), and Redis's limit of -1.
         for (name, bound) in fields
             .iter()
             .filter(|(_, bound)| !bound.is_nil() && bound.as_str() != Some(""))

@@ -210,7 +210,7 @@ impl Question<'_> {
         }
     }
 
-    /// Verifies the worst case of an anomaly. `recorded` is the history before it was rewritten, if it was.
+    /// Verifies the counterexample `found`. `recorded` is the original history, before any rewriting.
     fn counterexample(&self, found: &Json, recorded: &History) -> Result<Proof, Fault> {
         let name = found["anomaly"].as_str().unwrap_or_default();
         let kind = self.kind("counterexample.anomaly", name)?;

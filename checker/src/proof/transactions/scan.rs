@@ -37,7 +37,7 @@ pub(super) fn verify(
         };
         Ok(proof.unwrap_or_else(Proof::from))
     };
-    // The live keys suffice for most proofs, and take far less memory.
+    // First try with scans that read only the live keys. That is enough for most proofs, and takes far less memory.
     let (first, named) = match verdict {
         ClaimedVerdict::Illegal(found) => {
             let named = found["operations"].as_array().into_iter().flatten();
@@ -62,7 +62,7 @@ pub(super) fn verify(
     }
 }
 
-/// The parts of a group that a witness lists, in its order.
+/// Converts a witness's `order` of operations into the corresponding order of the parts in `group`.
 fn listed(
     order: &[OpId],
     history: &History,
@@ -73,7 +73,7 @@ fn listed(
     let (mut parts, mut is_listed) = (Vec::new(), vec![false; group.len()]);
     for &op in order {
         let mut own = scans.parts_of(op, group);
-        // A scan has no part in the order of a key that was certainly missing.
+        // A scan does not read a key that was certainly missing, so it may have no part in this key's group.
         if own.is_empty() && scans.kind.per_key && is_scan(history.operation(op).f()) {
             continue;
         }
@@ -102,7 +102,8 @@ fn listed(
     Ok(parts)
 }
 
-/// The first place in `order` at which a mismatch can have its result. Older witnesses do not list mismatches.
+/// Finds the first position in `order` at which a failed cas could have seen its mismatch. This is needed because older
+/// witnesses omit failed cas operations.
 fn place_of_mismatch(scans: &ScanHistory, order: &[u32], mismatch: u32) -> usize {
     let read = scans.reads(mismatch)[0];
     let first = order
@@ -183,8 +184,8 @@ fn replay(
     }))
 }
 
-/// Whether each of the `named` operations has a read that only they can explain, so that none can commit first, and yet
-/// one of them has succeeded. `named` is sorted.
+/// Whether the `named` operations form a circular information flow. Each must have a read whose possible writers are
+/// all in `named`, so that none can commit first, and yet at least one must have succeeded. `named` must be sorted.
 fn is_circular(history: &History, scans: &ScanHistory, named: &[OpId]) -> bool {
     let all = 0..scans.parts.len() as u32;
     let waits = |&op: &OpId| {

@@ -118,7 +118,8 @@ impl<'f> Members<'f> {
             false => vec![None],
         };
         let sessions = keys.into_iter().filter_map(|key| self.earlier(id, key).next());
-        // A replica may merge other appends in after a transaction's own.
+        // Under a per-key rule, a transaction is not its own predecessor: a replica may merge other appends in after
+        // the transaction's own append.
         let sources = self
             .sources(id)
             .filter(|&source| source != id || !self.rule.is_per_key());
@@ -188,7 +189,8 @@ impl<'f> Members<'f> {
         visible
     }
 
-    /// A transaction whose session has no order of some key's writes that explains its reads.
+    /// Looks for a session whose reads of some key cannot be explained by any order of that key's writes. Returns one
+    /// of that session's transactions.
     fn without_own_order(&self) -> Option<OpId> {
         let mut sessions = FxHashMap::<(u64, &Value), Vec<OpId>>::default();
         for &id in self
@@ -235,7 +237,8 @@ impl<'f> Members<'f> {
         true
     }
 
-    /// Whether the constraints on one session's order of a register's versions have no cycle. `None` is the initial one.
+    /// Whether the register's versions can be ordered in a way that explains one session's reads, that is, whether the
+    /// ordering constraints are acyclic. In the edges, `None` stands for the initial version.
     fn has_own_order(&self, session: &[OpId], key: &Value) -> bool {
         let (mut edges, mut visible, mut seen) = (Vec::new(), None, Vec::new());
         for &id in session {

@@ -36,7 +36,7 @@ pub(crate) struct Parser<R> {
     pub(super) keeps_floats: bool,
     /// The number of values in the current event.
     values: usize,
-    /// Where the map around the list of events was opened, if there is one.
+    /// If the list of events is wrapped in a map, the position of that map's opening brace.
     wrapper: Option<Spot>,
     /// The first form that could be skipped but not read exactly.
     defect: Option<Stop>,

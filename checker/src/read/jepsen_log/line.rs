@@ -96,7 +96,7 @@ fn message(line: &str) -> Option<&str> {
     Some(dashed.unwrap_or(after).trim_start_matches(is_separator))
 }
 
-/// An operation after a time in brackets, as in `[ 12.5 ] 0 :invoke :read nil`.
+/// Parses an operation that follows a time in brackets, as in `[ 12.5 ] 0 :invoke :read nil`.
 fn after_time(text: &str) -> Option<Line<'_>> {
     let (time, rest) = text.strip_prefix('[')?.split_once(']')?;
     time.trim_start()
@@ -105,7 +105,8 @@ fn after_time(text: &str) -> Option<Line<'_>> {
     let rest = rest.trim_start_matches(is_separator);
     match columns(rest) {
         Ok(columns) => columns.map(Line::Logged),
-        // The brackets may hold a process id that is a vector, and not a time.
+        // If a keyword follows directly, the brackets may hold a vector process id instead of a time, so do not report
+        // the line as broken.
         Err(problem) => (!rest.starts_with(':')).then_some(Line::Broken(problem)),
     }
 }

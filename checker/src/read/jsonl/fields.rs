@@ -178,12 +178,13 @@ pub(in crate::read) fn misplaced_result(
     )))
 }
 
-/// A built-in function that was written with capitals, such as `READ`.
+/// Returns `f` in lower case if it names a built-in function in any case, such as `READ`.
 pub(in crate::read) fn in_lower_case(f: &str) -> Option<String> {
     Some(f.to_ascii_lowercase()).filter(|f| is_client_function(f))
 }
 
-/// Advice for an object that is no event, but has a list of objects.
+/// Returns a hint for the error message if an object that is not an event contains a list of objects, which may be the
+/// operations. Otherwise returns an empty string.
 pub(in crate::read) fn wrapper_hint(other: &serde_json::Map<String, serde_json::Value>) -> String {
     let list = other.iter().find(|(_, value)| value[0].is_object());
     list.map_or_else(String::new, |(name, _)| {

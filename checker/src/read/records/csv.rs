@@ -278,7 +278,7 @@ fn is_nil(cell: &str) -> bool {
         .any(|nil| cell.eq_ignore_ascii_case(nil))
 }
 
-/// A key or a process. `1.10` stays text, because as a number it would equal `1.1`.
+/// Parses a cell that holds a key or a process. `1.10` stays a string, because as a number it would equal `1.1`.
 fn identifier(cell: String) -> Value {
     match value(cell.clone()) {
         number @ Value::Float(_) if number.to_string() != cell => Value::from(cell),

@@ -153,7 +153,7 @@ fn is_delete(f: &str) -> bool {
     matches!(f, "delete" | "del")
 }
 
-/// Whether a function has no result but its outcome.
+/// Whether `f` returns no value, so that it reports only success or failure.
 fn only_writes(f: &str) -> bool {
     writes(f)
         || is_cas(f)

@@ -1,6 +1,7 @@
-//! Collections as Python's `csv.writer` writes them, such as `[('a', None)]`.
+//! Reads collections in the syntax that Python's `csv.writer` produces, such as `[('a', None)]`.
 
-/// The same collection with JSON's quotes and literals.
+/// Rewrites a Python collection so that the EDN/JSON parser can read it: strings get double quotes, and `None`, `True`
+/// and `False` become `nil`, `true` and `false`.
 pub(super) fn to_json(cell: &str) -> String {
     let (mut json, mut rest) = (String::with_capacity(cell.len()), cell);
     while let Some(first) = rest.chars().next() {
@@ -27,7 +28,7 @@ pub(super) fn to_json(cell: &str) -> String {
     json
 }
 
-/// The string that a text begins with, in double quotes, and what follows it.
+/// Parses the Python string literal at the start of `text`. Returns it in double quotes, with the remaining text.
 fn string(text: &str) -> Option<(String, &str)> {
     let mut characters = text.chars();
     let quote = characters.next().filter(|first| matches!(first, '\'' | '"'))?;

@@ -168,7 +168,8 @@ pub(super) fn unit_of(name: &str) -> Option<Unit> {
         .1
 }
 
-/// Whether the output of a scan is a structure around its result, instead of a map of keys.
+/// Whether a map that a scan returned is a response object that wraps the result, rather than the keys and values
+/// themselves.
 fn is_response(fields: &[(Value, Value)]) -> bool {
     fields
         .iter()

@@ -5,7 +5,7 @@
 
 use crate::history::{Value, is_scan};
 
-/// The types that collections give to keys, or to values.
+/// Tracks whether the keys (or the values) seen inside collections were numbers, or strings that look like numbers.
 #[derive(Default)]
 pub(super) struct Types {
     has_number: bool,
@@ -30,7 +30,7 @@ pub(super) fn is_number(value: &Value) -> bool {
     matches!(value, Value::Int(_) | Value::Big(_) | Value::Float(_))
 }
 
-/// Notes the keys and values within the argument or the result of a function.
+/// Records in `keys` and `values` which types occur in `value`, the argument or result of the function `f`.
 pub(super) fn see(f: &str, value: &Value, keys: &mut Types, values: &mut Types) {
     let mut see_entry = |key: &Value, value: Option<&Value>| {
         keys.see(key);

@@ -216,8 +216,9 @@ impl Timeline {
         self.builder.check_memory(entry.line)
     }
 
-    /// CSV does not say whether 12 is a number or a string. It is a string if strings are appended, or if collections
-    /// quote such keys or values.
+    /// Converts numeric cells to strings where the file suggests it, because CSV does not say whether 12 is a number or
+    /// a string. Values become strings if the history has `append` operations. Keys and values also become strings if
+    /// they appear in quotes inside collections.
     pub(super) fn with_strings(mut self) -> Timeline {
         let names: FxHashMap<u32, &str> = self
             .texts
@@ -295,7 +296,8 @@ impl Timeline {
             }
         };
         operations.sort_by_key(|it| (it[0].actor, it[0].time, known_end(it)));
-        // The return time of an indeterminate operation may lie far beyond the history, or after its client's next call.
+        // The return time of an indeterminate operation may lie far beyond the history, or after its client's next
+        // call. Clamp it to that next call or, if there is none, to the end of the history.
         let last = operations.iter().map(known_end).max().unwrap_or_default();
         let mut next = None::<Entry>;
         for [call, end] in operations.iter_mut().rev() {
@@ -412,7 +414,8 @@ fn scale(entries: &[Entry], named: Option<Unit>) -> (Stamp, Unit) {
         times().min().unwrap_or_default(),
         times().max().unwrap_or_default(),
     );
-    // Dates are in nanoseconds whatever their column is called, and are too large for any other unit.
+    // Dates are stored in nanoseconds whatever unit the column names, and would overflow in any other unit. So ignore a
+    // named unit if the times overflow in it.
     let fits = |unit: &Unit| last.is_negative() || last.nanos(*unit).is_some();
     let unit = named
         .filter(fits)

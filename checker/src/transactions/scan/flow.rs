@@ -11,18 +11,20 @@ use crate::history::{History, OpId, Outcome};
 use crate::model::scan::{CIRCULAR_FLOW, KeyState, ScanHistory};
 use crate::verdict::{Anomaly, Verdict};
 
-/// The most reads that a sentence describes.
+/// The maximum number of reads that the explanation describes.
 const MOST_DESCRIBED: usize = 8;
 
-/// By operation, a read that keeps it from committing.
+/// Maps each operation that cannot commit to a read that blocks it.
 type Blocked = FxHashMap<OpId, KeyState>;
 
-/// A set of operations of which each has read a write that only they can have made, if there is one.
+/// Looks for a set of operations in which each has read a value that only operations in the set can have written.
+/// Returns an invalid verdict if there is one.
 pub(super) fn circular_flow(history: &History, scans: &ScanHistory) -> Option<Verdict> {
     let blocked = blocked(history, scans);
     let is_ok = |op: &OpId| history.operation(*op).outcome() == Outcome::Ok;
     let mut core = awaited(scans, &blocked, blocked.keys().copied().filter(is_ok).min()?);
-    // The first operation may only have read from the cycle.
+    // The starting operation may depend on the cycle without being part of it. Restart from a later operation for as
+    // long as that shrinks the set.
     while let Some(smaller) = (core.iter().copied().rfind(is_ok))
         .map(|last| awaited(scans, &blocked, last))
         .filter(|smaller| smaller.len() < core.len())
@@ -64,7 +66,7 @@ fn writers(scans: &ScanHistory, read: KeyState) -> impl Iterator<Item = OpId> {
     scans.sources(read).iter().map(|&part| scans.part(part).op)
 }
 
-/// Commits every operation whose reads have a committed source, and returns the others.
+/// Repeatedly commits the operations whose reads all have a committed source, and returns those that never commit.
 fn blocked(history: &History, scans: &ScanHistory) -> Blocked {
     let all = 0..scans.parts.len() as u32;
     let states = |op: OpId| {
@@ -72,7 +74,8 @@ fn blocked(history: &History, scans: &ScanHistory) -> Blocked {
         let values = writes.filter(|write| !write.is_missing());
         values.flat_map(|write| [write.state, KeyState::existing(write.key).state])
     };
-    // By state, the operations that wait for it, and by operation, the number of its reads that wait.
+    // `waiting` maps each state to the reads that wait for it to be written. `counts` holds the number of waiting reads
+    // of each operation.
     let (mut waiting, mut counts) = (FxHashMap::<_, Vec<_>>::default(), vec![0_u32; history.len()]);
     for op in history.operations().map(|it| it.id()) {
         for &read in scans.parts_of(op, &all).flat_map(|part| scans.reads(part)) {
@@ -96,7 +99,7 @@ fn blocked(history: &History, scans: &ScanHistory) -> Blocked {
     reads.into_iter().collect()
 }
 
-/// `first` and all that it waits for, directly or not, nearest first.
+/// Returns `first` and every operation that it waits for, directly or indirectly, in breadth-first order.
 fn awaited(scans: &ScanHistory, blocked: &Blocked, first: OpId) -> Vec<OpId> {
     let (mut found, mut next) = (vec![first], 0);
     let (mut seen, mut states) = (FxHashSet::from_iter([first]), FxHashSet::default());

@@ -243,7 +243,8 @@ impl Search<'_> {
         None
     }
 
-    /// Lists pairs of parts that are in the wrong order, of which every valid order reverses at least one.
+    /// Fills `ways` with the possible fixes for a failed read. Each is a pair of parts, and every valid order reverses
+    /// at least one of these pairs.
     fn choose_ways(&mut self, miss: Miss) {
         let Miss { reader, read, writer } = miss;
         self.sources.clear();

@@ -26,7 +26,7 @@ struct Slot {
     edge: u32,
     /// During a move: the part that it must precede, and the edge that says so.
     pulled: (u32, u32),
-    /// Whether its condition held when it was last replayed, if it has one.
+    /// False if the part is an indeterminate cas whose condition failed when the part was last replayed.
     has_effect: bool,
 }
 
@@ -124,7 +124,7 @@ impl<'a> Sequence<'a> {
         self.slots[part as usize].place
     }
 
-    /// The only part that can explain a read, or [`NONE`].
+    /// If exactly one part can explain `read`, returns that part. Otherwise returns [`NONE`].
     #[inline]
     pub(super) fn only_source(&self, read: KeyState) -> u32 {
         self.only_source.get(read.state as usize).copied().unwrap_or(NONE)

@@ -13,13 +13,13 @@ pub(super) struct Read {
     pub(super) key: u32,
     /// The write of its value or of its last element; `None` for the initial value.
     pub(super) version: Option<WriteId>,
-    /// The length of a list, and where its writes start among [`Accesses::shown`].
+    /// For a read of a list: the list's length, and the index in [`Accesses::shown`] at which its writes start.
     len: u32,
     start: usize,
 }
 
-/// The reads and writes of all transactions. For lists, they are meaningful only if all reads agree on one order, or if
-/// [`Self::shown`] is kept.
+/// The reads and writes of all transactions. Reads of lists are represented correctly only if they all agree on one
+/// order of the elements, or if each read's elements are stored in [`Self::shown`].
 pub(in crate::transactions) struct Accesses<'a> {
     pub(super) transactions: &'a Transactions<'a>,
     /// Whether the transactions stand for single operations.
@@ -33,7 +33,7 @@ pub(in crate::transactions) struct Accesses<'a> {
     pub(super) lists: Vec<(Vec<WriteId>, u32)>,
     /// For each append, its place in that list, or [`NEVER`].
     pub(super) places: Vec<u32>,
-    /// The writes of each list that was read, if they may diverge.
+    /// The appends that each list read returned, concatenated. Stored only if reads may disagree on a list's order.
     shown: Option<Vec<WriteId>>,
     /// The reads that lack an earlier write of their own transaction.
     pub(super) own_misses: Vec<(WriteId, Read)>,

@@ -14,7 +14,7 @@ use crate::transactions::transaction::Step;
 
 /// The number of a cycle's edges through which a shorter one is sought.
 const SHORTCUTS: usize = 4;
-/// A long chain is described by this many of its first and of its last links.
+/// The description of a long chain shows only this many links at each end.
 const ENDS: usize = 5;
 
 pub(super) fn finding(graph: &Graph<'_>, contradiction: &Contradiction) -> Finding {

@@ -1,8 +1,9 @@
 //! Checks read your writes and monotonic reads, under which each session has its own order of a key's writes.
 //!
-//! That order keeps the order of each writer. A version is *outdated* for a session once it has read that version and
-//! then written the key (read your writes), or read another version (monotonic reads). The session must not return to
-//! an outdated version, or to an earlier one of the same writer. A list must have all that the session appended or read.
+//! A session's order must preserve the order in which each process wrote. A version becomes *outdated* for a session
+//! when the session reads it and then writes the key (read your writes), or then reads another version (monotonic
+//! reads). The session must not read an outdated version again, or an earlier version from the same writer. A list must
+//! contain every element that the session has appended (read your writes) or read (monotonic reads).
 
 use rustc_hash::FxHashMap;
 
@@ -13,10 +14,10 @@ use crate::transactions::budget::WorkBudget;
 use crate::transactions::transaction::{Step, WriteId};
 use crate::verdict::Visibility;
 
-/// What one session knows of one key. Reads are given by their numbers.
+/// What one session has written and read of one key. Reads are stored as indexes into `Accesses::reads`.
 #[derive(Default)]
 struct View {
-    /// Under read your writes: its latest write of a register, or all of its appends.
+    /// Used only for read your writes: the session's latest write to a register, or all of its appends to a list.
     written: Vec<WriteId>,
     /// The reads whose versions are not outdated yet. Under monotonic reads, only the latest.
     current: Vec<u32>,
@@ -27,9 +28,9 @@ struct Sessions<'g, 'a> {
     accesses: &'a Accesses<'a>,
     /// For each session and outdated version, a read in which the session saw that version.
     outdated: FxHashMap<(u64, WriteId), u32>,
-    /// By session, key and writing process, the latest outdated version.
+    /// Maps (session, key, writing process) to that process's latest version that is outdated for the session.
     newest: FxHashMap<(u64, u32, u64), WriteId>,
-    /// By append, the last read that showed it.
+    /// For each append, the last read whose list contained it.
     shown_by: Vec<Option<u32>>,
 }
 
@@ -123,7 +124,8 @@ impl Sessions<'_, '_> {
         Some(Contradiction::Missed(Demand { write, read, via }))
     }
 
-    /// Shows why the version that a register's read returned is older than the visible one, if it is.
+    /// Returns a contradiction if a register read returned an older version than the write that `demand` requires it to
+    /// see.
     fn return_to_older(&mut self, demand: Demand) -> Option<Contradiction> {
         let (accesses, read) = (self.accesses, demand.read);
         let Some(version) = read.version else {

@@ -78,7 +78,8 @@ impl Visibility {
         V::OF_SESSIONS.contains(&self)
     }
 
-    /// Whether a session orders only those of its transactions that share a key, and has its own order of that key's writes.
+    /// Whether the rule applies to each key separately. Session order then holds only between transactions that share a
+    /// key, and each session may see that key's writes in its own order.
     pub(crate) fn is_per_key(self) -> bool {
         matches!(self, V::ReadYourWrites | V::MonotonicReads)
     }

@@ -1,4 +1,4 @@
-//! A history has one verdict in every format that can express it.
+//! Tests that a history gets the same verdict in every format that can express it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,7 +60,7 @@ fn csv(rows: &[Json], is_python: bool) -> String {
     )
 }
 
-/// One record for each operation.
+/// Merges each invocation and its completion into one record with call and return times.
 fn records(events: &[Json]) -> Vec<Json> {
     let (mut records, mut open) = (Vec::new(), BTreeMap::new());
     for event in events {
@@ -90,7 +90,7 @@ fn records(events: &[Json]) -> Vec<Json> {
     records
 }
 
-/// A record with its function in its input, as Porcupine has it.
+/// Converts a record to Porcupine's layout, in which the function and the key are fields of the input.
 fn nested(record: &Json) -> Json {
     let mut record = record.clone();
     let fields = record.as_object_mut().expect("an object");
@@ -110,7 +110,7 @@ fn nested(record: &Json) -> Json {
     record
 }
 
-/// The events in each format that has all of their fields.
+/// Serializes the events in every format that can represent all of their fields. Returns (format name, text) pairs.
 fn formats(events: &[Json]) -> Vec<(&'static str, String)> {
     let has = |field: &str| events.iter().any(|event| event.get(field).is_some());
     let mut shouted = events.to_vec();
@@ -189,11 +189,12 @@ fn every_model_has_one_verdict_in_every_format() {
             seen.extend(expected.as_bool().map(|is_valid| (*model, is_valid)));
         }
     }
-    // A user's program has no sample.
+    // Expect a valid and an invalid sample of every model except `program`, which has no samples.
     assert_eq!(seen.len(), 2 * (ModelName::ALL.len() - 1), "{seen:?}");
 }
 
-/// Operations that follow each other, as JSON Lines without a header. Each is a function, a key, an input and an output.
+/// Builds a sequential history as JSON Lines without a header. Each operation is given as [function, key, input,
+/// output].
 fn events(operations: &Json) -> String {
     let operations = operations.as_array().expect("a list").iter();
     lines(operations.flat_map(|it| {

@@ -298,7 +298,8 @@ fn verdicts_and_proofs_agree_with_brute_force() {
     assert_eq!(seen.len(), 2 * kinds.len(), "{seen:?}");
 }
 
-/// Transactions that start by reading. They read what any transaction writes, so that many histories have a cycle.
+/// Generates transactions that each read and then write. A read may see the write of any transaction, even a later one,
+/// so many of the histories have a cycle.
 fn tangled(seed: u64) -> Vec<Vec<Json>> {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let writes = Vec::from_iter((0..4).map(|_| (random.random_range(0..3), random.random_range(1..3))));
@@ -606,7 +607,7 @@ fn scans_of_a_queue_read_only_its_live_keys() {
         ("per-key", STRICT),
         ("snapshot", "serializable"),
     ] {
-        // Reading every key that the queue ever held takes 90 MB.
+        // The limit of 20 MiB catches scans that read every key the queue ever held, which would take 90 MB.
         let options = CheckOptions {
             memory_limit: Some(20 << 20),
             ..options(model)

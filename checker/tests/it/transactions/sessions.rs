@@ -1,4 +1,4 @@
-//! Read your writes and monotonic reads, against their definitions and on simulated replicas.
+//! Tests read your writes and monotonic reads against their definitions, and on histories from simulated replicas.
 
 use std::collections::VecDeque;
 
@@ -18,7 +18,7 @@ type Access<'a> = (bool, &'a [Value]);
 
 fn accesses<'a>(transaction: &'a Txn, key: &'a Value) -> impl Iterator<Item = Access<'a>> {
     let steps = transaction.steps.iter().filter(move |step| step.1 == *key);
-    // What a transaction reads back after its own write does not come from a server.
+    // Stop after the transaction's first write, because later reads return its own value and not a server's.
     let count = steps.clone().take_while(|step| step.0 == "r").count() + 1;
     steps.take(count).map(|(f, _, value)| match value {
         Value::Nil => (true, &[][..]),
@@ -26,8 +26,9 @@ fn accesses<'a>(transaction: &'a Txn, key: &'a Value) -> impl Iterator<Item = Ac
     })
 }
 
-/// Whether the server of each read had the writes that the guarantee requires (Terry et al. 1994). A list shows all that
-/// its server had. A register shows the last of them in `order`; the session wrote nothing that precedes what it had read.
+/// Whether the server of each read had the writes that the guarantee requires (Terry et al. 1994). A list read returns
+/// all of its server's writes. A register read returns only the last of them in `order`. For registers, each write of
+/// the session must also follow, in `order`, the values that the session had read before.
 fn is_served(session: &[Access<'_>], model: &str, order: Option<&[&Value]>) -> bool {
     let is_required = |is_read: bool| is_read == (model == "monotonic-reads");
     (0..session.len()).all(|at| {
@@ -45,7 +46,8 @@ fn is_served(session: &[Access<'_>], model: &str, order: Option<&[&Value]>) -> b
     })
 }
 
-/// Whether `holds` for some order of the writes `left` after `order` that keeps the order of each writer.
+/// Whether `holds` is true for some way of appending the writes in `left` to `order`. Only permutations that preserve
+/// each process's write order are tried.
 fn any_order<'a>(
     left: &[(&'a Txn, &'a Value)],
     order: &[&'a Value],
@@ -66,7 +68,7 @@ fn any_order<'a>(
         })
 }
 
-/// The verdict for transactions whose reads and sessions form no cycle.
+/// Computes by brute force whether the history is valid. Assumes that reads-from and session order form no cycle.
 pub(super) fn brute_force(all: &[Txn], model: &str) -> bool {
     let steps = || {
         all.iter()
@@ -90,7 +92,8 @@ pub(super) fn brute_force(all: &[Txn], model: &str) -> bool {
     })
 }
 
-/// Three masters that apply each other's writes in the order of their arrival. That is PRAM unless clients move.
+/// Simulates three masters that apply each other's writes in arrival order. The history satisfies PRAM unless `moves`
+/// lets clients switch between masters.
 fn replicated(seed: u64, lists: bool, moves: bool, operations: usize) -> String {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let (mut applied, mut links): ([Vec<usize>; 3], [[VecDeque<usize>; 3]; 3]) = Default::default();

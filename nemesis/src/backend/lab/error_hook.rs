@@ -9,7 +9,7 @@ use nix::errno::Errno;
 /// A call that has not taken effect yet.
 #[derive(Clone, Debug, Default)]
 pub struct PendingCall {
-    /// What it does, such as `write` or `rename`. An `open` cannot fail.
+    /// The kind of call, such as `write` or `rename`. An `open` is only reported: the hook cannot make it fail.
     pub verb: &'static str,
     /// The file or directory that it concerns.
     pub path: String,
@@ -20,7 +20,7 @@ pub struct PendingCall {
     pub room: Vec<u64>,
     /// The number of blocks in use on the disk. Set only if the call needs a block or creates a file.
     pub used: u64,
-    /// Whether it writes beyond the end of the file, and beyond the space that was reserved for it.
+    /// Whether the call writes past both the end of the file and any space that was preallocated for the file.
     pub appends: bool,
 }
 

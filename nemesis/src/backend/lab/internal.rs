@@ -49,12 +49,13 @@ pub fn as_user(launch: Launch, user: Option<String>) -> Launch {
     Launch { user, ..launch }
 }
 
-/// Gives a program other arguments for a node's first start, and for the first start after its data was wiped.
+/// Sets the arguments that replace a program's usual ones at a node's first start, and at the first start after its
+/// data was wiped.
 pub fn with_first_args(launch: Launch, first_args: Option<Vec<OsString>>) -> Launch {
     Launch { first_args, ..launch }
 }
 
-/// Lets the other nodes and the runner reach a node on these ports of 127.0.0.1. No other node may have one of them.
+/// Lets the other nodes and the runner reach a node on these ports of 127.0.0.1. Two nodes must not share a port.
 pub fn set_localhost_ports(extras: &mut NodeExtras, ports: Vec<u16>) {
     extras.localhost_ports = ports;
 }
@@ -64,7 +65,7 @@ pub fn run_in_data(extras: &mut NodeExtras) {
     extras.runs_in_data = true;
 }
 
-/// Makes the lab start without this node, which its backend can start later.
+/// Keeps the node stopped when the lab starts. The caller can start it later through the backend.
 pub fn defer_start(extras: &mut NodeExtras) {
     extras.is_deferred = true;
 }

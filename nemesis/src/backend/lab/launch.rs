@@ -21,7 +21,7 @@ pub struct Launch {
     pub env: Vec<(OsString, OsString)>,
     /// The user that it runs as, if not the lab's own.
     pub(super) user: Option<String>,
-    /// Replace `args` at the node's first start, and at the first start after its data was wiped.
+    /// If set, these arguments replace `args` at the node's first start, and at the first start after a data wipe.
     pub(super) first_args: Option<Vec<OsString>>,
 }
 
@@ -76,9 +76,9 @@ pub struct NodeExtras {
     pub(super) first_args: Option<Vec<OsString>>,
     /// The ports of 127.0.0.1 on which the other nodes and the runner reach this node.
     pub(super) localhost_ports: Vec<u16>,
-    /// Whether its working directory is its data directory.
+    /// Whether the node's commands use its data directory as their working directory.
     pub(super) runs_in_data: bool,
-    /// Whether the lab leaves its first start to the caller.
+    /// Whether the node stays stopped when the lab starts, until the caller starts it.
     pub(super) is_deferred: bool,
 }
 

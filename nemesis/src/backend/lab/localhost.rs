@@ -1,8 +1,9 @@
-//! Lets nodes in separate network namespaces know each other as `127.0.0.1:PORT`.
+//! Lets nodes in separate network namespaces reach each other at `127.0.0.1:PORT`.
 //!
-//! Each port has at most one owner. A node owns the ports that it declares, and the nodes and the runner each own a
-//! share of the ports for outgoing connections. A namespace routes loopback packets for another's port to the switch,
-//! which delivers them unchanged to the owner. Faults therefore apply to them as to any other packet.
+//! Each port has at most one owner. A node owns the ports that it declares, and the ephemeral ports for outgoing
+//! connections are divided among the nodes and the runner. Each namespace routes loopback packets for ports that it
+//! does not own to the switch, which delivers them unchanged to the owner. Network faults therefore apply to these
+//! packets as to any others.
 //!
 //! This cannot work for `::1`, which the kernel accepts only from the loopback device. So the lab resolves `localhost`
 //! to 127.0.0.1 alone.
@@ -19,7 +20,7 @@ use nix::mount::{MsFlags, mount};
 use super::net::DEVICE;
 use super::netlink::{CREATE, attribute, request};
 
-/// The ports for outgoing connections. A routing rule cannot name port 65535.
+/// The ephemeral ports, used for outgoing connections. Port 65535 is excluded because a routing rule cannot name it.
 const OUTGOING: RangeInclusive<u16> = 32768..=65534;
 /// The routing table that leads to the switch.
 const TABLE: u8 = 7;
@@ -36,12 +37,13 @@ const FR_ACT_TO_TBL: u8 = 1;
 pub(super) struct Localhost {
     nodes: usize,
     declared: HashMap<u16, usize>,
-    /// The destination of each fragmented datagram, by its sender and identification. Only the first fragment has ports.
+    /// The destination of each fragmented datagram, keyed by its sender and IP identification field. Later fragments
+    /// are routed by this map, because only the first fragment carries the port numbers.
     fragments: HashMap<(usize, [u8; 2]), usize>,
 }
 
 impl Localhost {
-    /// Takes the ports of each node. `None` if no node has any.
+    /// Creates the port assignment from each node's declared ports. Returns `None` if no node declares any.
     pub(super) fn new(ports: &[&[u16]]) -> Option<Self> {
         let owned = ports.iter().enumerate();
         let declared: HashMap<u16, usize> = owned
@@ -91,7 +93,8 @@ impl Localhost {
         Some(to)
     }
 
-    /// Configures the current network namespace as that of `owner`. Its device must be up.
+    /// Sets up the port range and loopback routing of `owner` in the current network namespace. The namespace's network
+    /// device must already be up.
     pub(super) fn configure(&self, owner: usize) -> io::Result<()> {
         let first = usize::from(*OUTGOING.start()) + owner * self.share();
         let reserved = Vec::from_iter(self.declared.keys().map(u16::to_string));
@@ -119,7 +122,7 @@ impl Localhost {
     }
 }
 
-/// Routes the loopback packets that this namespace sends to these ports to the switch.
+/// Adds routing rules that divert this namespace's loopback packets to the switch if their destination is in `ports`.
 fn route(ports: &[[u16; 2]]) -> Result<(), Errno> {
     let family = libc::AF_INET as u8;
     // The header is a `struct fib_rule_hdr`.
@@ -127,7 +130,7 @@ fn route(ports: &[[u16; 2]]) -> Result<(), Errno> {
         let header = vec![family, 0, 0, 0, table, 0, 0, FR_ACT_TO_TBL, 0, 0, 0, 0];
         [header, attribute(FRA_PRIORITY, &priority.to_ne_bytes())].concat()
     };
-    // The rule for local addresses comes first by default, and must follow ours.
+    // By default, the rule for local addresses has the highest priority. Move it after our rules so that they apply.
     request(libc::RTM_NEWRULE, CREATE, &rule(libc::RT_TABLE_LOCAL, 2))?;
     request(libc::RTM_DELRULE, 0, &rule(libc::RT_TABLE_LOCAL, 0))?;
     for range in ports {
@@ -148,7 +151,8 @@ fn route(ports: &[[u16; 2]]) -> Result<(), Errno> {
     request(libc::RTM_NEWROUTE, CREATE, &route.concat())
 }
 
-/// Makes `localhost` resolve to 127.0.0.1 alone in the lab's mount namespace. Briefly keeps a file in `dir`.
+/// Makes `localhost` resolve only to 127.0.0.1 in the lab's mount namespace, by mounting a modified copy over
+/// `/etc/hosts`. The copy is created temporarily in `dir`.
 pub(super) fn resolve_to_ipv4(dir: &Path) -> io::Result<()> {
     let Some(hosts) = without_ipv6_localhost(&fs::read_to_string(HOSTS).unwrap_or_default()) else {
         return Ok(());
@@ -161,7 +165,7 @@ pub(super) fn resolve_to_ipv4(dir: &Path) -> io::Result<()> {
     Ok(mounted?)
 }
 
-/// A hosts file in which no IPv6 address has the name `localhost`; `None` if that is so already.
+/// Rewrites a hosts file so that `localhost` maps to no IPv6 address. Returns `None` if no change is needed.
 fn without_ipv6_localhost(hosts: &str) -> Option<String> {
     let is_ipv6_localhost = |line: &&str| {
         let mut words = line.split('#').next().unwrap_or_default().split_whitespace();

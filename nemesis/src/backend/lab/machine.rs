@@ -398,7 +398,8 @@ impl Machine {
         &self.commands().versions[self.version().0]
     }
 
-    /// Whether the arguments or the environment of any of its processes name its data directory, or it runs there.
+    /// Whether the node is pointed at its data directory: a process has the path in its arguments or environment, or
+    /// the node uses it as its working directory.
     pub(crate) fn names_its_data(&self) -> bool {
         let data = &self.spec.data;
         let mut words = (self.first.versions.iter().flatten()).flat_map(|launch| {

@@ -513,7 +513,7 @@ fn check_nodes(nodes: &[NodeId]) -> Result<(), LabError> {
     }
 }
 
-/// Assigns the loopback ports and fixes the name `localhost`, if the nodes know each other by it.
+/// If any node declares localhost ports, assigns the loopback ports and makes `localhost` resolve only to IPv4.
 fn prepare_localhost(
     specs: &[(NodeSpec, NodeExtras)],
     net: Net,

@@ -101,7 +101,7 @@ pub(crate) fn tun(tun_device: &File, address: Ipv4Addr) -> Result<(), Errno> {
 
 /// The addresses of the listening TCP sockets in the current namespace, in order.
 pub(super) fn listening() -> Vec<SocketAddr> {
-    // The second table is missing on a kernel without IPv6.
+    // Treat a missing file as empty, because a kernel without IPv6 has no `tcp6`.
     let read = |name| std::fs::read_to_string(format!("/proc/thread-self/net/{name}")).unwrap_or_default();
     let mut addresses = Vec::from_iter((read("tcp") + &read("tcp6")).lines().filter_map(listener));
     addresses.sort();

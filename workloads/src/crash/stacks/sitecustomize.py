@@ -11,7 +11,7 @@ import sys
 HERE = os.path.dirname(__file__)
 STANDARD_LIBRARY = os.path.dirname(os.__file__) + os.sep
 
-# The program gets its own copy of `dis` and of what that imports.
+# Unload `dis` and its dependencies after importing them, so that the traced program imports its own copies.
 LOADED = set(sys.modules)
 dis = __import__("dis")
 for module in set(sys.modules) - LOADED:

@@ -108,7 +108,7 @@ impl fmt::Display for Frame {
 /// A place in the code, identified without line numbers.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(in crate::crash) struct CallSite {
-    /// A function and a digest of the call and its callers, as a signature has them: `save#3fa2c1`.
+    /// The name used in signatures: a function name and a hash of the call and its callers, such as `save#3fa2c1`.
     pub(in crate::crash) name: String,
     /// A key that identifies the call without its callers.
     pub(in crate::crash) origin: String,
@@ -122,7 +122,7 @@ pub(in crate::crash) struct Stack {
     frames: Vec<Frame>,
     #[serde(skip)]
     site: Option<String>,
-    /// The frames that name its call site.
+    /// The frames from which the name of the call site is computed.
     #[serde(skip)]
     named: Vec<Frame>,
 }
@@ -146,7 +146,7 @@ impl Stack {
             NAMED
         };
         let mut named = Vec::from_iter(native.iter().take(depth).cloned());
-        // The frames of Python's library count only if the program has none of its own.
+        // Use frames from Python's libraries only if the stack has no frame from the program's own Python code.
         let has_own = python.iter().any(|frame| frame.statement.is_some());
         let own = python.iter().filter(|frame| frame.statement.is_some() == has_own);
         named.extend(own.take(NAMED.saturating_sub(named.len()).max(1)).cloned());
@@ -178,12 +178,13 @@ impl Stack {
         self.site.clone()
     }
 
-    /// Equal for stacks that have the same call site.
+    /// A key that is equal for stacks with the same call site.
     pub(super) fn key(&self) -> (&str, &[Frame]) {
         (&self.process, &self.named)
     }
 
-    /// Its call site. Without frames, that is the process and the pattern of the `file` that the call concerns.
+    /// Returns the call site of this stack. If the stack has no frames, the call site is derived from the process name
+    /// and `file`, the pattern of the call's path.
     pub(in crate::crash) fn call_site(&self, file: &str) -> CallSite {
         let mut marks = Vec::from_iter(self.named.iter().enumerate().map(|(depth, frame)| {
             // Any edit of a caller moves its machine code, so a caller is identified by its name alone.
@@ -215,7 +216,7 @@ impl Stack {
         }
     }
 
-    /// Whether its call site is more than a process and a file.
+    /// Whether the call site is based on stack frames, rather than only on the process name and the file.
     pub(in crate::crash) fn has_frames(&self) -> bool {
         !self.named.is_empty()
     }

@@ -31,7 +31,8 @@ pub(super) fn resolve(module: &str, addresses: &BTreeSet<u64>) -> BTreeMap<u64, 
     resolved
 }
 
-/// The text of a frame's line in `source`, and how many equal lines precede it in its function.
+/// Identifies a frame's line in `source` without its line number. The result is the number of identical lines earlier
+/// in the same function, followed by the line's text.
 pub(super) fn statement(source: &str, frame: &Frame) -> Option<String> {
     let lines = Vec::from_iter(source.lines());
     let (line, earlier) = lines.get(..frame.line? as usize)?.split_last()?;

@@ -176,7 +176,7 @@ fn entry_of<'a>(
     Some((function.ok()?, section, bases))
 }
 
-/// The addresses of the function at `address`.
+/// The address range of the function that contains `address`.
 pub(super) fn function_at(elf: &Elf<'_>, address: u64) -> Option<Range<u64>> {
     entry_of(elf, address).map(|(function, ..)| function.initial_address()..function.end_address())
 }

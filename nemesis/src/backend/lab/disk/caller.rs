@@ -22,7 +22,8 @@ impl Drop for Caller {
     }
 }
 
-/// In a disk's hook, the id of the thread that waits for the call. `None` for a read or a `syncfs`, and in another PID namespace.
+/// When called from a disk's hook, returns the id of the thread that made the file-system call. Returns `None` for a
+/// read or a `syncfs`, or if that thread is in another PID namespace.
 pub fn calling_thread() -> Option<u32> {
     Some(THREAD.get()).filter(|thread| *thread != 0)
 }

@@ -69,7 +69,7 @@ fn entry_in(folder: INodeNo, name: &OsStr) -> Entry {
     }
 }
 
-/// A call that has no effect unless it gets this many blocks.
+/// Describes a call that needs `blocks` new blocks and cannot partly succeed with fewer.
 fn needing(blocks: usize) -> PendingCall {
     PendingCall {
         room: vec![0; blocks],
@@ -120,12 +120,13 @@ impl State {
         Ok(())
     }
 
-    /// The error hook's decision on a call that needs no space.
+    /// Asks the error hook whether a call that needs no disk space may proceed.
     fn admit(&self, verb: &'static str, path: impl FnOnce(&Paths) -> String) -> Result<u64, Errno> {
         self.admit_with(verb, path, PendingCall::default)
     }
 
-    /// The error hook's decision on a call. `needs` describes the space that it takes.
+    /// Asks the error hook whether a call may proceed, and returns how many bytes it may write. `needs` describes the
+    /// disk space that the call requires.
     fn admit_with(
         &self,
         verb: &'static str,
@@ -756,7 +757,8 @@ impl Filesystem for Fs {
         if let Err(error) = state.model.live().node(inode.0) {
             return reply.error(errno(error));
         }
-        // A thread cannot be traced during an `execve`.
+        // Report opens for reading to the hook so that it can capture the caller's stack. Skip those made by `execve`,
+        // during which a thread cannot be traced.
         if flags.0 & FOR_EXECUTION == 0 && flags.0 & libc::O_ACCMODE != libc::O_WRONLY {
             let _ = state.admit("open", |paths| paths.get(inode.0));
         }
