@@ -87,7 +87,7 @@ pub(super) fn lasting_faults(
     let since = involved.map(healthy_at).min().flatten().unwrap_or(0);
     let mut seen = BTreeSet::new();
     let is_listed = |fault: &&FaultRecord| {
-        // An action that failed has no injection, but may have done a part of its work.
+        // A failed action has no injection. It is still listed, because it may have done part of its work.
         let injection = timeline.faults.iter().find(|it| it.record == **fault);
         let is_own = injection.is_none_or(|it| it.nodes.is_empty() || it.nodes.iter().any(is_involved));
         let lasts = matches!(&*fault.kind, "action" | "membership" | "upgrade" | "downgrade")

@@ -69,7 +69,7 @@ impl Consistency {
         (name.transpose().and_then(Self::named)).context("`consistency` in the history's header")
     }
 
-    /// Whether the model of this name is causal consistency or a session guarantee.
+    /// Whether `name` names causal consistency or a session guarantee.
     pub(crate) fn has_sessions(name: Option<&str>) -> bool {
         matches!(Self::named(name), Ok(Self::Sessions(_)))
     }

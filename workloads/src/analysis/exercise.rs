@@ -17,7 +17,8 @@ use crate::finding::{Finding, IncidentKind, KnownBug, Signature};
 use crate::record::results::Validity;
 use crate::verdict::situation::Situation;
 
-/// The most requests and faults that a finding lists, and the most names that any other message does.
+/// The maximum number of requests and faults listed in a finding. Also limits how many unanswered requests are
+/// reported.
 const LISTED: usize = 40;
 /// A kind of request counts as ineffective if fewer than one in this many requests of that kind took effect.
 const RARELY: usize = 20;
@@ -292,7 +293,7 @@ impl<'a> Exercised<'a> {
             let round = self.ledger.rounds.get(owner.round);
             round.is_some_and(|it| it.purpose == Purpose::Search && owner.sequence < it.sequences.len())
         };
-        // For each name: how many were sent, how many took effect, and the last error.
+        // For each request name: how many requests were sent, how many took effect, and the last error.
         let mut counts = BTreeMap::<String, (usize, usize, Option<&str>)>::new();
         for ((owner, request), operation) in requests().filter(|((owner, _), _)| is_searched(*owner)) {
             let (sent, effective, error) = counts.entry(request.name).or_default();

@@ -1,8 +1,8 @@
 //! What became of each acknowledged write that a read missed: whether it was lost, or only hidden.
 //!
-//! A write is lost only if it is still missing after recovery, and nodes disagree only if they still do after time to
-//! catch up. Reads at a node that is cut off from the majority prove nothing: it may miss a committed write, or show one
-//! that will be rolled back.
+//! A write counts as lost only if it is still missing after recovery. Nodes count as diverged only if they still
+//! disagree after they have had time to catch up. Reads at a node that is cut off from the majority prove nothing: the
+//! node may miss a committed write, or return one that will be rolled back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,9 +12,10 @@ use super::summary::Conduct;
 use super::timeline::Timeline;
 use super::versions::{Key, Read, keys};
 
-/// How long a node has to catch up with a write, after its acknowledgement and the node's last rejoin, in nanoseconds.
+/// How long a node gets to catch up with a write, in nanoseconds. The time starts when the write is acknowledged or
+/// when the node last rejoins, whichever is later.
 const CATCH_UP_NS: u64 = 5_000_000_000;
-/// If at least this many cas operations miss a write and no read does, that is not treated as a coincidence.
+/// If at least this many cas operations miss a write while no read does, the cas is blamed instead of the write.
 const MANY_MISSES: usize = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,19 +47,19 @@ pub(super) struct MissedWrite<'a> {
     is_missed_after_restart: bool,
     /// Whether a later write was applied to a state without it.
     is_built_over: bool,
-    /// For each node whose final reads all miss it, whether the node has had time to catch up.
+    /// One entry for each node whose final reads all miss the write: true if that node has had time to catch up.
     lagging: Vec<bool>,
     /// The operations that show its fate: the write, its first and last miss, the last read that returned it and, for
     /// a register, the older write that the first miss returned.
     pub(super) witnesses: Vec<Operation<'a>>,
 }
 
-/// The writes that the final reads miss so far, and that further reads may yet show.
+/// Summarizes the writes that the final reads have missed so far, but that may still appear if the reads are repeated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Backlog {
-    /// Each write counts once for each node that lacks it.
+    /// The number of missing writes. A write counts once for each node that lacks it.
     pub(crate) missing: usize,
-    /// Whether some node has not had time to catch up.
+    /// Whether some node that lacks a write has not yet had time to catch up.
     pub(crate) is_recent: bool,
 }
 
@@ -184,7 +185,8 @@ fn trace<'a>(key: &Key<'a>, place: usize, timeline: &Timeline<'_>, conduct: &Con
             && finals.get(&node) != Some(&true)
             && seen_after(gap).is_some_and(|other| other != node)
     });
-    // One read may be stale, so a node must miss the write twice.
+    // Whether a node still missed the write after it had time to catch up. This takes at least two misses, because a
+    // single read may be stale.
     let had_time = |node: Option<&str>| {
         let own = Vec::from_iter(misses.iter().filter(|it| it.operation.node() == node));
         let [_, .., last] = own[..] else { return false };
@@ -197,7 +199,8 @@ fn trace<'a>(key: &Key<'a>, place: usize, timeline: &Timeline<'_>, conduct: &Con
         let leader = timeline.leader_at(start(read));
         leader.is_some_and(|leader| Some(&*leader.node) == read.operation.node())
     };
-    // A node that has not recovered may hold the only copy.
+    // Do not declare a write lost while a node has not recovered, because that node may hold the only copy. A final
+    // read that misses the write at the leader overrides this.
     let has_recovered = conduct.not_ready.is_empty() && conduct.crashes.is_empty()
         || misses.iter().any(|it| start(it) >= load_end && is_at_leader(it));
     let is_elsewhere = ends_with(true) || is_kept && gap.is_none();
@@ -255,7 +258,7 @@ fn trace<'a>(key: &Key<'a>, place: usize, timeline: &Timeline<'_>, conduct: &Con
     }
 }
 
-/// Whether any of each node's final reads shows the write at `place`.
+/// Maps each node to whether any of its final reads shows the write at `place`.
 fn final_states<'a>(
     key: &Key<'a>,
     place: usize,
@@ -267,7 +270,8 @@ fn final_states<'a>(
     let mut finals: Vec<(&Read<'a>, bool)> = misses.iter().map(|read| (*read, false)).collect();
     finals.extend(sightings.iter().map(|read| (*read, true)));
     finals.retain(|(read, _)| start(read) >= load_end);
-    // A node that has also returned a newer value was only catching up, or served a stale read.
+    // Ignore a miss if another final read at the same node does not miss the write. That node was only catching up, or
+    // served a stale read.
     let has_moved_on = |miss: &Read<'_>| {
         let mut finals = key.reads.iter().filter(|read| start(read) >= load_end);
         finals.any(|read| read.operation.node() == miss.operation.node() && !key.misses(read, place))

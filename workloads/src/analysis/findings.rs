@@ -21,7 +21,8 @@ use crate::finding::{ANY, Circumstances, Finding, KnownBug, Signature, fault_kin
 use crate::system::ProgramCommand;
 use crate::verdict::{Doubt, DoubtKind};
 
-/// The anomaly of [`CheckedRun::has_proved_part`].
+/// The anomaly name for a violation that was proved on only one key (see [`CheckedRun::has_proved_part`]), or that has
+/// no diagnosis.
 pub(crate) const PROVED_PART: &str = "violation";
 /// A rule's messages may all differ, so only this many new ones are listed.
 const MOST_NEW_RULES: usize = 10;
@@ -398,7 +399,7 @@ fn with_message(signature: Signature, message: &str) -> Finding {
     }
 }
 
-/// Whether one of `known` accepts a violation of a user's invariants, if the faults that it needs have happened.
+/// Whether a violation of a user's invariant matches one of the `known` bugs. Ignores which faults the bug needs.
 pub(super) fn may_be_known(found: &Violation, history: &History, known: &[KnownBug]) -> bool {
     let signature = Signature::new(&anomaly_name(Anomaly::Invariant));
     let finding = with_message(signature, &rule_of(found, history));

@@ -19,7 +19,8 @@ pub(crate) struct Incident {
     pub(crate) stuck: BTreeSet<String>,
     /// Its signature, if that says more than its kind and its sentence.
     pub(crate) signature: Option<Signature>,
-    /// For a crash, an assertion or a stuck function, its signature and the messages that a known bug is compared with.
+    /// The signature and messages that are matched against known bugs. Set for a crash, a failed assertion or a failure
+    /// to recover.
     pub(super) identity: Option<finding::Finding>,
 }
 
@@ -41,7 +42,7 @@ impl Incident {
         }
     }
 
-    /// The incident as an occurrence of a bug.
+    /// Converts the incident to a finding that can be matched against known bugs.
     pub(super) fn occurrence(&self) -> finding::Finding {
         let signature = || (self.signature.clone()).unwrap_or_else(|| Signature::new(&self.finding.kind));
         self.identity.clone().unwrap_or_else(|| signature().into())

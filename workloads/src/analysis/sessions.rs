@@ -1,5 +1,5 @@
-//! Whether a run has tested its session guarantee. A client that stays with one node sees its own writes even if the
-//! nodes replicate nothing.
+//! Checks that a run has really tested its session guarantee. Some session must switch nodes, because a client that
+//! stays with one node sees its own writes even if the nodes replicate nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -158,7 +158,7 @@ fn rollbacks<'a>(keys: &[Key<'a>], outages: &[&Injection]) -> Vec<(Nanos, Vec<Op
             {
                 survived.insert(outage);
             }
-            // The other nodes also respond before the recovery.
+            // Count only reads at nodes that the outage affected, because other nodes also respond before the recovery.
             if read.operation.node().is_none_or(|it| fault.nodes.contains(it)) {
                 suspects.push((outage, read, missed.len(), oldest.invoked_at()));
             }

@@ -186,7 +186,7 @@ pub(super) fn conclude(
     Ok(assessment.grade().exit_code())
 }
 
-/// The check of one run.
+/// The inputs and state for checking one run.
 struct Checking<'a> {
     dir: &'a Path,
     history: &'a Arc<History>,
@@ -194,7 +194,7 @@ struct Checking<'a> {
     /// The program of a user's own workload.
     program: Option<&'a ProgramCommand>,
     signals: Option<&'a Signals>,
-    /// The signal that has ended the check of the model. Later checks are then quick ones.
+    /// The signal that interrupted the model check, if any. Once it is set, later steps skip their slow checks.
     interrupted: Option<String>,
 }
 
@@ -242,7 +242,8 @@ impl Checking<'_> {
         if !is_suspicious && (!anomalies.is_empty() || !assessment.listed_doubts().is_empty()) {
             details.logs = node_logs::digests(dir, history, &conduct, None);
         }
-        // The finding of a crash has its fatal line. The nodes survived their other errors.
+        // If a node crashed, pass no logged errors to the diagnosis. The crash's finding already quotes the fatal line,
+        // and the other errors were not fatal.
         let errors: Vec<String> = details
             .logs
             .values()
@@ -323,8 +324,8 @@ impl Checking<'_> {
         Ok(analysis)
     }
 
-    /// Adds the reasons not to rely on the checker's verdict. Returns the online checker's violation if only a separate
-    /// check of its key proves the violation.
+    /// Adds to `assessment` any reasons to doubt the checker's verdict. Returns a finding if the online checker
+    /// reported a violation that only a separate check of its key could prove.
     fn review_model(
         &self,
         analysis: &Analysis,
@@ -367,7 +368,7 @@ impl Checking<'_> {
     }
 }
 
-/// What the run should have tested, and has not.
+/// The reasons why the run is inconclusive because it did not test everything that it should have.
 fn coverage_doubts(history: &History, conduct: &Conduct, coverage: &Coverage, plan: &Plan) -> Vec<Doubt> {
     let mut doubts = shortfalls(conduct, &coverage.adjust(plan));
     doubts.extend(Note::incomplete_faults(history).map(|it| DoubtKind::FaultHadNoEffect.because(it)));
@@ -533,7 +534,8 @@ pub fn last_line(code: u8) -> &'static str {
     Grade::of_exit_code(code).last_line()
 }
 
-/// The last line of the run in `dir`, which may have had known bugs despite its exit code 0.
+/// The last line to print for the run in `dir`. Exit code 0 does not show whether known bugs occurred, so the stored
+/// results are consulted for a run that passed.
 pub(crate) fn closing_line(code: u8, dir: &Path) -> &'static str {
     let stored = || {
         <results::Results>::read(dir)

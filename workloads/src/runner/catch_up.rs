@@ -1,5 +1,5 @@
-//! After a violation, repeats the final reads while a node may still be catching up. That tells a stale read from a lost
-//! write and from a divergence.
+//! After a violation, repeats the final reads while a node may still be catching up. The extra reads distinguish a
+//! stale read from a lost write or a divergence.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::record::recorder::Recorder;
 
 /// The pause before each round.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How long the online checker may need for the last of the final reads.
+/// How long to wait for the online checker to process the last of the final reads.
 const CHECKER_LAG: Duration = Duration::from_millis(30);
 const MOST_ROUNDS: usize = 20;
 
@@ -21,7 +21,7 @@ pub(super) struct CatchUp {
     violation: watch::Receiver<Option<Violated>>,
     history: PathBuf,
     rounds: usize,
-    /// The backlog's size before the last round.
+    /// The number of missing writes before the last round, used to tell whether the backlog is shrinking.
     missing: Option<usize>,
 }
 
@@ -35,7 +35,7 @@ impl CatchUp {
         }
     }
 
-    /// Whether to repeat the final reads. If so, it pauses first.
+    /// Returns whether to repeat the final reads. Sleeps for `PAUSE` before it returns true.
     pub(super) async fn needs_round(&mut self, recorder: &Recorder) -> Result<bool> {
         let is_needed = if self.rounds == 0 {
             // Even without a backlog, a violation gets one more round, because a deposed leader may not have stepped
@@ -46,7 +46,7 @@ impl CatchUp {
             recorder.flush()?;
             let path = self.history.clone();
             let read = move || History::open(path, &Default::default()).map(|it| Backlog::of(&it));
-            // The final check reports a history that cannot be read.
+            // If the history cannot be read, just stop repeating. The final check will report the error.
             (tokio::task::spawn_blocking(read).await?).is_ok_and(|backlog| self.may_shrink(backlog))
         };
         if is_needed {

@@ -81,7 +81,7 @@ impl ExitLog {
         self.has_aborted || status != Some(EndStatus::Exited(0)) && self.reason.as_ref().is_some_and(is_panic)
     }
 
-    /// The log without the errors that did not end the process.
+    /// The part of the log that can explain the exit, without the errors that the process survived.
     fn ending(&self, status: Option<EndStatus>) -> Option<Self> {
         Self::of(&log_ending(&self.text, status, self.is_stale))
     }
@@ -113,7 +113,7 @@ impl ExitLog {
         let Some(log) = self.ending(None) else {
             return self.quote_of(None);
         };
-        // The earlier error may be unrelated to the exit.
+        // Prefer a last line that reports a failure, because an earlier error may be unrelated to the exit.
         let last = log.last_line.as_deref();
         let failure = last.filter(|it| !log.has_panicked(None) && is_failure(it));
         self.quote_of(failure.or(log.reason.as_deref()).or(last))

@@ -71,7 +71,8 @@ impl Run<'_> {
             recorder.start_final_phase();
         }
         let drain = async |workers: &mut Workers| {
-            // A broker keeps a message from other consumers for as long as the one that received it is connected.
+            // Reconnect first: a broker withholds a delivered message from other consumers while the consumer that
+            // received it is still connected.
             workers.client.restart_workers();
             let drain = Drain::new(last(0), recorder.now());
             anyhow::Ok(workers.work(drain, never.clone()).await?.is_complete())
@@ -104,7 +105,8 @@ impl Run<'_> {
             let history = self.dir.join("history.jsonl");
             convergence::await_agreement(workers, &last, &history, promise, ready).await?;
         }
-        // A node that did not respond in one round is unlikely to respond in the next.
+        // Use a shorter timeout if the previous round left keys unread, because a node that did not respond then is
+        // unlikely to respond now.
         let again = |earlier: &FinalReads| {
             reading(if earlier.unread() > 0 {
                 READ_AGAIN
@@ -183,7 +185,8 @@ impl Run<'_> {
         (not_well, undone)
     }
 
-    /// Heals once, and returns the probes that did not match.
+    /// Makes one attempt to heal all faults. Returns a description of each verification probe that had an unexpected
+    /// result.
     pub(super) async fn heal_once(&self) -> Result<Vec<String>, String> {
         let nemesis = self.cluster.nemesis.clone();
         let healed = tokio::task::spawn_blocking(move || nemesis.lock().heal()).await;

@@ -125,7 +125,8 @@ impl Run<'_> {
         header
     }
 
-    /// What the run must do to be conclusive: some of each operation under faults, and the final reads.
+    /// The minimum that the run must achieve to be conclusive: some successes of each operation under faults, and the
+    /// final reads.
     pub(super) fn plan(&self) -> Plan {
         let config = self.config;
         if config.workload == AnyWorkload::Exercise {

@@ -25,7 +25,7 @@ use crate::record::folder::write_whole;
 use crate::system::System;
 use crate::workload::{Load, Timing};
 
-/// The highest rate of a load that continues only to see the system recover.
+/// The maximum request rate while the load is extended only to confirm that the system recovers.
 const RECOVERY_RATE: f64 = 200.0;
 
 impl Run<'_> {
@@ -131,7 +131,8 @@ impl Run<'_> {
         )
     }
 
-    /// Runs the load and the schedule of faults side by side. Returns the load, which knows what to read at the end.
+    /// Runs the load and the fault schedule concurrently. Returns the load, which is needed to generate the final
+    /// reads.
     pub(super) async fn load_under_faults(
         &self,
         workers: &mut Workers,
@@ -165,7 +166,7 @@ impl Run<'_> {
             stop.send_replace(true);
             Ok(load?.inner.inner)
         };
-        // A signal does not wait for a fault that is being applied.
+        // On a signal, stop at once, even if a fault is still being applied.
         let faults = async {
             tokio::select! {
                 () = driver.carry_out(ready) => {}
@@ -186,7 +187,7 @@ impl Run<'_> {
         recording: &Recording,
     ) -> Result<Box<dyn Load>> {
         if driver.must_recover() && driver.has_active_fault() {
-            // The final heal tries again, and reports the failure.
+            // Ignore a failure here: the final heal tries again, and reports the error if it persists.
             if self.heal_once().await.is_err() {
                 return Ok(load.load);
             }
@@ -206,7 +207,7 @@ impl Run<'_> {
             seed: 0,
         };
         load.resume(timing.of(Box::new(steering)).expect("it has no phases"));
-        // Each node must get requests.
+        // Stop following the leader, because every node must get requests to show that it has recovered.
         workers.follows_leader = false;
         let (signals, stop) = (workers.signals.clone(), &recording.stop);
         let load = async {
@@ -253,7 +254,7 @@ impl Run<'_> {
         }
     }
 
-    /// Creates the load at its longest, and the handle by which the fault driver steers it.
+    /// Creates the load with its longest allowed time limit, and a handle that lets the fault driver steer it.
     pub(super) fn steered_load(&self) -> (Box<dyn Load>, Steering) {
         let config = Settings {
             time_limit: self.config.longest_load(),

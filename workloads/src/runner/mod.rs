@@ -297,12 +297,13 @@ impl Run<'_> {
             .load_under_faults(workers, load, &mut driver, recording)
             .await?;
         self.end_faults(&mut driver, recording, signals);
-        // A violation may be a known bug, and then the rest of the run still counts.
+        // A violation decides the run only if no known bugs are listed. Otherwise it may be one of them, and the rest
+        // of the run must still be checked.
         let is_decided = || {
             recording.violation.borrow().is_some() && self.config.known_bugs().is_empty()
                 || recording.node_failure().is_some()
         };
-        // Reset the signal first, so that a violation from now on still stops the load.
+        // Reset `stop` before checking for a violation, so that one that arrives after the check still stops the load.
         recording.stop.send_replace(false);
         let load = match is_decided() || recording.cut_short(signals, true).is_some() {
             true => load.load,

@@ -1,4 +1,4 @@
-//! Tracks recent requests and leaders, by which the fault driver paces itself.
+//! Tracks recent requests and leaders. The fault driver uses this information to time its faults.
 //!
 //! All times are on the run's clock. Nodes are identified by their index in the cluster.
 
@@ -51,7 +51,8 @@ struct Open {
     since: Duration,
     /// Whether its function is a user's own.
     is_own: bool,
-    /// Whether it is sent to another node after any failure.
+    /// Whether the client may resend the request to another node after any failure. If so, a response from another node
+    /// does not count as a redirect.
     repeats: bool,
 }
 

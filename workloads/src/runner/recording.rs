@@ -1,4 +1,4 @@
-//! The history while it is being written, and what may end the load early.
+//! Records the history of a run, and tracks the conditions that can end the load early.
 
 use std::sync::Arc;
 
@@ -64,7 +64,8 @@ impl Recording {
         };
     }
 
-    /// Flushes the rest of the history. After a violation a failure is only printed: the written part may prove it.
+    /// Flushes the rest of the history. If the run has `violated` its model, a write error is printed instead of
+    /// returned, because the part already written may be enough to prove the violation.
     pub(super) fn close(&self, violated: bool) -> Result<()> {
         self.live.finish();
         let flushed = self.recorder.flush().context(

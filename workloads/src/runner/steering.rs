@@ -1,7 +1,7 @@
 //! Lets the fault driver ask the load for the operations that would show a recovery.
 //!
-//! They replace operations that the load would have drawn, so its rate and its limits still apply. The driver's own reads
-//! are sent on top of the load.
+//! The requested operations replace ones that the load would have generated, so the load's rate and limits still apply.
+//! The driver's own reads are sent in addition to the load.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -13,30 +13,31 @@ use crate::generator::{Context, Generator, Invocation, Next, at_once};
 use crate::system::Outcome;
 use crate::workload::Load;
 
-/// The functions that are left to the load. A worker that is asked to watch would keep watching, and one that is asked
-/// to release would take another's lock.
+/// Functions that the driver may not request. A worker that is told to `watch` would keep watching, and one that is
+/// told to `release` would release another worker's lock.
 const UNSTEERED: [&str; 2] = ["watch", "release"];
-/// How far ahead a user's own workload is searched for a function.
+/// The maximum number of operations to read ahead in a user's own workload when looking for a wanted function.
 const LOOK_AHEAD: usize = 1000;
 /// How often a worker checks whether a paused load has resumed, in nanoseconds.
 const POLL_NS: u64 = 20_000_000;
 
-/// A load whose clones share one state.
+/// A handle to a load that the fault driver can steer. All clones share the same load.
 #[derive(Clone)]
 pub(super) struct Steering(Arc<Mutex<State>>);
 
 struct State {
     load: Box<dyn Load>,
-    /// Whether it is a user's own, none of whose operations may be skipped.
+    /// Whether the load is a user's own workload. Its operations may be reordered, but never skipped.
     is_own: bool,
-    /// The operations of such a load that a later one has overtaken.
+    /// Operations of a user's own workload that were passed over to reach a wanted one. They are sent later, in order.
     overtaken: VecDeque<Invocation>,
     /// If not empty, the only functions that may be drawn.
     only: Vec<&'static str>,
-    /// The nodes and the functions to send to them, the next first.
+    /// A queue of (node, function) pairs: which function to send to which node. A node gets its frontmost pair, which
+    /// then moves to the back.
     wanted: VecDeque<(usize, &'static str)>,
     draws: usize,
-    /// The driver's own reads, and the workers that have one in flight.
+    /// The driver's own reads that are still to be sent. `reading` holds the workers that have one in flight.
     reads: VecDeque<Invocation>,
     reading: BTreeSet<usize>,
     is_paused: bool,
@@ -57,7 +58,7 @@ impl Steering {
         })))
     }
 
-    /// Prefers these functions at these nodes, until the next call.
+    /// Asks the load to prefer these (node, function) pairs. Replaces the pairs of the previous call.
     pub(super) fn want(&self, wanted: &[(usize, &'static str)]) {
         let state = &mut *self.0.lock();
         state.wanted.retain(|it| wanted.contains(it));
@@ -68,13 +69,14 @@ impl Steering {
         }
     }
 
-    /// Sends these reads next. After them the load continues, unless it is to `pause` until the next call.
+    /// Queues `reads` to be sent before any other operation. If `pause` is set, the load generates no operations of its
+    /// own until the next call.
     pub(super) fn send(&self, reads: Vec<Invocation>, pause: bool) {
         let state = &mut *self.0.lock();
         (state.reads, state.is_paused) = (reads.into(), pause);
     }
 
-    /// The next of those reads, which the worker must then perform.
+    /// Takes the next of the driver's queued reads. The worker must perform it, because it is now counted as in flight.
     fn next_read(&self, context: Context) -> Option<Next> {
         let state = &mut *self.0.lock();
         let read = state.reads.pop_front()?;
@@ -82,13 +84,13 @@ impl Steering {
         Some(at_once(context, read))
     }
 
-    /// Whether some of those reads have not completed.
+    /// Whether any of the driver's reads is still queued or in flight.
     pub(super) fn is_sending(&self) -> bool {
         let state = self.0.lock();
         !state.reads.is_empty() || !state.reading.is_empty()
     }
 
-    /// Draws no other functions than these from now on.
+    /// Restricts the load to these functions from now on.
     pub(super) fn restrict(&self, functions: Vec<&'static str>) {
         let state = &mut *self.0.lock();
         if state.load.shares().iter().any(|(f, _)| !functions.contains(f)) {
@@ -100,7 +102,7 @@ impl Steering {
 impl State {
     fn steered(&mut self, context: Context) -> Option<Next> {
         let place = self.wanted.iter().position(|(node, _)| *node == context.node)?;
-        // Every third operation is the load's own, since the wanted ones may depend on it.
+        // Leave every third operation to the load, because the wanted operations may depend on others.
         let (node, f) = (!self.draws.is_multiple_of(3)).then(|| self.wanted.remove(place))??;
         self.wanted.push_back((node, f));
         if !self.is_own {
@@ -145,7 +147,7 @@ impl Generator for Steering {
     }
 }
 
-/// Wraps a paced load, and sends the driver's reads before all else.
+/// Wraps a paced load, and sends the driver's reads ahead of the load's own operations.
 pub(super) struct WithReads<G> {
     pub(super) inner: G,
     pub(super) steering: Steering,

@@ -24,7 +24,7 @@ pub(super) struct Candidate {
     pub(super) fact: String,
 }
 
-/// A symptom with the faults and lost files around it.
+/// The evidence for a diagnosis: the run's symptom, and the faults and lost files that may explain it.
 pub(super) struct Evidence<'a> {
     run: &'a Observations<'a>,
     pub(super) symptom: Symptom,
@@ -58,7 +58,7 @@ impl<'a> Evidence<'a> {
         evidence
     }
 
-    /// The power failures at which the state can have gone wrong.
+    /// The power failures that could have caused the symptom.
     pub(super) fn power_failures(&self) -> Vec<&'a Injection> {
         let restarts = match self.symptom {
             FailedStart | Crash | Outage | Garbage => &self.scope.faults[..],
@@ -78,7 +78,8 @@ impl<'a> Evidence<'a> {
         !self.is_tied() || self.scope.tied.iter().any(|tied| tied.record == fault.record)
     }
 
-    /// The only fault at which the lost writes cluster, or after which a node or the system failed.
+    /// The fault to blame, if there is exactly one candidate: either the lost writes cluster around it, or a node or
+    /// the system failed after it.
     pub(super) fn only_fault(&self) -> Option<&'a Injection> {
         let faults = self.scope.faults.iter().copied();
         let faults = faults.filter(|it| it.harm != Harm::Slowness && self.can_blame(it));
@@ -104,7 +105,7 @@ impl<'a> Evidence<'a> {
         let was_in_flight = matches!(file.lost, LossKind::Writes | LossKind::Torn)
             && file.from_ns + IN_FLIGHT_NS as i64 >= outage;
         let name = file.path.rsplit('/').next()?.to_lowercase();
-        // A short name, such as `log`, occurs in errors by chance.
+        // A short name such as `log` can occur in an error by chance, so match it only after a slash.
         let name = if name.len() > 4 { name } else { format!("/{name}") };
         let is_named = self
             .run
@@ -116,8 +117,8 @@ impl<'a> Evidence<'a> {
         (self.symptom.is_node_failure() && is_named && !was_in_flight).then_some("an error names that file")
     }
 
-    /// The cause that the run shows by itself: something links the failure to an unsynced file, and nothing else has
-    /// changed the nodes' data.
+    /// Returns the cause if this run alone proves a missing sync: evidence links the failure to an unsynced file, and
+    /// no other fault could have changed the nodes' data.
     pub(super) fn unsynced_file(&self) -> Option<Candidate> {
         let linked = Vec::from_iter(self.files.iter().filter(|it| self.link(it).is_some()));
         let last = self.scope.writes.last().map(|it| it.invoked_at().0 as i64);
@@ -183,18 +184,18 @@ fn cause_of_loss(file: &DecisiveFile, has_lost_writes: bool) -> CauseKind {
 #[derive(Debug, Clone)]
 pub(super) struct Interpreter {
     symptom: Symptom,
-    /// Whether the nodes that had the state restarted, and none took over from them.
+    /// Whether the nodes that held the affected data restarted, and no other node took over from them.
     has_restart: bool,
-    /// Whether other nodes took over, and did not restart.
+    /// Whether the leader changed and other nodes took over, without a restart of all nodes that held the data.
     has_failover: bool,
-    /// Whether a node missed a write that still existed, while it was paused or cut off.
+    /// Whether a paused or partitioned node missed a write that the system still had.
     has_isolated_miss: bool,
     /// The names of the run's operator actions.
     actions: BTreeSet<String>,
 }
 
 impl Interpreter {
-    /// The causes that are left if the failure needs this kind of fault, and a weaker one is not enough.
+    /// The possible causes, given that the failure needs a fault of this `kind` and does not occur with a weaker one.
     pub(super) fn causes(&self, kind: &str, files: &[DecisiveFile]) -> Vec<CauseKind> {
         use CauseKind::*;
         let cause = match (fault_kind(kind), self.symptom) {
@@ -216,9 +217,10 @@ impl Interpreter {
         vec![cause]
     }
 
-    /// The cause that the `needed` kinds of fault show, if they leave only one.
+    /// Returns the cause if the `needed` kinds of fault all point to the same single cause.
     pub(super) fn cause(&self, needed: &BTreeSet<String>, files: &[DecisiveFile]) -> Option<CauseKind> {
-        // When combined with another fault, these faults may only set up the failure or reveal the damage.
+        // If another kind of fault is also needed, ignore these kinds: they may only set up the failure or reveal the
+        // damage.
         let is_plain = |kind: &&String| matches!(kind.as_str(), "kill" | "stop" | "pause" | "partition");
         let (plain, others): (Vec<_>, Vec<_>) = needed.iter().partition(is_plain);
         let kinds = if others.is_empty() { plain } else { others };

@@ -1,7 +1,7 @@
 //! The diagnosis of an invalid run, from all of its operations, faults and lost files.
 //!
-//! `symptom.rs` finds what broke, `scope.rs` the nodes and faults involved, and `causes.rs` what the run or experiments
-//! show of its cause. Without that, the cause is `cannot-tell`.
+//! `symptom.rs` finds what broke, and `scope.rs` finds the nodes and faults involved. `causes.rs` determines the cause
+//! from the run or from experiments. If neither establishes a cause, it is reported as `cannot-tell`.
 
 mod causes;
 mod scope;
@@ -266,7 +266,8 @@ impl<'a> Observations<'a> {
         let is_about_writes = matches!(symptom, Lost | Diverged | Stale | Missing | Watch);
         let extent = |fate| Extent::of(self.with_fate(fate)).filter(|_| is_about_writes);
         let class = self.class(&evidence);
-        // A read that saw a rolled-back write shows neither a loss nor a stale read.
+        // Report `missing-write` when a loss is unproven: a read may have seen a write that was later rolled back,
+        // which shows neither a loss nor a stale read.
         let is_unproven = symptom == Missing
             && evidence.power_failures().is_empty()
             && Signature::new(&class) == Signature::new("lost-write")
@@ -344,7 +345,7 @@ impl<'a> Observations<'a> {
         diagnosis
     }
 
-    /// The causes that experiments could show, each with the last fault that it would need.
+    /// The causes that experiments could establish. Each cites the latest fault before the failure that fits it.
     fn candidates(&self, diagnosis: &Diagnosis) -> Vec<Candidate> {
         let mut candidates: Vec<Candidate> = Vec::new();
         let faults = self.timeline.faults.iter().rev().map(|it| &it.record);

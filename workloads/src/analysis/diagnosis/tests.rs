@@ -303,7 +303,7 @@ fn experiments_tell_a_restart_from_a_failover_by_the_nodes_that_the_fault_hit() 
     for run in [
         led().stop("kill", &["n1"], (21_000, 22_000)),
         led().stop("kill", &["n3"], (6000, 7000)),
-        // Without a leader, n1 may have been a replica, or have had the only copy.
+        // No leader is known, so the cause is unclear: n1 may have been a replica, or may have held the only copy.
         three_lost(3).stop("kill", &["n1"], (6000, 7000)),
     ] {
         assert_eq!(shown(run, "kill"), CauseKind::CannotTell);
@@ -347,7 +347,7 @@ fn an_isolated_node_proves_neither_a_loss_nor_a_survival() {
         (fates(&diagnosis), &*diagnosis.summary.class),
         ([0, 0, 0, 1], "stale-read")
     );
-    // A second such write is still missing after the recovery.
+    // The old leader accepts a second write, which is still missing after the recovery and so counts as lost.
     run.set(300, "n1", "j", 1).load_over(8000);
     for node in ["n1", "n2", "n3"] {
         run.get(8100, node, "j", Value::Null);
@@ -382,7 +382,7 @@ fn followers_that_serve_their_copy_during_an_outage_have_lost_nothing() {
             "{released}"
         );
     }
-    // The restarted node misses it too.
+    // Once the restarted node also misses the write, it counts as lost.
     assert_eq!(fates(&run.get(2050, "n1", "k", 1).expect_open()), [1, 0, 0, 0]);
 }
 

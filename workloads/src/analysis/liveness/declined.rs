@@ -1,7 +1,7 @@
 //! Finds a function of a user's own workload that every node began to decline after a fault.
 //!
-//! A plain `fail` may be correct, as when a show is sold out. A history cannot prove that the store is broken instead, so
-//! the run is only inconclusive.
+//! A plain `fail` may be correct, as when a booking is refused because a show is sold out. The history cannot prove
+//! that such a refusal is a bug, so it makes the run inconclusive rather than invalid.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,11 +24,11 @@ struct Attempt<'a> {
     error: Option<&'a str>,
 }
 
-/// The first series of declines that the state of the data is unlikely to explain. `attempts` are those of one function
-/// in the order in which they ended, and `faults` are the start and end of each fault.
+/// Finds the first series of consecutive declines that the state of the data is unlikely to explain. `attempts` are the
+/// requests of one function, ordered by end time. `faults` holds the start and end of each fault.
 ///
-/// Such a series has an error that is new, and it lasts until the end or until another fault. It begins just as a fault
-/// starts or ends, or else after a fault and on many keys at once.
+/// A series qualifies if its error has not occurred before, and it lasts until the last attempt or until another fault.
+/// It must also begin just as a fault starts or ends, unless it begins after a fault, affects many keys and never ends.
 fn suspicious<'a, 'b>(attempts: &'a [Attempt<'b>], faults: &[(Nanos, Nanos)]) -> Option<&'a [Attempt<'b>]> {
     let has_edge = |from, to| {
         faults
@@ -47,7 +47,8 @@ fn suspicious<'a, 'b>(attempts: &'a [Attempt<'b>], faults: &[(Nanos, Nanos)]) ->
             if last.error.is_none() || series.len() < MANY_DECLINES {
                 return false;
             }
-            // Requests overlap, so a few may succeed after the first decline.
+            // Requests overlap, so a few may succeed after the first decline. Skip the last attempts before the series
+            // when deciding whether its error is new.
             let settled = &earlier[..earlier.len().saturating_sub(MANY_DECLINES)];
             let is_new = settled.iter().all(|it| it.error != last.error);
             let is_repaired = |next: &Attempt<'_>| {
@@ -104,8 +105,9 @@ impl Healed<'_> {
 mod tests {
     use super::*;
 
-    /// Reads a story with one event each second: `+` is a success, `!` a decline, and brackets enclose a fault. `S` and
-    /// `D` stand for 20 successes and declines. The requests take turns on this many `keys`.
+    /// Whether `story` contains a suspicious series. Each character is an event, one second after the previous one: `+`
+    /// is a success, `!` a decline, and brackets enclose a fault. `S` stands for 20 successes and `D` for 20 declines.
+    /// The requests cycle through `keys` different keys.
     fn is_suspicious(story: &str, keys: u64) -> bool {
         let story = story.replace('S', &"+".repeat(20)).replace('D', &"!".repeat(20));
         let (mut attempts, mut faults) = (Vec::new(), Vec::<(Nanos, Nanos)>::new());

@@ -24,7 +24,7 @@ pub(crate) use evidence::{Evidence, Function, Missing, Reply, Request, tracked_k
 
 /// Families of faults after which a correct system may refuse to serve until it is repaired.
 pub(crate) const NEEDS_REPAIR: [&str; 5] = ["damage", "wipe", "bit-flip", "disk-full", "disk-error"];
-/// Fewer failures of a function do not show that it has stopped working, however far apart they are.
+/// A function must fail at least this many times to count as stuck, no matter how long it has been failing.
 pub(crate) const FEWEST_FAILURES: u32 = 3;
 /// The shortest stall at the end of the load that makes a run inconclusive, in milliseconds.
 const SHORTEST_STALL_MS: u64 = 10_000;
@@ -406,7 +406,7 @@ impl<'a> Healed<'a> {
         })
     }
 
-    /// Why a stall of `what` does not make the run invalid.
+    /// Explains why a stall makes the run inconclusive rather than invalid. `what` names the stalled requests.
     fn why_no_finding(&self, excuse: Option<&str>, starved_ms: u64, what: &str) -> String {
         match excuse {
             Some(excuse) => format!("that is no finding, because {excuse}"),
@@ -522,7 +522,8 @@ mod tests {
         assert_eq!(after_kill(&starved(2), &late), NO_RECOVERY);
     }
 
-    /// After the kill, `f` fails at `node` every 20 s until second `until`, and all else succeeds.
+    /// Checks a run in which, after a kill, `f` fails at `node` every 20 s until second `until`, while all other
+    /// requests succeed.
     fn with_failing(node: &str, f: &str, error: &'static str, until: u64, notes: &[(u64, Value)]) -> String {
         let all = (4..=until)
             .step_by(20)

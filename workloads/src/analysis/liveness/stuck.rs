@@ -56,8 +56,8 @@ pub(super) fn requests(history: &History) -> Vec<(Request<'_>, Operation<'_>)> {
     requests
 }
 
-/// What is missing after these requests and faults. Failures after `load_end` are ignored, because the final reads
-/// repeat the few requests that fail.
+/// Replays the requests and faults, and returns the recovery conditions that are unmet at the end. Failures after
+/// `load_end` are ignored, because the final reads retry the few requests that fail.
 fn missing<'a>(
     requests: impl Iterator<Item = Request<'a>>,
     faults: &[&Interval],
@@ -86,7 +86,8 @@ fn missing<'a>(
     evidence.missing(Nanos(u64::MAX))
 }
 
-/// The event from which a function has not worked, such as `it restarted at 4.2 s`. `node` is the subject of the sentence.
+/// Returns the time and a description of the first fault to end after `worked`, such as `it restarted at 4.2 s`. In the
+/// description, "it" refers to `node`.
 fn onset(faults: &[&Interval], node: Option<&str>, worked: Nanos) -> Option<(Nanos, String)> {
     let later = faults
         .iter()
@@ -132,7 +133,7 @@ impl Healed<'_> {
         Signature::new(IncidentKind::NoRecovery.name()).at(&names.join("."))
     }
 
-    /// The finding for keys that only fail.
+    /// Builds the finding for keys whose requests all fail while other keys work.
     fn stuck_keys(&self, stuck: &Missing<'_>, requests: &[(Request<'_>, Operation<'_>)]) -> Option<Incident> {
         let (_, last) = (requests.iter()).rfind(|(it, _)| (it.from, it.to) == stuck.last)?;
         let (node, kind) = (
@@ -161,7 +162,8 @@ impl Healed<'_> {
         Some(Incident::new(IncidentKind::NoRecovery, headline, sentence, facts).with_stuck([node]))
     }
 
-    /// The finding, if a function has failed for the recovery limit in a place where it must work.
+    /// Returns a finding if a function has kept failing for the whole recovery limit, at a node or on keys where it is
+    /// required to work.
     pub(super) fn stuck_function(&self, load_end: Nanos) -> Option<Incident> {
         let (log, requests) = (fault_log(self.history), requests(self.history));
         let faults = Vec::from_iter(log.intervals().iter().filter(|it| it.record.applied));
@@ -204,7 +206,8 @@ impl Healed<'_> {
 
         let (node, subject) = (name(first.node), (!is_everywhere).then(|| name(first.node)));
         let list = |word| Vec::from_iter(functions.iter().map(ToString::to_string)).join(word);
-        // A node that has redirected clients since its last success may have stopped at any later fault.
+        // If the node has stopped responding altogether, date the onset from its last response instead of its last
+        // success, because it may have redirected clients in between.
         let onset = onset(
             &faults,
             subject,

@@ -1,11 +1,11 @@
-//! Tells during the load whether background work is still being done.
+//! Checks during the load whether the system is still doing its background work.
 //!
-//! A few recent writes are sampled, and the final reads are performed as ordinary operations. The rule is then asked
-//! about a copy of the history in which those reads are final, and all other writes are indeterminate. It can therefore
-//! insist only on the work of the sampled writes.
+//! Each round samples a few recent writes, and sends the final reads as ordinary operations. The user's rule then
+//! checks a copy of the history in which those reads are marked as final and all other writes are indeterminate. The
+//! rule can therefore require only the background work of the sampled writes.
 //!
-//! That shows that some worker is alive. Another may hang while it holds a job, so a round can also ask for the work of
-//! all writes up to a given time.
+//! A sample shows only that some worker is alive. Another worker may hang while it holds a job, so a round can also
+//! require the work of all writes up to a given time.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -24,25 +24,25 @@ use crate::workload::OwnWorkload;
 
 /// How many writes are sampled.
 const SAMPLE: usize = 3;
-/// Above the process ids of any run.
+/// The first process id for indeterminate copies of writes. It is higher than any process id of a real run.
 const UNUSED_PROCESS: u64 = 1 << 31;
 
-/// The rule of a workload whose final operations only read.
+/// Checks background work with the user's rule. This requires a workload whose final operations are all reads.
 pub(crate) struct Backlog {
     program: Program,
     reads: Vec<&'static str>,
-    /// A known bug may lose work, for which nothing should wait.
+    /// Violations that match these bugs are ignored: a known bug may lose work, and waiting for that work is pointless.
     known: Vec<KnownBug>,
     /// When the previous round started, and its results.
     previous: Option<(Nanos, Vec<Value>)>,
-    /// The work of the writes that ended before this time has been seen.
+    /// The background work of all writes that ended before this time is known to be done.
     confirmed: Nanos,
 }
 
 /// Which writes a round asks about.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Question {
-    /// The sample is of the first writes since this time, or of the last ones if the load `is_quiet`.
+    /// Only writes that started at or after this time are sampled: the earliest ones, or the latest ones if `is_quiet`.
     pub(crate) since: Nanos,
     /// Whether the load has stopped writing.
     pub(crate) is_quiet: bool,
@@ -56,9 +56,9 @@ pub(crate) struct Round {
     /// The ids of the sampled writes.
     sample: Vec<usize>,
     pub(crate) reads: Vec<Invocation>,
-    /// The keys of the final reads that it leaves out.
+    /// The keys whose final reads this round skips.
     unread: HashSet<String>,
-    /// No read starts before this time.
+    /// When the round was planned. Reads that started earlier do not belong to it.
     from: Nanos,
 }
 
@@ -119,7 +119,8 @@ impl Backlog {
         })
     }
 
-    /// Whether `round` shows the work that it asked about. `None` if the rule fails.
+    /// Whether the reads of `round` show that the requested background work is done. `None` if the rule could not be
+    /// run.
     pub(crate) fn is_done(&mut self, history: &History, round: &Round) -> Option<bool> {
         let Question {
             is_quiet, all_before, ..
@@ -131,7 +132,7 @@ impl Backlog {
             return Some(false);
         };
         let results = Vec::from_iter(reads.iter().map(|it| unordered(it.output())));
-        // Only background work can change a result while no client writes.
+        // If the results changed since the previous round while no client wrote, background work must be in progress.
         let is_busy = (self.previous.replace((round.from, results.clone()))).is_some_and(|(from, before)| {
             before != results && writes(history).all(|it| it.completed_at().is_some_and(|at| at < from))
         });
@@ -150,7 +151,8 @@ impl Backlog {
             Some(found.is_empty() || found == messages(&|_| false)?)
         };
         let is_sampled = |it: Operation<'_>| round.sample.contains(&(it.id().0 as usize));
-        // A rule that compares totals may hold only for all writes together.
+        // Once the load is quiet, also try all writes at once, because a rule that compares totals may not hold for a
+        // sample.
         let Some(end) = all_before else {
             return Some(is_busy || has_work_of(&is_sampled)? || is_quiet && has_work_of(&|_| true)?);
         };
@@ -165,7 +167,7 @@ impl Backlog {
 }
 
 impl Round {
-    /// The last success of each of its reads, if each has one.
+    /// The latest successful result of each of the round's reads, or `None` if some read has not succeeded.
     fn results<'a>(&self, history: &'a History) -> Option<Vec<Operation<'a>>> {
         let recent =
             (history.operations()).filter(|it| it.invoked_at() >= self.from && it.outcome() == Outcome::Ok);
@@ -179,7 +181,8 @@ impl Round {
     }
 }
 
-/// The writes of a history, of which only those that are kept are known to have succeeded, and `reads` marked as final.
+/// Builds the operations that the rule checks: all writes of the history, followed by `reads` marked as final.
+/// Successful writes for which `is_kept` returns false are made indeterminate.
 fn as_if_final(
     history: &History,
     ops: &[Op],
@@ -201,7 +204,8 @@ fn as_if_final(
     writes.chain(reads).collect()
 }
 
-/// `op` as if its success had not been reported. Its process must then end, so it gets one of its own.
+/// Returns a copy of `op` in which a success is replaced by a timeout. A process cannot continue after a timeout, so
+/// the copy gets its own process id.
 fn indeterminate(op: &Op, id: usize) -> Op {
     let mut op = op.clone();
     if op.kind() == EventKind::Ok {

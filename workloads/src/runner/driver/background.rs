@@ -10,11 +10,13 @@ use super::{Driver, TICK};
 use crate::analysis::rule::{Backlog, Question};
 use crate::workload::Load;
 
-/// How long the first fault waits for the work of the first writes. It also waits for no more than a fifth of the load.
+/// The longest that the first fault waits for the background work of the first writes. The wait is also capped at a
+/// fifth of the load's time limit.
 const CALM_LIMIT: Duration = Duration::from_secs(3);
-/// After this long, the clients stop writing until the work resumes.
+/// If background work has not resumed after this long, the clients stop writing until it does.
 const QUIET_AFTER: Duration = Duration::from_secs(2);
-/// If the reads and the rule take longer than this, only restarts wait for them.
+/// If a round of reads and its check take longer than this, only faults that restart a process wait for background work
+/// from then on.
 const SLOW_ROUND: Duration = Duration::from_secs(1);
 /// The shortest and the longest pause between two rounds of reads.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
@@ -28,10 +30,10 @@ const FIRST_WRITES: Question = Question {
 /// What the driver knows about the background work of a run.
 pub(super) struct Background {
     backlog: Backlog,
-    /// When the work of the first writes was seen. Until then no fault waits, since the rule may be unable to show any
-    /// work during the load.
+    /// When the background work of the first writes was seen to be done. Until then, faults after the first do not wait
+    /// for background work, because the rule may be unable to detect it during the load.
     first_seen: Option<Duration>,
-    /// Whether the work or the rule takes so long that only restarts wait for it.
+    /// Whether the background work or its check is slow. If so, only faults that restart a process wait for it.
     is_slow: bool,
 }
 
@@ -46,8 +48,9 @@ impl Background {
 }
 
 impl Driver<'_> {
-    /// Waits until the work of some writes since the last heal is done, and before a restart that of all earlier writes.
-    /// Stops the load at the recovery limit, which leaves the verdict to the final reads and the rule.
+    /// Waits until the background work of a sample of the writes since the last heal is done. If the next fault
+    /// restarts a process, waits for the work of all earlier writes too. At the recovery limit, stops the load and
+    /// leaves the verdict to the final reads and the rule.
     pub(super) async fn await_background_work(&mut self) {
         if self.background.is_some()
             && self.must_recover()
@@ -58,13 +61,14 @@ impl Driver<'_> {
             self.run.steering.send(Vec::new(), false);
             self.background = was_quiet.map(|_| background);
             if was_quiet == Some(true) {
-                // The next fault should find work in progress.
+                // Let the clients write again first, so that the next fault hits work in progress.
                 self.await_fresh_writes().await;
             }
         }
     }
 
-    /// Returns whether the clients had to stop writing, or `None` if the work cannot be checked in this run.
+    /// Repeats rounds of reads until the background work is done or the wait ends. Returns whether the clients had to
+    /// stop writing, or `None` if the work cannot be checked in this run.
     async fn read_in_rounds(&mut self, background: &mut Background) -> Option<bool> {
         let (config, healed) = (self.run.config, self.run.observer.evidence().healed());
         if background.first_seen.is_none() {
@@ -104,7 +108,8 @@ impl Driver<'_> {
         Some(is_quiet)
     }
 
-    /// Looks for the work of the first writes: repeatedly if the load `is_calm` so far, and otherwise once.
+    /// Checks whether the background work of the first writes is done. Retries for a short time if `is_calm` (no fault
+    /// has been injected yet), and otherwise checks once.
     async fn await_first_work(&mut self, background: &mut Background, is_calm: bool) -> Option<()> {
         let end = self.now() + CALM_LIMIT.min(self.run.config.time_limit / 5) * u32::from(is_calm);
         while !self.ask(background, FIRST_WRITES, CALM_LIMIT).await? {

@@ -58,7 +58,7 @@ pub(super) struct Context<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) nemesis: Arc<Mutex<Nemesis>>,
     pub(super) recorder: Arc<Recorder>,
-    /// The file that it writes.
+    /// The path of the history file that `recorder` writes.
     pub(super) history: PathBuf,
     pub(super) live: Arc<Live>,
     pub(super) observer: Arc<Observer>,
@@ -90,7 +90,7 @@ pub(super) struct Driver<'a> {
     number: u64,
     /// Whether the extension of the load has been announced.
     announced: bool,
-    /// The rule of a user's own workload, while it can show background work between faults.
+    /// Checks the background work of a user's own workload between faults. `None` if this run cannot check it.
     background: Option<Background>,
     /// When all nodes were ready after the last heal.
     ready_since: Option<Duration>,

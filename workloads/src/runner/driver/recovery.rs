@@ -1,5 +1,5 @@
-//! Waits for the evidence that what worked before a fault works after it: before the next fault, which could repair the
-//! system, and at the end of the load.
+//! Waits until everything that worked before a fault has been seen to work again. The driver waits before the next
+//! fault, which could repair the system and so hide a bug, and again at the end of the load.
 
 use std::time::Duration;
 
@@ -12,20 +12,21 @@ use crate::analysis::{FEWEST_FAILURES, Missing, NEEDS_REPAIR, Note};
 use crate::config::killed;
 use crate::finding::fault_kind;
 
-/// The longest that the first fault waits for each function to be tried at each node. It also waits for no more than a
-/// tenth of the load.
+/// The longest that the first fault waits for each function to be tried at each node. The wait is also capped at a
+/// tenth of the load's time limit.
 const CALM_START: Duration = Duration::from_secs(3);
-/// A plan that restarts a node sooner than this after a recovery means to interrupt the node while it catches up.
+/// If a plan restarts a node within this time after a recovery, it is assumed to target the node's catch-up, so the
+/// restart is not delayed.
 const CATCH_UP: Duration = Duration::from_millis(500);
-/// The least and the most time that the load gets to send a function that has not been tried.
+/// The minimum and maximum time to wait for the load to send a function that has not been tried yet.
 const GRACE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(5));
 /// The extra time that the load gets to retry a function that failed, since workers back off.
 const BACKOFF: Duration = Duration::from_millis(1250);
 /// Replaces [`BACKOFF`] if giving up would make the run inconclusive.
 const LAST_BACKOFF: Duration = Duration::from_secs(10);
-/// A function with a lower share of the load is rare.
+/// A function counts as rare if its share of the load is below this fraction.
 const RARE: f64 = 0.025;
-/// How long a wait lasts before the user is told of it.
+/// A progress message is printed once a wait has lasted this long.
 const SILENCE: Duration = Duration::from_secs(3);
 
 fn duration(at: Nanos) -> Duration {
@@ -51,8 +52,8 @@ impl Driver<'_> {
         (self.run.nemesis.try_lock_for(TICK)).is_some_and(|nemesis| faults_if_calm(&nemesis).is_none())
     }
 
-    /// Before the first fault, asks the load for the functions that some node has not been sent yet. Returns whether
-    /// there are any.
+    /// Before the first fault, steers the load towards the functions that still need to be tried at some node. Returns
+    /// whether any remain.
     pub(super) fn try_each_function(&self, now: Duration) -> bool {
         if self.run.config.families.is_empty() {
             return false;
@@ -63,7 +64,7 @@ impl Driver<'_> {
         let untried =
             Vec::from_iter(pairs.filter(|(node, f)| *f != "watch" && evidence.is_untried(*node, f)));
         drop(evidence);
-        // The first operations of a user's own workload may prepare the later ones.
+        // Do not reorder a user's own workload at the start, because its first operations may set up the later ones.
         let start = self.pacing.schedule.first.min(CALM_START) / 2;
         let steers = (start..start + 2 * CALM_START).contains(&now) && self.run.config.own.is_none();
         self.run.steering.want(if steers { &untried } else { &[] });
@@ -189,8 +190,8 @@ impl Driver<'_> {
         self.run.steering.want(&[]);
     }
 
-    /// Returns what has not been seen to work yet, and the nodes and functions among those that the load may still try.
-    /// `busy` tracks the last time that a request in flight blocked such an attempt.
+    /// Returns the unmet recovery conditions, and the (node, function) pairs among them that are still worth waiting
+    /// for. Sets `busy` to the current time if a request in flight may be blocking an attempt, which extends the wait.
     fn awaited(
         &self,
         checkpoint: Duration,
@@ -224,8 +225,8 @@ impl Driver<'_> {
         (missing, awaited)
     }
 
-    /// When to give up on a function, once a request for it has failed after the recovery limit. A rare one may have
-    /// failed long ago, so it always gets some time after `checkpoint`.
+    /// The time at which to give up on a function, or `None` until a request for it has failed after the recovery
+    /// limit. A rare function may have last failed long ago, so the deadline is always some time after `checkpoint`.
     fn deadline_of(&self, missing: &Missing<'_>, checkpoint: Duration) -> Option<Duration> {
         let since = duration(missing.since);
         let deadline = self.pacing.deadline_after(since).max(checkpoint + SILENCE);

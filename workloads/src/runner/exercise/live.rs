@@ -21,7 +21,7 @@ use crate::runner::workers::Workers;
 use crate::runner::{Recording, Run, control};
 use crate::system::{Clients, Outcome};
 
-/// How long a cluster may refuse to undo a fault, and the time between two attempts.
+/// How long to keep retrying when the cluster refuses to undo a fault, and the delay between attempts.
 const UNDOING: (Duration, Duration) = (Duration::from_secs(30), Duration::from_millis(500));
 
 pub(super) struct LiveTestbed<'a> {
@@ -31,10 +31,11 @@ pub(super) struct LiveTestbed<'a> {
     cluster: &'a Cluster,
     workers: &'a Workers,
     recording: &'a Recording,
-    /// The process of each client. Process 0 takes the dumps.
+    /// The history process id of each client. Process 0 is reserved for the dumps.
     processes: Vec<u64>,
     last_dump: Dump,
-    /// The time that is left for sending a script's requests. `reduce` and `replay` have budgets instead.
+    /// The remaining time for sending a script's requests. `None` for a search, and for `reduce` and `replay`, which
+    /// have their own budgets.
     sending: Option<Duration>,
 }
 
@@ -57,7 +58,8 @@ impl<'a> LiveTestbed<'a> {
         })
     }
 
-    /// Records the exit of a node now. The nemesis would notice it only at its next tick, when the run may be over.
+    /// Makes the nemesis check for exited nodes now. Otherwise it would notice an exit only at its next tick, when the
+    /// run may be over.
     pub(super) async fn notice_exits(&self) -> Result<()> {
         let nemesis = self.cluster.nemesis.clone();
         Ok(spawn_blocking(move || _ = nemesis.lock().tick()).await?)
@@ -239,7 +241,7 @@ impl Testbed for LiveTestbed<'_> {
     }
 }
 
-/// Cuts a response to what the history keeps of it. Returns the kind of the outcome, and its error.
+/// Truncates a successful response in place, for the history. Returns the kind of the outcome, and its error text.
 fn abridge(outcome: &mut Outcome) -> (history::Outcome, String) {
     match outcome {
         Outcome::Ok { value, .. } => {

@@ -14,14 +14,14 @@ use crate::system::ExerciseTable;
 const SEQUENCES: usize = 30;
 /// The default of `settle`, for a server and for an embedded store.
 const SETTLE: (Duration, Duration) = (Duration::from_secs(3), Duration::from_millis(20));
-/// The least time that nodes get to catch up.
+/// The minimum time that nodes are given to catch up.
 const CATCH_UP: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Options {
     pub(super) nodes: Vec<String>,
     pub(super) sequences: usize,
-    /// The faults of the search, in the order of their turns.
+    /// The faults that the search injects, in the order in which they get a round.
     pub(super) faults: Vec<FaultSpec>,
     /// The fault that follows an operator action.
     pub(super) restart: Option<FaultSpec>,
@@ -46,7 +46,8 @@ impl Options {
     pub(super) fn new(config: &Settings, table: &ExerciseTable, nodes: Vec<String>) -> Self {
         let (system, known) = (&config.system, config.known_bugs().to_vec());
         let mut faults = config.families.concat();
-        // A known bug that needs a power failure would hide those that a kill shows.
+        // If there are known bugs, also test a plain kill first. Otherwise a known bug that needs a power failure would
+        // hide the bugs that need only a kill.
         if !known.is_empty() && config.script.is_none() && faults.iter().all(|it| it.kind.name() != "kill") {
             let kill = faults.iter().find_map(as_kill);
             faults.splice(..0, kill);

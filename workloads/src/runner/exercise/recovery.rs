@@ -1,4 +1,4 @@
-//! Requires that what worked before a fault works after it.
+//! Checks that the requests that the store accepted before a fault are accepted again after it.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use super::testbed::Testbed;
 use crate::config::rebuilds;
 use crate::exercise::{Failing, Mark, Scope, Stuck, WITNESSES};
 
-/// The shortest and the longest time between two attempts, once each witness has been tried.
+/// The minimum and maximum delay between probes. The first `WITNESSES` attempts are not delayed.
 const RETRY: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(5));
 
 impl<T: Testbed> Session<T> {
@@ -46,7 +46,8 @@ impl<T: Testbed> Session<T> {
         for other in (0..self.options.nodes.len()).filter(|it| *it != writer) {
             self.probe(other, scope, 0).await?;
             let left = self.witnesses.refusals(scope);
-            // A former leader looks the same as a node that is stuck.
+            // If another node accepts the request, the writer may be stuck or may just have lost its leadership. The
+            // two cannot be told apart, so end the load without a finding.
             if let Some(moved) = refusals
                 .iter()
                 .find(|it| left.iter().all(|own| own.name != it.name))

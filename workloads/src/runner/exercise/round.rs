@@ -17,7 +17,7 @@ use crate::exercise::{
 const POLL: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
 /// The least time for which a dump must keep changing before it counts as unstable.
 const CHANGING: Duration = Duration::from_secs(3);
-/// A store gets at least this multiple of its slowest recovery.
+/// The recovery limit is raised to at least this multiple of the slowest recovery so far.
 const RECOVERY_FACTOR: u32 = 5;
 
 pub(super) struct Session<T> {
@@ -26,9 +26,9 @@ pub(super) struct Session<T> {
     pub(super) ledger: Ledger,
     pub(super) witnesses: Witnesses,
     pub(super) marker: Vec<Request>,
-    /// The reasons why the run is inconclusive that did not end the load.
+    /// Reasons why the run is inconclusive, other than an error that ends the load.
     pub(super) doubts: Vec<String>,
-    /// The fields that have had a control round.
+    /// The dump fields that a control round has already tested for changing on their own.
     pub(super) controlled: BTreeSet<String>,
     /// The size of the last dump, in bytes.
     pub(super) dump_size: usize,
@@ -38,13 +38,13 @@ pub(super) struct Session<T> {
     pub(super) injected: Vec<FaultSpec>,
     /// The number of the round, and that of its sequences and markers.
     pub(super) keys: (usize, usize),
-    /// The number of the round's probes, whose keys follow those of the markers.
+    /// How many probes this round has sent. Their keys are numbered after those of the markers.
     pub(super) probes: usize,
-    /// Whether the writer's dump has changed after the last response.
+    /// Whether the store has been seen to apply requests late: the writer's dump changed after the last response.
     applies_late: bool,
 }
 
-/// A round without requests.
+/// Creates a control round, which injects `faults` but sends no requests.
 pub(super) fn control(faults: Vec<FaultSpec>) -> Round {
     Case {
         faults,
@@ -91,7 +91,7 @@ impl<T: Testbed> Session<T> {
             let due = |all: &Vec<Request>| Vec::from_iter(all.iter().filter(|it| it.after == after).cloned());
             let mut due = Vec::from_iter(round.sequences.iter().map(due).enumerate());
             due.retain(|it| !it.1.is_empty());
-            // The next fault could repair what the last one broke.
+            // Probe before the next fault, because that fault could repair what the last one broke.
             let must_probe =
                 is_search && after < round.faults.len() && self.witnesses.has_unconfirmed(Scope::Keys);
             if after == 0 || !due.is_empty() || must_probe {
@@ -189,10 +189,11 @@ impl<T: Testbed> Session<T> {
         Ok(self.ledger.dump(&self.options.nodes[node], dump))
     }
 
-    /// How long the dumps must stay unchanged even if they agree. A baseline is what later dumps must equal.
+    /// How long the dumps must stay unchanged before the comparison ends, even if they already agree. `is_baseline`
+    /// means that later dumps will be compared with these.
     ///
-    /// Waiting lets a store save what it has only in memory. So the default of `settle` applies to a baseline only
-    /// once the store has been seen to apply requests late.
+    /// Waiting gives a store time to persist data that it has only in memory, which could hide a bug. So unless the
+    /// system file sets `settle`, a baseline waits for it only once the store is known to apply requests late.
     fn least_stable_time(&self, follows_requests: bool, is_baseline: bool) -> Option<Duration> {
         let (options, round) = (&self.options, self.keys.0);
         let is_late = options.has_settle || self.applies_late || self.testbed.has_queued();
@@ -213,7 +214,8 @@ impl<T: Testbed> Session<T> {
         };
         let (settle, started) = (self.options.settle, self.testbed.now());
         let (mut stable_since, mut own_changes) = (None::<Duration>, 0);
-        // After a fault, the nodes whose data was readable before it and has not been since.
+        // For each node, whether all of its dumps have failed since the fault. All false unless this comparison
+        // directly follows a fault.
         let mut unread = vec![after > 0 && !follows_requests; self.options.nodes.len()];
         loop {
             let (polled, mut obstacle) = (self.testbed.now(), None);

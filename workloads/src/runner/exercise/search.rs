@@ -9,7 +9,7 @@ use super::round::{Session, control};
 use super::testbed::Testbed;
 use crate::exercise::{IDLE, LARGEST_DUMP, Request, Round, Script, Sequences};
 
-/// The most sequences of the last round.
+/// The maximum number of sequences in the final round, which has no faults.
 const CLOSING: usize = 10;
 
 impl<T: Testbed> Session<T> {
@@ -41,10 +41,11 @@ impl<T: Testbed> Session<T> {
             } else {
                 options.time_limit
             };
-            // A dump of the whole store grows with each round.
+            // Stop before the dump gets too large: a dump of the whole store grows with each round.
             let is_full = pass > 0 && self.dump_size > LARGEST_DUMP / 2;
             let is_over = self.testbed.now() > limit || is_full || options.ops.is_some_and(|ops| sent >= ops);
-            // Without keys, a difference would show in all later rounds, and hide any other.
+            // If the dumps name no keys, stop at the first difference. It would recur in all later rounds, and hide any
+            // other.
             let is_spoilt = !self.ledger.differences.is_empty() && !self.ledger.has_keys;
             if is_over && sent > 0 || is_spoilt || !self.ledger.unstable.is_empty() {
                 break;
@@ -78,7 +79,8 @@ impl<T: Testbed> Session<T> {
             requests[cut..]
                 .iter_mut()
                 .for_each(|it| it.after = round.faults.len());
-            // One request for the whole store, such as a checkpoint, can hide the differences of all sequences.
+            // In every second round, drop the requests without a key. A single whole-store request, such as a
+            // checkpoint, can hide the differences of all sequences.
             if count > 1 && (pass + turn) % 2 == 1 {
                 requests.retain(Request::has_key);
             }
@@ -96,7 +98,8 @@ impl<T: Testbed> Session<T> {
         round
     }
 
-    /// Repeats the faults of each new difference that belongs to no key, to see whether it needs any request.
+    /// For each new difference that belongs to no key, repeats its round's faults without any requests. This shows
+    /// whether the faults alone cause the difference.
     pub(super) async fn control_unowned_fields(&mut self) -> Result<()> {
         let mut rounds = Vec::new();
         for difference in self.ledger.differences.iter().filter(|it| !it.has_key()) {

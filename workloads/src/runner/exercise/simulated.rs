@@ -1,6 +1,7 @@
 //! A simulated store with switchable bugs and quirks, on a virtual clock.
 //!
-//! Its requests are `OP KEY WORD`. Each node's state is what its log gives, so a bug changes how the log is replayed.
+//! Requests have the form `OP KEY WORD`. A node's state is computed by replaying the log of writes, so a data bug is
+//! simulated by changing the replay.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +15,7 @@ use super::testbed::{Injection, Testbed};
 use crate::analysis::Note;
 use crate::exercise::{DUMP, Dump, DumpRules, EXERCISE, Mark, Owner, REQUEST, Request, Response, render};
 
-/// `append` and `tag` require a value, and `motd` has no key.
+/// The request templates. `append` and `tag` fail unless the key already has a value, and `motd` has no key.
 pub(super) const TEMPLATES: [&str; 6] = [
     "set {key} {word}",
     "append {key} {word}",
@@ -26,7 +27,7 @@ pub(super) const TEMPLATES: [&str; 6] = [
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Bug {
-    /// A restart changes the argument of the operation, if it ends with this text.
+    /// `Mangles(op, suffix)`: a restart corrupts the word of each earlier `op` request whose word ends with `suffix`.
     Mangles(&'static str, &'static str),
     /// Like `Mangles`, but only on the last node and without a restart.
     ReplicaMangles(&'static str, &'static str),
@@ -42,23 +43,23 @@ pub(super) enum Bug {
     Hangs(usize),
 }
 
-/// What a correct store may do.
+/// Behaviors that are allowed in a correct store, and must not cause a finding.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Quirks {
-    /// Every 25th write, and those behind it, take this long to show.
+    /// Every 25th write takes this long to become visible, and holds up the writes after it.
     pub(super) stall: Duration,
-    /// It refuses requests and dumps for this long after a restart.
+    /// The store refuses requests and dumps for this long after a restart.
     pub(super) loading: Duration,
-    /// One request in this many times out, and takes effect.
+    /// One request in this many times out, but still takes effect.
     pub(super) timeouts: Option<usize>,
-    /// Its dump also has a digest of all values.
+    /// Whether the dump also includes a digest of all values.
     pub(super) has_digest: bool,
 }
 
 struct Write {
     words: Vec<String>,
     shows_at: Duration,
-    /// The number of faults before it.
+    /// The number of faults that were injected before this write.
     faults: usize,
 }
 
@@ -136,7 +137,7 @@ impl Simulated {
         self.events.push(event);
     }
 
-    /// `end` has the fields of the completion that differ from those of the invocation.
+    /// Records an invocation and its completion. `end` holds the fields in which the completion differs.
     fn record_operation(&mut self, node: usize, f: &str, key: &str, value: Json, end: &Json) {
         let (process, node) = (self.events.len(), format!("n{}", node + 1));
         let mut event =

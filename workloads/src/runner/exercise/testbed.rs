@@ -18,8 +18,8 @@ pub(super) enum Injection {
     NotReady { node: String, error: String },
 }
 
-/// A cluster and its history. Nodes are identified by index. A `keys` argument is a pair of a round's number and its
-/// number of sequences.
+/// A cluster and its history. Nodes are identified by index. A `keys` argument selects the keys of one round: it holds
+/// the round's number and a count of sequences, in which markers and probes may be included.
 pub(super) trait Testbed {
     /// The time on the history's clock.
     fn now(&self) -> Duration;
@@ -35,19 +35,19 @@ pub(super) trait Testbed {
     /// The node that should get the requests, if the system reports one.
     async fn leader(&mut self) -> Result<Option<usize>>;
 
-    /// Sends the sequences concurrently. Each ends at a request with an unknown outcome. The responses are in the
-    /// order of their arrival.
+    /// Sends the sequences concurrently. A sequence stops early if one of its requests has an unknown outcome. Returns
+    /// the responses in order of arrival.
     async fn send(&mut self, node: usize, sequences: Vec<(Owner, Vec<Request>)>) -> Result<Vec<Response>>;
 
-    /// A node's state, and the size of that in bytes.
+    /// Returns a dump of the node's state, and the dump's size in bytes.
     async fn dump(&mut self, node: usize, keys: (usize, usize)) -> Result<(Dump, usize), String>;
 
     /// Injects a fault, undoes it, and waits at most `limit` for the nodes.
     async fn inject(&mut self, fault: &FaultSpec, writer: usize, limit: Duration) -> Result<Injection>;
 
-    /// Sends the requests of `clear`.
+    /// Sends the system file's `clear` requests, which remove the data of a round.
     async fn clear(&mut self, node: usize, keys: (usize, usize));
 
-    /// Whether the store has responded that it applies a request later.
+    /// Whether any response has said that the request was queued, to be applied later.
     fn has_queued(&self) -> bool;
 }

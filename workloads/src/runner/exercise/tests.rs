@@ -101,7 +101,7 @@ fn run(store: Simulated, known: &[String], seed: u64) -> Verdict {
     run_with(store, options, &TEMPLATES, seed)
 }
 
-/// `count` seeds, or more in a long run, each with a generator.
+/// Yields `count` seeds, each with a random number generator. The variable `EXERCISE_CASES` overrides `count`.
 fn seeds(count: u64) -> impl Iterator<Item = (u64, ChaCha12Rng)> {
     let count = std::env::var("EXERCISE_CASES").map_or(count, |it| it.parse().expect("a number"));
     (0..count).map(|seed| (seed, ChaCha12Rng::seed_from_u64(seed)))
@@ -128,7 +128,8 @@ fn correct_store_passes_however_slow() {
 #[test]
 fn store_that_stays_broken_after_any_fault_is_invalid() {
     for (seed, mut random) in seeds(16) {
-        // The search has one fault, or three. Each may be the last, or be followed by one that repairs the store.
+        // The search injects one fault or three. The fault that breaks the store may be the last one, or may be
+        // followed by one that repairs the store.
         let (fault, ops) = *[(1, 1), (1, 150), (2, 150), (3, 150)]
             .choose(&mut random)
             .expect("some");
@@ -152,7 +153,8 @@ fn store_that_stays_broken_after_any_fault_is_invalid() {
             ..options(&store)
         };
         let mut verdict = run_with(store, options, &TEMPLATES, seed);
-        // A request without a key is probed before the others, and so is reported alone.
+        // `motd` has no key, so it is probed first and gets a separate finding. Ignore that finding if the store
+        // refuses every request.
         verdict.new.retain(|it| !op.is_empty() || !it.contains("motd"));
         assert!(verdict.names(&signature) && verdict.new.len() == 1, "{verdict:?}");
     }
@@ -191,12 +193,12 @@ fn known_bug_is_accepted_alone_and_hides_no_other() {
     ];
     for (seed, mut random) in seeds(8) {
         let (first, second) = loop {
-            // The hardest pair: the second bug has the field of the first, and needs its request.
+            // Always test the hardest pair: both bugs change the same field, and `append` needs an earlier `set`.
             if seed < 3 {
                 break (bugs[0], bugs[2]);
             }
             let [first, second] = [(); 2].map(|()| *bugs.choose(&mut random).expect("some"));
-            // After a `set` that always changes the value, a change by `append` cannot be seen.
+            // Skip the pair in which every `set` is corrupted, because that hides the corruption of `append`.
             if first.0 != second.0 && !BTreeSet::from([first, second]).is_superset(&[bugs[1], bugs[2]].into())
             {
                 break (first, second);

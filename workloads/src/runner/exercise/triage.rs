@@ -1,4 +1,5 @@
-//! Shrinks the differences of a run until each is explained by a short sequence, whose last request is its culprit.
+//! Shrinks each difference of a run to a short sequence that reproduces it. The last request of that sequence is called
+//! the culprit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,20 +12,20 @@ use super::testbed::Testbed;
 use crate::exercise::{Case, Difference, IDLE, Purpose, Round, Shrinker};
 use crate::finding::Finding;
 
-/// No further shrinking starts this long after the search. `workloads reduce` continues from there.
+/// The time budget for shrinking, counted from the end of the search. `workloads reduce` can shrink further.
 const SHRINKING: Duration = Duration::from_secs(60);
 /// Replaces `SHRINKING` if there are known bugs, because the verdict then depends on the result of shrinking.
 const SHRINKING_KNOWN: Duration = Duration::from_secs(180);
 /// Without known bugs, the culprits of only this many failing sequences are verified.
 const MOST_VERIFIED: usize = 60;
-/// The most unexplained sequences that are shrunk at once. One of them often explains the others.
+/// The maximum number of unexplained sequences to shrink at once. Shrinking one often explains the others.
 const MOST_UNEXPLAINED: usize = 3;
 
 #[derive(Default)]
 struct Progress {
-    /// The round, sequence and field of each difference that has had a shrinker.
+    /// The (round, sequence, field) of each difference that has already been considered for shrinking.
     shrunk: BTreeSet<(usize, Option<usize>, String)>,
-    /// The fields that differed in each case that was tried for a verification.
+    /// Maps the id of each case that has been tried to the fields that differed in it.
     tried: BTreeMap<String, BTreeSet<String>>,
 }
 
@@ -64,7 +65,8 @@ impl<T: Testbed> Session<T> {
                 self.run_shrinkers(shrinkers, deadline).await?;
                 continue;
             }
-            // A known bug must not excuse a sequence that merely contains its request.
+            // Retry the failing sequences without their culprits. A sequence that contains the culprit of a known bug
+            // may also trigger another bug.
             let stripped = if has_known {
                 self.ledger.without_culprits()
             } else {
@@ -80,7 +82,8 @@ impl<T: Testbed> Session<T> {
         !case.faults.iter().any(is_upgrade) && self.options.sequences > 1
     }
 
-    /// A shrinker for each new finding without a culprit, unless a control shows that its field changes by itself.
+    /// Creates a shrinker for each new finding that has no culprit yet. Skips a finding if a control round shows that
+    /// its field changes on its own.
     async fn shrinkers_of_findings(&mut self, progress: &mut Progress) -> Result<Vec<Shrinker>> {
         let (mut shrinkers, mut idle, mut wait) = (Vec::new(), control(Vec::new()), IDLE);
         for difference in self.ledger.findings() {
@@ -119,7 +122,8 @@ impl<T: Testbed> Session<T> {
             for field in difference.fields() {
                 let is_culprit =
                     |at: &usize| culprits.contains(&(field.clone(), case.requests[*at].name.clone()));
-                // The sequence up to each culprit, without it and with it.
+                // For each culprit, two prefixes of the sequence: one that ends just before it, and one that ends with
+                // it.
                 let steps = (0..case.requests.len()).filter(is_culprit);
                 let steps = Vec::from_iter(steps.map(|at| [case.start(at), case.start(at + 1)]));
                 if !steps.is_empty() && !self.is_known_for_any_request(difference, &case, &field) {
@@ -156,7 +160,7 @@ impl<T: Testbed> Session<T> {
         ))
     }
 
-    /// Whether a known bug accepts this field of a difference, whatever its culprit is.
+    /// Whether this field of the difference matches a known bug, no matter which request is the culprit.
     fn is_known_for_any_request(&self, difference: &Difference, case: &Case, field: &str) -> bool {
         let change = difference.changes.iter().find(|it| it.field() == field);
         change.is_some_and(|change| {
@@ -214,7 +218,7 @@ impl<T: Testbed> Session<T> {
         Ok(cases.len())
     }
 
-    /// The differences of each case. Those with the same faults share a round.
+    /// Runs the cases, and returns the differences found in each. Cases with the same faults share a round.
     async fn try_cases(&mut self, cases: &[Case], purpose: Purpose) -> Result<Vec<Vec<Difference>>> {
         let (mut results, mut left) = (vec![Vec::new(); cases.len()], Vec::from_iter(0..cases.len()));
         while let Some(first) = left.first() {

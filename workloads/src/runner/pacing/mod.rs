@@ -125,9 +125,9 @@ pub(super) struct Recovery {
     pub(super) has_timed_out: bool,
     pub(super) slowest: Option<Duration>,
     pub(super) slowest_failover: Option<Duration>,
-    /// The longest that one function or node has failed with no fault active, and then recovered.
+    /// The longest time that a single function or node kept failing, with no fault active, before it recovered.
     slowest_part: Option<Duration>,
-    /// The deadline by which a function or a node did not recover.
+    /// The recovery deadline that a function or a node has missed, if any.
     pub(super) overdue: Option<Duration>,
 }
 

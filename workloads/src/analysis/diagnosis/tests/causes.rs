@@ -1,4 +1,4 @@
-//! An example of every cause: what a single run says of it, and what experiments add.
+//! Tests an example run for every cause: what the run alone establishes, and what experiments add.
 
 use super::CauseKind::*;
 use super::*;

@@ -1,5 +1,6 @@
-//! Tracks the keys that keep failing after a heal, at nodes that serve other keys. A lost shard, a corrupt file or a
-//! lock that is never released looks like that, and the successes on other keys would hide it.
+//! Tracks the keys that keep failing after a heal, at nodes that serve other keys. This is the symptom of a lost shard,
+//! a corrupt file or a lock that is never released. Without per-key tracking, the successes on other keys would hide
+//! it.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -9,16 +10,19 @@ use checker::history::Nanos;
 use super::{Missing, Reply, Request, Scope};
 use crate::system::reply_status;
 
-/// A key that has not been served is part of an outage after this many failures.
+/// A key that has not succeeded in the current period counts as part of an outage after this many failures.
 const FAILURES: u32 = 2;
-/// The failing keys count as replaced once this many requests have gone to other keys.
+/// A failing key is forgotten once this many requests have followed its last failure, because the load has presumably
+/// moved on to other keys.
 const REPLACED_AFTER: u32 = 100;
 
-/// Statuses that may be about the key's value, such as one that has grown too large.
+/// HTTP statuses that may be caused by the key's value (one that is too large, for example), and so do not indicate an
+/// outage.
 const OF_A_VALUE: [u16; 5] = [400, 413, 414, 422, 431];
 
-/// The identity of a request's key, if the request can show whether that key is served. Most built-in functions and any
-/// of a user's own may block by design, or be refused because of the key's state.
+/// Returns a hash of `key`, or `None` if the request's outcome does not show whether the key is available. Requests are
+/// excluded if they may block by design or be refused because of the key's state, which applies to most built-in
+/// functions and to most errors of a user's own functions.
 pub(crate) fn tracked_key(
     f: &str,
     is_own: bool,
@@ -37,31 +41,32 @@ pub(crate) fn tracked_key(
     })
 }
 
-/// The reads or the writes of one period without faults, at one node or at all.
+/// Per-key outcomes of either the reads or the writes in one fault-free period, at one node or across all nodes.
 #[derive(Debug, Default)]
 pub(super) struct Keys<'a> {
     requests: u32,
     last_success: Nanos,
     served: HashSet<u64>,
-    /// The failures of each key that has not been served.
+    /// The number of failures of each key that has not succeeded in this period.
     failures: HashMap<u64, u32>,
-    /// The time for which such keys have been failing without any key recovering. It lasts while the load replaces
-    /// one failing key by another.
+    /// The current outage: a span in which keys that never succeeded keep failing, and none of them recovers. It
+    /// continues when the load moves from one failing key to another.
     outage: Option<Failing<'a>>,
     /// The keys in use whose last request failed.
     failing: BTreeMap<u64, Failing<'a>>,
 }
 
-/// Failures without a success in between.
+/// A series of failures with no success in between.
 #[derive(Debug, Clone, Copy)]
 struct Failing<'a> {
     missing: Missing<'a>,
-    /// The number of the last failed request.
+    /// The value of `Keys::requests` at the last failure.
     number: u32,
 }
 
 impl<'a> Keys<'a> {
-    /// `node_works` says whether the request's node has served its function since the last heal.
+    /// Records a request. Its failure counts only if `node_works`, which means that the node has served the request's
+    /// function since the last heal.
     pub(super) fn add(&mut self, scope: Scope, request: &Request<'a>, node_works: bool) {
         let Some(key) = request.key else { return };
         self.requests += 1;
@@ -82,7 +87,8 @@ impl<'a> Keys<'a> {
                 self.last_success = request.to;
                 self.served.insert(key);
                 self.failing.remove(&key);
-                // The store is flaky or recovering. Some keys of a flaky store fail every time by chance.
+                // A failing key has recovered, so the store is flaky or recovering, and the outage is over. In a flaky
+                // store, some other keys fail every time purely by chance.
                 if self.failures.remove(&key).is_some() {
                     self.outage = None;
                 }
@@ -110,8 +116,8 @@ impl<'a> Keys<'a> {
         self.outage.is_some()
     }
 
-    /// The longest of the failures that had begun at `checkpoint`. Another key must have been served during their second
-    /// half, since a node that has lost its leadership fails on every key.
+    /// Returns the earliest series of failures that had begun by `checkpoint`. A series counts only if another key
+    /// succeeded after its midpoint, because a node that has lost its leadership fails on every key.
     pub(super) fn missing(&self, checkpoint: Nanos) -> Option<Missing<'a>> {
         let all = self.outage.iter().chain(self.failing.values());
         let is_due = |it: &Missing<'_>| {

@@ -1,4 +1,5 @@
-//! The evidence that what worked before a fault works after it. After each heal:
+//! Tracks whether everything that worked before a fault works again after it. These conditions must hold after each
+//! heal:
 //!
 //! 1. Each function that ever succeeded must succeed again at some node.
 //! 2. Each node that ever served a read or redirected a client must respond again.
@@ -7,7 +8,8 @@
 //! 4. Reads and writes must not keep failing on some keys, while they succeed on others. If no request failed before the
 //!    first fault, this also holds for each node by itself.
 //!
-//! The runner keeps this evidence to know what to wait for, and the analysis rebuilds it from the history.
+//! The runner updates this evidence during the load to decide what to wait for. The analysis rebuilds it from the
+//! history.
 
 mod keys;
 
@@ -25,17 +27,18 @@ const FEW_ANSWERS: u32 = 3;
 /// Replaces `FEW_ANSWERS` after a failure. A node that cannot write may still report mismatches, so each failure also
 /// cancels two such responses.
 const MANY_ANSWERS: u32 = 20;
-/// After this many failures before the first fault, a node counts as one that does not serve the function.
+/// A node that fails a function this many times before the first fault, and never succeeds, is assumed not to serve it.
 const REFUSALS: u32 = 5;
 
-/// This many successes or failures in a row show that a node serves a function, or does not.
+/// The number of consecutive successes needed to conclude that a node serves a function, or of consecutive failures to
+/// conclude that it does not.
 const STEADY: u32 = 3;
 
-/// A node that only declines a function is failing once it has done so this often, and each other node has succeeded
-/// this often meanwhile, on average.
+/// A node's declines count as failures once it has declined a function this many times without a success, while the
+/// other nodes have succeeded this many times each, on average.
 pub(super) const MANY_DECLINES: usize = 12;
 
-/// What a request shows about its function.
+/// The outcome of a request, classified by what it shows about whether the function works.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reply {
     Success,
@@ -48,7 +51,8 @@ pub(crate) enum Reply {
 }
 
 impl Reply {
-    /// The reply to a request that ended with `error`. `may_decline` is for a definite failure of a user's own function.
+    /// Classifies a request that ended with `error`. `may_decline` is true if the request is a user's own function and
+    /// definitely failed.
     pub(crate) fn of_error(f: &str, error: &str, may_decline: bool) -> Self {
         match ErrorCode::of(error) {
             Some(ErrorCode::Elsewhere) => Self::Redirect,
@@ -69,7 +73,7 @@ impl Reply {
     }
 }
 
-/// Whether an error means that the node could not serve the request: it has such a status, or no connection worked.
+/// Whether an error means that the node was unavailable: HTTP status 408, 429 or 500 and above, or a connection error.
 fn is_unavailable(error: &str) -> bool {
     match reply_status(error) {
         Some((status, _)) => matches!(status, 408 | 429 | 500..),
@@ -79,7 +83,7 @@ fn is_unavailable(error: &str) -> bool {
     }
 }
 
-/// A function. Transactions that write and those that only read count as two.
+/// Identifies a function. Transactions that write and read-only transactions count as separate functions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Function<'a> {
     pub(crate) name: &'a str,
@@ -108,7 +112,7 @@ pub(crate) struct Request<'a> {
     pub(crate) reply: Reply,
 }
 
-/// The requests of one function at one node since the last heal.
+/// Tracks whether one function is working or failing at one node since the last heal.
 #[derive(Debug, Clone, Copy, Default)]
 struct Streak {
     /// The start of the last request which showed that the function works.
@@ -155,28 +159,30 @@ impl Streak {
     }
 }
 
-/// One function at one node.
+/// What is known about one function at one node.
 #[derive(Debug, Clone, Copy, Default)]
 struct Pair {
     /// The last fault-free period in which the function succeeded at this node.
     period: Option<usize>,
     has_succeeded: bool,
     has_redirected: bool,
-    /// When it first succeeded in that period, if it had kept failing before.
+    /// When the function first succeeded in that period. Set only if it had been failing repeatedly until then.
     resumed: Option<Nanos>,
-    /// Its successes before the first fault, and whether it also failed or redirected a client then.
+    /// The number of successes before the first fault. `has_failed_first` is whether any request failed or was
+    /// redirected in that time.
     first_successes: u32,
     has_failed_first: bool,
-    /// Its declines since its last success, and the successes of other nodes since the first of them.
+    /// The number of declines since the last success. `successes_elsewhere` counts the successes at other nodes since
+    /// the first of those declines.
     declines: usize,
     successes_elsewhere: usize,
-    /// The streak in which a redirect counts as a failure.
+    /// Tracks whether the node itself serves the function: a redirect counts as a failure.
     service: Streak,
-    /// The streak in which a redirect counts as a success.
+    /// Tracks whether the node responds properly: a redirect counts as a success.
     response: Streak,
 }
 
-/// Which of the module's conditions is not met.
+/// Identifies which of the conditions in the module documentation is not met.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scope {
     Function,
@@ -192,7 +198,7 @@ impl Scope {
     }
 }
 
-/// A function at a node, whose success would meet a condition that is not met yet.
+/// An unmet recovery condition, with a function and node at which a success would meet it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Missing<'a> {
     pub(crate) scope: Scope,
@@ -207,12 +213,12 @@ pub(crate) struct Missing<'a> {
 }
 
 impl Missing<'_> {
-    /// Whether it concerns one node or some keys, as opposed to a function that works nowhere.
+    /// Whether the problem affects only one node or some keys, rather than a function that works at no node.
     pub(crate) fn is_partial(&self) -> bool {
         self.scope != Scope::Function
     }
 
-    /// The requests that fail, such as `cas` or `set of some keys`.
+    /// Describes the failing requests for a message, such as `cas` or `set of some keys`.
     pub(crate) fn requests(&self) -> String {
         let keys = if self.scope.is_of_keys() {
             " of some keys"
@@ -227,7 +233,8 @@ impl Missing<'_> {
 #[derive(Debug, Default)]
 pub(crate) struct Evidence<'a> {
     pairs: BTreeMap<(Function<'a>, usize), Pair>,
-    /// The number of the current or next calm period. The first lasts until the first fault.
+    /// The index of the current fault-free period, or of the next one while a fault is active. Period 0 lasts until the
+    /// first fault.
     period: usize,
     is_disturbed: bool,
     healed: Nanos,
@@ -236,13 +243,14 @@ pub(crate) struct Evidence<'a> {
     reach: BTreeMap<Function<'a>, usize>,
     /// The functions that some node did not serve before the first fault.
     restricted: BTreeSet<Function<'a>>,
-    /// The keys of reads and of writes since the last heal.
+    /// Per-key outcomes since the last heal, across all nodes: index 0 for reads, and 1 for writes.
     keys: [Keys<'a>; 2],
-    /// The same for each node.
+    /// Like `keys`, but separately for each node.
     node_keys: BTreeMap<usize, [Keys<'a>; 2]>,
-    /// Whether a read, and a write, failed or was redirected before the first fault. A node may then own only some keys.
+    /// Whether any read (index 0) or write (index 1) failed or was redirected before the first fault. If so, each node
+    /// may own only some keys, so `node_keys` does not track that kind of request.
     has_refused: [bool; 2],
-    /// Whether some keys were failing before the first fault.
+    /// Whether some keys were already failing before the first fault. If so, outages in `keys` are not reported.
     has_dead_keys: bool,
 }
 
@@ -271,8 +279,9 @@ impl<'a> Evidence<'a> {
         self.period += 1;
     }
 
-    /// The functions and nodes that succeeded in this calm period, and then seem to have handed over to another node:
-    /// they kept failing, or never succeeded again once a node that had been failing began to.
+    /// Returns the (function, node) pairs that succeeded in this fault-free period, but then seem to have been replaced
+    /// by another node. Either the pair is now failing repeatedly, or it has not succeeded since another node that had
+    /// been failing began to succeed.
     fn replaced(&self) -> Vec<(Function<'a>, usize)> {
         let current = || {
             self.pairs
@@ -360,7 +369,8 @@ impl<'a> Evidence<'a> {
         }
     }
 
-    /// Before the first fault: whether more requests for the function `name` at `node` may show that every node serves it.
+    /// Whether the load should send more requests for the function `name` to `node`, to learn which nodes serve it.
+    /// Always false once the first fault has started.
     pub(crate) fn is_untried(&self, node: usize, name: &str) -> bool {
         let pairs = || {
             self.pairs
@@ -378,8 +388,9 @@ impl<'a> Evidence<'a> {
         self.period == 0 && (here.peek().is_none() || here.any(|(_, pair)| is_open(pair)))
     }
 
-    /// What has not been seen to work since the last heal, or was failing at `checkpoint` and has not worked since.
-    /// Later failures are ignored, because some function of a flaky system has always just failed.
+    /// Returns the unmet conditions: whatever has not worked since the last heal, or was failing at `checkpoint` and
+    /// has not worked since. Failures that began after `checkpoint` are ignored. Otherwise a flaky system, in which
+    /// some function has always just failed, would never count as recovered.
     pub(crate) fn missing(&self, checkpoint: Nanos) -> Vec<Missing<'a>> {
         let Some(healed) = self.healed() else {
             return Vec::new();
@@ -406,7 +417,8 @@ impl<'a> Evidence<'a> {
             } else {
                 let is_everywhere =
                     self.reach.get(&function) == Some(&nodes.len()) && !self.restricted.contains(&function);
-                // If another node has begun to serve the function, it may have replaced one of these.
+                // Require the function at each node that served it before the first fault, unless another node has
+                // since begun to serve it. That node may have replaced one of them.
                 let servers = || pairs().filter(|(_, pair)| pair.has_succeeded);
                 let is_shared = servers().count() > 1
                     && servers().all(|(_, pair)| pair.first_successes >= STEADY && !pair.has_failed_first);
@@ -420,7 +432,7 @@ impl<'a> Evidence<'a> {
             let pairs = || self.pairs.iter().filter(|((_, at), _)| *at == node);
             if !pairs().any(|(_, pair)| pair.response.holds(checkpoint)) {
                 let worked = pairs().filter_map(|(_, pair)| pair.response.worked).max();
-                // A former leader may refuse writes for good.
+                // Require only reads and redirected functions, because a former leader may refuse writes permanently.
                 for (key, pair) in pairs() {
                     if pair.has_redirected || pair.has_succeeded && !key.0.writes {
                         push(Scope::Node, *key, &pair.response, worked);
