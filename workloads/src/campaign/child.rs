@@ -43,7 +43,7 @@ pub struct Attempts {
     signals: watch::Receiver<u32>,
     /// Whether to print an occasional progress line during a long run when the output is not a terminal.
     pub(super) has_heartbeat: bool,
-    /// The command's `--jobs`.
+    /// The value of `--jobs`, which limits how many clusters run at once.
     pub(super) jobs: Jobs,
 }
 
@@ -188,7 +188,7 @@ impl Attempts {
             .read(&links))
     }
 
-    /// Starts a run. It is killed when the calling thread exits.
+    /// Starts a run as a child process. The child is killed when the calling thread exits.
     pub(super) fn spawn(&self, job: &Job, links: &Links) -> Result<Child> {
         // Remove the links to an earlier run, so that it is not mistaken for this one.
         links.remove()?;
@@ -238,7 +238,7 @@ pub(super) struct Child {
     job: Job,
     links: Links,
     signals: watch::Receiver<u32>,
-    /// Kills the run.
+    /// Notify this to kill the run's process.
     pub(super) kill: Arc<Notify>,
 }
 
@@ -248,7 +248,7 @@ pub(super) struct Exit {
     last_words: String,
     took: Duration,
     pub(super) at: Instant,
-    /// Whether the command had received a termination signal by then.
+    /// Whether the parent command had received a termination signal by the time the run exited.
     pub(super) is_interrupted: bool,
 }
 
@@ -265,7 +265,7 @@ impl Exit {
             .iter()
             .find_map(|name| fs::canonicalize(links.path(name)).ok());
         if links.slot.is_some() {
-            // The slot's next run reports a link that cannot be removed.
+            // An error can be ignored here: the next run in this slot removes the links again, and reports any failure.
             let _ = links.remove();
         }
         let results = match (&folder, code) {
@@ -299,7 +299,7 @@ impl Child {
         self.process.id().unwrap_or_default()
     }
 
-    /// Waits for the run's end, and enforces its limits. `said` is called with each line of its standard output.
+    /// Waits for the run to exit, enforcing its time limits. Calls `said` with each line of its standard output.
     pub(super) async fn follow(self, mut said: impl FnMut(&str)) -> Result<Exit> {
         let Self {
             process: mut child,

@@ -1,4 +1,4 @@
-//! A run to start, and the flag that says how many may run at once.
+//! The description of a run to start, and the `--jobs` flag, which limits how many run at once.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -18,13 +18,13 @@ pub(crate) struct Job {
     pub(crate) estimate: Duration,
     /// The time after which it counts as hung and is killed.
     pub(crate) timeout: Duration,
-    /// How long its cluster may take to start, if less than usual.
+    /// A shorter time limit for starting the run's cluster. `None` keeps the usual limit.
     pub(crate) start_limit: Option<Duration>,
-    /// When it is stopped as by Ctrl-C. What it has done by then is checked and recorded.
+    /// When to stop the run early, as Ctrl-C would. The history up to that point is still checked and recorded.
     pub(crate) stop: Option<Stop>,
     /// A file for its standard output.
     pub(crate) log: Option<PathBuf>,
-    /// Its results directory, if that is not the executor's.
+    /// The run's results directory. `None` uses the executor's.
     pub(crate) store: Option<PathBuf>,
 }
 

@@ -86,7 +86,8 @@ fn run_controls(arguments: &[String], request: &Request, attempts: &Attempts) ->
             .into_iter()
             .filter(|it| !original.faults().contains(it));
         new.all(|fault| {
-            // That workload compares an idle store across a fault, and has no use for a pause.
+            // Do not add a pause to the `exercise` workload, which only compares an idle store before and after a
+            // fault.
             let is_refused = config.workload == AnyWorkload::Exercise && fault.kind.name() == "pause";
             !is_refused && is_in_scope(&config.system, fault) && cluster.cannot(fault).is_none()
         })

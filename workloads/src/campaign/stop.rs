@@ -22,13 +22,13 @@ pub(crate) enum Stop {
 }
 
 impl Stop {
-    /// The earliest instant.
+    /// The earliest time at which the run may be stopped.
     pub(super) fn at(self) -> Instant {
         let (Self::At(at) | Self::UnlessRecording { at, .. }) = self;
         at
     }
 
-    /// Waits until the run with these links is to be stopped.
+    /// Waits until it is time to stop the run. `links` locates the run's history.
     pub(super) async fn due(self, links: Links) {
         sleep_until(self.at().into()).await;
         // The link is removed when the history is complete.

@@ -1,4 +1,4 @@
-//! The flags and examples of `-h`.
+//! Selects the flags and examples that the short help (`-h`) shows for each command.
 
 use short_help::ShortHelp;
 

@@ -36,7 +36,7 @@ pub(crate) struct Exerciser {
     /// The working directory of shell commands.
     here: PathBuf,
     nodes: usize,
-    /// By the template of each dump request that is sent for each key.
+    /// Tracks whether each per-key dump request has ever returned data, indexed by the request's template.
     yields: Mutex<BTreeMap<String, Yield>>,
     has_queued: AtomicBool,
 }
@@ -58,12 +58,13 @@ impl Exerciser {
         (self.table).parser(&self.system, self.nodes, self.system.client.is_some())
     }
 
-    /// Whether the store has responded with 202, and so applies requests after its response.
+    /// Whether the store has ever responded with HTTP 202, which means that it may apply a request after responding.
     pub(crate) fn has_queued(&self) -> bool {
         self.has_queued.load(Ordering::Relaxed)
     }
 
-    /// Why the dumps so far are incomplete, if one of their requests has only ever failed.
+    /// Returns a message if some dump request has been refused and has never returned data, which leaves the dumps
+    /// incomplete.
     pub(crate) fn failing_dump_request(&self) -> Option<String> {
         let Some(DumpSource::Requests(requests)) = &self.table.dump else {
             return None;

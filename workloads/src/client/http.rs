@@ -139,7 +139,7 @@ impl Http {
         request.build().map_err(|error| error.to_string())
     }
 
-    /// Like [`Transport::exchange`], with any method in place of the call's own.
+    /// Like [`Transport::exchange`], but sends the request with `method` instead of the method in `call`.
     pub(super) async fn exchange_as(
         &self,
         method: reqwest::Method,

@@ -691,7 +691,7 @@ impl Client {
         if let Some(Ok(index @ 1..)) = member.id.as_str().strip_prefix('n').map(str::parse::<usize>) {
             defaults = (defaults.text("index", index.to_string())).text("index0", (index - 1).to_string());
         }
-        // A param overrides a default of the same name, as older files expect.
+        // A param overrides a built-in placeholder of the same name, so that older system files keep working.
         let asked = (system
             .params
             .iter()
@@ -794,7 +794,8 @@ fn bind_params(system: &System) -> Bindings<'_> {
 
 fn bind<'a>(system: &'a System, operation: &Operation, invocation: &'a Invocation) -> Bindings<'a> {
     let encoding = system.values.encode;
-    // Outside a header, the id is sent with every operation. A store would take equal ids for retries.
+    // If `{request}` is used outside a header, it is sent with every operation. Give each operation a unique id,
+    // because the store would treat a repeated id as a retry.
     static NEXT_ID: AtomicU64 = AtomicU64::new(0);
     let name = match &invocation.repeat {
         Some(repeat) => repeat.name.clone(),

@@ -1,8 +1,8 @@
 //! The Redis (RESP) transport.
 //!
 //! A command's words are sent unchanged: `["SET", "{key}", "{value}"]`. The reply is converted to JSON, with nil as
-//! null. A server error becomes its message. `ASK`, with which Redis Cluster hands over one command while it moves a
-//! slot, is followed once. The router follows `MOVED`.
+//! null. A server error becomes its message. Redis Cluster uses `ASK` to redirect a single command while it moves a
+//! slot; this transport follows that redirect once. The router follows `MOVED`.
 
 use std::net::SocketAddr;
 
@@ -41,7 +41,8 @@ impl Redis {
         }
     }
 
-    /// Sends one command, after `ASKING` if `is_asking`. The inner error is the server's.
+    /// Sends one command, preceded by `ASKING` if `is_asking` is set. The outer error is a transport failure, and the
+    /// inner error comes from the server.
     async fn send(
         &self,
         node: SocketAddr,
@@ -147,7 +148,8 @@ mod tests {
     use super::*;
     use serde_json::json as j;
 
-    /// A server for one connection. It replies to `GET k` with `reply`, or after `ASKING` with `asked`.
+    /// Starts a mock server that accepts one connection. It responds to `GET k` with `reply`, or with `asked` if the
+    /// client has sent `ASKING`.
     async fn server(reply: String, asked: String) -> SocketAddr {
         use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0")

@@ -45,7 +45,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Whether a node reports a leader or, without a request for that, accepts a write. True if neither can be tried.
+    /// Whether the cluster appears to have a leader. Asks the nodes if the system file defines a leader request, and
+    /// otherwise tries a write. Returns true if neither check is possible.
     async fn may_have_leader(&self, system: &System, client: &Client) -> bool {
         if let Some(prober) = LeaderProber::of(system, client, &self.members) {
             return prober

@@ -363,7 +363,8 @@ struct Part<'a> {
 }
 
 impl Part<'_> {
-    /// Its program and arguments. The command of `[node]` gets the `further` ones at `{args...}`, or else at its end.
+    /// Builds the command line. For the command of `[node]`, the `further` arguments replace `{args...}`, or are
+    /// appended if it has no such placeholder.
     fn command_line(&self, further: &[String]) -> Vec<String> {
         let mut words = arguments(self.command, &self.bound.clone().json(ARGS, further.into()));
         if self.role.is_none() && !self.command.iter().any(|word| word.names(ARGS)) {

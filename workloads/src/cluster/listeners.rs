@@ -10,7 +10,8 @@ const USE_LOCALHOST: &str =
     "set `localhost = true` in [node], with a port for each node such as port = \"800{index}\"";
 
 impl Cluster {
-    /// Where `node` listens and which key to change, if its clients at `tried` or its peers cannot reach it.
+    /// If clients (which connect to `tried`) or peers cannot reach `node`, returns a message that says where the node
+    /// listens and which key of the system file to change.
     pub(crate) fn listening_advice(&self, node: &NodeId, tried: SocketAddr) -> Option<String> {
         let listening = nemesis::lab::internal::listening(&self.lab()?, node).ok()?;
         let fix = fix(&listening, tried, self.roles.ports.get(node)?)?;
@@ -19,7 +20,8 @@ impl Cluster {
     }
 }
 
-/// What to change for a node that is expected at `tried`, and to which the file gives the ports `declared`.
+/// Suggests a change that would make a node reachable. `tried` is the address that clients use, and `declared` holds
+/// the ports that the system file assigns to the node.
 fn fix(listening: &[SocketAddr], tried: SocketAddr, declared: &[u16]) -> Option<String> {
     let is_localhost = tried.ip().is_loopback();
     let is_reachable = |address: &SocketAddr| address.ip().is_unspecified() || address.ip() == tried.ip();

@@ -101,7 +101,8 @@ pub struct Cluster {
     roles: roles::Roles,
     /// The nodes that a wait found not ready, each with whether that wait ran out of time.
     absent: Mutex<BTreeMap<NodeId, bool>>,
-    /// Whether all nodes have been ready, which shows that the file has their addresses right.
+    /// Whether all nodes have been ready at least once. If so, their addresses are correct, and later readiness errors
+    /// omit the advice about addresses.
     was_ready: AtomicBool,
     operator: actions::Operator,
     /// The proxy in front of each node, if faults of the clients' connections are planned.
@@ -300,7 +301,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until one node is ready. `deadline` is the end of the time `within`.
+    /// Waits until `member` is ready. `within` is the total time allowed, and `deadline` is when that time expires.
     async fn await_member(
         &self,
         system: &System,

@@ -8,7 +8,7 @@ use nemesis::lab::address_of;
 
 use crate::system::{Bindings, SystemSpec};
 
-/// The address by which the others know the node at `place`.
+/// The IP address that other nodes use to reach the node at `place`.
 pub(super) fn address(system: &SystemSpec, place: usize) -> Ipv4Addr {
     match system.deployment.startup.localhost {
         true => Ipv4Addr::LOCALHOST,

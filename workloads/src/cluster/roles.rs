@@ -36,7 +36,8 @@ pub(super) struct Roles {
     pub(super) after_start: Mutex<Vec<(NodeId, Script)>>,
     /// The nodes that wait for their turn to start.
     pub(super) deferred: Mutex<Vec<NodeId>>,
-    /// Whether a `set` works before `[setup]`, and leaves a key that no workload will see.
+    /// Whether startup may send a test `set`. This requires that the write needs no `[setup]`, and that no workload can
+    /// see the extra key.
     pub(super) allows_extra_key: bool,
     /// The ports that the file gives to each node.
     pub(super) ports: BTreeMap<NodeId, Vec<u16>>,

@@ -21,7 +21,7 @@ impl Settings {
         self.load_through(|load| load)
     }
 
-    /// Like [`Self::load`], where the operations pass through `wrap` before they are timed.
+    /// Like [`Self::load`], but applies `wrap` to the load before its operations are scheduled.
     pub(crate) fn load_through(
         &self,
         wrap: impl FnOnce(Box<dyn Load>) -> Box<dyn Load>,

@@ -137,12 +137,13 @@ impl Settings {
         Self::for_system(SystemSpec::find(&args.system)?, args, options)
     }
 
-    /// Whether the user has specified the operations or their number, so that the run adds no reads between faults.
+    /// Whether the user has specified which operations to send, or how many. If so, the run adds no extra reads between
+    /// faults.
     pub(crate) fn is_shaped(&self) -> bool {
         self.ops.is_some() || !self.weights.is_empty() || !self.reserve.is_empty()
     }
 
-    /// The rate of the slowest phase, or else of the whole load.
+    /// The rate of the slowest phase, or the overall rate if the load has no phases.
     pub(crate) fn slowest_rate(&self) -> f64 {
         let rates = self.phases.iter().map(|phase| phase.rate);
         rates.reduce(f64::min).unwrap_or(self.rate)

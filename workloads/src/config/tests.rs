@@ -1,4 +1,4 @@
-//! Tests of the settings that flags and system files give.
+//! Tests of how settings are derived from flags and system files.
 
 use std::fs;
 

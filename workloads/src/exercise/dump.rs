@@ -63,7 +63,7 @@ impl Change {
         field.replace(['/', '*'], " ") + part
     }
 
-    /// The signature of a difference in its field, after any request.
+    /// A signature that identifies this change by its field alone, regardless of which request caused it.
     pub(crate) fn signature(&self) -> Signature {
         Signature::new(IncidentKind::StateDiffers.name()).with_message(&self.words())
     }
@@ -90,7 +90,8 @@ impl Change {
     }
 }
 
-/// What a dump request for each key has returned. A refusal may only mean that the key does not exist.
+/// Tracks whether a per-key dump request has ever returned data. A refusal alone is not a failure, because the key
+/// might not exist.
 #[derive(Debug, Default)]
 pub(crate) struct Yield {
     /// The first response, which is what an empty store returns. `Some(None)` means that the request was refused.
@@ -110,7 +111,7 @@ impl Yield {
         self.last_error = response.err().map(str::to_owned).or(self.last_error.take());
     }
 
-    /// Its last error, if it has been refused and has never shown any data.
+    /// Returns the last error if the request has been refused at least once and has never returned data.
     pub(crate) fn failure(&self) -> Option<&str> {
         self.last_error.as_deref().filter(|_| !self.has_data)
     }

@@ -12,7 +12,7 @@ use crate::finding::Signature;
 /// The most sequences that confirm a fix.
 const MOST_ORIGINALS: usize = 20;
 
-/// The differences that a finding explains.
+/// Describes which differences an existing finding explains, so that they are not reported again.
 struct Kind {
     fields: BTreeSet<String>,
     culprit: Option<String>,
@@ -40,7 +40,7 @@ impl Ledger {
         Some(self.case(difference)?.requests.pop()?.name)
     }
 
-    /// Each field of each shrunk difference, with its culprit.
+    /// Returns a (field, culprit request) pair for each field of each shrunk difference.
     pub(crate) fn culprits(&self) -> BTreeSet<(String, String)> {
         let shrunk = self
             .differences
@@ -85,7 +85,7 @@ impl Ledger {
         all
     }
 
-    /// The requests that preceded a difference, on its keys.
+    /// The requests that were sent to a difference's keys before the difference was seen.
     fn requests(&self, difference: &Difference) -> Vec<Request> {
         let earlier = || {
             let owner = Owner::of(&difference.changes[0].path)?;
@@ -101,13 +101,15 @@ impl Ledger {
             .unwrap_or_default()
     }
 
-    /// The simplest difference of each kind, keeping only the changes that no simpler finding explains. A shrunk
-    /// finding explains changes to its fields in sequences that contain its culprit request, and a power failure if it
-    /// needs one. A finding that is not shrunk explains changes to its fields after any request.
+    /// Returns the simplest difference of each kind, keeping only the changes that no simpler finding explains. A
+    /// shrunk finding explains changes to its fields in any sequence that contains its culprit request. If the finding
+    /// needs a power failure, that sequence must follow one too. A finding that is not shrunk explains changes to its
+    /// fields after any request.
     pub(crate) fn findings(&self) -> Vec<Difference> {
         let mut all = self.stable_differences();
         all.sort_by_cached_key(|it| {
-            // Fields that also differ alone are separate bugs.
+            // Among unshrunk differences, take those with fewer fields first. A field that also differs on its own is
+            // then reported as a separate bug.
             let unshrunk = self
                 .culprit(it)
                 .is_none()
@@ -135,7 +137,8 @@ impl Ledger {
                 )
             };
             let mut changes = unexplained(&|name| requests.iter().any(|it| it.name == *name));
-            // A shrunk sequence needs its last request, even if it has the culprit of another finding too.
+            // Shrinking showed that this sequence needs its own culprit. Keep it even if it also contains another
+            // finding's culprit, unless a finding with the same culprit, or with none, explains one of its changes.
             if changes.is_empty() && culprit.is_some() {
                 changes = unexplained(&|name| Some(name) == culprit.as_ref());
                 if changes.len() < difference.changes.len() {

@@ -83,7 +83,7 @@ impl Difference {
 pub(crate) struct Ledger {
     pub(crate) rounds: Vec<Round>,
     pub(crate) differences: Vec<Difference>,
-    /// What has not recovered from a fault, and when that was concluded.
+    /// Everything that failed to recover from a fault, each with the time at which the failure was established.
     pub(crate) stuck: Vec<(Nanos, Stuck)>,
     /// The changes that controls have shown, by their fields.
     pub(crate) unstable: BTreeMap<String, Change>,
@@ -91,7 +91,7 @@ pub(crate) struct Ledger {
     pub(crate) compared: BTreeSet<Option<String>>,
     /// See [`super::Script::marker`].
     pub(crate) marker: Vec<Request>,
-    /// Whether some dump has named a key.
+    /// Whether any dump so far has contained a key.
     pub(crate) has_keys: bool,
     /// Whether some dump has had the keys of an earlier round.
     pub(crate) has_earlier_keys: bool,
@@ -369,7 +369,8 @@ impl Ledger {
         (found.into_values().collect(), behind)
     }
 
-    /// Markers and probes are never compared, and the keys of earlier rounds only during the search.
+    /// Whether the keys of `owner` are compared. The keys of markers and probes never are. Keys from earlier rounds are
+    /// compared only in search rounds, and only if they are not marked unreliable.
     fn is_compared(&self, owner: Owner) -> bool {
         match self.rounds.get(owner.round..) {
             Some([own, ..]) if owner.sequence >= own.sequences.len() => false,

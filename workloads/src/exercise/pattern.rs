@@ -26,9 +26,9 @@ const BUILT_IN: [(&str, &str); 3] = [
 ];
 const DEEPEST: usize = 32;
 const LARGEST_BLOB: usize = 16 << 20;
-/// The most bytes of a list of templates, with every use of a set of values written out.
+/// The maximum size in bytes of a list of templates, after every reference to a set of values is expanded.
 const LARGEST_EXPANSION: usize = 1 << 20;
-/// The most bytes of a request as it is sent, and the most blobs and encoded parts in it.
+/// The maximum size in bytes of a request as sent. The next constant limits its number of blobs and base64 parts.
 const LARGEST_REQUEST: usize = 64 << 20;
 const MOST_ENCODINGS: usize = 1000;
 
@@ -64,7 +64,7 @@ fn is_name(text: &str) -> bool {
     text.starts_with(char::is_alphabetic) && text.chars().all(|it| it.is_alphanumeric() || it == '_')
 }
 
-/// Parses templates, which share a limit on their size.
+/// Parses templates, and limits the total size of all the templates that it parses.
 pub(crate) struct Parser {
     values: ValueSets,
     /// The bytes that may still be parsed.
@@ -122,7 +122,7 @@ impl Parser {
         options.collect::<Result<_, _>>().map(Part::Choice)
     }
 
-    /// The choice that `{name}` stands for.
+    /// Resolves the placeholder `{name}`, normally to a choice among the values in the set of that name.
     fn set(&mut self, name: &str, depth: usize) -> Result<Part, String> {
         let set = match (self.values.get(name), BUILT_IN.iter().find(|it| it.0 == name)) {
             (Some(set), _) if set.is_empty() => return Err(format!("`values.{name:.100}` is empty")),
@@ -169,7 +169,7 @@ impl Parser {
 }
 
 impl Pattern {
-    /// The request that is the largest when it is sent.
+    /// Generates the request that would be largest once rendered for sending.
     fn largest(&self) -> String {
         let largest = |part: &Part| match part {
             Part::Text(text) => text.clone(),
@@ -251,7 +251,7 @@ impl Pattern {
 
 /// The approximate size in bytes of a generated request after [`render`] has expanded it.
 fn rendered_size(text: &str) -> usize {
-    // For each open brace, its place and the size before it.
+    // `open` has one entry per unclosed brace: the offset just after it, and the rendered size up to it.
     let (mut open, mut size) = (Vec::new(), 0_usize);
     for (at, byte) in text.bytes().enumerate() {
         if byte == b'{' {
@@ -271,7 +271,7 @@ fn rendered_size(text: &str) -> usize {
     size
 }
 
-/// Refuses a drawn request that is too large to send.
+/// Returns an error if a generated request is too large to send, or has too many encoded parts.
 pub(super) fn check_size(text: &str) -> Result<(), String> {
     if !text.contains("{b") && text.len() <= LARGEST_REQUEST {
         Ok(())

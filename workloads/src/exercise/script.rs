@@ -10,13 +10,13 @@ use serde::{Deserialize, Serialize};
 use super::pattern::check_size;
 use crate::finding::Signature;
 
-/// The limits of a script: its bytes, its rounds and its faults, and the sequences of a round.
+/// Limits on a script, in order: its size in bytes, its number of rounds and of faults, and the sequences per round.
 const LARGEST_SCRIPT: u64 = 64 << 20;
 const MOST_STEPS: usize = 10_000;
 const MOST_SEQUENCES: usize = u16::MAX as usize;
-/// The most bytes of a request's name, and of a fault as text.
+/// The maximum length in bytes of a request's name, and of a fault's text form.
 const LONGEST_NAME: usize = 1000;
-/// The most characters that a message quotes of a request or an error.
+/// Error messages abridge a quoted request or error that has more characters than this.
 const QUOTED: usize = 300;
 
 /// The result of `reduce`, in the run's folder.
@@ -82,13 +82,13 @@ pub(crate) struct Script {
 }
 
 impl Request {
-    /// Whether it acts on the keys of its sequence.
+    /// Whether the request uses keys that belong to its own sequence.
     pub(crate) fn has_key(&self) -> bool {
         self.text.contains("{prefix}") || self.text.contains("{id}")
     }
 }
 
-/// The start and the end of a long text.
+/// Shortens a long text to its start and end, joined by an ellipsis. A short text is returned unchanged.
 pub(crate) fn abridged(text: &str) -> String {
     let end = text.char_indices().rev().nth(QUOTED / 3).map_or(0, |(at, _)| at);
     match text.chars().nth(QUOTED) {
@@ -103,7 +103,7 @@ impl Case {
         serde_json::json!([self.faults, self.requests]).to_string()
     }
 
-    /// The signature, with its faults as those that the bug needs.
+    /// Returns `signature` with this case's faults recorded as the faults that the bug needs.
     pub(crate) fn needed_by(&self, signature: Signature) -> Signature {
         let labels = Vec::from_iter(self.faults.iter().map(FaultSpec::label));
         signature.needing(labels.iter().map(String::as_str))

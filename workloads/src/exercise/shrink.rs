@@ -34,7 +34,7 @@ impl Case {
         (self.faults.len(), harsher.count(), self.requests.len())
     }
 
-    /// Its first `length` requests, with all its faults.
+    /// Returns a copy of the case with only its first `length` requests, and all its faults.
     pub(crate) fn start(&self, length: usize) -> Self {
         self.keeping(|index, _| index < length)
     }

@@ -1,7 +1,7 @@
 //! Tracks which requests have worked, so that each can be required to work again after a fault.
 //!
-//! Most requests are accepted only in some states. A witness is a sequence that ended with an accepted request, and a
-//! probe repeats it on new keys.
+//! Most requests are accepted only in certain states. A *witness* of a request is a sequence that ended with that
+//! request being accepted. A *probe* repeats a witness on new keys, to test whether the request still works.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -12,11 +12,11 @@ use serde::{Deserialize, Serialize};
 use super::keys::{Owner, without_keys};
 use super::script::Request;
 
-/// The most witnesses that are kept of one request.
+/// The maximum number of witnesses kept for each request.
 pub(crate) const WITNESSES: usize = 3;
 /// A request counts as working once it has this many witnesses. A single success may be due to chance.
 const ENOUGH: usize = 2;
-/// The most texts and errors that are remembered of one request.
+/// The maximum number of texts, and of error kinds, remembered for each request.
 const REMEMBERED: usize = 1000;
 
 /// The result of sending a request.
@@ -25,7 +25,7 @@ pub(crate) struct Response {
     pub(crate) owner: Owner,
     pub(crate) request: Request,
     pub(crate) outcome: Outcome,
-    /// Empty if it was accepted.
+    /// The error message, or an empty string if the request was accepted.
     pub(crate) error: String,
 }
 
@@ -34,7 +34,7 @@ pub(crate) struct Response {
 pub(crate) enum Scope {
     /// The keys of its sequence.
     Keys,
-    /// State that all sequences share, so that a probe may find it changed.
+    /// State that all sequences share. Another sequence may have changed it by the time a probe runs.
     Store,
 }
 
@@ -86,32 +86,32 @@ impl fmt::Display for Stuck {
 pub(crate) struct Refusal {
     pub(crate) name: String,
     pub(crate) error: String,
-    /// Whether it began at a fault, with an error that the request had never got before.
+    /// Whether the refusals began after a fault, with an error that this request had never returned before.
     pub(crate) is_new: bool,
 }
 
-/// What is known of the requests with one name.
+/// What has been observed about all requests that share one name.
 #[derive(Debug, Default)]
 struct Record {
     /// The shortest witnesses, each from a different sequence.
     witnesses: Vec<(Owner, Vec<Request>)>,
     /// The accepted request texts that contain no key. A text counts as repeatable only after it was accepted twice.
     texts: BTreeSet<String>,
-    /// The [kinds](kind_of) of its errors while it worked.
+    /// The [kinds](kind_of) of error that the request returned while it still worked, and which are therefore normal.
     errors: BTreeSet<String>,
-    /// The last error, if the request has not been accepted since a fault or a new error. The string is empty until the
-    /// request has been sent again.
+    /// Set when a fault or a new kind of error puts the request in doubt, and cleared once it is accepted again. Holds
+    /// the latest error, or an empty string if the request has not been sent since.
     unconfirmed: Option<String>,
     /// The kind of the new error that made the request unconfirmed. `None` if a fault made it unconfirmed.
     novelty: Option<String>,
     is_abandoned: bool,
 }
 
-/// An error without its keys, ids and times.
+/// Strips keys, ids and times from an error message, so that errors of the same kind compare equal.
 fn kind_of(error: &str) -> String {
     let error = without_keys(error);
     let mut words = Vec::from_iter(error.split(|it: char| !it.is_alphanumeric()));
-    // A number of three digits may be a status.
+    // Drop words that contain digits, but keep those of three characters, which may be status codes.
     words.retain(|it| it.len() == 3 || it.len() > 1 && !it.contains(|it: char| it.is_ascii_digit()));
     format!("{:.300}", words.join(" "))
 }
@@ -120,7 +120,8 @@ fn kind_of(error: &str) -> String {
 pub(crate) struct Witnesses(BTreeMap<(Scope, String), Record>);
 
 impl Witnesses {
-    /// `earlier` are the requests that preceded it in its sequence, or `None` for a marker or a probe.
+    /// Records a response. `earlier` holds the preceding requests of its sequence, or is `None` for a marker or a
+    /// probe.
     pub(crate) fn observe(&mut self, response: &Response, earlier: Option<&[Request]>) {
         let Response {
             owner,
@@ -135,7 +136,8 @@ impl Witnesses {
         };
         let record = self.0.entry((scope, request.name.clone())).or_default();
         if *outcome != Outcome::Ok {
-            // A request that has timed out once is not expected to time out for good.
+            // Only a definite failure has a kind. Timeouts are never remembered as normal, so one earlier timeout does
+            // not excuse a request that later times out permanently.
             let kind = if *outcome == Outcome::Fail {
                 kind_of(error)
             } else {
@@ -185,7 +187,7 @@ impl Witnesses {
     pub(crate) fn require_again(&mut self) {
         for record in self.0.values_mut().filter(|it| it.has_worked()) {
             record.unconfirmed.get_or_insert_default();
-            // An error that began before the fault is not due to it.
+            // An error that first appeared before the fault was not caused by it, so remember it as normal.
             let novelty = record.novelty.take();
             record.remember(novelty);
         }
@@ -238,7 +240,7 @@ impl Witnesses {
         self.of(scope).filter_map(refusal).collect()
     }
 
-    /// Stops requiring the unconfirmed requests, which have been reported.
+    /// Stops requiring the unconfirmed requests to work again. Called after they have been reported.
     pub(crate) fn give_up(&mut self, scope: Scope) {
         for (_, record) in self.0.iter_mut().filter(|(key, _)| key.0 == scope) {
             record.is_abandoned |= record.unconfirmed.is_some();

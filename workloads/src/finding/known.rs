@@ -116,7 +116,8 @@ pub(crate) fn unseen_in_run(known: &[KnownBug], findings: &[Finding]) -> Vec<Str
     }
 }
 
-/// A note, if `bug` has accepted findings whose signatures name their place more exactly.
+/// Returns a warning if the known bug `bug` matched findings whose signatures have a more specific location, because it
+/// may then be accepting several different bugs.
 fn covered(bug: &Signature, findings: &[Finding]) -> Option<String> {
     let accepted = findings
         .iter()

@@ -16,12 +16,12 @@ pub(crate) const SLOT: &str = "ORDEAL_SLOT";
 #[derive(Debug, Clone)]
 pub(crate) struct Links {
     pub(crate) store: PathBuf,
-    /// Runs that share the results directory each have a slot, and links of their own, such as `latest.2`.
+    /// Distinguishes parallel runs that share a results directory. Each slot has its own links, such as `latest.2`.
     pub(crate) slot: Option<usize>,
 }
 
 impl Links {
-    /// The link `latest` or `current`.
+    /// The path of the link `name` (`latest` or `current`), with the slot as a suffix if there is one.
     pub(crate) fn path(&self, name: &str) -> PathBuf {
         (self.store).join(self.slot.map_or(name.to_owned(), |slot| format!("{name}.{slot}")))
     }
@@ -40,7 +40,7 @@ impl Links {
     }
 }
 
-/// The shared link of this name, and that of this process's slot if it has one.
+/// The link names that this process uses for `name`: `name` itself, and `name.SLOT` if the process has a slot.
 pub(crate) fn link_names(name: &str) -> impl Iterator<Item = String> {
     let slot = std::env::var(SLOT)
         .ok()
@@ -162,7 +162,7 @@ impl RunDir {
     /// Points the link `name` at this run. It is replaced by a rename, so that it is never missing.
     fn link(&self, name: &str) -> io::Result<()> {
         let target = self.path.strip_prefix(&self.root).unwrap_or(&self.path);
-        // Runs in different labs have the same process id.
+        // Include the run's name in the temporary link, because runs in different labs have the same process id.
         let run = self.path.file_name().unwrap_or_default().to_string_lossy();
         let aside = self.root.join(format!(".{name}.{}.{run}", std::process::id()));
         let _ = fs::remove_file(&aside);

@@ -114,7 +114,8 @@ pub(crate) fn packed_name(path: &Path) -> PathBuf {
     name.into()
 }
 
-/// Gives the `renamed` files of the bundle's `run`, and the folders above them, their real names.
+/// Renames the `renamed` files in the bundle folder `run`, and their parent folders, from their packed names back to
+/// their original names.
 fn restore_names(run: &Path, renamed: &BTreeSet<PathBuf>) -> Result<()> {
     let mut paths = Vec::from_iter(renamed.iter().flat_map(|path| path.ancestors()));
     // Shortest first, so that folders precede their contents. Also, one file's real name can equal the packed name of a

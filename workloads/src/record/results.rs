@@ -184,7 +184,8 @@ impl<Figures: DeserializeOwned + Default> Results<Figures> {
         vec![only]
     }
 
-    /// What the run has shown. The doubts of older results have no kind.
+    /// Returns the run's findings and doubts. Older results do not record the kind of a doubt, so theirs become
+    /// `Legacy`.
     pub(crate) fn assessment(&self) -> Assessment {
         let legacy = || {
             let undecided = self.valid == Validity::Unknown && self.doubts.is_empty();

@@ -131,7 +131,7 @@ impl ExerciseTable {
 /// A request of `[exercise]`, as a driver sends it.
 pub(crate) struct ExerciseCall {
     pub(crate) call: Call,
-    /// The HTTP method, which replaces that of `call`: [`Method`] has only four.
+    /// The HTTP method to send instead of the one in `call`, whose [`Method`] type can represent only four methods.
     pub(crate) method: Option<reqwest::Method>,
 }
 

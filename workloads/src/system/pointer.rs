@@ -126,7 +126,8 @@ impl TryFrom<String> for Pointer {
 }
 
 impl Pointer {
-    /// The same pointer, with `fill` applied to its path if that may have a placeholder.
+    /// Returns the pointer with `fill` applied to its path. A path without `{` has no placeholder, and is left as it
+    /// is.
     pub(super) fn map_path(&self, fill: impl FnOnce(&str) -> String) -> Cow<'_, Self> {
         if !self.path.contains('{') {
             return Cow::Borrowed(self);

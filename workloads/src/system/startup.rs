@@ -68,18 +68,19 @@ impl Startup {
         (self.port.iter().map(|port| ("port".to_owned(), port))).chain(further)
     }
 
-    /// The placeholders `port` and `port.NAME` of the node at `place`, with their values. `shared` is the port for
-    /// clients if all nodes have the same; that port comes first.
+    /// Returns the `port` and `port.NAME` placeholders of the node at `place`, with their values. The client port comes
+    /// first. It is `shared` unless the file gives each node its own.
     pub(crate) fn ports_at(&self, shared: u16, place: usize) -> Vec<(String, u16)> {
         let shared = self.port.is_none().then(|| ("port".to_owned(), shared));
-        // `require_ports` rejects a cluster in which a node lacks a port.
+        // The fallback to 0 is never used, because `require_ports` rejects a cluster in which a node lacks a port.
         let own = self
             .all_ports()
             .map(|(name, port)| (name, port.at(place).unwrap_or(0)));
         shared.into_iter().chain(own).collect()
     }
 
-    /// The number of nodes that a list of ports is written for.
+    /// The length of the shortest list of ports, which limits the number of nodes. `None` if no port is given as a
+    /// list.
     pub(super) fn listed_nodes(&self) -> Option<usize> {
         let lengths = self.all_ports().filter_map(|(_, port)| match port {
             Port::Listed(ports) => Some(ports.len()),

@@ -90,8 +90,8 @@ impl<'a> Bindings<'a> {
         filters.iter().fold(json, |json, filter| filter.encode(json))
     }
 
-    /// Replaces the bound placeholders in a name or a pointer by their values, which pass through `escape`. Such a text
-    /// is not a [`Template`]: all its other braces stay as they are.
+    /// Replaces each bound placeholder in a name or a pointer with its value, after applying `escape` to the value.
+    /// Unlike in a [`Template`], all other braces are left unchanged.
     pub(super) fn fill_name(&self, text: &str, escape: fn(String) -> String) -> String {
         let (mut filled, mut done) = (String::new(), 0);
         for (start, inner) in braced_names(text) {
@@ -182,14 +182,16 @@ impl Template {
             .collect()
     }
 
-    /// The arguments that this word of a command stands for. A word with a list, such as `--peer {peers...}`, is repeated
-    /// for each item, and its own spaces then separate arguments. Any other word is one argument.
+    /// Expands one word of a command into arguments. A word that contains a list placeholder, such as
+    /// `--peer {peers...}`, is repeated for each item and split at its literal spaces. Any other word becomes one
+    /// argument.
     pub(crate) fn fill_arguments(&self, bindings: &Bindings<'_>) -> Vec<String> {
         let mut lists = self.placeholders().filter(|name| name.ends_with("..."));
         let Some((name, items)) = lists.find_map(|name| Some((name, bindings.get(name)?.as_array()?))) else {
             return vec![self.fill(bindings)];
         };
-        // No argument can contain a null byte, so it can mark the spaces that separate.
+        // Mark the template's literal spaces with null bytes, which no argument can contain, so that spaces inside
+        // substituted values do not split an argument.
         let marked = Self(Vec::from_iter(self.0.iter().map(|part| match part {
             Part::Text(text) => Part::Text(text.replace(' ', "\0")),
             placeholder @ Part::Placeholder(..) => placeholder.clone(),

@@ -1,7 +1,7 @@
-//! Finds placeholders that nothing replaces, so that they would be sent or compared as they stand.
+//! Finds placeholders that nothing replaces, and that would therefore be sent or compared as literal text.
 //!
-//! In names, pointers and `contains`, braces need no escape and may be meant literally. So the doctor reports these
-//! placeholders, and a file that has them can still be read.
+//! In names, pointers and `contains`, braces need no escaping and may be meant literally. Such placeholders are
+//! therefore not an error when the file is loaded; the doctor reports them instead.
 
 use super::check::{LEADER_PLACEHOLDERS, special_placeholders};
 use super::operation::{BodyTemplate, CallTemplate, Operation};
@@ -67,7 +67,8 @@ impl Texts {
         texts
     }
 
-    /// Describes the first placeholder that would stay as it is, in a table whose placeholders are `known`.
+    /// Describes the first placeholder that would not be replaced. `known` lists the placeholders that the table
+    /// supports.
     fn problem(&self, known: &[&str]) -> Option<String> {
         let is_known = |name: &str| known.contains(&name) || name.starts_with("value.");
         let unknown = self.filled.iter().find_map(|text| {
@@ -84,7 +85,7 @@ impl Texts {
 }
 
 impl SystemSpec {
-    /// Each table that has such a placeholder, with a description of it.
+    /// Returns the name of each table that has an unreplaced placeholder, with a description of the problem.
     pub(crate) fn unfilled_placeholders(&self) -> Vec<(String, String)> {
         let mut tables: Vec<(String, Texts, Vec<&str>)> = Vec::new();
         let operations = self.operation.iter().map(|(name, operation)| {

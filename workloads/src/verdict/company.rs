@@ -3,7 +3,7 @@
 use super::{Assessment, DoubtKind, Grade};
 use crate::finding::{Finding, IncidentKind};
 
-/// The conditions of a finished run.
+/// Describes how a finished run shared the machine with other runs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Company {
     /// Whether another run of the command overlapped it.
@@ -20,11 +20,12 @@ pub(crate) enum Review {
     Accept,
     /// The run was inconclusive, perhaps because of the other runs. It is replaced by a repetition that runs alone.
     Repeat,
-    /// Its finding counts only if the run also fails alone. Otherwise it is inconclusive, and never a pass.
+    /// The run's finding counts only if it also fails when repeated alone. Otherwise the result is inconclusive, and
+    /// never a pass.
     Confirm,
 }
 
-/// How a command uses a run.
+/// What the command requires of a run, which affects whether the run must be repeated alone.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Demands {
     /// Whether a slow but correct system can fail the workload's check, as with a lease or a background job.
@@ -34,7 +35,7 @@ pub(crate) struct Demands {
 }
 
 impl Company {
-    /// `run` is `None` if it has no verdict.
+    /// Decides whether to accept a run's result or to repeat the run alone. `run` is `None` if it reached no verdict.
     pub(crate) fn review(self, run: Option<&Assessment>, demands: Demands) -> Review {
         let Some(run) = run.filter(|_| self.has_others) else {
             return if self.has_others {
@@ -51,7 +52,7 @@ impl Company {
                 .any(has_doubt);
         match run.grade() {
             Grade::Fail if new.all(|it| self.may_explain(it, demands)) => Review::Confirm,
-            // The kernel kills a process when the clusters together exhaust the memory.
+            // The kernel may have killed the node because the parallel clusters together ran out of memory.
             Grade::Inconclusive if has_doubt(DoubtKind::KilledFromOutside) => Review::Repeat,
             Grade::Inconclusive if prevents_pass && (self.is_starved || self.may_collide) => Review::Repeat,
             _ => Review::Accept,

@@ -69,7 +69,7 @@ impl DoubtKind {
         }
     }
 
-    /// Whether a run has this doubt merely because a bug stopped the system half-way.
+    /// Whether this kind of doubt can be a mere side effect of a bug that stopped the system partway through the run.
     pub(super) fn follows_from_a_stop(self) -> bool {
         matches!(
             self,

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// The result of a command. The worst comes first.
+/// The result of a command. The variants are ordered from worst to best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Grade {
     /// It found a new bug.
@@ -17,7 +17,8 @@ pub(crate) enum Grade {
 }
 
 impl Grade {
-    /// The grade of a command whose runs must all pass. Without a run it is inconclusive.
+    /// The grade of a command whose runs must all pass: the worst of their grades, or inconclusive if there are no
+    /// runs.
     pub(crate) fn of_all(runs: impl IntoIterator<Item = Self>) -> Self {
         runs.into_iter().min().unwrap_or(Self::Inconclusive)
     }
@@ -35,13 +36,13 @@ impl Grade {
         }
     }
 
-    /// The grade of a child process.
+    /// Converts a child process's exit code to a grade.
     pub(crate) fn of_exit_code(code: u8) -> Self {
         let mut grades = [Self::Pass, Self::Fail, Self::Inconclusive].into_iter();
         grades.find(|it| it.exit_code() == code).unwrap_or(Self::Broken)
     }
 
-    /// Jepsen's last lines, which scripts look for.
+    /// The last line that a command prints. It follows Jepsen's wording, because scripts search for it.
     pub(crate) fn last_line(self) -> &'static str {
         match self {
             Self::Pass => "Everything looks good! ヽ(‘ー`)ノ",
@@ -53,7 +54,8 @@ impl Grade {
         }
     }
 
-    /// The element of a JUnit test case. CI systems count an `error` as a failed test, and `skipped` as a passed one.
+    /// The XML element that reports this grade in a JUnit test case. CI systems count `error` as a failed test, and
+    /// `skipped` as a passed one.
     pub(crate) fn junit_tag(self) -> &'static str {
         match self {
             Self::Pass => "system-out",

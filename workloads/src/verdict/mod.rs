@@ -1,4 +1,4 @@
-//! The verdict of every command. It does no I/O and reads no clock.
+//! Decides the verdict of every command. This module does no I/O and reads no clock.
 //!
 //! A run or an exploration is reduced to an [`Assessment`], whose [`Grade`] alone gives the exit code, the last line,
 //! the JUnit tag and the level of an annotation. Commands with many runs apply one of three policies, which answer
@@ -50,7 +50,8 @@ impl Assessment {
         self.doubts.sort_by_key(|it| it.kind);
     }
 
-    /// The messages that reports list. They leave out an undecided check, which is their headline.
+    /// The messages of the doubts that reports list. An undecided check is omitted, because a report shows it as the
+    /// headline.
     pub(crate) fn listed_doubts(&self) -> Vec<String> {
         let listed = self
             .doubts
@@ -68,7 +69,7 @@ impl Assessment {
         });
     }
 
-    /// Known bugs do not fail a run, but it must still be conclusive.
+    /// Grades the run. Known bugs do not make it fail, but any doubt still makes it inconclusive.
     pub(crate) fn grade(&self) -> Grade {
         if self.findings.iter().any(|it| it.known.is_none()) {
             Grade::Fail

@@ -1,4 +1,5 @@
-//! The verdict of a hunt. Some plans are too harsh to give a conclusive run, so a few unknown runs still allow a pass.
+//! Decides the verdict of a hunt. Some fault plans are too harsh to give a conclusive result, so a hunt can pass even
+//! if some of its runs are inconclusive.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +8,7 @@ use super::{Assessment, DoubtKind, Grade};
 /// A search passes only if at least one run in this many has passed.
 const PASSES_OF: usize = 3;
 
-/// What one run means for its search.
+/// How one run affects the verdict of the search.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Contribution {
     NewBug,
@@ -16,9 +17,9 @@ pub(crate) enum Contribution {
     Pass,
     /// It ended while the system had not recovered.
     Unrecovered,
-    /// It failed beside other runs, but not alone.
+    /// The run failed while other runs were in progress, but did not fail when repeated on its own.
     Unconfirmed,
-    /// It may have broken a user's rule.
+    /// A user-defined rule reached no verdict, so the run may have violated it.
     RuleOpen,
     Inconclusive,
     Broken,
@@ -37,13 +38,13 @@ pub(crate) enum End {
 pub(crate) struct Search<'a> {
     /// Each run, with the families of the faults that took effect in it.
     pub(crate) runs: Vec<(Contribution, BTreeSet<&'a str>)>,
-    /// The exploration of crash states that the search had besides its runs.
+    /// The result of the search's `crash` stage, if it had one.
     pub(crate) crash_stage: Option<&'a Assessment>,
     pub(crate) has_faults: bool,
     pub(crate) end: End,
 }
 
-/// The verdict of a search with its reason. A number is the index of a run.
+/// The verdict of a search, with its reason. A variant's `usize` is the index of the run responsible.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Conclusion {
     Found(usize),
@@ -113,7 +114,8 @@ impl Search<'_> {
         self.runs.iter().filter(|(it, _)| *it == wanted).count()
     }
 
-    /// The families of the faults that took effect, but in no run that passed.
+    /// The fault families that took effect in some run, but never in a run that passed. Runs that hit a known bug are
+    /// ignored.
     pub(crate) fn undecided_faults(&self) -> Vec<&str> {
         let tried = self.faults(|it| it != Contribution::KnownBug);
         Vec::from_iter(&tried - &self.faults(|it| it == Contribution::Pass))

@@ -171,7 +171,8 @@ pub(super) fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
                 value => value.unwrap_or_default(),
             };
             Say::Over(match result(f, &invocation.value, &response) {
-                // Such a page shows nothing, so it must not count as a successful read.
+                // An empty page that reports more entries tells the checker nothing, so it must not count as a
+                // successful read.
                 Some(page) if page.to_json() == json!({"entries": [], "more": true}) => {
                     Outcome::fail("the page is empty, but the range continues")
                 }

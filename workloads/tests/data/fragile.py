@@ -71,14 +71,14 @@ for switch, mark, share in re.findall(r"([^\s:@]+)([:@]?)(\S*)", sys.argv[2]):
 OWN = Path(sys.argv[1])
 NODE, ADDRESSES, STRIKES = sys.argv[3:] or ["n1", "", os.devnull]
 MEMBERS = {f"n{number}": address for number, address in enumerate(ADDRESSES.split(","), 1) if address}
-# The run's folder is above the node's, and no fault reaches it.
+# With failover, the nodes share their data in the run's folder, which no fault affects.
 DATA = OWN.parent.parent / "shared" if "failover" in RATES else OWN
 DATA.mkdir(exist_ok=True)
 RESTARTED = (OWN / "started").exists()
 STARTED = time.monotonic()
 (OWN / "started").touch()
 PEER_PORT = 9000
-# The share of requests that get a wrong response under an effect that produces wrong responses.
+# The share of requests that an effect corrupts, for the effects that return wrong responses.
 RARE = 0.05
 lock = threading.Lock()
 writes = 0
@@ -234,7 +234,7 @@ def later(request: list[str], delay: float) -> None:
     threading.Thread(target=execute, args=[request, delay], daemon=True).start()
 
 
-# A function that has one of these effects has stopped working.
+# Each of these effects makes an operation stop working.
 
 
 @effect()
@@ -307,7 +307,7 @@ def blind(request, since):
     return execute(["set", request[1], request[-1]])
 
 
-# These are awkward, but break no promise.
+# These effects disrupt clients, but violate no guarantee.
 
 
 @effect(0.2)

@@ -1,4 +1,5 @@
-//! Stores as their READMEs start them: on localhost, with lists of peers and with `--join`; and the doctor's advice.
+//! Tests stores that start as a typical README describes (on localhost, with peer lists or `--join`), and the advice
+//! that the doctor gives about them.
 
 use std::fs;
 use std::path::Path;
@@ -95,7 +96,7 @@ fn nodes_bootstrap_and_join_only_when_they_are_new() {
         {"at": "200ms", "fault": {"fault": "kill", "target": "all"}, "lasting": "100ms", "recovery": "500ms"},
         {"at": "1500ms", "fault": {"fault": "wipe", "target": "n1"}, "lasting": "100ms", "recovery": "500ms"}]}"#;
     fs::write(dir.join("plan.json"), plan).unwrap();
-    // The mock ignores this flag, so that the wiped primary keeps running.
+    // Replace `--join` with a flag that the mock ignores. Otherwise the wiped primary would fail to join, and exit.
     let system = backups(dir, &[("\"--join\"", "\"--via\"")]);
     let flags = "--workload register --rate 50 --concurrency 3 --seed 1";
     let run = format!("run {system} {flags} --plan {}/plan.json", dir.display());

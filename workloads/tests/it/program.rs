@@ -15,7 +15,7 @@ pub(crate) fn workloads(dir: &Path) -> Command {
     command
         .args(["--default-signal=INT,QUIT,HUP", env!("CARGO_BIN_EXE_workloads")])
         .env("ORDEAL_STORE", dir.join("store"))
-        // Tests run side by side already, and most rely on the order of their runs.
+        // Run one cluster at a time: the tests already run in parallel, and most rely on the order of their runs.
         .env("ORDEAL_JOBS", "1")
         .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
         .stdin(Stdio::null());

@@ -1,4 +1,4 @@
-//! Matches the runs that were started ahead of their turn with those that are wanted now.
+//! Matches runs that were started speculatively to the runs that the search now requests.
 
 /// For each `wanted` run, takes the earliest run from `started` that matches it according to `is_same`. Unmatched runs
 /// stay in `started`. The matching ignores results, so it is not biased towards runs that fail early.

@@ -33,7 +33,7 @@ const CHECK_LIMIT: Duration = Duration::from_secs(8);
 /// A run is abandoned when it outlasts its load by this, and by three times as much as any finished run did. That
 /// doubles too.
 const OVERTIME: Duration = Duration::from_secs(25);
-/// The most milliseconds by which a varied run delays its faults.
+/// The maximum delay, in milliseconds, that a nonzero `variation` adds to a run's faults.
 const MOST_DELAY_MS: u64 = 1000;
 /// The prefix of the names of the runs' plan files.
 pub(crate) const CANDIDATE: &str = "candidate-";
@@ -66,7 +66,7 @@ impl From<Recipe> for Order {
 #[derive(Clone, PartialEq)]
 struct Terms {
     order: Order,
-    /// The recipe as it is run.
+    /// The order's recipe after adjustment, including any delay that its variation adds.
     recipe: Recipe,
     retries: u32,
     has_bursts: bool,
@@ -80,7 +80,8 @@ struct Started {
     plan: PathBuf,
 }
 
-/// Runs one recipe after another. It may start the likely next ones ahead of their turn.
+/// Runs recipes and returns their results in order. Recipes that are likely to be requested next may be started early,
+/// in parallel.
 pub(crate) struct LiveRunner<'a> {
     pub(crate) executor: Executor<'a>,
     pub(crate) config: &'a Settings,
@@ -100,7 +101,7 @@ pub(crate) struct LiveRunner<'a> {
     /// What each run with a verdict took in addition to its load.
     overtimes: Vec<Duration>,
     pool: Rc<RefCell<Pool<'a>>>,
-    /// The runs that were started ahead, oldest first.
+    /// The runs that were started before their results were requested, oldest first.
     ahead: Vec<Started>,
 }
 
@@ -115,7 +116,7 @@ impl<'a> LiveRunner<'a> {
         )
     }
 
-    /// A runner for another system, whose runs share the machine with this one's.
+    /// Creates a runner for another system. Both runners use the same pool, and so share its limit on parallel runs.
     pub(crate) fn beside(&self, config: &'a Settings) -> Self {
         Self::in_pool(self.pool.clone(), self.executor, config, self.symptoms.clone())
     }
@@ -190,12 +191,14 @@ impl<'a> LiveRunner<'a> {
         self.run_first(label, &[recipe.clone().into()], required)
     }
 
-    /// How many orders [`LiveRunner::run_first`] can use after the first. Short runs may end while a long one is awaited.
+    /// How many orders to pass to [`LiveRunner::run_first`] in addition to the first. This is twice the number of other
+    /// slots in the pool, because short runs may finish while the first is still running.
     pub(crate) fn lookahead(&self) -> usize {
         2 * (self.pool.borrow().width() - 1)
     }
 
-    /// Like [`LiveRunner::run`], for the first of the `orders`. The others are likely to follow, in this order.
+    /// Like [`LiveRunner::run`], but runs the first of `orders`. The rest are the orders expected next, which may be
+    /// started early if the pool has room.
     pub(in crate::campaign) fn run_first(
         &mut self,
         label: &str,
@@ -384,7 +387,8 @@ impl<'a> LiveRunner<'a> {
 
     fn review(&self, started: &Started, run: &Finished) -> Review {
         let mut assessment = run.ran.results.as_ref().map(Results::assessment);
-        // A run that accepts every bug in order to get past another symptom has still failed.
+        // A masked run treats every bug as known, so that another symptom cannot stop it. Review its findings as new
+        // ones, because the run has still failed.
         for finding in assessment.iter_mut().flat_map(|it| &mut it.findings) {
             finding.known.take_if(|_| started.terms.is_masked);
         }
@@ -423,7 +427,7 @@ impl<'a> LiveRunner<'a> {
         let must_wait = self.config.simulation.is_some()
             || self.symptoms.iter().any(Signature::is_stall)
             || self.config.own.is_some() && !order.short_wait;
-        // Only the lab can be killed without a trace.
+        // Only a run in the lab can be abandoned, because killing it leaves nothing behind.
         (self.config.is_in_lab() && !must_wait).then_some(OVERTIME.max(*self.overtimes.iter().max()? * 3))
     }
 }
@@ -445,7 +449,7 @@ pub(super) fn run_in_budget(executor: &Executor<'_>, job: Job, config: &Settings
     Ok(unless_late(executor, run).map(|it| it.ran))
 }
 
-/// The job, stopped at the end of the budget.
+/// Returns a copy of `job` that is stopped when the budget ends.
 fn in_budget(executor: &Executor<'_>, job: &Job, config: &Settings) -> Job {
     let left = (executor.deadline.filter(|_| config.is_in_lab()))
         .map(|it| it.saturating_duration_since(Instant::now()));
@@ -456,7 +460,7 @@ fn in_budget(executor: &Executor<'_>, job: &Job, config: &Settings) -> Job {
     }
 }
 
-/// Deletes a run that the end of the budget has stopped, unless it is invalid.
+/// Returns `run`, unless it finished after the budget ended and is not invalid. Such a run is deleted.
 fn unless_late(executor: &Executor<'_>, mut run: Option<Finished>) -> Option<Finished> {
     let is_late =
         |run: &mut Finished| executor.deadline.is_some_and(|it| it <= run.at) && run.ran.code != Some(1);

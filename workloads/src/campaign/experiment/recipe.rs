@@ -143,7 +143,7 @@ impl Recipe {
         recipe
     }
 
-    /// The recipe with all its faults later by `delay`.
+    /// Returns a copy of the recipe in which every fault starts `delay` later, and the plan is that much longer.
     pub(crate) fn delayed(&self, delay: Duration) -> Self {
         let mut recipe = self.clone();
         recipe.plan.steps.iter_mut().for_each(|step| step.at.0 += delay);

@@ -13,7 +13,7 @@ use crate::crash::{FindingResult, Summary, unsupported};
 use crate::verdict::company::{Demands, Review};
 use crate::verdict::{Assessment, DoubtKind};
 
-/// The stage gets the hunt's budget divided by this, and twice as much if other runs continue beside it.
+/// The stage's budget is the hunt's budget divided by this. It is doubled if other runs execute in parallel.
 const SHARE: u32 = 5;
 /// The stage is skipped if its share is below the first limit, and never gets more than the second.
 const LIMITS: (Duration, Duration) = (Duration::from_secs(6), Duration::from_secs(60));
@@ -21,13 +21,13 @@ const LIMITS: (Duration, Duration) = (Duration::from_secs(6), Duration::from_sec
 const GRACE: Duration = Duration::from_secs(15);
 /// The stage's results directory, inside the hunt's.
 const FOLDER: &str = "crash";
-/// The file in it that says how long the hunt had searched when the stage began, in seconds.
+/// The file in the stage's directory that records how many seconds into the hunt the stage began.
 const BEGAN: &str = "began";
 /// The lower and upper limits for a shortened load. Checking a crash state takes one start of the store. If the budget
 /// allows fewer starts than the upper limit, the load has one write per start, but no fewer than the lower limit. A
 /// longer load would leave most of its calls unchecked.
 const FEW_WRITES: (u32, u32) = (16, 64);
-/// The finding that a slow start can cause.
+/// The kind of finding that a slow start of the store can cause even if the store has no bug.
 const DOES_NOT_OPEN: &str = "does-not-open";
 
 /// The part of `crash.json` that a hunt reports.
@@ -44,18 +44,18 @@ pub(super) struct CrashStage {
     pub(super) assessment: Assessment,
 }
 
-/// The stage of a hunt, before it has run.
+/// A `crash` stage that the hunt has planned but not yet run.
 #[derive(Debug)]
 pub(super) struct Planned {
     arguments: Vec<String>,
     /// The hunt's budget.
     budget: Duration,
-    /// Whether the hunt's runs have a single node too. The stage then comes first, and must reach a verdict.
+    /// Whether the hunt's other runs also use a single node. If so, the stage runs first and must reach a verdict.
     pub(super) is_main: bool,
 }
 
 impl Planned {
-    /// `None` if the system or the user's flags rule the stage out.
+    /// Plans the stage. Returns `None` if the system does not support it, or the user's flags exclude it.
     pub(super) fn new(args: &HuntArgs, typed: &Flags, space: &Space) -> Option<Self> {
         let config = &space.config;
         let has = |flags: &[&str]| flags.iter().any(|flag| typed.contains_key(*flag));
@@ -93,8 +93,9 @@ impl Planned {
         })
     }
 
-    /// The stage's run, if it is due while the hunt has this much time `left` and runs `width` clusters at once. `startup`
-    /// is `None` until a run has measured it.
+    /// Returns the job that runs the stage, or `None` if the stage should not start now. `left` is the hunt's remaining
+    /// budget, and `width` is the number of clusters that run at once. `startup` is the store's startup time, or `None`
+    /// if no run has measured it yet.
     pub(super) fn job(
         &self,
         out: &Path,
@@ -139,7 +140,8 @@ impl CrashStage {
         Self::summary(out).is_some_and(|(_, it)| !it.findings.is_empty() || is_whole(&it))
     }
 
-    /// A stage that other runs may have disturbed is repeated alone, unless it only ran out of time.
+    /// Decides whether to accept the stage's result, or to repeat the stage alone because parallel runs may have
+    /// disturbed it. A stage that merely ran out of time is not repeated.
     pub(super) fn review(out: &Path, run: &Finished) -> Review {
         let Some(Self { assessment, .. }) = Self::read(out) else {
             return Review::Accept;
@@ -198,7 +200,7 @@ impl CrashStage {
         let _ = std::fs::remove_dir_all(out.join(FOLDER));
     }
 
-    /// Its first new finding, or else why it is inconclusive.
+    /// Describes the stage's first new finding or, if it has none, the reason why the stage is inconclusive.
     pub(super) fn problem(&self) -> Option<String> {
         let new = self.findings.iter().find(|finding| finding.known.is_none());
         new.map(|it| format!("{}; see {}", it.cause, self.report.display()))

@@ -157,8 +157,8 @@ impl Experiment {
         self.scenarios_within(usize::MAX).any(|other| other == scenario)
     }
 
-    /// Whether `next` needs the result of this run, because its scenario continues from the results of its previous
-    /// run.
+    /// Whether this run must finish before `next` can start, because they share a scenario in which each run builds on
+    /// the results of the previous one.
     pub(super) fn must_precede(&self, next: &Self) -> bool {
         let measures_failover =
             self.scenario == Scenario::Failover && matches!(self.faults, Faults::Paced(_));
@@ -201,7 +201,7 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    /// What the search assumes of a run that has not ended: that it passes, and takes this long.
+    /// Creates a placeholder entry for an unfinished run. The search assumes that the run passes and lasts `took`.
     pub(super) fn assumed(experiment: Experiment, took: Duration) -> Self {
         Self {
             trial: Trial {

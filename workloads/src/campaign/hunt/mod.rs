@@ -289,9 +289,9 @@ struct Session<'a> {
     broken: usize,
     /// The number of clusters that run at once.
     width: usize,
-    /// The `crash` stage, until it starts.
+    /// The planned `crash` stage. `None` if there is none, or once it has started.
     crash: Option<&'a crash::Planned>,
-    /// Whether that stage has started, and has no result yet.
+    /// Whether the `crash` stage has started but has no result yet.
     is_exploring: bool,
     /// Whether the user has been told that the budget is too short.
     has_warned: bool,
@@ -376,7 +376,7 @@ impl<'a> Session<'a> {
         Summary::of(self.hunt, self.journal.entries(), self.out, self.end, self.width)
     }
 
-    /// The reason to need no further run, if there is one.
+    /// Returns why the hunt should start no more runs, or `None` if it should continue.
     fn reason_to_end(&self) -> Option<End> {
         let (args, past) = (&self.hunt.args, self.journal.entries());
         let limit = match past.iter().all(Entry::is_broken) {
@@ -553,7 +553,8 @@ impl Session<'_> {
             Some(stage) if stage.assessment.grade() == Grade::Fail => {
                 nemesis::say!("{:11}{}", "", stage.problem().unwrap_or_default());
             }
-            // A system that is meant to run as a cluster need not work on a single node.
+            // The stage produced no result. Discard it, because a system that is meant to run as a cluster is not
+            // required to work on a single node.
             None if self.hunt.crash.as_ref().is_some_and(|it| !it.is_main) => CrashStage::discard(self.out),
             _ => {}
         }

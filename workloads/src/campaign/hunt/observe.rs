@@ -152,7 +152,7 @@ impl Observation {
         let mut roles: BTreeMap<String, Role> = BTreeMap::new();
         let mut last_change = String::new();
         let (mut healed, mut restarts) = (None, Vec::new());
-        // The active faults that give a node the time to hand over.
+        // The ids of the active faults that let a leader hand over its role, such as a graceful stop.
         let mut graceful = Vec::new();
         for event in history.nemesis_events() {
             match Entry::of(event) {
@@ -181,7 +181,8 @@ impl Observation {
                     self.new.insert(Kind::Assertion, assertion.message);
                 }
                 Entry::Note(Note::Isolation(isolation)) => match isolation.failover_ms {
-                    // A run records the isolation just before it undoes the fault.
+                    // Ignore a failover during a graceful fault, because it may be a voluntary handover. The fault is
+                    // still in `graceful` here, since a run records the isolation before undoing it.
                     Some(_) if !graceful.is_empty() => {}
                     Some(_) => self.failover_ms = self.failover_ms.max(isolation.failover_ms),
                     None => self.stalled_ms = self.stalled_ms.max(Some(isolation.lasted_ms)),

@@ -76,10 +76,11 @@ const SHORT: Duration = Duration::from_secs(4);
 const OPERATIONS: u32 = 1500;
 /// The maximum length to which a scenario is extended for a slow system.
 const LONG: Duration = Duration::from_secs(12);
-/// A run's load should last this multiple of the run's overhead, but no more than the budget divided by the second
-/// number.
+/// A pair (multiple, divisor) that sets the target length of a run's load: the run's overhead times the multiple, but
+/// at most the budget divided by the divisor.
 const WORTHWHILE: (u32, u32) = (4, 5);
-/// Replaces [`WORTHWHILE`] in the sweep, where a repeated scenario delays those that have had no run.
+/// Replaces [`WORTHWHILE`] during the sweep. It gives shorter runs, because repeating a scenario would delay the
+/// scenarios that have not run yet.
 const WORTHWHILE_IN_SWEEP: (u32, u32) = (3, 20);
 /// During the sweep, the scenarios that are still due are added to a run until its load is at least this long.
 const AGED: Duration = Duration::from_secs(25);
@@ -126,7 +127,7 @@ impl<'a> Search<'a> {
 
     /// Candidates for the next run that fit the budget, the best first.
     pub(super) fn candidates(&self) -> impl Iterator<Item = Experiment> {
-        // With `--keep-going`, runs that may meet a finding again are better than none.
+        // With `--keep-going`, fall back to runs that may repeat an earlier finding, rather than run nothing.
         let last_resort = self.args.keep_going.then_some(Self {
             repeats_findings: true,
             ..*self
@@ -137,14 +138,15 @@ impl<'a> Search<'a> {
         self.sweep_runs().chain(variations).filter(fits)
     }
 
-    /// A random run around each scenario, the most needed first.
+    /// Generates one random run for each scenario, starting with the scenario that most needs another run.
     fn variations(self) -> impl Iterator<Item = Experiment> {
         let mut random = self.random(1);
         let scenarios = self.scenarios_by_need(&mut random).into_iter();
         scenarios.filter_map(move |scenario| (0..8).find_map(|_| self.variation(scenario, &mut random)))
     }
 
-    /// The best candidate that `accept` takes, while the runs `running` have not ended.
+    /// Returns the first `Some` that `accept` gives for a candidate, trying the best candidates first. Only candidates
+    /// that can start while the `running` runs are in progress are considered.
     pub(super) fn first_beside<T>(
         &self,
         running: &[&Experiment],
@@ -155,13 +157,13 @@ impl<'a> Search<'a> {
             .map(|run| Entry::assumed((*run).clone(), self.cost(run)));
         let all = Vec::from_iter(self.past.iter().cloned().chain(assumed));
         let search = Search { past: &all, ..*self };
-        // After a run was lost, the search may draw the same numbers again.
+        // If a run was never recorded, the search may draw a seed that is already in use, so skip such candidates.
         let is_free = |run: &Experiment| {
             all.iter().all(|it| it.experiment.seed != run.seed)
                 && !running.iter().any(|it| it.must_precede(run))
         };
         if running.iter().any(|it| it.scenario == Scenario::Default) {
-            // A plan needs the pace that the first run measures.
+            // Fault plans depend on timings that the first run measures. Until it ends, start only runs without faults.
             let is_calm =
                 |run: &Experiment| run.faults == Faults::Planned(Vec::new()) && search.cost(run) <= self.left;
             return search
@@ -366,7 +368,7 @@ impl<'a> Search<'a> {
                 .iter()
                 .find(|it| it.is_distinct && it.workload.name() == name)
         };
-        // list-append finds most of what the other transactional workloads find, so they come last.
+        // list-append finds most of the bugs that the other transactional workloads find, so run those last.
         let transactions = has("list-append");
         let is_covered = |it: &Supported| {
             it.is_transactional() && transactions.is_some_and(|by| by.workload != it.workload)
@@ -670,7 +672,8 @@ impl<'a> Search<'a> {
         let mut others = self.scenarios_by_need(random);
         others.retain(|scenario| styles(*scenario).contains(&style) && !due.contains(scenario));
         others.retain(|scenario| varied || *scenario != Scenario::Survey);
-        // The crashes need a lower rate than this load has, which only a run built around them gets.
+        // If this load saturates the cluster, do not add `Crashes`. That scenario needs a lower rate, which is used
+        // only when it is the run's main scenario.
         let needs_own_run =
             |it: Scenario| it == Scenario::Crashes && set.nodes > 1 && pace.is_saturated_by(rate);
         let due = due

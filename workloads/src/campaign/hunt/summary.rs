@@ -124,7 +124,7 @@ pub(super) struct Summary<'a> {
 }
 
 impl<'a> Summary<'a> {
-    /// `width` is the number of clusters that run at once.
+    /// Summarises the hunt's runs so far. `width` is the number of clusters that run at once.
     pub(super) fn of(hunt: &Hunt, past: &'a [Entry], out: &Path, end: End, width: usize) -> Self {
         let (system, args, space) = (hunt.name(), &hunt.args, &hunt.space);
         let (mut behaviours, mut coverage, mut faults) = (Behaviours::default(), Vec::new(), BTreeMap::new());
@@ -240,7 +240,7 @@ impl<'a> Summary<'a> {
         let failover = self
             .failover_ms
             .map(|millis| format!("{:.1} s", millis as f64 / 1e3));
-        // The runs overlap, so their total time exceeds that of the hunt.
+        // Report the hunt's elapsed time. Runs can overlap, so the sum of their durations may be larger.
         let tally = Tally {
             took_s: self.seconds,
             ..self.tally.clone()
@@ -280,7 +280,7 @@ impl<'a> Summary<'a> {
                 finding.run,
                 nemesis::out::one_line(&finding.sentence)
             ));
-            // One proof for each new bug.
+            // Print a proof only for the first run that shows each new bug.
             let is_first = |bug: &&Bug| bug.known.is_none() && bug.folders.first() == finding.folder.as_ref();
             let shown = self.bugs.bugs.iter().find(is_first);
             let proof = shown.and_then(|bug| Results::read(&bug.folders[0]).ok());

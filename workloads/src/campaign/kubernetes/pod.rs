@@ -129,7 +129,8 @@ impl<'a> Worker<'a> {
             fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
         }
         std::env::set_current_dir(directory)?;
-        // A pod sees all the processors of its node, but has requested those of one cluster.
+        // Default to one cluster at a time. The pod can see all of its node's processors, but has requested only enough
+        // for one cluster.
         let mut env = spec.env.clone();
         env.entry(crate::campaign::Jobs::VARIABLE.to_owned())
             .or_insert("1".to_owned());

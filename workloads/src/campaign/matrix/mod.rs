@@ -163,7 +163,7 @@ impl Matrix {
         self.run_with(args, Jobs::ONE)
     }
 
-    /// Like [`Matrix::run`], with the value of `--jobs`.
+    /// Like [`Matrix::run`], but `jobs` sets how many clusters may run at once.
     pub(crate) fn run_with(&self, args: &MatrixArgs, jobs: Jobs) -> Result<u8> {
         let configs: Vec<Settings> = self.0.iter().filter_map(|one| one.run.clone().ok()).collect();
         let common: Vec<String> = configs.iter().flat_map(settings).collect();

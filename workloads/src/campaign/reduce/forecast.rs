@@ -12,13 +12,13 @@ use super::search::Search;
 use crate::campaign::experiment::Recipe;
 use crate::verdict::absence::{Outcome, Rate};
 
-/// A search in progress.
+/// The state needed to replay a search up to its current run, and to predict its next runs.
 pub(super) struct Forecast {
-    /// Its ledger before its first run.
+    /// The search's ledger as it was before the first run.
     pub(super) start: Ledger,
     pub(super) proof_start: Duration,
     pub(super) tries: usize,
-    /// What its runner has returned so far.
+    /// The outcomes of the search's runs so far, in order.
     pub(super) outcomes: Vec<Option<Outcome>>,
 }
 
@@ -33,7 +33,8 @@ impl Forecast {
             }
             next.push(recipe.clone());
             ensure!(next.len() <= count, "enough");
-            // The original has failed before. Most new candidates pass.
+            // Predict a failure if at least half of this recipe's runs have failed, counting the failure that the
+            // original recipe started with. Predict a pass for an untried candidate, since most of them pass.
             let before = usize::from(*recipe == known.adopted[0]);
             let rate = known.rate(recipe).plus(Rate {
                 failed: before,

@@ -154,7 +154,7 @@ impl Failing {
         self.reduce_with_jobs(args, Jobs::ONE)
     }
 
-    /// Like [`Failing::reduce`], with the value of `--jobs`.
+    /// Like [`Failing::reduce`], but `jobs` sets how many clusters may run at once.
     pub(crate) fn reduce_with_jobs(&self, args: &ReduceArgs, jobs: Jobs) -> Result<u8> {
         if args.fresh {
             Journal::<Tried>::begin_anew(&make(&self.folder)?.join(JOURNAL))?;
@@ -179,7 +179,8 @@ impl Failing {
     }
 }
 
-/// The cause in the updated reports of the run in `folder`, if they state one.
+/// Reads the sentence that explains the cause from `results.json` in `folder`. Returns `None` if no cause was
+/// identified.
 fn stated_cause(folder: &Path) -> Option<String> {
     let results: serde_json::Value =
         serde_json::from_slice(&fs::read(folder.join("results.json")).ok()?).ok()?;
@@ -385,7 +386,8 @@ fn experiment(
     Ok((ledger, complete))
 }
 
-/// Deletes the plans of the runs in `store`, and the runs that a killed reduction left outside its journal.
+/// Deletes the candidate plan files in `store`, and any runs that are not in `journal`. A killed reduction can leave
+/// both behind.
 fn remove_leftovers(store: &Path, journal: &[Tried]) {
     let known = BTreeSet::from_iter(
         journal

@@ -146,7 +146,7 @@ pub(super) fn reduce(
     Ok(Some(reduced))
 }
 
-/// Whether a run says nothing about the finding.
+/// Whether the run neither reproduced the finding nor passed, and so is inconclusive.
 fn is_open(outcome: &Outcome) -> bool {
     !outcome.is_failure() && !outcome.is_pass()
 }

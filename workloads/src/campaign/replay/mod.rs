@@ -406,7 +406,7 @@ impl RunReplay {
             None => nemesis::say!("  with {recipe}"),
         }
         let is_untouched = args.system.is_none() && is_untouched(folder, &self.target)?;
-        // Outside the lab, the files of a system are not known.
+        // Outside the lab, Ordeal cannot see the system's files, so it cannot tell that they have changed.
         let is_changed = !is_untouched && evidence.place.is_empty() && self.target.is_in_lab();
         let code = session.count(
             evidence,

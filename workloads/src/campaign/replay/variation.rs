@@ -1,7 +1,8 @@
-//! Chooses the runs of a replay that get another seed and other fault times. A fix may cover only the operations that
-//! the finding's own seed happens to send before a fault.
+//! Chooses which runs of a replay use a different seed and different fault times. Varying them can expose an incomplete
+//! fix, which handles only the operations that the original seed sends before a fault.
 
-/// The share of the budget in which runs are varied. The rest is left for the passes that a fix needs in any case.
+/// Runs are varied only during this initial share of the budget. The rest is reserved for the unvaried passes that are
+/// required to accept a fix.
 const SHARE: f64 = 1.0 / 3.0;
 
 /// The variation for run `number` (counted from 1), given the share of the budget already `spent`. Returns 0 for no

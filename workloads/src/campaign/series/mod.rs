@@ -99,7 +99,7 @@ impl<'a> Campaign<'a> {
         Self::open_with(args, out, edition, Jobs::ONE)
     }
 
-    /// Like [`Campaign::open`], with the value of `--jobs`.
+    /// Like [`Campaign::open`], but `jobs` sets how many clusters may run at once.
     pub(super) fn open_with(
         args: &'a ManyArgs,
         out: &'a Path,
@@ -288,7 +288,8 @@ impl<'a> Campaign<'a> {
         !self.args.no_reduce && trial.verdict == Verdict::Illegal && is_chosen
     }
 
-    /// Reduces an invalid trial that is not yet reduced. Without `--reduce`, that takes from the campaign's budget.
+    /// Reduces an invalid trial that has not been reduced yet. Without `--reduce`, the reduction is limited to what is
+    /// left of the campaign's budget.
     fn reduce(&self, task: &NamedRun, trial: &Trial) -> Result<()> {
         if !self.wants_reduction(trial) || self.attempts.interrupted() {
             return Ok(());

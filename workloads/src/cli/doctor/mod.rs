@@ -47,7 +47,7 @@ use crate::system::{
 
 /// How long a ready cluster may take to elect a leader.
 const ELECTED: Duration = Duration::from_secs(5);
-/// The section of a finding about how the nodes are started.
+/// Used as a finding's section when the problem is in how the nodes are started.
 const NODE: &str = "node";
 /// Used as a finding's section when the problem is in the store and not in the system file.
 const STORE: &str = "store";
@@ -237,7 +237,7 @@ async fn examine(system: &SystemSpec, args: &DoctorArgs, cluster: &Cluster) -> R
         ),
     }
     if writes == Writes::Redirected {
-        // Every other check would fail for the same reason.
+        // Skip the remaining checks, which would all fail because no node accepts writes.
         let seen = "every node redirects writes, so there is no leader";
         let exited = roles::examine(system, cluster, ready).await?;
         return Ok([exited, vec![replication::not_formed(cluster, seen)]].concat());
@@ -326,7 +326,7 @@ async fn has_bare_404(system: &System, client: &Client, node: SocketAddr) -> boo
     matches!(outcome, Outcome::Fail { error } if reply_status(error.trim_end()) == Some((404, "")))
 }
 
-/// Reports the placeholders that would be sent or compared as they stand.
+/// Reports the placeholders that nothing replaces, and that would therefore be sent or compared as literal text.
 fn unfilled(system: &SystemSpec) -> impl Iterator<Item = Finding> {
     let found = system.unfilled_placeholders().into_iter();
     found.map(|(section, message)| Finding::new(&section, message))
@@ -414,7 +414,8 @@ async fn check_state_digest(system: &System, client: &Client, node: SocketAddr) 
 /// Runs the trials against one node, in order, and prints each result.
 pub async fn on_a_node(system: &System, client: &Client, node: SocketAddr) -> Vec<Finding> {
     let (mut findings, mut late) = (Vec::new(), None);
-    // Whether the last write was acknowledged, and whether a wrong read is still worth repeating.
+    // `was_written` tracks whether the last write was acknowledged. `may_settle` is cleared once retrying a wrong read
+    // has not helped, so that later reads are not retried.
     let (mut was_written, mut may_settle) = (false, true);
     for trial in trials(system) {
         let outcome = client.invoke(system, node, &trial.invocation).await;
@@ -450,7 +451,7 @@ pub async fn on_a_node(system: &System, client: &Client, node: SocketAddr) -> Ve
         let message = |complaint: String| complaint + hint.unwrap_or_default();
         findings.extend(complaint.map(message).map(|message| Finding::new(f, message)));
     }
-    // A store that promises less than linearizability may be allowed to do this.
+    // Report a write that became visible late only if the store promises linearizability. Weaker models may allow it.
     let is_linearizable = system
         .params
         .get(CONSISTENCY_MODEL)

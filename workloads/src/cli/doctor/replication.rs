@@ -11,15 +11,15 @@ use crate::cluster::{Cluster, Member};
 use crate::generator::Invocation;
 use crate::system::{Clients, Outcome, System, is_elsewhere};
 
-/// How long all nodes may redirect writes. Some stores have election timeouts of several seconds.
+/// How long to keep retrying while every node redirects writes. Some stores have election timeouts of several seconds.
 const SLOW_ELECTION: Duration = Duration::from_secs(15);
 
-/// What became of the first writes.
+/// The result of trying a first write on each node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Writes {
-    /// A node accepted one, or there was no need to try.
+    /// A node accepted the write, or no write needed to be tried.
     Accepted,
-    /// Every node redirected them to another.
+    /// Every node redirected the write to another node.
     Redirected,
     Failed,
 }
@@ -55,7 +55,7 @@ pub(super) async fn served_first<'a>(
     }
 }
 
-/// The finding that the nodes are not one cluster, as `seen` shows.
+/// Builds the finding that the nodes have not formed one cluster. `seen` describes the evidence.
 pub(super) fn not_formed(cluster: &Cluster, seen: &str) -> Finding {
     let mut members = cluster.serving().iter();
     let advice = members.find_map(|member| cluster.listening_advice(&member.id, member.client));
@@ -73,8 +73,8 @@ pub(super) fn lacks(read: &Outcome, wanted: &Value) -> bool {
     matches!(read, Outcome::Ok { value: Some(value), .. } if value != wanted)
 }
 
-/// Repeats a read that lacked `wanted` until it no longer does, for at most [`ELECTED`]. Returns the last outcome and
-/// the time that it took.
+/// Repeats the read `get` until it returns `wanted` or fails, for at most [`ELECTED`]. Returns the last outcome and the
+/// elapsed time.
 pub(super) async fn read_until(
     system: &System,
     client: &Client,
@@ -142,7 +142,8 @@ pub(super) async fn examine(
     findings
 }
 
-/// Reads until the acknowledged value `wanted` is visible, and prints the result. A stale read is no error in the file.
+/// Reads from `node`, retrying while it returns something other than the acknowledged value `wanted`, and prints the
+/// result. It retries because a stale read does not mean that the system file is wrong.
 async fn read_back(
     system: &System,
     client: &Client,
@@ -167,7 +168,8 @@ async fn read_back(
     read
 }
 
-/// What is wrong with a `read` that followed a set on `writer`. `wanted` is the value, if the set was acknowledged.
+/// Returns a finding if `read`, which followed a set on `writer`, shows a problem. `wanted` is the value written, or
+/// `None` if the set was not acknowledged.
 fn complaint(writer: &Member, reader: &Member, read: &Outcome, wanted: Option<&Value>) -> Option<Finding> {
     let (writer, reader) = (&writer.id, &reader.id);
     match read {

@@ -233,7 +233,7 @@ impl Trial {
         self.expected == Expected::Anything && matches!(outcome, Outcome::Fail { .. } | Outcome::Info { .. })
     }
 
-    /// The value that it must read, if it is a read.
+    /// The value that this trial expects to read, or `None` if it expects no particular value.
     pub(super) fn wanted_read(&self) -> Option<&Value> {
         match &self.expected {
             Expected::Read(value) | Expected::Once(value) => Some(value),

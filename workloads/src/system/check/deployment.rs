@@ -17,7 +17,7 @@ use crate::system::{DriverKind, MemberCall, MemberRequest, Operation, System};
 /// Names of the placeholders in an action. They describe the node that it targets.
 const ACTION_PLACEHOLDERS: &[&str] = &["node", "address", "port", "here"];
 
-/// The placeholders that describe the roles and the further ports.
+/// The names of the placeholders that the file defines through its roles and its additional named ports.
 pub(super) fn placeholders(deployment: &Deployment) -> Vec<String> {
     let of_role = |role| ["members", "first", "nodes"].map(|part| format!("{role}.{part}"));
     let ports = ["", "first."].map(|prefix| startup::placeholders(&deployment.startup, prefix));

@@ -5,15 +5,15 @@ use crate::system::problem::Problem;
 use crate::system::startup::{ARGS, Startup};
 use crate::system::{Deployment, DriverKind, System, Template};
 
-/// The placeholders that become one argument for each member.
+/// The list placeholders, which expand to separate arguments for each member.
 pub(super) const LISTS: &[&str] = &["members...", "peers..."];
 
-/// The placeholders of a node's further ports, each after `prefix`.
+/// The placeholder names for a node's additional ports: `port.NAME` for each, preceded by `prefix`.
 pub(super) fn placeholders(startup: &Startup, prefix: &str) -> Vec<String> {
     (startup.ports.keys().map(|name| format!("{prefix}port.{name}"))).collect()
 }
 
-/// Checks a template that is filled in for a node. `more` are its placeholders besides the built-in ones.
+/// Checks a template that is filled in for a node. `more` lists the placeholders allowed besides the built-in ones.
 pub(super) fn check_template(
     system: &System,
     section: &str,
@@ -21,7 +21,7 @@ pub(super) fn check_template(
     more: &[&[&str]],
 ) -> Result<(), Problem> {
     known(section, template, &[NODE_PLACEHOLDERS, &more.concat()])?;
-    // A param named `peers` hides the list, as older files expect.
+    // A param named `peers` overrides the built-in list, so that older system files keep working.
     let is_list = |name: &&str| {
         *name == "members" || (*name == "peers" || LISTS.contains(name)) && !system.params.contains_key(*name)
     };

@@ -48,7 +48,7 @@ impl SystemSpec {
             .collect()
     }
 
-    /// Fails unless each of `nodes` nodes has its ports, and on localhost shares none with another node.
+    /// Returns an error if any of `nodes` nodes lacks a port or, with `localhost`, if two nodes share a port.
     pub(super) fn require_ports(&self, nodes: usize) -> Result<(), String> {
         let startup = &self.deployment.startup;
         startup.require_ports(nodes)?;

@@ -146,7 +146,8 @@ impl Side<'_> {
         self.runs.iter().map(|it| Rate::of([&required.judge(it)])).sum()
     }
 
-    /// The passes that the bug's rate applies to. A varied run may show the bug much less often.
+    /// Counts the passing runs that were not varied. The bug's measured rate applies only to unvaried runs, because a
+    /// varied run may show the bug much less often.
     fn exact_passes(&self, required: &Required) -> usize {
         self.runs
             .iter()
@@ -184,7 +185,7 @@ pub(crate) enum Decision {
     WeakerCheck,
     /// The bug has never come back, so its rate is not known.
     Unmeasured,
-    /// A run failed beside others, but not alone.
+    /// A run failed while other runs were in progress, but did not fail when repeated on its own.
     Unconfirmed,
     /// The budget ended before this many passes.
     TooFewPasses(usize),

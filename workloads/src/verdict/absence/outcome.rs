@@ -12,7 +12,7 @@ use crate::verdict::situation::Situation;
 pub(crate) struct Observation {
     pub(crate) outcome: Outcome,
     pub(crate) reached: BTreeSet<Situation>,
-    /// Whether it had another seed and other fault times than the runs that measured the rate.
+    /// Whether the run used a different seed and different fault times from the runs that measured the bug's rate.
     pub(crate) is_varied: bool,
 }
 

@@ -25,7 +25,7 @@ class Service:
         self.polls = self.token = self.counter = self.pauses = self.done = 0
         self.expiry = 0.0
         self.fates = [word for word in FLAW.split(",") if word in ("late", "held")]
-        # When the jobs that the worker has taken finish.
+        # Maps each job that the worker has taken to the time at which it finishes.
         self.taken: dict[int, float] = {}
         self.is_taking = False
 

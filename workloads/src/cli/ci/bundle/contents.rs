@@ -21,7 +21,7 @@ use crate::system::quoted;
 
 /// The most lines of one log that are searched for credentials, and the most of those that differ only in digits.
 const SEARCHED_LINES: (usize, usize) = (1000, 20);
-/// A shorter piece of text in a binary file is not searched for the signs of a credential.
+/// The minimum length of a printable string in a binary file for it to be searched for credentials.
 const SHORTEST_PART: usize = 8;
 /// Files in these folders are installed, and not the user's.
 const INSTALLED: [&str; 8] = ["/bin", "/dev", "/etc", "/lib", "/proc", "/sbin", "/sys", "/usr"];
@@ -388,7 +388,8 @@ impl Contents {
             .transpose()?;
         let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
         let known = text.as_deref().unwrap_or_default();
-        // An empty file has no secret, and may be just what a crash state shows.
+        // Keep an empty file even if its name suggests a credential. It holds no secret, and its being empty may be the
+        // bug that a crash state shows.
         if is_credential(name, known) && file.metadata()?.len() > 0 {
             self.credentials.add(known.trim());
             self.credentials.extract(name, known);
@@ -483,7 +484,8 @@ fn lines_of(path: &Path) -> impl Iterator<Item = String> + use<> {
     (lines.into_iter().flatten()).map(|line| String::from_utf8_lossy(&line).into_owned())
 }
 
-/// The text in a file that may be binary, with its line numbers. Such a line can be too long for the patterns.
+/// Extracts the printable strings of a possibly binary file, each with its line number. Lines are split at unprintable
+/// characters, because a whole line of a binary file can be too long for the credential patterns.
 fn printable_parts(path: &Path) -> impl Iterator<Item = (usize, String)> + use<> {
     (1..).zip(lines_of(path)).flat_map(|(number, line)| {
         let parts = line

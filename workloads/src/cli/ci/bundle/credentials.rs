@@ -42,7 +42,7 @@ static WEAK_PATTERNS: LazyLock<[Regex; 9]> = LazyLock::new(|| {
         // The path of a webhook and the signature of a URL.
         r#"(?:hook[\w"' \t=:\]-]*://|://[^\s"']*hook)[^\s"']*/([\w-]{16,})"#,
         r"[?&](?:sig|[\w-]*signature)=([\w%+/=-]{16,})",
-        // DSNs: a key in place of the user, and a password without a scheme.
+        // Connection strings: a key in place of the user name, and `user:password@host` without a URL scheme.
         r"://([\w-]{16,})@",
         r#"[\s"'=][\w.-]+[:/]([^\s"'@/:]+)@\w"#,
     ]
@@ -90,7 +90,8 @@ fn is_mixed(word: &str) -> bool {
 
 fn looks_random(word: &str) -> bool {
     let has_both_cases = has(word, u8::is_ascii_uppercase) && has(word, u8::is_ascii_lowercase);
-    // A long key may have no digit. It then has more capitals than an identifier.
+    // A long random key may contain no digit. Recognise it by its share of capitals, which is higher than an
+    // identifier's.
     let capitals = word.bytes().filter(u8::is_ascii_uppercase).count();
     is_mixed(word) && word.len() >= if has_both_cases { 8 } else { 20 }
         || has_both_cases && word.len() >= 20 && 4 * capitals >= word.len()
@@ -163,7 +164,8 @@ fn starts_key(line: &str) -> bool {
     line.starts_with("-----BEGIN") && line.contains("PRIVATE KEY") || line.starts_with("AGE-SECRET-KEY-")
 }
 
-/// Whether a file's text is nothing but random characters. It may be a key, or an id that a replay needs.
+/// Whether a file contains only random-looking characters. Such a file may be a secret key, but it may also be an id
+/// that a replay needs.
 pub(super) fn may_be_key(text: &str) -> bool {
     let is_encoded = |c: u8| c.is_ascii_alphanumeric() || b"+/=_-\r\n".contains(&c);
     let first = text.lines().next().unwrap_or_default();
