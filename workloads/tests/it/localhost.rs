@@ -97,9 +97,9 @@ fn nodes_bootstrap_and_join_only_when_they_are_new() {
     fs::write(dir.join("plan.json"), plan).unwrap();
     // The mock ignores this flag, so that the wiped primary keeps running.
     let system = backups(dir, &[("\"--join\"", "\"--via\"")]);
-    let flags = "--workload register --rate 50 --concurrency 3 --seed 1";
+    let flags = "--workload register --rate 50 --concurrency 3 --seed 1 --keep-going";
     let run = format!("run {system} {flags} --plan {}/plan.json", dir.display());
-    // The mock loses its data, and the verdict does not matter here.
+    // The mock loses its data. That must not stop the run before the wipe, and the verdict does not matter here.
     crate::program::workloads(dir)
         .args(run.split(' '))
         .output()

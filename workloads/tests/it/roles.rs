@@ -22,9 +22,10 @@ fn template(dir: &Path, name: &str, old: &str, new: &str) -> String {
 fn jobs_template_loses_jobs_only_in_its_lossy_variant() {
     let dir = folder();
     let dir = dir.path();
-    // The workers are always busy, so every stop interrupts a job.
+    // The workers are always busy, so every stop interrupts a job. A restart waits for their backlog, so the load has
+    // no time limit.
     let system = template(dir, "jobs", "rate = 30", "rate = 45");
-    let faults = "--nemesis stop-n2,kill-redis,lost-reply-redis --time-limit 8s --seed 1";
+    let faults = "--nemesis stop-n2,kill-redis,lost-reply-redis --seed 1";
     let out = expect(dir, &format!("run {system} {faults}"), 0);
     assert!(
         out.contains("its supervisor restarts it") && out.contains("replies to other nodes are lost"),
@@ -41,7 +42,7 @@ fn jobs_template_loses_jobs_only_in_its_lossy_variant() {
     .unwrap();
     let out = expect(
         dir,
-        &format!("run {system}:lossy --nemesis stop-worker --time-limit 5s --seed 1"),
+        &format!("run {system}:lossy --nemesis stop-worker --seed 1"),
         1,
     );
     assert!(out.contains("of the accepted jobs never ran"), "{out}");

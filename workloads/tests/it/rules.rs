@@ -80,7 +80,7 @@ fn held_job_is_found_in_a_plan_that_may_be_extended() {
 
 #[test]
 fn jobs_that_wait_for_a_lease_only_delay_the_restarts() {
-    let flags = format!("--workload each-job {PAUSES_AND_KILLS} --time-limit 15s");
+    let flags = format!("--workload each-job {PAUSES_AND_KILLS}");
     with_restarts("late", &flags, 0, &[]);
 }
 
