@@ -7,7 +7,7 @@
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::describe::illegal;
-use crate::history::{History, OpId, Outcome};
+use crate::history::{History, OpId, Operation, Outcome};
 use crate::model::scan::{CIRCULAR_FLOW, KeyState, ScanHistory};
 use crate::verdict::{Anomaly, Verdict};
 
@@ -77,7 +77,7 @@ fn blocked(history: &History, scans: &ScanHistory) -> Blocked {
     // `waiting` maps each state to the reads that wait for it to be written. `counts` holds the number of waiting reads
     // of each operation.
     let (mut waiting, mut counts) = (FxHashMap::<_, Vec<_>>::default(), vec![0_u32; history.len()]);
-    for op in history.operations().map(|it| it.id()) {
+    for op in history.operations().map(Operation::id) {
         for &read in scans.parts_of(op, &all).flat_map(|part| scans.reads(part)) {
             if scans.needs_writer(read) {
                 waiting.entry(read.state).or_default().push((op, read));
@@ -85,7 +85,7 @@ fn blocked(history: &History, scans: &ScanHistory) -> Blocked {
             }
         }
     }
-    let ops = history.operations().map(|it| it.id());
+    let ops = history.operations().map(Operation::id);
     let mut ready = Vec::from_iter(ops.filter(|op| counts[op.0 as usize] == 0));
     while let Some(op) = ready.pop() {
         for (reader, _) in states(op).filter_map(|state| waiting.remove(&state)).flatten() {
