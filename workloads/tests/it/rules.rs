@@ -85,6 +85,13 @@ fn jobs_that_wait_for_a_lease_only_delay_the_restarts() {
 }
 
 #[test]
+fn restarts_wait_for_jobs_that_finish_only_while_the_clients_are_quiet() {
+    let flags = format!("--workload each-job {PAUSES_AND_KILLS}");
+    with_restarts("idle-held", &flags, 1, &HELD);
+    with_restarts("idle", &flags, 0, &["waiting for background work to resume"]);
+}
+
+#[test]
 fn run_of_a_blind_rule_is_unknown_also_when_analyzed_again() {
     let (dir, texts) = (folder(), ["may be unable to fail"]);
     expect(

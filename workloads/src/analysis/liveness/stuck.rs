@@ -133,13 +133,23 @@ impl Healed<'_> {
         Signature::new(IncidentKind::NoRecovery.name()).at(&names.join("."))
     }
 
-    /// Builds the finding for keys whose requests all fail while other keys work.
+    /// Builds the finding for keys on which a function always fails while other keys work.
     fn stuck_keys(&self, stuck: &Missing<'_>, requests: &[(Request<'_>, Operation<'_>)]) -> Option<Incident> {
-        let (_, last) = (requests.iter()).rfind(|(it, _)| (it.from, it.to) == stuck.last)?;
-        let (node, kind) = (
-            node_of(*last),
-            if stuck.function.writes { "write" } else { "read" },
-        );
+        let (failed, last) = (requests.iter()).rfind(|(it, _)| (it.from, it.to) == stuck.last)?;
+        let node = node_of(*last);
+        // Name the function, unless other functions of its kind were tried on the key and all of them failed too.
+        let is_alike = |it: &&Request<'_>| {
+            (it.key, it.function.writes) == (failed.key, failed.function.writes)
+                && it.function != failed.function
+                && it.from > stuck.since
+                && (stuck.scope == Scope::Keys || it.node == failed.node)
+        };
+        let mut others = requests.iter().map(|(it, _)| it).filter(is_alike).peekable();
+        let kind = match others.peek().is_some() && others.all(|it| it.reply == Reply::Failure) {
+            true if stuck.function.writes => "write",
+            true => "read",
+            false => stuck.function.name,
+        };
         let place = match stuck.scope {
             Scope::KeysAtNode => format!(" at {node}"),
             _ => String::new(),

@@ -48,6 +48,8 @@ pub(crate) struct Question {
     pub(crate) is_quiet: bool,
     /// If set, the work of every write that ended before this time must be done too.
     pub(crate) all_before: Option<Nanos>,
+    /// Whether to send every final read. Otherwise the round skips the keys that only other writes have used.
+    pub(crate) reads_all_keys: bool,
 }
 
 /// The reads that show whether the work of some writes is done.
@@ -109,7 +111,7 @@ impl Backlog {
         }
         let (unread, reads): (Vec<_>, _) = final_operations
             .into_iter()
-            .partition(|it| others.contains(&it.key));
+            .partition(|it| !question.reads_all_keys && others.contains(&it.key));
         Some(Round {
             question,
             sample: sample.iter().map(|it| it.id().0 as usize).collect(),

@@ -25,13 +25,14 @@ const FIRST_WRITES: Question = Question {
     since: Nanos(0),
     is_quiet: false,
     all_before: None,
+    reads_all_keys: false,
 };
 
 /// What the driver knows about the background work of a run.
 pub(super) struct Background {
     backlog: Backlog,
-    /// When the background work of the first writes was seen to be done. Until then, faults after the first do not wait
-    /// for background work, because the rule may be unable to detect it during the load.
+    /// When the background work of the first writes was seen to be done. Until then, only restarts wait for
+    /// background work, because the rule may be unable to detect it while the clients write.
     first_seen: Option<Duration>,
     /// Whether the background work or its check is slow. If so, only faults that restart a process wait for it.
     is_slow: bool,
@@ -74,14 +75,16 @@ impl Driver<'_> {
         if background.first_seen.is_none() {
             self.await_first_work(background, healed.is_none()).await?;
         }
-        let (Some(since), Some(first_seen)) = (healed, background.first_seen) else {
-            return Some(false);
-        };
+        let Some(since) = healed else { return Some(false) };
+        let (is_unseen, first_seen) = (
+            background.first_seen.is_none(),
+            background.first_seen.unwrap_or_default(),
+        );
         let limit = (config.own.as_ref()?.command.settle)
             .map_or(self.pacing.recovery_limit().max(2 * first_seen), |limit| limit.0)
             .max(config.system.defaults.beyond_timeouts().unwrap_or_default());
         let (began, mut is_quiet) = (self.now(), false);
-        while !self.stopped() && (!background.is_slow || self.is_restart_next()) {
+        while !self.stopped() && (!(background.is_slow || is_unseen) || self.is_restart_next()) {
             let waited = self.observe() - began;
             if waited > QUIET_AFTER && !std::mem::replace(&mut is_quiet, true) {
                 self.say("waiting for background work to resume");
@@ -90,6 +93,7 @@ impl Driver<'_> {
                 since,
                 is_quiet,
                 all_before: self.is_restart_next().then_some(nanos(began)),
+                reads_all_keys: is_unseen,
             };
             if self.ask(background, question, limit).await? {
                 break;

@@ -3,7 +3,8 @@
 POST /OPERATION with a JSON body. FLAW is "none", "slow" (the jobs finish one by one, for a long time), "lossy" (job 5
 never finishes), "hung" (no job finishes between the first pause and the second), "unfenced" (a write needs no current
 lease), or a list such as "late,held". For each of those words, the next job after a pause is taken by the worker. A
-"late" job finishes after 3 s. A "held" one finishes only when the worker restarts.
+"late" job finishes after 3 s. A "held" one finishes only when the worker restarts. With the word "idle" in the
+list, jobs finish only while no new ones arrive.
 """
 
 import json
@@ -23,7 +24,7 @@ class Service:
     def __init__(self) -> None:
         self.jobs: list[int] = []
         self.polls = self.token = self.counter = self.pauses = self.done = 0
-        self.expiry = 0.0
+        self.expiry = self.submitted = 0.0
         self.fates = [word for word in FLAW.split(",") if word in ("late", "held")]
         # Maps each job that the worker has taken to the time at which it finishes.
         self.taken: dict[int, float] = {}
@@ -33,12 +34,14 @@ class Service:
         self.taken.clear()
 
     def is_finished(self, job: int) -> bool:
+        if "idle" in FLAW and time.monotonic() < self.submitted + 0.5:
+            return False
         return job in self.jobs and self.taken.get(job, 0) < time.monotonic()
 
     def submit(self, job: int) -> None:
         if self.is_taking and self.fates and not self.taken:
             self.taken[job] = time.monotonic() + (3 if self.fates.pop(0) == "late" else math.inf)
-        self.is_taking = False
+        self.is_taking, self.submitted = False, time.monotonic()
         self.jobs += [] if FLAW == "lossy" and job == 5 else [job]
 
     def finished(self, _: None) -> list[int]:

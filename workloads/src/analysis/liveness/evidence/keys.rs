@@ -34,16 +34,54 @@ pub(crate) fn tracked_key(
         Some((status, _)) => status >= 500 || !is_own && !OF_A_VALUE.contains(&status),
         None => !is_definite && !is_own,
     });
-    (is_outage && (is_own || matches!(f, "get" | "set" | "cas" | "append" | "delete"))).then(|| {
-        let mut hasher = DefaultHasher::new();
-        key.hash(&mut hasher);
-        hasher.finish()
-    })
+    (is_outage && (is_own || matches!(f, "get" | "set" | "cas" | "append" | "delete"))).then(|| hash(key))
+}
+
+fn hash(value: impl Hash) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    value.hash(&mut hasher);
+    hasher.finish()
+}
+
+/// Per-key outcomes in the current fault-free period, in two views. In the first view, any write that succeeds shows
+/// that the key can be written, and likewise for reads. In the second, each function must succeed by itself, so that a
+/// working `cas` does not hide a failing `set`.
+#[derive(Debug, Default)]
+pub(super) struct KeyViews<'a> {
+    /// Indexed by view, and then by whether the requests write.
+    views: [[Keys<'a>; 2]; 2],
+    /// Whether a view had an outage before the first fault. If so, it reports no outages. The views are switched off
+    /// separately, because a function may always fail on some keys that the other functions can use.
+    is_off: [bool; 2],
+}
+
+impl<'a> KeyViews<'a> {
+    /// Records a request. See [`Keys::add`].
+    pub(super) fn add(&mut self, scope: Scope, request: &Request<'a>, node_works: bool) {
+        let Some(key) = request.key else { return };
+        let keys = [key, hash((key, request.function.name))];
+        for (view, key) in self.views.iter_mut().zip(keys) {
+            view[usize::from(request.function.writes)].add(scope, key, request, node_works);
+        }
+    }
+
+    /// Forgets the outcomes of the period that has ended. `is_first` is true for the period before the first fault.
+    pub(super) fn end_period(&mut self, is_first: bool) {
+        for (view, is_off) in std::mem::take(&mut self.views).iter().zip(&mut self.is_off) {
+            *is_off |= is_first && view.iter().any(|keys| keys.outage.is_some());
+        }
+    }
+
+    /// Returns the series of failures that had begun by `checkpoint`. See [`Keys::missing`].
+    pub(super) fn missing(&self, checkpoint: Nanos) -> impl Iterator<Item = Missing<'a>> {
+        let views = self.views.iter().zip(self.is_off).filter(|(_, is_off)| !is_off);
+        views.flat_map(move |(view, _)| view.iter().filter_map(move |keys| keys.missing(checkpoint)))
+    }
 }
 
 /// Per-key outcomes of either the reads or the writes in one fault-free period, at one node or across all nodes.
 #[derive(Debug, Default)]
-pub(super) struct Keys<'a> {
+struct Keys<'a> {
     requests: u32,
     last_success: Nanos,
     served: HashSet<u64>,
@@ -67,8 +105,7 @@ struct Failing<'a> {
 impl<'a> Keys<'a> {
     /// Records a request. Its failure counts only if `node_works`, which means that the node has served the request's
     /// function since the last heal.
-    pub(super) fn add(&mut self, scope: Scope, request: &Request<'a>, node_works: bool) {
-        let Some(key) = request.key else { return };
+    fn add(&mut self, scope: Scope, key: u64, request: &Request<'a>, node_works: bool) {
         self.requests += 1;
         let number = self.requests;
         let extended = |before: Option<Failing<'a>>, first: u32| Failing {
@@ -111,14 +148,9 @@ impl<'a> Keys<'a> {
         self.failing.retain(|_, it| is_current(it));
     }
 
-    /// Whether some keys have failed repeatedly and never succeeded.
-    pub(super) fn has_outage(&self) -> bool {
-        self.outage.is_some()
-    }
-
     /// Returns the earliest series of failures that had begun by `checkpoint`. A series counts only if another key
     /// succeeded after its midpoint, because a node that has lost its leadership fails on every key.
-    pub(super) fn missing(&self, checkpoint: Nanos) -> Option<Missing<'a>> {
+    fn missing(&self, checkpoint: Nanos) -> Option<Missing<'a>> {
         let all = self.outage.iter().chain(self.failing.values());
         let is_due = |it: &Missing<'_>| {
             it.since <= checkpoint && self.last_success.0 > it.since.0.midpoint(it.last.1.0)

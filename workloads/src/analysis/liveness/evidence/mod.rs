@@ -5,7 +5,7 @@
 //! 2. Each node that ever served a read or redirected a client must respond again.
 //! 3. A function that every node serves must succeed at each node again. A redirect suffices if (1) holds. The same goes
 //!    for several nodes that served a function side by side before the first fault, while the others refuse it.
-//! 4. Reads and writes must not keep failing on some keys, while they succeed on others. If no request failed before the
+//! 4. No function may keep failing on some keys, while requests succeed on others. If no request failed before the
 //!    first fault, this also holds for each node by itself.
 //!
 //! The runner updates this evidence during the load to decide what to wait for. The analysis rebuilds it from the
@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use checker::history::{Nanos, Value};
 
 use crate::system::{ErrorCode, is_unconfirmed_ack, reply_status};
-use keys::Keys;
+use keys::KeyViews;
 pub(crate) use keys::tracked_key;
 
 /// How many correct responses without an effect (`Reply::Answer`) count as one success, if no request has failed. Some
@@ -243,15 +243,13 @@ pub(crate) struct Evidence<'a> {
     reach: BTreeMap<Function<'a>, usize>,
     /// The functions that some node did not serve before the first fault.
     restricted: BTreeSet<Function<'a>>,
-    /// Per-key outcomes since the last heal, across all nodes: index 0 for reads, and 1 for writes.
-    keys: [Keys<'a>; 2],
+    /// Per-key outcomes since the last heal, across all nodes.
+    keys: KeyViews<'a>,
     /// Like `keys`, but separately for each node.
-    node_keys: BTreeMap<usize, [Keys<'a>; 2]>,
+    node_keys: BTreeMap<usize, KeyViews<'a>>,
     /// Whether any read (index 0) or write (index 1) failed or was redirected before the first fault. If so, each node
     /// may own only some keys, so `node_keys` does not track that kind of request.
     has_refused: [bool; 2],
-    /// Whether some keys were already failing before the first fault. If so, outages in `keys` are not reported.
-    has_dead_keys: bool,
 }
 
 impl<'a> Evidence<'a> {
@@ -260,9 +258,8 @@ impl<'a> Evidence<'a> {
         if std::mem::replace(&mut self.is_disturbed, true) {
             return;
         }
-        let keys = std::mem::take(&mut self.keys);
+        self.keys.end_period(self.period == 0);
         self.node_keys.clear();
-        self.has_dead_keys |= self.period == 0 && keys.iter().any(Keys::has_outage);
         let (mut counts, replaced) = (BTreeMap::new(), self.replaced());
         for (key @ (function, _), pair) in &mut self.pairs {
             if pair.period == Some(self.period) {
@@ -325,9 +322,10 @@ impl<'a> Evidence<'a> {
             self.has_refused[kind] |= pair.has_failed_first;
         }
         let node_works = pair.period == Some(self.period);
-        self.keys[kind].add(Scope::Keys, request, node_works);
+        self.keys.add(Scope::Keys, request, node_works);
         if !self.has_refused[kind] {
-            self.node_keys.entry(request.node).or_default()[kind].add(Scope::KeysAtNode, request, node_works);
+            let keys = self.node_keys.entry(request.node).or_default();
+            keys.add(Scope::KeysAtNode, request, node_works);
         }
         pair.service.add(request, reply);
         let response = if reply == Reply::Redirect {
@@ -440,9 +438,8 @@ impl<'a> Evidence<'a> {
                 }
             }
         }
-        let keys = self.keys.iter().filter(|_| !self.has_dead_keys);
-        let keys = keys.chain(self.node_keys.values().flatten());
-        missing.extend(keys.filter_map(|keys| keys.missing(checkpoint)));
+        let keys = std::iter::once(&self.keys).chain(self.node_keys.values());
+        missing.extend(keys.flat_map(|keys| keys.missing(checkpoint)));
         missing
     }
 }
@@ -557,6 +554,18 @@ mod tests {
             "",
             "it never worked"
         );
+    }
+
+    #[test]
+    fn function_is_due_on_a_key_that_another_function_still_writes() {
+        let after =
+            |first: &str, rest: &str| missing(&format!("{first} kill heal 0set+a 0cas+a {rest} 0set+a"));
+        let stuck = "0set-b 0cas+b 0set-b 0cas+b";
+        assert_eq!(after("0set+a", stuck), "0set");
+        assert_eq!(after("0set+a", &format!("{stuck} 0set+b")), "");
+        let always = format!("0set+a 0cas+a {stuck}");
+        assert_eq!(after(&always, stuck), "", "it never worked");
+        assert_eq!(after(&always, "0set-c 0set-c"), "0set", "no write of c works");
     }
 
     #[test]
