@@ -119,7 +119,8 @@ impl ExitLog {
         self.quote_of(failure.or(log.reason.as_deref()).or(last))
     }
 
-    /// Quotes the `fatal` line, and then the most severe error before it.
+    /// Quotes `fatal`, the log line that is thought to explain the exit, followed by the most severe error if that was
+    /// logged earlier. Without `fatal`, quotes that error, or else the last line.
     fn quote_of(&self, fatal: Option<&str>) -> String {
         let place = |line: &str| self.text.rfind(&line[..line.floor_char_boundary(100)]);
         match (fatal, self.reason.as_deref(), self.last_line.as_deref()) {

@@ -176,8 +176,8 @@ impl Run<'_> {
         tokio::join!(load, faults).0
     }
 
-    /// Heals the faults that are still active, and continues the load beyond its limits until everything that worked
-    /// before them has been seen to work again.
+    /// Heals the faults that are still active. Then continues the load past its time and operation limits, until every
+    /// operation that worked before the faults has been seen to work again.
     pub(super) async fn load_until_recovered(
         &self,
         workers: &mut Workers,
@@ -224,7 +224,7 @@ impl Run<'_> {
         tokio::join!(load, wait).0
     }
 
-    /// Ends the schedule, and replaces `plan.json` with the faults as they were really injected.
+    /// Ends the fault schedule, and overwrites `plan.json` with the faults that were actually injected.
     pub(super) fn end_faults(&self, driver: &mut Driver<'_>, recording: &Recording, signals: &Signals) {
         let cut_short = recording.cut_short(signals, !self.config.stops_at_violation());
         let executed = driver.finish(cut_short.is_some());

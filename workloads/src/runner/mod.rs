@@ -297,8 +297,9 @@ impl Run<'_> {
             .load_under_faults(workers, load, &mut driver, recording)
             .await?;
         self.end_faults(&mut driver, recording, signals);
-        // A violation decides the run only if no known bugs are listed. Otherwise it may be one of them, and the rest
-        // of the run must still be checked.
+        // Whether the run has already failed, so that more load cannot change its verdict. A violation is enough only
+        // if no known bugs are listed. Otherwise the violation may be a known bug, and the rest of the run must still
+        // be checked.
         let is_decided = || {
             recording.violation.borrow().is_some() && self.config.known_bugs().is_empty()
                 || recording.node_failure().is_some()

@@ -49,7 +49,7 @@ struct Open {
     function: Function<'static>,
     key: String,
     since: Duration,
-    /// Whether its function is a user's own.
+    /// Whether `function` is defined by a user's workload, as opposed to a built-in one.
     is_own: bool,
     /// Whether the client may resend the request to another node after any failure. If so, a response from another node
     /// does not count as a redirect.
@@ -100,7 +100,8 @@ impl Observer {
         self.own_invoked(worker, node, invocation, None, at);
     }
 
-    /// Like [`Self::invoked`]. For a user's own function, `writes` says whether it is a write.
+    /// Like [`Self::invoked`], but also handles functions that a user's workload defines. For such a function, `writes`
+    /// says whether it is a write. For a built-in function, `writes` is `None`.
     pub(super) fn own_invoked(
         &self,
         worker: usize,
@@ -200,7 +201,8 @@ impl Observer {
         }
     }
 
-    /// Forgets a worker's request, which may never have reached its node.
+    /// Forgets a worker's request in flight, so that its outcome is not used as evidence of recovery. Call this if the
+    /// client may have rejected the request without sending it to the node.
     pub(super) fn discard(&self, worker: usize) {
         self.state.lock().requests.remove(&worker);
     }

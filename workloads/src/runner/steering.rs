@@ -1,7 +1,8 @@
-//! Lets the fault driver ask the load for the operations that would show a recovery.
+//! Lets the fault driver ask the load for specific operations, whose success would show that the system has recovered
+//! from a fault.
 //!
 //! The requested operations replace ones that the load would have generated, so the load's rate and limits still apply.
-//! The driver's own reads are sent in addition to the load.
+//! The driver can also queue reads of its own, which are sent in addition to the load.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -31,10 +32,10 @@ struct State {
     is_own: bool,
     /// Operations of a user's own workload that were passed over to reach a wanted one. They are sent later, in order.
     overtaken: VecDeque<Invocation>,
-    /// If not empty, the only functions that may be drawn.
+    /// The only functions that the load may generate. If this is empty, there is no restriction.
     only: Vec<&'static str>,
-    /// A queue of (node, function) pairs: which function to send to which node. A node gets its frontmost pair, which
-    /// then moves to the back.
+    /// The (node, function) pairs that the driver has requested. A worker takes the first pair for its node and moves
+    /// that pair to the back, so that the functions requested for a node take turns.
     wanted: VecDeque<(usize, &'static str)>,
     draws: usize,
     /// The driver's own reads that are still to be sent. `reading` holds the workers that have one in flight.
@@ -102,7 +103,8 @@ impl Steering {
 impl State {
     fn steered(&mut self, context: Context) -> Option<Next> {
         let place = self.wanted.iter().position(|(node, _)| *node == context.node)?;
-        // Leave every third operation to the load, because the wanted operations may depend on others.
+        // Let the load choose every third operation, because a wanted operation may succeed only after other operations
+        // have run.
         let (node, f) = (!self.draws.is_multiple_of(3)).then(|| self.wanted.remove(place))??;
         self.wanted.push_back((node, f));
         if !self.is_own {

@@ -167,7 +167,8 @@ impl RunIndex {
     }
 }
 
-/// Whether a `current` link points at this run, and its files have changed recently.
+/// Whether the run in `folder` is still in progress: a `current` link points at it, and its files have changed
+/// recently.
 fn under_way(folder: &Path) -> bool {
     let store = folder.ancestors().nth(2).unwrap_or(folder);
     let mut current = crate::record::folder::links_named(store, "current");

@@ -276,7 +276,7 @@ fn check_ready(system: &System, params: &[&str]) -> Result<(), Problem> {
     }
 }
 
-/// The placeholders that only the operation `name` has.
+/// The placeholders that the operation `name` supports in addition to those that all operations have.
 pub(super) fn special_placeholders(name: &str) -> &'static [&'static str] {
     match name {
         "watch" => WATCH_PLACEHOLDERS,

@@ -24,7 +24,8 @@ pub(crate) struct Dependency {
     pub(crate) is_default: bool,
 }
 
-/// The keys of `[node]` that [`Node`] does not hold, `[role.*]`, `[fault.*]` and `[membership.*]`.
+/// The `[role.*]`, `[fault.*]` and `[membership.*]` tables of a system file, and those keys of `[node]` that [`Node`]
+/// does not hold.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Deployment {
     pub(crate) before_start: Option<Template>,
@@ -133,7 +134,8 @@ impl Deployment {
         })
     }
 
-    /// Whether the nodes run on their disks, or a role, a shell command or `args` is given the disk.
+    /// Whether the deployment uses a node's data directory: either `run_in_data` is set, or `{data}` appears in a role,
+    /// in `before_start` or in `args`.
     pub(crate) fn uses_disk(&self) -> bool {
         let of_roles = self.roles.values().flat_map(Role::templates);
         let mut templates = of_roles

@@ -55,7 +55,7 @@ pub(crate) enum DumpSource {
 }
 
 impl ExerciseTable {
-    /// A function that parses templates, and checks that the system's driver can send them.
+    /// Returns a function that parses a request template and checks that the system's driver can send the request.
     pub(crate) fn parser(
         &self,
         system: &System,

@@ -29,7 +29,7 @@ pub struct Node {
     pub member: Option<Template>,
     /// The separator in `{members}`.
     pub separator: String,
-    /// The TCP port on which a node serves clients; that of the first node if they differ.
+    /// The TCP port on which a node serves clients. If the nodes use different ports, this is the first node's port.
     pub port: u16,
     /// Environment of the node.
     pub env: BTreeMap<String, Template>,

@@ -99,8 +99,8 @@ const LOST: &[&str] = &[
 const LOST_OR_STOPPED: &[&str] = &["lost-write", "lost-after-power-failure", "divergence", "crash"];
 /// The anomalies caused by applying a request twice.
 const DUPLICATE: &[&str] = &["duplicate"];
-/// The anomalies caused by diverging replicas. A write that one skipped is lost when it becomes the leader.
-/// If a later write repairs the replica, it has only served stale reads.
+/// The anomalies caused by diverging replicas. If a replica skips a write and then becomes the leader, that write is
+/// lost. If a later write repairs the replica first, the only symptom is a stale read.
 const APART: &[&str] = &["divergence", "lost-write", "stale-read"];
 
 /// Each row is `name: workload, faults => anomalies`. Other fields of the preset may follow the faults.

@@ -1,15 +1,15 @@
-//! `port` and `ports` of `[node]`: a port that may differ from node to node.
+//! Parses the `port` and `ports` keys of `[node]`, whose values may differ from node to node.
 
 use serde::Deserialize;
 
 use super::template::{Bindings, Template};
 
-/// One port of each node.
+/// A port setting, which gives each node one port number.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(try_from = "toml::Value")]
 pub(crate) enum Port {
     Same(u16),
-    /// Digits with `{index}` or `{index0}`.
+    /// A template of digits and `{index}` or `{index0}`, such as `800{index}`, that is filled in for each node.
     Numbered(Template),
     Listed(Vec<u16>),
 }

@@ -65,7 +65,7 @@ fn default_within_s() -> NonZeroU16 {
 }
 
 impl Role {
-    /// The templates that are filled in for each of its nodes, starting with its command.
+    /// The templates that are filled in for each node that has this role, starting with the role's command.
     pub(super) fn templates(&self) -> impl Iterator<Item = &Template> {
         (self.command.iter().chain(self.env.values()))
             .chain(&self.before_start)

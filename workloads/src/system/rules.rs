@@ -377,8 +377,8 @@ impl Rule {
         Ok(())
     }
 
-    /// Whether the rule matches a scan response that has fewer entries than the limit, but reports that more entries
-    /// exist.
+    /// Whether `answer` is a scan response that reports that more entries exist, although this rule extracts fewer
+    /// entries from it than the request's limit.
     fn is_short_page(&self, answer: &Answer, bindings: &Bindings<'_>) -> bool {
         let is_scan = [VERBATIM, "after"]
             .iter()
@@ -618,7 +618,7 @@ impl Answer {
         }
     }
 
-    /// Whether a field of its JSON or an element of its XML says that a listing is incomplete.
+    /// Whether a JSON field or an XML element of this response says that the listing is incomplete.
     fn continues(&self) -> bool {
         fn has_flag(json: &Json) -> bool {
             let mut fields = json.as_object().into_iter().flatten();

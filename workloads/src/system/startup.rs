@@ -10,7 +10,8 @@ use super::template::Template;
 /// The placeholder for [`StartArgs`] in the command.
 pub(crate) const ARGS: &str = "args...";
 
-/// `args` of `[node]`: further arguments of its command.
+/// The `args` table of `[node]`: extra command-line arguments that depend on which node starts, and on whether it
+/// starts for the first time.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct StartArgs {
@@ -31,7 +32,7 @@ impl StartArgs {
             .flatten()
     }
 
-    /// Whether a first start differs from the later ones.
+    /// Whether a node's first start has different arguments from its later starts.
     pub(crate) fn has_first_start(&self) -> bool {
         !self.bootstrap.is_empty() || !self.join.is_empty()
     }
@@ -40,7 +41,7 @@ impl StartArgs {
 /// How the nodes of the lab are started, beyond what [`Node`](super::Node) holds.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Startup {
-    /// Whether the nodes know each other as 127.0.0.1.
+    /// Whether the nodes reach each other at 127.0.0.1, each on its own ports.
     pub(crate) localhost: bool,
     /// The port for clients, if it differs from node to node.
     pub(super) port: Option<Port>,
@@ -48,12 +49,12 @@ pub(crate) struct Startup {
     pub(super) ports: BTreeMap<String, Port>,
     pub(crate) run_in_data: bool,
     pub(crate) args: StartArgs,
-    /// Whether each node's first start waits until the nodes before it serve.
+    /// Whether each node's first start waits until the preceding nodes are serving requests.
     pub(crate) in_turn: bool,
 }
 
 impl Startup {
-    /// Whether the file uses none of these keys.
+    /// Whether the system file sets none of the `[node]` keys that this struct holds.
     pub(super) fn is_plain(&self) -> bool {
         !(self.localhost || self.run_in_data || self.in_turn)
             && self.all_ports().next().is_none()
@@ -69,7 +70,7 @@ impl Startup {
     }
 
     /// Returns the `port` and `port.NAME` placeholders of the node at `place`, with their values. The client port comes
-    /// first. It is `shared` unless the file gives each node its own.
+    /// first. Its value is the `shared` argument, unless the file gives each node its own client port.
     pub(crate) fn ports_at(&self, shared: u16, place: usize) -> Vec<(String, u16)> {
         let shared = self.port.is_none().then(|| ("port".to_owned(), shared));
         // The fallback to 0 is never used, because `require_ports` rejects a cluster in which a node lacks a port.

@@ -90,8 +90,8 @@ impl<'a> Bindings<'a> {
         filters.iter().fold(json, |json, filter| filter.encode(json))
     }
 
-    /// Replaces each bound placeholder in a name or a pointer with its value, after applying `escape` to the value.
-    /// Unlike in a [`Template`], all other braces are left unchanged.
+    /// Replaces each bound placeholder in `text` (such as a JSON field name or a pointer) with its value, after
+    /// applying `escape` to the value. Unlike in a [`Template`], all other braces are left unchanged.
     pub(super) fn fill_name(&self, text: &str, escape: fn(String) -> String) -> String {
         let (mut filled, mut done) = (String::new(), 0);
         for (start, inner) in braced_names(text) {
@@ -201,7 +201,7 @@ impl Template {
         items.iter().flat_map(arguments).collect()
     }
 
-    /// Whether `wanted` occurs outside its placeholders.
+    /// Whether `wanted` occurs in the template's literal text, outside any placeholder.
     pub(super) fn contains(&self, wanted: &str) -> bool {
         (self.0.iter()).any(|part| matches!(part, Part::Text(text) if text.contains(wanted)))
     }
@@ -285,7 +285,7 @@ pub enum JsonTemplate {
     Plain(Json),
     /// A list.
     List(Vec<JsonTemplate>),
-    /// An object. Placeholders in its names are replaced, and other braces there need no escape.
+    /// An object. Placeholders in its field names are replaced too. Other braces in a field name need no escaping.
     Object(Vec<(String, JsonTemplate)>),
 }
 

@@ -1,7 +1,8 @@
 //! Finds placeholders that nothing replaces, and that would therefore be sent or compared as literal text.
 //!
-//! In names, pointers and `contains`, braces need no escaping and may be meant literally. Such placeholders are
-//! therefore not an error when the file is loaded; the doctor reports them instead.
+//! In field names, JSON pointers and the `contains` key of a rule, braces need no escaping and may be meant literally.
+//! An unreplaced placeholder there is therefore not an error when the file is loaded; `workloads doctor` reports it
+//! instead.
 
 use super::check::{LEADER_PLACEHOLDERS, special_placeholders};
 use super::operation::{BodyTemplate, CallTemplate, Operation};
@@ -9,7 +10,7 @@ use super::rules::Rule;
 use super::template::braced_names;
 use super::{JsonTemplate, Pointer, SystemSpec};
 
-/// The texts of one table that may contain placeholders.
+/// The strings in one table of the system file that may contain placeholders.
 #[derive(Default)]
 struct Texts {
     /// The texts in which the table's placeholders are replaced.

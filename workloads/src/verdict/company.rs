@@ -6,22 +6,22 @@ use crate::finding::{Finding, IncidentKind};
 /// Describes how a finished run shared the machine with other runs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Company {
-    /// Whether another run of the command overlapped it.
+    /// Whether another run of the same command was in progress at any time during this run.
     pub(crate) has_others: bool,
-    /// Whether its nodes or clients spent much of their time waiting for a processor.
+    /// Whether this run's nodes or clients spent much of their time waiting for a processor.
     pub(crate) is_starved: bool,
-    /// Whether the clusters may have shared a file or a server.
+    /// Whether the clusters of the overlapping runs may have shared a file or a server.
     pub(crate) may_collide: bool,
 }
 
-/// What must happen before a run counts.
+/// Whether a run's result is accepted as it is, or the run must first be repeated with no other runs in progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Review {
     Accept,
     /// The run was inconclusive, perhaps because of the other runs. It is replaced by a repetition that runs alone.
     Repeat,
-    /// The run's finding counts only if it also fails when repeated alone. Otherwise the result is inconclusive, and
-    /// never a pass.
+    /// The run failed, but its finding counts only if the run also fails when repeated alone. Otherwise the result is
+    /// inconclusive, and never a pass.
     Confirm,
 }
 
@@ -59,9 +59,9 @@ impl Company {
         }
     }
 
-    /// Reviews a run of an experiment whose failure rate is compared with other rates. A run that was starved of CPU is
-    /// repeated, whatever its result. The exception is a failure that decides the command's verdict (`is_verdict`),
-    /// which is reviewed as in a search.
+    /// Reviews a run of an experiment that compares failure rates. A run that overlapped others and was starved of CPU
+    /// is repeated whatever its result, because starvation could distort the rate. The exception is a failure that
+    /// would decide the command's verdict (`is_verdict`), which is passed to `review` instead.
     pub(crate) fn review_experiment(
         self,
         run: Option<&Assessment>,
@@ -83,9 +83,9 @@ impl Company {
         }
     }
 
-    /// Whether sharing the machine could have caused `finding`. Slowness cannot excuse a consistency violation. It can
-    /// cause a stall, a crash (a node may exit when its own timer expires), or a divergence (replicas have a limited
-    /// time to agree).
+    /// Whether sharing the machine could have caused `finding`. A shared file or server can cause any finding. Slowness
+    /// cannot excuse a consistency violation, unless the check has deadlines. It can cause a stall, a crash (a node may
+    /// exit when its own timer expires), or a divergence (replicas have a limited time to agree).
     fn may_explain(self, finding: &Finding, demands: Demands) -> bool {
         let timed = [
             IncidentKind::Crash,

@@ -9,28 +9,29 @@ pub(crate) struct Doubt {
     pub(crate) message: String,
 }
 
-/// The kinds are in the order in which reports list them: each may explain those after it. Their names are stored in
-/// `results.json`, `crash.json` and the journal of a hunt.
+/// The category of a doubt. The variants are in the order in which reports list them: each may explain those after it.
+/// Their names are stored in `results.json`, `crash.json` and the journal of a hunt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum DoubtKind {
-    /// The guest of a simulated run failed.
+    /// The guest machine in which a simulated run executes has failed.
     SimulationFailed,
-    /// A known bug needs a control run, and none has passed.
+    /// A known bug may hide another bug, and no control run (a run without the known bug's trigger) has ruled that out.
     ControlMissing,
-    /// The workload `exercise` compared too little.
+    /// The `exercise` workload made too few comparisons between dumps of the system's state.
     DumpsNotCompared,
     /// A node got a SIGKILL that Ordeal did not send.
     KilledFromOutside,
-    /// The load ended before its time.
+    /// The load ended earlier than planned.
     CutShort,
-    /// This version cannot read a part of the history.
+    /// This version of Ordeal cannot read a part of the history.
     Unreadable,
     /// A node exited during a fault, and it is unclear whether the fault explains the exit.
     SuspectExit,
-    /// The run ended before the system was seen to recover, although it promises to.
+    /// The system promises to recover from faults, but the run ended before a recovery was observed.
     Unrecovered,
-    /// The system did not recover, and need not have: it may wait for repair, or a node had exited.
+    /// The system did not recover, but was not required to. For example, it may be allowed to wait for a manual repair,
+    /// or a node had exited.
     UnrecoveredWithExcuse,
     /// A fault was not healed, or the cluster was not ready after the last one.
     NotHealed,
@@ -38,7 +39,8 @@ pub(crate) enum DoubtKind {
     /// No node reported being the leader, or all did.
     LeaderUnknown,
     FaultHadNoEffect,
-    /// The run lacks a failover, a membership change, or a session that changed nodes.
+    /// A situation that the run was meant to test never occurred, such as a failover, a membership change, or a session
+    /// that changed nodes.
     SituationMissed,
     /// Final reads failed, or the replicas were not compared.
     FinalStateUnread,
@@ -50,13 +52,14 @@ pub(crate) enum DoubtKind {
     Unconfirmed,
     /// A run of a campaign failed while other runs shared its machine, and did not fail alone.
     FailedBesideOthers,
-    /// The check passes even if the results are changed.
+    /// The user's check also passes when it is given deliberately wrong results, so its pass proves nothing.
     CheckCannotFail,
     /// The budget of an exploration ended before it had tried enough states.
     OutOfTime,
-    /// The check ended at a known bug.
+    /// The check stopped at a known bug, so the rest of the history was not checked.
     HiddenByKnownBug,
-    /// The reason comes from another version of Ordeal or from a caller of the library. Nothing excuses it.
+    /// The reason comes from another version of Ordeal or from a caller of the library, so its real kind is unknown. A
+    /// passing control run never removes such a doubt.
     #[serde(other)]
     Legacy,
 }

@@ -6,12 +6,12 @@ use serde_json::Value;
 /// The result of a command. The variants are ordered from worst to best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Grade {
-    /// It found a new bug.
+    /// The command found a new bug.
     Fail,
-    /// It has no verdict: the harness failed, or the system did not start.
+    /// The command reached no verdict, because the harness failed or the system did not start.
     Broken,
     Inconclusive,
-    /// It is conclusive, and found only bugs that the user accepts.
+    /// The result is conclusive, and every bug found is one that the user has listed as known.
     KnownOnly,
     Pass,
 }

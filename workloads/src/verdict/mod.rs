@@ -60,7 +60,8 @@ impl Assessment {
         listed.map(|it| it.message.clone()).collect()
     }
 
-    /// Removes the doubts that the known bugs explain, after a control run without their trigger has passed.
+    /// Removes the doubts that the known bugs explain. Call this after a control run, which omits the trigger of those
+    /// bugs, has passed.
     pub(crate) fn resolve_by_control(&mut self) {
         let has_stopped = (self.findings.iter()).any(|it| it.known.is_some() && it.signature.stops_the_run());
         self.doubts.retain(|it| match it.kind {
@@ -82,7 +83,7 @@ impl Assessment {
         }
     }
 
-    /// Unlike the grade, this counts known bugs as violations.
+    /// Whether the system kept its promises. Unlike `grade`, this counts known bugs as violations.
     pub(crate) fn validity(&self) -> Validity {
         match self.grade() {
             Grade::Pass => Validity::Valid,

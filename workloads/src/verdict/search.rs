@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::{Assessment, DoubtKind, Grade};
 
-/// A search passes only if at least one run in this many has passed.
+/// A search passes only if at least one in every `PASSES_OF` runs has passed.
 const PASSES_OF: usize = 3;
 
 /// How one run affects the verdict of the search.
@@ -15,7 +15,7 @@ pub(crate) enum Contribution {
     /// The run hit a known bug that may hide other bugs, so it counts neither for nor against a pass.
     KnownBug,
     Pass,
-    /// It ended while the system had not recovered.
+    /// The run ended before the system had recovered.
     Unrecovered,
     /// The run failed while other runs were in progress, but did not fail when repeated on its own.
     Unconfirmed,

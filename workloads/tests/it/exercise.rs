@@ -85,7 +85,8 @@ fn graceful_stop_lets_an_embedded_store_close() {
     assert!(out.contains("state-differs needs stop"), "{out}");
 }
 
-/// A server in memory. `PATCH /KEY` stores a key, and `GET /KEY` finds it. With `once`, it cannot start again.
+/// An HTTP server that keeps its keys in memory. `PATCH /KEY` stores a key, and `GET /KEY` finds it. If its third
+/// argument is `once`, the server fails on every start after the first.
 const SERVER: &str = r#"
 import http.server, os, sys
 if sys.argv[3] == "once":

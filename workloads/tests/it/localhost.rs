@@ -72,7 +72,8 @@ fn raft_template_is_valid_until_its_leader_reads_locally() {
         0,
     );
 
-    // Only a partition that cuts the nodes' loopback traffic can show this bug.
+    // Plant a bug: serve reads locally, without Raft. The bug shows only if the partition really cuts the loopback
+    // traffic between the nodes.
     let store = fs::read_to_string(dir.join("kv.py")).unwrap();
     let local_reads = (
         "if not raft.propose(",
@@ -100,7 +101,8 @@ fn nodes_bootstrap_and_join_only_when_they_are_new() {
     let system = backups(dir, &[("\"--join\"", "\"--via\"")]);
     let flags = "--workload register --rate 50 --concurrency 3 --seed 1 --keep-going";
     let run = format!("run {system} {flags} --plan {}/plan.json", dir.display());
-    // The mock loses its data. That must not stop the run before the wipe, and the verdict does not matter here.
+    // The mock loses its data when it is killed. `--keep-going` prevents that violation from stopping the run before
+    // the wipe. The exit code is ignored, because only the nodes' arguments matter here.
     crate::program::workloads(dir)
         .args(run.split(' '))
         .output()

@@ -150,7 +150,7 @@ fn soak_with_several_jobs_keeps_its_finished_runs_through_sigkill_and_ctrl_c() {
             .stdout(Stdio::null())
             .spawn()
             .expect("starts");
-        // Send SIGKILL while two clusters are running, and the other signal after a run has finished.
+        // Send SIGKILL while two clusters are running. Send SIGINT after a run has finished.
         let is_due = || match ending {
             Signal::SIGKILL => is_recording(1) && is_recording(2),
             _ => finished() > before,

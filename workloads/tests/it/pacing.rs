@@ -232,7 +232,8 @@ fn load_outlasts_its_time_limit_until_the_store_has_recovered_or_is_overdue() {
     let case = |variant: &str, code| {
         let dir = folder();
         let plan = dir.path().join("plan.json");
-        // The pause lets enough operations succeed after the first fault.
+        // The kill comes too late for enough operations to succeed after it. The early pause makes the operations
+        // between the two faults count as successes after the first fault.
         let steps = r#"{"seed":1,"length":"3s","steps":[
             {"at":"300ms","fault":{"fault":"pause","target":"all"},"lasting":"100ms","recovery":"0s"},
             {"at":"2500ms","fault":{"fault":"kill","target":"all"},"lasting":"500ms","recovery":"0s"}]}"#;

@@ -22,8 +22,8 @@ fn template(dir: &Path, name: &str, old: &str, new: &str) -> String {
 fn jobs_template_loses_jobs_only_in_its_lossy_variant() {
     let dir = folder();
     let dir = dir.path();
-    // The workers are always busy, so every stop interrupts a job. A restart waits for their backlog, so the load has
-    // no time limit.
+    // At the higher rate the workers are always busy, so every stop interrupts a job. The run has no `--time-limit`,
+    // because each restart waits for the workers' backlog, which would not fit in a short run.
     let system = template(dir, "jobs", "rate = 30", "rate = 45");
     let faults = "--nemesis stop-n2,kill-redis,lost-reply-redis --seed 1";
     let out = expect(dir, &format!("run {system} {faults}"), 0);

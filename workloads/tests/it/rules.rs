@@ -48,7 +48,8 @@ fn next_fault_cannot_repair_background_work_that_hangs() {
     );
 }
 
-/// Runs a variant whose worker takes a job after a pause of the server, and gives it back when it restarts.
+/// Runs `variant` of the mock, in which the worker takes the next job after each pause of the server. A `late` job
+/// finishes after a delay, and a `held` job finishes only when the worker restarts.
 fn with_restarts(variant: &str, flags: &str, code: i32, texts: &[&str]) {
     let line = format!(
         "run --system {SYSTEM}:{variant} --nodes 2 --rate 40 --concurrency 2 --timeout 10s --seed 1 {flags}"

@@ -19,7 +19,8 @@ const SECOND: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 struct Verdict {
-    /// The signatures of the findings that are not known, and of those that are.
+    /// `new` holds the signatures of the findings that match no known bug, and `known` holds those of the other
+    /// findings.
     new: Vec<String>,
     known: Vec<String>,
     doubts: Vec<String>,
@@ -128,8 +129,8 @@ fn correct_store_passes_however_slow() {
 #[test]
 fn store_that_stays_broken_after_any_fault_is_invalid() {
     for (seed, mut random) in seeds(16) {
-        // The search injects one fault or three. The fault that breaks the store may be the last one, or may be
-        // followed by one that repairs the store.
+        // Depending on `ops`, the search injects one fault or three, and `fault` is the number of the one that breaks
+        // the store. That fault may be the last one, or may be followed by one that repairs the store.
         let (fault, ops) = *[(1, 1), (1, 150), (2, 150), (3, 150)]
             .choose(&mut random)
             .expect("some");
@@ -193,7 +194,8 @@ fn known_bug_is_accepted_alone_and_hides_no_other() {
     ];
     for (seed, mut random) in seeds(8) {
         let (first, second) = loop {
-            // Always test the hardest pair: both bugs change the same field, and `append` needs an earlier `set`.
+            // The first three seeds test the hardest pair: both bugs change the same field, and `append` needs an
+            // earlier `set`.
             if seed < 3 {
                 break (bugs[0], bugs[2]);
             }

@@ -1,5 +1,5 @@
-//! Shrinks each difference of a run to a short sequence that reproduces it. The last request of that sequence is called
-//! the culprit.
+//! Shrinks each difference that a run found between two dumps to a short sequence of requests that reproduces it. The
+//! last request of that sequence is called the culprit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,11 +14,14 @@ use crate::finding::Finding;
 
 /// The time budget for shrinking, counted from the end of the search. `workloads reduce` can shrink further.
 const SHRINKING: Duration = Duration::from_secs(60);
-/// Replaces `SHRINKING` if there are known bugs, because the verdict then depends on the result of shrinking.
+/// The time budget that applies instead of `SHRINKING` if the user lists known bugs. It is longer because the verdict
+/// then depends on shrinking, which shows whether a difference is one of the known bugs.
 const SHRINKING_KNOWN: Duration = Duration::from_secs(180);
-/// Without known bugs, the culprits of only this many failing sequences are verified.
+/// The maximum number of failing sequences for which `unexplained` verifies that the difference first appears at a
+/// culprit. There is no limit if the user lists known bugs.
 const MOST_VERIFIED: usize = 60;
-/// The maximum number of unexplained sequences to shrink at once. Shrinking one often explains the others.
+/// The maximum number of sequences to shrink at once among those whose difference no culprit explains. Shrinking one
+/// often finds a culprit that explains the others.
 const MOST_UNEXPLAINED: usize = 3;
 
 #[derive(Default)]
@@ -82,8 +85,8 @@ impl<T: Testbed> Session<T> {
         !case.faults.iter().any(is_upgrade) && self.options.sequences > 1
     }
 
-    /// Creates a shrinker for each new finding that has no culprit yet. Skips a finding if a control round shows that
-    /// its field changes on its own.
+    /// Creates a shrinker for each new finding that has no culprit yet. Skips a finding if a control round without
+    /// faults shows that the differing field changes on its own.
     async fn shrinkers_of_findings(&mut self, progress: &mut Progress) -> Result<Vec<Shrinker>> {
         let (mut shrinkers, mut idle, mut wait) = (Vec::new(), control(Vec::new()), IDLE);
         for difference in self.ledger.findings() {
@@ -112,7 +115,7 @@ impl<T: Testbed> Session<T> {
     }
 
     /// Creates shrinkers for failing sequences that contain the culprit request of a finding, but whose difference does
-    /// not first appear at that request.
+    /// not first appear at that request. Such a sequence may trigger a second bug.
     async fn unexplained(&mut self, progress: &mut Progress) -> Result<Vec<Shrinker>> {
         let (culprits, mut suspects) = (self.ledger.culprits(), Vec::new());
         for difference in self.ledger.searched() {
@@ -147,7 +150,7 @@ impl<T: Testbed> Session<T> {
             };
             !progress.shrunk.contains(id) && !steps.iter().any(begins)
         });
-        // A difference that does not recur cannot be shrunk.
+        // Run each whole sequence again, and keep it only if its difference recurs. Otherwise it cannot be shrunk.
         self.try_once(suspects.iter().map(|it| it.1.clone()).collect(), progress)
             .await?;
         suspects.retain(|(id, case, _)| progress.differs(case, &id.2));

@@ -288,12 +288,12 @@ impl<'a> Pacing<'a> {
             && earlier != Some(&self.observer.acknowledged())
     }
 
-    /// Whether any fault is still to start.
+    /// Whether the schedule still has a fault that may start at `now` or later.
     pub(super) fn has_turn(&self, now: Duration) -> bool {
         self.next_turn(now).is_some()
     }
 
-    /// The turn that [`Pacing::take_turn`] would return.
+    /// Returns the next scheduled fault that may still start. Unlike [`Pacing::take_turn`], leaves it in the schedule.
     pub(super) fn next_turn(&self, now: Duration) -> Option<&Turn> {
         self.schedule.turns.iter().find(|turn| self.is_wanted(turn, now))
     }
@@ -591,13 +591,13 @@ impl<'a> Pacing<'a> {
         least.max(slowest.max(self.cluster.startup) * RECOVERY_FACTOR)
     }
 
-    /// Notes how long a function or a node failed before it recovered.
+    /// Records that a function or a node has recovered after failing for the duration `after`.
     pub(super) fn returned(&mut self, after: Option<Duration>) {
         self.recovery.slowest_part = self.recovery.slowest_part.max(after);
     }
 
-    /// The recovery deadline, if the system has not served since the last heal, or if a function or a node has already
-    /// missed its deadline.
+    /// The time by which the system must recover. `None` if the system has served requests since the last heal, and no
+    /// function or node has missed its own deadline.
     pub(super) fn recovery_deadline(&self) -> Option<Duration> {
         (self.recovery.overdue).or_else(|| Some(self.deadline_after(self.recovery.since?)))
     }

@@ -24,7 +24,7 @@ pub(super) fn placeholders(deployment: &Deployment) -> Vec<String> {
     (deployment.roles.keys().flat_map(of_role).chain(ports.concat())).collect()
 }
 
-/// Checks `deployment`. `of_nodes` are the names that [`placeholders`] returns.
+/// Validates `deployment`. `of_nodes` holds the placeholder names that [`placeholders`] returns for it.
 pub(super) fn check(
     system: &System,
     deployment: &Deployment,

@@ -21,7 +21,8 @@ pub(super) fn check_template(
     more: &[&[&str]],
 ) -> Result<(), Problem> {
     known(section, template, &[NODE_PLACEHOLDERS, &more.concat()])?;
-    // A param named `peers` overrides the built-in list, so that older system files keep working.
+    // `{members}`, `{peers}` and their `...` forms are lists of members. However, if the file defines a param named
+    // `peers`, that param overrides the built-in list, so that such files keep working.
     let is_list = |name: &&str| {
         *name == "members" || (*name == "peers" || LISTS.contains(name)) && !system.params.contains_key(*name)
     };

@@ -61,7 +61,7 @@ pub(crate) struct SystemSpec {
     pub(crate) revisions: Revisions,
     /// Whether a log may delete its oldest messages.
     pub(crate) retention: bool,
-    /// Whether two clusters in the lab share no file and no server.
+    /// Whether several clusters of this system can run in the lab at once, because they share no file and no server.
     pub(crate) allows_parallel_runs: bool,
     /// What scans promise. Without it, an operation `scan` belongs to a workload of the user.
     pub(crate) scans: Option<ScanPromise>,

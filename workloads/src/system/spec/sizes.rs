@@ -32,13 +32,13 @@ impl SystemSpec {
         !self.scope.nodes.is_empty() || self.deployment.startup.listed_nodes().is_some()
     }
 
-    /// Fails unless the file describes a cluster of `nodes` nodes in the lab.
+    /// Returns an error unless the file's roles and ports fit a lab cluster of `nodes` nodes.
     pub(crate) fn require_size(&self, nodes: usize) -> Result<(), String> {
         self.deployment.require_fit(&self.node, nodes)?;
         self.require_ports(nodes)
     }
 
-    /// All ports that the file gives to the node at `place`.
+    /// All ports that the file gives to the node with the zero-based index `place`.
     pub(crate) fn ports_of(&self, place: usize) -> Vec<u16> {
         let own = self.deployment.startup.ports_at(self.node.port, place);
         let ready = self.ready.as_ref().and_then(|ready| ready.port);

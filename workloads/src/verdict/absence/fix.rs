@@ -16,8 +16,8 @@ use crate::verdict::situation::Situation;
 const FAILURES: usize = 3;
 /// Once the bug is back, its rate is measured in at most this many runs.
 const MOST_MEASURED: usize = 10;
-/// The number of runs for a changed system if the bug's reproduction rate is unknown. These runs can show that the bug
-/// is still there, but cannot prove a fix.
+/// The maximum number of runs of a changed system if the bug's reproduction rate is unknown. These runs can show that
+/// the bug is still there, but without a rate, no number of passes can prove a fix.
 const MOST_UNMEASURED: usize = 3;
 /// Precedes the fingerprint of a system that has failed and then only passed, perhaps after a fix in another file.
 const SET_ASIDE: char = '?';
@@ -109,7 +109,8 @@ pub(crate) struct Terms<'a> {
     pub(crate) waived: &'a [Waiver],
     /// Whether the system is known to have the files of the finding's own run.
     pub(crate) is_untouched: bool,
-    /// Whether the system's files are known to have changed, and it runs in the same place as when the bug was found.
+    /// Whether the system's files are known to have changed since the bug was found. This is always false for a copy of
+    /// the finding, and for a system outside the lab, whose files Ordeal cannot see.
     pub(crate) is_changed: bool,
     /// Whether there is time for more than the fewest passes.
     pub(crate) has_spare_time: &'a dyn Fn() -> bool,
@@ -146,8 +147,8 @@ impl Side<'_> {
         self.runs.iter().map(|it| Rate::of([&required.judge(it)])).sum()
     }
 
-    /// Counts the passing runs that were not varied. The bug's measured rate applies only to unvaried runs, because a
-    /// varied run may show the bug much less often.
+    /// Counts the passing runs that kept the seed and the fault times with which the bug's rate was measured. That rate
+    /// applies only to such runs, because a varied run may show the bug much less often.
     fn exact_passes(&self, required: &Required) -> usize {
         self.runs
             .iter()
