@@ -20,7 +20,7 @@ pub struct Convergence {
     pub pending: BTreeSet<Value>,
     /// For a valid verdict, how long the replicas took.
     pub note: Option<String>,
-    /// Whether any written key was read at two replicas.
+    /// Whether at least one key was written and then read at two different replicas, so that they could be compared.
     pub has_compared: bool,
 }
 

@@ -15,7 +15,8 @@ const ALLOWED: Duration = Duration::from_secs(1);
 /// The hint for a history that cannot be checked as it is, and whose values may be pairs.
 pub(crate) const PAIRS: &str = "if the values are [key value] pairs, use --independent";
 
-/// Options for a recheck that needs only the verdict, within a short time limit.
+/// Returns `options` adjusted for a recheck, which needs only the verdict and has a short time limit. `original` is how
+/// long the original check took.
 fn brief(options: CheckOptions, original: Duration) -> CheckOptions {
     CheckOptions {
         explain: Explain::Nothing,
@@ -40,7 +41,8 @@ fn verdict(history: &History, options: CheckOptions, analysis: &Analysis) -> Opt
     )
 }
 
-/// Returns a hint if an invalid history satisfies `is_valid` after strings of digits are converted to numbers.
+/// Returns a hint if an invalid history becomes valid, according to `is_valid`, once its strings of digits are
+/// converted to numbers. `elapsed` is how long the original check took.
 pub(crate) fn if_types_differ(
     history: &History,
     options: &CheckOptions,

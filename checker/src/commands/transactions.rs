@@ -160,8 +160,8 @@ pub(crate) enum Asked {
 }
 
 impl Asked {
-    /// Whether the requested property depends on the order of operations within each session. Properties that also
-    /// require real-time order do not count.
+    /// Whether the requested property depends on the order of operations within each session. Returns false for
+    /// properties that require real-time order, because real-time order already implies the order within each session.
     pub(crate) fn uses_sessions(&self) -> bool {
         use ConsistencyModel as M;
         match self {

@@ -37,7 +37,8 @@ pub fn abridged(message: String) -> String {
         }
         character == ' ' && depth == 0 && !is_quoted
     });
-    // The margin of 60 bytes prevents a value that is already abridged from being cut again.
+    // An abridged value is slightly longer than `LONGEST_QUOTE`, because it includes a note on how many bytes were left
+    // out. The margin of 60 bytes prevents such a value from being cut again.
     let words = words.map(|word| match word.len() > LONGEST_QUOTE + 60 {
         true => ends(word, LONGEST_QUOTE),
         false => word.to_owned(),

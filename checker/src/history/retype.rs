@@ -1,4 +1,5 @@
-//! Reads strings of digits as numbers, to show whether types alone make a history invalid.
+//! Converts strings of digits to numbers, to find out whether a history is invalid only because it mixes the two types,
+//! as when a client writes `7` and reads `"7"`.
 
 use super::pool::Parts;
 use super::{History, Value, Word};

@@ -113,7 +113,7 @@ pub(crate) struct Breach<'a> {
     pub(crate) sighting: Option<&'a Access<'a>>,
 }
 
-/// A time at which nodes may have forgotten what they had seen.
+/// A period during which nodes may have restarted, and so may have forgotten the values that they had seen.
 struct Restart<'a> {
     time: RangeInclusive<Nanos>,
     /// The replicas that this restart did not affect.
@@ -128,8 +128,9 @@ pub(crate) struct Replicated<'a> {
     /// When the last write and the last fault had ended; `None` if the faults were not healed.
     pub(crate) quiet: Option<Nanos>,
     healed: Option<Nanos>,
-    /// The time span of each fault. `None` if the header has a `plan`: such a run confirms only at its end that every
-    /// node is ready, so reads in the middle of the history are not required to agree.
+    /// The time span of each harmful fault, used to find the quiet periods in the middle of the history. `None` if the
+    /// header has a `plan` field. A run with a fault plan confirms only at its end that every node has recovered, so
+    /// its earlier reads are not required to agree.
     faults: Option<Vec<RangeInclusive<u64>>>,
     restarts: Vec<Restart<'a>>,
     /// The nodes that never responded.
@@ -186,8 +187,9 @@ impl<'a> Replicated<'a> {
             .or_else(|| self.earlier_divergence(key, among, promise))
     }
 
-    /// Looks for divergence in the middle of the history: two reads that disagree although they lie between the same
-    /// two writes of their key, and the time limit had passed without a write or a fault.
+    /// Looks for divergence in the middle of the history: two reads that lie between the same two writes of their key
+    /// and disagree, although the replicas had time to converge. A read counts only if there was no write of the key
+    /// and no fault from `promise.within` before the read until the next write.
     fn earlier_divergence(
         &self,
         key: &'a [Access<'a>],
@@ -327,7 +329,8 @@ impl<'a> Replicated<'a> {
         let is_source =
             |it: &&Access<'_>| it.wrote.as_ref() == Some(value) && it.op.outcome() != Outcome::Fail;
         let sources = Vec::from_iter(key.iter().filter(is_source));
-        // The read may have seen any of the writes of this value, so a write is lost only if all of them were replaced.
+        // The final value may come from any write of that value. It shows a lost write only if every one of those
+        // writes was seen and then overwritten by an acknowledged write.
         let (all, mut others) = (Vec::from_iter(key), sources.iter().rev());
         let (write, sighting) = match others.next() {
             Some(last) => self.replacement(key, among, last, &sources)?,
@@ -399,9 +402,10 @@ fn last_write<'a>(accesses: impl Iterator<Item = &'a Access<'a>>) -> Nanos {
     writes.map(|it| it.ended).max().unwrap_or_default()
 }
 
-/// Postpones the end time of indeterminate writes, which can take effect long after they time out. At the first replica
-/// to return a write's value, the preceding read did not see that value yet. The write is treated as ending no earlier
-/// than the start of that read.
+/// Postpones the end time of indeterminate writes, which can take effect long after they time out. To estimate when
+/// such a write took effect, this finds the first read that returned its value, and then the previous read at the same
+/// replica. The write may still have been pending during that previous read, so it is treated as ending no earlier than
+/// the start of that read.
 fn delay_late_writes(key: &mut [Access<'_>]) {
     let (mut unseen, mut last_reads) = (FxHashMap::<&Value, Vec<usize>>::default(), FxHashMap::default());
     let mut delays = Vec::new();
@@ -431,8 +435,8 @@ fn delay_late_writes(key: &mut [Access<'_>]) {
     }
 }
 
-/// The replicas that a nemesis event does not affect. Returns `None` if the event names no replica, or names a node
-/// that serves no clients, since such a node may hold the data of any replica.
+/// The replicas that a nemesis event does not affect. Returns `None` if they cannot be determined: either the event
+/// names no replica, or it names a node that serves no clients and so may hold the data of any replica.
 fn spared<'a>(history: &'a History, event: &Event) -> Option<Vec<&'a str>> {
     let text = event.value.json_text();
     let is_named = |node: &&String| text.contains(node.as_str());
@@ -461,7 +465,8 @@ fn restarts(history: &History) -> Vec<Restart<'_>> {
         let f = event.f.to_lowercase().replace('_', "-");
         let fault = ["start-", "stop-"].iter().find_map(|verb| f.strip_prefix(verb));
         match fault {
-            // `stop-node` restarts a node, and `stop-partition` does not.
+            // Infer the effect from the fault's name: `stop-node` counts as a restart, and `stop-partition` does not.
+            // An unrecognized name counts as a restart.
             Some(fault) => names(fault, &RESTARTS) || !names(fault, &HARMLESS),
             None if is_plain(event) => plain_restarts,
             None => {
@@ -490,8 +495,9 @@ fn restarts(history: &History) -> Vec<Restart<'_>> {
     events.chain(loops).collect()
 }
 
-/// The nodes at which no operation had a result. If the header has a `plan`, its node list is ignored, because it may
-/// include nodes that serve no clients.
+/// The nodes at which no operation had a result. The candidates are the nodes that operations were sent to, and the
+/// nodes that the header lists. If the header has a `plan` field (the run had a fault plan), its list is ignored,
+/// because it may include nodes that serve no clients.
 fn silent<'a>(history: &'a History, keys: &BTreeMap<Option<Value>, Vec<Access<'a>>>) -> Vec<&'a str> {
     let is_complete = !history.nodes.is_empty() && !history.header().other.contains_key("plan");
     let listed = history.header().nodes.iter().filter(|_| is_complete);

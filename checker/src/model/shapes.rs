@@ -56,8 +56,8 @@ fn written(history: &History, model: ModelName) -> BTreeSet<Shape> {
     shapes.chain([Shape::Single]).collect()
 }
 
-/// Whether a result has a shape that the model expects, and a description of the expected shapes. Returns `None` if the
-/// result gives no evidence either way.
+/// Returns whether `result` has a shape (single value, list or map) that the model expects from `f`, together with a
+/// description of the expected shapes. Returns `None` if this result does not show whether the format is right.
 fn fits(
     model: ModelName,
     f: &str,
@@ -100,7 +100,8 @@ fn fits(
 }
 
 /// Refuses an imported history in which all results of a function have a shape that the model does not expect, such as
-/// `{"value": 7}` for 7. Call it only for an invalid history: an initial value may have any shape.
+/// `{"value": 7}` instead of `7`. Call this only for an invalid history. In a valid history such results are
+/// legitimate: for example, they may be reads of the initial value, which can have any shape.
 ///
 /// # Errors
 /// [`HistoryError::Malformed`] with the line of the first such result.

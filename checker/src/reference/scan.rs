@@ -15,8 +15,9 @@ const GONE: u32 = u32::MAX;
 /// A read and its part.
 pub(crate) type PartRead = (u32, KeyState);
 
-/// Describes when a write from outside the searched parts can explain a read. The read must come after the parts that
-/// precede that write (`after`), and before the parts that follow and overwrite it (`hiding`). Both are bit masks.
+/// The conditions under which a write from outside the searched parts can explain a read. The read must come after the
+/// parts in `after`, which precede that write. It must come before the parts in `hiding`, which follow that write and
+/// overwrite it. Both fields are bit masks of parts.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Help {
     after: u128,
@@ -71,8 +72,9 @@ pub(crate) fn has_order(
         };
         let mut helps = Vec::new();
         if history.part(reader).completed == NEVER {
-            // An indeterminate cas never completes, so no source is ruled out for coming after it. But a part that
-            // reads the cas's write may precede a source, so keep the constraints of each source separately.
+            // The reader is an indeterminate cas. It never completes, so the filter above removed no source for
+            // starting too late. A late source may still be unusable, because a part that reads the cas's write may
+            // have to precede that source. So record for each source separately which parts precede it.
             helps.extend(outside.iter().map(|&source| Help {
                 after: those(&|part| history.precedes(part, source, respects)),
                 hiding: hiding(&[source]),

@@ -14,7 +14,8 @@ use crate::samples::{self, Sample, read, registers};
 use crate::transactions::random::random_history;
 use crate::transactions::setting;
 
-/// The processes, keys and revisions of the added operations start here.
+/// The offset for the process ids, keys and revisions of added operations, which keeps them apart from the sample's
+/// own.
 const OTHER: i64 = 1_000_000;
 
 /// Returns a copy of `sample` with the `added` events inserted at random positions, keeping their relative order.
@@ -38,7 +39,8 @@ fn other(key: &Json) -> Json {
     }
 }
 
-/// A copy of the event for another process and other keys. Returns `None` if the event covers all keys.
+/// Returns a copy of the event that uses a different process and different keys. Returns `None` if the event applies to
+/// all keys, and so cannot be moved to other keys.
 fn on_other_keys(event: &Json) -> Option<Json> {
     let mut event = event.clone();
     for field in ["process", "key", "rev"] {
@@ -59,7 +61,8 @@ fn on_other_keys(event: &Json) -> Option<Json> {
     Some(event)
 }
 
-/// Gives a key to the operations of a model that has one object.
+/// If the sample's model describes a single object, puts its operations on key 0, so that operations on other keys can
+/// be added.
 fn with_keys(mut sample: Sample) -> Sample {
     if !sample.model.is_transactional()
         && !matches!(sample.model, ModelName::MultiRegister | ModelName::KafkaLog)
@@ -75,7 +78,8 @@ fn with_keys(mut sample: Sample) -> Sample {
     sample
 }
 
-/// An operation that makes the checker use model `scan`, for a sample of registers.
+/// Returns the two events of a scan that finds nothing. Adding them to a sample of registers makes the checker use the
+/// `scan` model.
 fn empty_scan(sample: &Sample) -> [Json; 2] {
     let key = sample.events[0]
         .get("key")
@@ -112,7 +116,8 @@ fn additions(sample: &Sample) -> Vec<Vec<Json>> {
     all
 }
 
-/// Asserts that each addition leaves an invalid sample invalid, with a proof. Returns whether it was invalid.
+/// If `sample` is invalid, asserts that it stays invalid, with a verifiable proof, after each kind of unrelated event
+/// is added. Returns whether `sample` was invalid.
 fn stays_invalid(sample: &Sample, options: &CheckOptions, seed: u64) -> bool {
     let results = |sample: &Sample| {
         json!(

@@ -97,8 +97,10 @@ fn remembers(ops: &[Op], earlier: &Op, later: &Op) -> bool {
             .any(|op| restarts(op) && (earlier.from..=later.to).contains(&op.from))
 }
 
-/// Whether each of `reads` can be assigned a source write such that no acknowledged write had seen the write `last`.
-/// `None` stands for the initial value. `seen` lists the operations which show that their node had seen a source.
+/// Whether the write `last` can be the final value. That is the case if each of `reads` can be assigned a source write
+/// such that no other acknowledged write was made by a node that had seen `last`. Writes are indexes into `ops`, and
+/// `None` stands for the initial value. `seen` pairs each operation considered so far with the write that it shows its
+/// node to have seen.
 fn has_sources(ops: &[Op], reads: &[&Op], seen: &[(&Op, Option<usize>)], last: Option<usize>) -> bool {
     let is_write = |op: &Op| matches!(&*op.f, "set" | "delete");
     let Some((&read, rest)) = reads.split_first() else {

@@ -51,8 +51,8 @@ impl Sample {
         lines.map(|line| format!("{line}\n")).collect()
     }
 
-    /// Options that use the header's settings instead of each format's defaults. A counterexample is requested only for
-    /// transactional models.
+    /// Options that use the header's settings instead of each format's defaults. `Explain::Nothing` turns off
+    /// counterexamples, except for the transactional models, which have their own options.
     pub(crate) fn options(&self) -> CheckOptions {
         let mut options = CheckOptions {
             init: Some(self.header["init"].clone().into()),
@@ -64,7 +64,7 @@ impl Sample {
     }
 }
 
-/// A few operations on registers, with mismatches and timeouts.
+/// A simulation of a few operations on registers, including failed cas operations and timeouts.
 pub(crate) fn registers(seed: u64, keys: u64, values: Values) -> Simulation {
     Simulation {
         seed,

@@ -30,9 +30,11 @@ struct Builder<'a> {
     op: OpId,
     reads: Vec<KeyState>,
     written: Vec<u32>,
-    /// The keys that the current operation's scans read even if the keys are not live. `None` means all keys.
+    /// A scan is normally recorded as reading an omitted key only if that key is live, meaning that it may exist at the
+    /// time. These are the additional keys that the current operation's scans must read. `None` means all keys.
     needed: Option<Vec<u32>>,
-    /// Whether the current operation's scans omit any key, live or not.
+    /// Whether the range of one of the current operation's scans contains a key that the scan did not return, even a
+    /// key that cannot have existed at the time.
     has_gaps: bool,
     groups: Vec<Vec<Part>>,
 }
@@ -56,7 +58,7 @@ impl ScanHistory {
                 _ => None,
             };
             // The steps of a transaction must be consistent with each other, so its scans read every key that any of
-            // its steps mentions, even a key that is not live.
+            // its steps mentions, even a key that cannot exist at the time and would otherwise be skipped.
             if let Some(needed) = &mut builder.needed
                 && of_one.len() > 1
                 && of_one.iter().any(|it| matches!(it.2, Step::Scan(_)))
@@ -136,9 +138,10 @@ fn keys_of(steps: &Steps<'_>, key: Packed<'_>, step: Step<'_>) -> Vec<u32> {
         .collect()
 }
 
-/// Lists the writes that can create a key. If an indeterminate write is its key's only write, it must have taken effect
-/// by the time the key was first observed to exist. An indeterminate write is omitted if its key was never observed and
-/// its operation changes nothing else, because no order needs it.
+/// Lists the writes that can create a key, each with the time by which it had taken effect. If an indeterminate write
+/// is its key's only write, it must have taken effect by the time the key was first observed to exist. An indeterminate
+/// write is omitted if its key was never observed and its operation changes nothing else, because it can then be
+/// assumed never to have taken effect.
 fn key_writes(history: &History, steps: &Steps<'_>) -> Vec<KeyWrite> {
     let (mut writes, mut counts) = (Vec::new(), vec![0_u32; steps.keys.len()]);
     for &(op, key, step) in &steps.all {
@@ -369,7 +372,8 @@ impl<'a> Builder<'a> {
         Ok(())
     }
 
-    /// The keys of a range that the current operation's scans read, in ascending order.
+    /// The keys in `range` that the current operation's scans must be recorded as reading, in ascending order: the keys
+    /// that may exist during the operation, and those in `self.needed`.
     fn candidates(&self, range: Range<u32>) -> Vec<u32> {
         let Some(needed) = &self.needed else {
             return range.collect();

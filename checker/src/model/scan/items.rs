@@ -7,12 +7,12 @@ use super::steps::{self, Step, Steps};
 use crate::history::{History, HistoryError, Outcome, Value};
 use crate::verdict::{TransactionOptions, Unwritten};
 
-/// A history with only the reads that can be traced to their writes, and options to check it as `rw-register`.
-/// Operations keep their ids.
+/// Returns a copy of the history that keeps only the reads that can be traced to a single write, and the options for
+/// checking that copy as `rw-register`. Operations keep their ids.
 ///
-/// A scan becomes reads of the values that it returned. Deletes, reads of nil from deleted keys, and reads and writes
-/// of repeated values are left out. This only removes constraints, so every anomaly of the reduced history is also an
-/// anomaly of the full history.
+/// A scan becomes reads of the values that it returned. Three things are left out: deletes, reads of nil from a key
+/// that some operation deletes, and reads and writes of a value that is written to the same key more than once. This
+/// only removes constraints, so every anomaly of the reduced history is also an anomaly of the full history.
 pub(crate) fn as_registers(
     history: &History,
     options: &TransactionOptions,

@@ -10,7 +10,7 @@ use std::ops::Range;
 
 use crate::history::{History, NEVER, OpId};
 
-/// A write of a key, and the moment by which it had taken effect, which may be [`NEVER`].
+/// A write of a key. `until` is the time by which the write had taken effect, or [`NEVER`] if no such time is known.
 pub(super) struct KeyWrite {
     pub(super) op: OpId,
     pub(super) key: u32,
@@ -19,13 +19,14 @@ pub(super) struct KeyWrite {
 
 /// Maintains the set of live keys while the operations are visited in the order of their ids.
 pub(super) struct LiveKeys {
-    /// Sorted by operation. The first `begun` writes belong to the current operation and to earlier operations.
+    /// All writes, sorted by operation id. The first `begun` of them belong to the current operation and to earlier
+    /// operations.
     writes: Vec<KeyWrite>,
     begun: usize,
     /// For each operation, the earliest invocation among that operation and all higher-numbered operations. Operations
     /// that are invoked at the same instant may not be numbered in invocation order.
     earliest: Vec<u32>,
-    /// For each key, the time by which all of its writes that have begun had taken effect.
+    /// For each key, the latest `until` among the key's writes that have begun so far.
     written_until: Vec<u32>,
     /// A queue of (completion, invocation, key) for each operation that deleted a live key or found it missing. The
     /// earliest completion comes first.

@@ -113,12 +113,14 @@ impl OrderKind {
 pub(crate) enum Gaps<'a> {
     /// Every key in a scan's range that the scan did not return.
     All,
-    /// Only the omitted keys that may exist at the time, which suffices for orders that respect real time. The scans of
-    /// the listed operations still read every omitted key.
+    /// Only the omitted keys that may exist while the scan runs. This is enough when the order must respect real time,
+    /// because the other keys are missing in every such order. The scans of the listed operations are an exception, and
+    /// still read every omitted key.
     Live(&'a [OpId]),
 }
 
-/// A flag that inverts a read: the read accepts every state except the one in the remaining bits.
+/// A flag bit in `KeyState::state` that inverts a read: the read accepts every state except the one that the remaining
+/// bits encode.
 const DIFFERS: u32 = 1 << 31;
 
 /// A read or a write. Each state belongs to one key: it is missing, it exists, or it has a certain value.
@@ -160,8 +162,8 @@ impl KeyState {
 
 /// What happens at one moment: an operation, its share of one key, or a transaction's snapshot or commit.
 ///
-/// An indeterminate part can be placed last in any order, which is equivalent to never taking effect. It has no reads
-/// unless it is a cas, whose read is the condition under which the part takes effect.
+/// An indeterminate part can be placed last in any order, which is equivalent to never taking effect. Such a part has
+/// no reads, unless it is a cas. The read of an indeterminate cas is the value that the cas must find to take effect.
 #[derive(Clone, Copy)]
 pub(crate) struct Part {
     pub(crate) op: OpId,
@@ -199,7 +201,8 @@ pub(crate) struct ScanHistory {
     pub(crate) blind_deletes: Vec<(OpId, u32)>,
     accesses: Vec<KeyState>,
     /// The parts that write each state, grouped by state. `first_source` holds the index at which each group starts.
-    /// The states from `4 * keys.len()` on, one per key, stand for any write of that key.
+    /// The groups from number `4 * keys.len()` on do not belong to real states: there is one for each key, and it lists
+    /// every part that writes that key.
     sources: Vec<u32>,
     first_source: Vec<u32>,
 }
@@ -222,8 +225,8 @@ impl ScanHistory {
         &self.accesses[start as usize..end as usize]
     }
 
-    /// The parts that may write a state that `read` accepts, sorted by invocation. For a mismatch, this is every writer
-    /// of the key, so filter the result with [`explains`](Self::explains).
+    /// The parts that may write a state that `read` accepts, sorted by invocation. If `read` belongs to a failed cas,
+    /// the result has every writer of the key, so filter it with [`explains`](Self::explains).
     #[inline]
     pub(crate) fn sources(&self, read: KeyState) -> &[u32] {
         let state = match read.is_mismatch() {

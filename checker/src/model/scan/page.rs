@@ -48,7 +48,8 @@ fn field<'a>(map: Packed<'a>, names: &[&str]) -> Option<(Packed<'a>, Packed<'a>)
 }
 
 impl<'a> Page<'a> {
-    /// Returns `None` if the result is malformed. `keys` are the sorted keys of the history.
+    /// Parses the result of a scan. Returns `None` if it is malformed. `keys` are the sorted keys of the history, which
+    /// are needed to tell a response field such as `items` from a stored key of the same name.
     pub(super) fn parse(result: Packed<'a>, keys: &[Value]) -> Option<Page<'a>> {
         const LISTS: [&str; 9] = [
             "entries", "keys", "items", "kvs", "contents", "rows", "results", "value", "values",

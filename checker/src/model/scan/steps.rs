@@ -114,8 +114,8 @@ fn parse<'a>(
     {
         match operation.outcome() {
             Outcome::Info => add(key, Step::Expects(expected)),
-            // If the failed cas reported the value that it found, that value is more informative, unless it equals the
-            // expected value.
+            // If the failed cas reported the value that it found, that value says more than `Differs` does. So use
+            // `Differs` only if the cas reported no value, or reported the very value that it expected.
             Outcome::Fail
                 if operation.record().mismatched && (current(operation).is_none() || output == expected) =>
             {

@@ -37,7 +37,8 @@ pub(super) fn verify(
         };
         Ok(proof.unwrap_or_else(Proof::from))
     };
-    // First try with scans that read only the live keys. That is enough for most proofs, and takes far less memory.
+    // First try with scans that read only the keys that may exist at the time, instead of every key in their range.
+    // That is enough for most proofs, and takes far less memory.
     let (first, named) = match verdict {
         ClaimedVerdict::Illegal(found) => {
             let named = found["operations"].as_array().into_iter().flatten();
@@ -73,7 +74,8 @@ fn listed(
     let (mut parts, mut is_listed) = (Vec::new(), vec![false; group.len()]);
     for &op in order {
         let mut own = scans.parts_of(op, group);
-        // A scan does not read a key that was certainly missing, so it may have no part in this key's group.
+        // When keys are checked separately, each group holds the parts for one key. A scan is not recorded as reading a
+        // key that was certainly missing, so it may have no part in this group.
         if own.is_empty() && scans.kind.per_key && is_scan(history.operation(op).f()) {
             continue;
         }
@@ -102,8 +104,8 @@ fn listed(
     Ok(parts)
 }
 
-/// Finds the first position in `order` at which a failed cas could have seen its mismatch. This is needed because older
-/// witnesses omit failed cas operations.
+/// Finds the first position in `order` at which the failed cas `mismatch` could have found a value other than the one
+/// it expected. This lets the verifier accept witnesses that do not list failed cas operations.
 fn place_of_mismatch(scans: &ScanHistory, order: &[u32], mismatch: u32) -> usize {
     let read = scans.reads(mismatch)[0];
     let first = order
@@ -185,7 +187,8 @@ fn replay(
 }
 
 /// Whether the `named` operations form a circular information flow. Each must have a read whose possible writers are
-/// all in `named`, so that none can commit first, and yet at least one must have succeeded. `named` must be sorted.
+/// all in `named`, so that none of them can be the first to commit. At least one must nevertheless have succeeded,
+/// which is the contradiction. `named` must be sorted.
 fn is_circular(history: &History, scans: &ScanHistory, named: &[OpId]) -> bool {
     let all = 0..scans.parts.len() as u32;
     let waits = |&op: &OpId| {

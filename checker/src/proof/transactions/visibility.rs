@@ -118,8 +118,9 @@ impl<'f> Members<'f> {
             false => vec![None],
         };
         let sessions = keys.into_iter().filter_map(|key| self.earlier(id, key).next());
-        // Under a per-key rule, a transaction is not its own predecessor: a replica may merge other appends in after
-        // the transaction's own append.
+        // A transaction can appear among its own sources if it reads a list in which other appends follow its own. A
+        // per-key rule allows this, because a replica may merge those appends in later, so it must not count as a
+        // cycle.
         let sources = self
             .sources(id)
             .filter(|&source| source != id || !self.rule.is_per_key());

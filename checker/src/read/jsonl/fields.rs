@@ -22,7 +22,8 @@ pub(super) struct Fields {
     /// The name of a process that is neither a number nor the nemesis.
     pub(super) process_name: Option<Box<str>>,
     pub(super) kind: Option<EventKind>,
-    /// Whether the event's type has capital letters, in which case the function name may have them too.
+    /// Whether the event's type starts with a capital letter, as in `INVOKE`. If so, the name of a built-in function is
+    /// converted to lower case too.
     has_capitals: bool,
     pub(super) f: Option<String>,
     pub(super) key: Option<Value>,
@@ -178,7 +179,7 @@ pub(in crate::read) fn misplaced_result(
     )))
 }
 
-/// Returns `f` in lower case if it names a built-in function in any case, such as `READ`.
+/// Returns `f` in lower case if it names a built-in function when case is ignored, as `READ` does.
 pub(in crate::read) fn in_lower_case(f: &str) -> Option<String> {
     Some(f.to_ascii_lowercase()).filter(|f| is_client_function(f))
 }

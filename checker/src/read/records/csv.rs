@@ -237,7 +237,7 @@ impl Columns {
                 Some(role @ (Role::Prefix | Role::Node)) if !is_nil(&cell) => {
                     row.set(role, Value::from(cell));
                 }
-                // Most rows have no value in this column, so an empty cell means "not reported", and not nil.
+                // Only a failed cas fills in this column, so an empty cell means "not reported" rather than nil.
                 Some(Role::Current) if cell.is_empty() => {}
                 Some(role @ (Role::Key | Role::Process)) => row.set(role, identifier(cell)),
                 Some(role) => row.set(role, value(cell)),

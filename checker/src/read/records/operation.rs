@@ -332,7 +332,9 @@ fn values(
         };
     }
     if is_scan(f) || f == "watch" {
-        // If there is only one value column, it holds the result, unless its fields are the bounds of a range.
+        // The generic value column may hold either the range or the result. It is taken as the result unless it is a
+        // map that looks like the range: either the row has a separate output, or the map has only range bounds and no
+        // other column gives the range.
         let is_bound =
             |(name, _): &(Value, Value)| matches!(name.as_str(), Some("prefix" | "from" | "to" | "limit"));
         let has_range = [Role::Input, Role::Prefix, Role::From]
@@ -361,7 +363,8 @@ fn values(
     }
 }
 
-/// The result of a function that takes an argument and returns something else, if the row has one.
+/// Returns the result that the row records for `f`, a function whose result is separate from its argument. For a
+/// delete, the result may be whether the key existed.
 pub(super) fn result(row: &mut Row, f: &str) -> Option<Value> {
     let existed = row.get(Role::Exists).and_then(truth).filter(|_| is_delete(f));
     let result = row.get(Role::Output).filter(|_| !only_writes(f)).cloned();

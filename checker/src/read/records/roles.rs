@@ -149,7 +149,8 @@ fn letters(name: &str) -> String {
         .collect()
 }
 
-/// The unit that the name of a call or return time ends with, as in `call_ms` or `endTimeMicros`.
+/// Returns the time unit given by the suffix of a column name, as in `call_ms` or `endTimeMicros`. Only the names of
+/// call and return time columns count.
 pub(super) fn unit_of(name: &str) -> Option<Unit> {
     let (name, units) = (
         letters(name),
@@ -213,8 +214,8 @@ impl Row {
         Ok(row)
     }
 
-    /// If the record is a scan or a watch, reduces its input to the range. Returns whether the record is a scan or a
-    /// watch.
+    /// Returns whether the record is a scan or a watch. If so, and its input is a map that also names the function,
+    /// moves that name out of the map so that only the range remains.
     fn separate_range(&mut self, renames: &Renames) -> bool {
         let is_range = |f: &Value| {
             let f = f.to_string();

@@ -1,7 +1,7 @@
 //! Decides whether the cells of a CSV file that look like numbers are strings.
 //!
-//! A plain cell has no type, but the items of a collection do: if a scan returns `[["7", "12"]]`, then 7 and 12 are
-//! strings.
+//! A plain cell has no type, but the items of a collection do. If a scan returns `[["7", "12"]]`, then keys and values
+//! are strings, so the plain cells `7` and `12` elsewhere in the file must be read as strings too.
 
 use crate::history::{Value, is_scan};
 

@@ -414,8 +414,8 @@ fn scale(entries: &[Entry], named: Option<Unit>) -> (Stamp, Unit) {
         times().min().unwrap_or_default(),
         times().max().unwrap_or_default(),
     );
-    // Dates are stored in nanoseconds whatever unit the column names, and would overflow in any other unit. So ignore a
-    // named unit if the times overflow in it.
+    // A time that was written as a date has already been converted to nanoseconds, whatever unit its column's name
+    // gives. Scaling it by a coarser unit would overflow, so ignore the named unit if the times overflow in it.
     let fits = |unit: &Unit| last.is_negative() || last.nanos(*unit).is_some();
     let unit = named
         .filter(fits)

@@ -1,8 +1,9 @@
 //! Finds circular information flow (`G1c`) among reads that several writes could explain.
 //!
-//! A listing of keys, the result of a delete and a repeated value do not say which write was read, so they add no edge to
-//! a dependency graph. Read committed only requires that one of the possible writers commits before the reader. Such an
-//! order can be built greedily, since committing an operation never prevents another from committing.
+//! Some reads do not identify the write that they saw: a listing of keys, the result of a delete, and a read of a value
+//! that was written more than once. They therefore add no edge to a dependency graph. Read committed only requires that
+//! one of the possible writers commits before the reader. Such a commit order can be built greedily, since committing
+//! an operation never prevents another from committing.
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -14,7 +15,7 @@ use crate::verdict::{Anomaly, Verdict};
 /// The maximum number of reads that the explanation describes.
 const MOST_DESCRIBED: usize = 8;
 
-/// Maps each operation that cannot commit to a read that blocks it.
+/// Maps each operation that cannot commit to one of its reads for which no possible writer can commit first.
 type Blocked = FxHashMap<OpId, KeyState>;
 
 /// Looks for a set of operations in which each has read a value that only operations in the set can have written.
@@ -93,7 +94,8 @@ fn blocked(history: &History, scans: &ScanHistory) -> Blocked {
             ready.extend((counts[reader.0 as usize] == 0).then_some(reader));
         }
     }
-    // The read with the fewest sources gives the smallest counterexample.
+    // For each blocked operation, keep the read with the fewest sources, which keeps the counterexample small. The sort
+    // is descending because later entries overwrite earlier ones in the map.
     let mut reads = Vec::from_iter(waiting.into_values().flatten());
     reads.sort_unstable_by_key(|&(_, read)| std::cmp::Reverse((scans.sources(read).len(), read.state)));
     reads.into_iter().collect()

@@ -4,8 +4,9 @@
 //! in order of completion. Where a read misses, either it precedes the wrong writer, or one of its sources comes between
 //! the two. Each way orders one pair of parts, and the search learns a clause from each cycle that its choices close.
 //!
-//! If a source is already between the wrong writer and the read, that source is an indeterminate cas whose condition
-//! failed. The search then tries the ways to satisfy that condition, instead of moving the source.
+//! A source (a part that writes the state that the read needs) may already lie between the wrong writer and the read.
+//! Since the read still fails, that source must be an indeterminate cas that did not find its expected value. The
+//! search then tries the ways to give the cas that value, instead of moving the cas.
 //!
 //! At first only nearby sources are tried. The others, such as timed-out deletes, of which each can explain only one
 //! disappearance, are added when a refutation depends on their omission.
@@ -54,8 +55,9 @@ struct Search<'a> {
     distant: FxHashMap<(u32, u32), Vec<u32>>,
     /// By state, the indeterminate sources that were put in the order, and the completions of their readers.
     used: FxHashMap<u32, Vec<(u32, u32)>>,
-    /// For the read that currently fails: the reader, and each cas that could explain the read. Each entry has the
-    /// part, the state that the part must find, and the range of its sources in `sources`.
+    /// The parts that need a certain state so that the currently failing read can succeed: first the reader, and then
+    /// each indeterminate cas that could explain the read, directly or through another cas. Each entry holds the part,
+    /// the state that it must find, and the range of `sources` that lists the writers of that state.
     needs: Vec<(u32, KeyState, Range<usize>)>,
     sources: Vec<u32>,
     ways: Vec<(u32, u32)>,
@@ -243,8 +245,9 @@ impl Search<'_> {
         None
     }
 
-    /// Fills `ways` with the possible fixes for a failed read. Each is a pair of parts, and every valid order reverses
-    /// at least one of these pairs.
+    /// Fills `ways` with the possible fixes for a failed read. Each fix is a pair `(a, b)` that asks for part `a` to be
+    /// placed before part `b`, which the current order does not do. Every valid order satisfies at least one of the
+    /// fixes.
     fn choose_ways(&mut self, miss: Miss) {
         let Miss { reader, read, writer } = miss;
         self.sources.clear();

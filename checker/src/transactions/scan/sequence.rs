@@ -1,7 +1,7 @@
 //! An order of parts that grows at its end, is rearranged on demand, and is replayed as far as its reads are right.
 //!
-//! Invariant: the order respects `edges`, and also real time and process order if they are required. A completed reader
-//! is never placed before its only source.
+//! Invariant: the order respects `edges`, and also real time and process order if they are required. If only one part
+//! can explain a read of a completed part, the reader is never placed before that part.
 
 use std::ops::Range;
 

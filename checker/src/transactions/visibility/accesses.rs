@@ -18,8 +18,9 @@ pub(super) struct Read {
     start: usize,
 }
 
-/// The reads and writes of all transactions. Reads of lists are represented correctly only if they all agree on one
-/// order of the elements, or if each read's elements are stored in [`Self::shown`].
+/// The reads and writes of all transactions. By default, a read of a list is stored as a prefix of the longest list
+/// that was read from its key, which is correct only if all reads agree on the order of the elements. If they may
+/// disagree, each read's elements must be stored in [`Self::shown`].
 pub(in crate::transactions) struct Accesses<'a> {
     pub(super) transactions: &'a Transactions<'a>,
     /// Whether the transactions stand for single operations.

@@ -14,7 +14,7 @@ use crate::transactions::transaction::Step;
 
 /// The number of a cycle's edges through which a shorter one is sought.
 const SHORTCUTS: usize = 4;
-/// The description of a long chain shows only this many links at each end.
+/// When a long chain of dependencies is described, only this many steps at each end are shown.
 const ENDS: usize = 5;
 
 pub(super) fn finding(graph: &Graph<'_>, contradiction: &Contradiction) -> Finding {

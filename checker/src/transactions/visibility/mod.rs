@@ -3,7 +3,8 @@
 //! What a read must see follows from reads and sessions alone. Each visible write of its key must precede the version
 //! that it returned, so a commit order exists unless these constraints form a cycle. [`graph`] lists the constraints of
 //! the rules that look only one step back, as AWDIT does (Møldrup & Pavlogiannis, PLDI 2025). [`sort`] finds the others
-//! while it sorts the graph. Read your writes and monotonic reads need no common order, and are left to [`sessions`].
+//! while it sorts the graph. The rules read-your-writes and monotonic-reads do not require all sessions to agree on one
+//! order of writes, so [`sessions`] checks them separately.
 
 mod accesses;
 mod describe;

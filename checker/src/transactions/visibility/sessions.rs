@@ -1,4 +1,5 @@
-//! Checks read your writes and monotonic reads, under which each session has its own order of a key's writes.
+//! Checks the read-your-writes and monotonic-reads guarantees, under which each session may see the writes of a key in
+//! its own order.
 //!
 //! A session's order must preserve the order in which each process wrote. A version becomes *outdated* for a session
 //! when the session reads it and then writes the key (read your writes), or then reads another version (monotonic
@@ -17,24 +18,28 @@ use crate::verdict::Visibility;
 /// What one session has written and read of one key. Reads are stored as indexes into `Accesses::reads`.
 #[derive(Default)]
 struct View {
-    /// Used only for read your writes: the session's latest write to a register, or all of its appends to a list.
+    /// The session's latest write to a register, or all of its appends to a list. Used only for read-your-writes.
     written: Vec<WriteId>,
-    /// The reads whose versions are not outdated yet. Under monotonic reads, only the latest.
+    /// The reads whose versions the session has not yet replaced by a write or by reading another version. Under
+    /// monotonic-reads, this holds only the latest read.
     current: Vec<u32>,
 }
 
 struct Sessions<'g, 'a> {
     graph: &'g mut Graph<'a>,
     accesses: &'a Accesses<'a>,
-    /// For each session and outdated version, a read in which the session saw that version.
+    /// Maps (session, version) to a read in which the session saw that version. It holds only outdated versions: those
+    /// that the session has since moved past, by writing the key or by reading another version, and must not read
+    /// again.
     outdated: FxHashMap<(u64, WriteId), u32>,
-    /// Maps (session, key, writing process) to that process's latest version that is outdated for the session.
+    /// Maps (session, key, writing process) to the latest version by that process that `outdated` holds for the
+    /// session.
     newest: FxHashMap<(u64, u32, u64), WriteId>,
     /// For each append, the last read whose list contained it.
     shown_by: Vec<Option<u32>>,
 }
 
-/// Adds the violations of the graph's rule to its contradictions. Returns `None` if time or memory ran out.
+/// Checks `graph.rule`, and adds each violation to `graph.contradictions`. Returns `None` if time or memory ran out.
 pub(super) fn check(graph: &mut Graph<'_>, budget: &mut WorkBudget) -> Option<()> {
     let (accesses, transactions) = (graph.accesses, graph.accesses.transactions);
     let follows_writes = graph.rule == Visibility::ReadYourWrites;

@@ -317,7 +317,8 @@ fn tangled(seed: u64) -> Vec<Vec<Json>> {
     writes.iter().map(transaction).collect()
 }
 
-/// Whether the transactions that are `left` can commit in an order in which each read finds the write of an earlier one.
+/// Whether the transactions whose indexes are in `left` can commit in an order in which each read sees the write of an
+/// earlier transaction. The other transactions in `all` have already committed.
 fn commits_in_some_order(all: &[Vec<Json>], left: &[usize]) -> bool {
     left.is_empty()
         || left.iter().any(|&at| {
@@ -575,7 +576,8 @@ fn model_is_inferred_and_malformed_scans_are_refused() {
     }
 }
 
-/// A table that is used as a queue, with about 20 live keys. One operation in 20 times out.
+/// Generates the history of a table that is used as a queue and holds about 20 keys at a time. One operation in 20
+/// times out.
 fn queue(operations: usize) -> String {
     let (mut random, mut store, mut text) = (ChaCha8Rng::seed_from_u64(1), Store::new(), String::new());
     for at in 0..operations {

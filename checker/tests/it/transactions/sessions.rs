@@ -1,4 +1,5 @@
-//! Tests read your writes and monotonic reads against their definitions, and on histories from simulated replicas.
+//! Tests the read-your-writes and monotonic-reads checks against their definitions, and on histories from simulated
+//! replicas.
 
 use std::collections::VecDeque;
 

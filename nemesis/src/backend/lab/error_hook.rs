@@ -15,8 +15,8 @@ pub struct PendingCall {
     pub path: String,
     /// The bytes of the file that a write covers.
     pub bytes: std::ops::Range<u64>,
-    /// For each new block that the call needs, how many bytes the call can write if that block and all later blocks are
-    /// unavailable.
+    /// One entry for each new disk block that the call needs, in order. Entry `i` is the number of bytes that the call
+    /// can still write if only the first `i` of those blocks are available.
     pub room: Vec<u64>,
     /// The number of blocks in use on the disk. Set only if the call needs a block or creates a file.
     pub used: u64,

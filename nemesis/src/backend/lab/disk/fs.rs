@@ -32,7 +32,7 @@ pub(super) const UNNAMED: &str = ".ordeal-tmpfile-";
 const NEVER_CACHED: Duration = Duration::ZERO;
 /// The reported disk size in pages: 64 GiB.
 const BLOCKS: u64 = 16 << 20;
-/// The kernel's `FMODE_EXEC`, which it adds to the flags of an `open`.
+/// The kernel's `FMODE_EXEC`, which it adds to the flags of an `open` when the file is opened to be executed.
 const FOR_EXECUTION: i32 = 0x20;
 
 /// The FUSE request handler.
@@ -69,7 +69,7 @@ fn entry_in(folder: INodeNo, name: &OsStr) -> Entry {
     }
 }
 
-/// Describes a call that needs `blocks` new blocks and cannot partly succeed with fewer.
+/// Describes a call that needs `blocks` new disk blocks, and fails entirely unless all of them are available.
 fn needing(blocks: usize) -> PendingCall {
     PendingCall {
         room: vec![0; blocks],
