@@ -1,6 +1,7 @@
 //! Renders `-h` for Ordeal's programs: the flags that a new user needs, one line each, and a few examples.
 //!
-//! `--help` is clap's own, and lists everything. Both come from the same help texts.
+//! `--help` is rendered by clap, and lists every flag. Both `-h` and `--help` use the help texts of the clap
+//! definitions.
 
 use std::ffi::OsString;
 
@@ -19,7 +20,7 @@ pub struct ShortHelp {
     /// Pairs of a command name and the space-separated flags to show, for commands that have too many flags to show
     /// all. Any other command shows the flags that are not under a custom help heading.
     pub flags: &'static [(&'static str, &'static str)],
-    /// Shorter texts for the arguments whose first sentence does not fit in a line.
+    /// Pairs of an argument's name and a shorter help text, for arguments whose first sentence does not fit in a line.
     pub texts: &'static [(&'static str, &'static str)],
     /// Examples for the commands whose help has none.
     pub examples: &'static [&'static str],
@@ -93,13 +94,14 @@ impl ShortHelp {
         }
     }
 
-    /// The examples of the last command of `path`, from its help or that of a parent.
+    /// Returns the examples for the last command in `path`, which leads from the program to a subcommand. They come
+    /// from the help of that command and its parents, and then from `self.examples`.
     fn examples(&self, path: &[&Command]) -> Vec<String> {
         let helps = Vec::from_iter(path.iter().rev().map(|command| after_help(command)));
         let lines = helps.iter().flat_map(|help| help.lines().map(str::trim));
         let mut examples = Vec::new();
         for line in lines.chain(self.examples.iter().copied()) {
-            // An example may be followed by a comment.
+            // An example may be followed by two spaces and a comment. Drop the comment.
             let example = line.split("  ").next().unwrap_or_default().to_owned();
             let reached = full_name(&descend(path[0], example.split(' '))) + " ";
             let is_own =

@@ -193,12 +193,12 @@ impl Pages {
         self.pages.keys().copied()
     }
 
-    /// Whether this page was allocated in advance.
+    /// Whether the page `number` was allocated in advance of any write, by `reserve`.
     pub(crate) fn is_reserved(&self, number: u64) -> bool {
         self.reserved.iter().any(|range| range.contains(&number))
     }
 
-    /// The numbers of the pages that this write would have to allocate.
+    /// The numbers of the pages that a write of `length` bytes at `offset` would have to allocate.
     pub(crate) fn missing(&self, offset: u64, length: usize) -> impl Iterator<Item = u64> {
         Pages::touched(offset, length).filter(|number| !self.has(*number) && !self.is_reserved(*number))
     }

@@ -65,10 +65,13 @@ pub(super) fn restarts(
     history.header().nodes.iter().filter_map(of_node).collect()
 }
 
-/// The operator actions, membership changes, version changes and file damage since `nodes` were last healthy before a
-/// failure. An empty `nodes` means all nodes. A node counts as healthy at its last start after which it served
-/// requests, because a running node can hide damaged files. For each fault family, returns only the last fault on
-/// `nodes` and the last fault on other nodes.
+/// Returns the faults whose effects may have lasted until the failure between `from` and `to`: operator actions,
+/// membership changes, version changes and file damage since `nodes` were last known to be healthy. An empty `nodes`
+/// means all nodes.
+///
+/// A running node can serve requests despite damaged files, so only a successful start shows that it is healthy. The
+/// search therefore goes back to each node's last restart after which it served requests. For each fault family, only
+/// the last fault on `nodes` and the last fault on other nodes are returned.
 pub(super) fn lasting_faults(
     history: &History,
     conduct: &Conduct,
@@ -87,7 +90,8 @@ pub(super) fn lasting_faults(
     let since = involved.map(healthy_at).min().flatten().unwrap_or(0);
     let mut seen = BTreeSet::new();
     let is_listed = |fault: &&FaultRecord| {
-        // A failed action has no injection. It is still listed, because it may have done part of its work.
+        // An operator action that failed has no entry in `timeline.faults`, so `injection` is `None`. The action is
+        // still listed, because it may have done part of its work.
         let injection = timeline.faults.iter().find(|it| it.record == **fault);
         let is_own = injection.is_none_or(|it| it.nodes.is_empty() || it.nodes.iter().any(is_involved));
         let lasts = matches!(&*fault.kind, "action" | "membership" | "upgrade" | "downgrade")

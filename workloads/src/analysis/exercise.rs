@@ -82,7 +82,7 @@ fn no_recovery(at: Nanos, stuck: &Stuck) -> Incident {
         Failing::Requests => ("requests", format!("{node} refuses all requests after `{fault}`")),
         Failing::Request(name) => (name.as_str(), format!("{node} refuses `{name}` after `{fault}`")),
     };
-    // A startup error contains a path and log lines, so its text is left out.
+    // Leave a startup error out of the signature, because its paths and log lines differ from run to run.
     let words = if stuck.failing == Failing::Start {
         ""
     } else {
@@ -278,8 +278,8 @@ impl<'a> Exercised<'a> {
         outcomes.into_keys().collect()
     }
 
-    /// Why the run is inconclusive, if most kinds of request were hardly ever accepted in the sequences that were
-    /// compared.
+    /// Returns a reason why the run is inconclusive if more than half of the kinds of request hardly ever took effect.
+    /// Counts only the sequences that were sent to search for differences between dumps.
     fn ineffective(&self) -> Option<String> {
         setting(self.history, "script").is_none().then_some(())?;
         let requests = || {

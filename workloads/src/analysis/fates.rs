@@ -15,14 +15,15 @@ use super::versions::{Key, Read, keys};
 /// How long a node gets to catch up with a write, in nanoseconds. The time starts when the write is acknowledged or
 /// when the node last rejoins, whichever is later.
 const CATCH_UP_NS: u64 = 5_000_000_000;
-/// If at least this many cas operations miss a write while no read does, the cas is blamed instead of the write.
+/// If at least this many cas operations miss a write and no read misses any, the bug is assumed to be in the cas
+/// comparison, and the writes are not reported as missed. See `is_missed_only_by_cas`.
 const MANY_MISSES: usize = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fate {
     /// It never appeared again, and the system went on without it.
     Lost,
-    /// Some nodes have it, and others still lack it after time to catch up.
+    /// Some nodes have the write, and others still lack it after they have had time to catch up.
     Diverged,
     /// It was overwritten, or its key was not read again, before its fate could be determined.
     Undecided,
@@ -45,7 +46,7 @@ pub(super) struct MissedWrite<'a> {
     pub(super) is_suspect: bool,
     /// Whether a node missed the write after a restart, and the leader or a majority missed it from then on.
     is_missed_after_restart: bool,
-    /// Whether a later write was applied to a state without it.
+    /// Whether a read shows that a later write was applied to a state that lacked this write.
     is_built_over: bool,
     /// One entry for each node whose final reads all miss the write: true if that node has had time to catch up.
     lagging: Vec<bool>,
@@ -64,7 +65,8 @@ pub(crate) struct Backlog {
 }
 
 impl Backlog {
-    /// Computes the backlog. It is empty if the history already proves a loss that replication delay cannot explain.
+    /// Computes the backlog of `history`. Returns an empty backlog if the history already proves a loss that
+    /// replication delay cannot explain, because repeating the final reads would then be pointless.
     pub(crate) fn of(history: &History) -> Self {
         let conduct = Conduct::of(history);
         let all = missed_writes(history, &Timeline::of(history, &conduct), &conduct, true);
@@ -105,8 +107,9 @@ pub(super) fn missed_writes<'a>(
     if !real_time {
         all.retain(|missed| missed.fate == Fate::Lost);
     }
-    // A write that is lost at a restart is soon overwritten, which leaves its fate undecided. Such a loss differs from
-    // a slow recovery in that none of the missed writes ever reappears.
+    // A write that is lost at a restart is often overwritten before the final reads, which leaves its fate undecided. A
+    // node that recovers slowly also misses writes after a restart, but some of those reappear later. So if no missed
+    // write ever reappeared, count the writes that were missed after a restart as lost.
     let came_back = (all.iter()).any(|it| it.fate == Fate::Hidden && !timeline.is_isolated(it.first_miss));
     for missed in all.iter_mut().filter(|it| it.fate == Fate::Undecided) {
         if missed.is_missed_after_restart && !came_back {
@@ -118,8 +121,9 @@ pub(super) fn missed_writes<'a>(
     all
 }
 
-/// Whether many writes were missed, always by a successful cas, although reads are more frequent. If the writes were
-/// lost, some reads would have missed them too, so the bug is in the cas comparison.
+/// Whether many writes were missed, but only ever by successful cas operations, although the history has more reads
+/// than cas operations. If the writes were lost, some reads would have missed them too, so the bug is in the cas
+/// comparison.
 fn is_missed_only_by_cas(history: &History, missed: &[MissedWrite<'_>]) -> bool {
     let is_ok = |it: Operation<'_>, f| it.f() == f && it.outcome() == Outcome::Ok;
     let count = |f| history.operations().filter(|it| is_ok(*it, f)).count();
@@ -199,8 +203,8 @@ fn trace<'a>(key: &Key<'a>, place: usize, timeline: &Timeline<'_>, conduct: &Con
         let leader = timeline.leader_at(start(read));
         leader.is_some_and(|leader| Some(&*leader.node) == read.operation.node())
     };
-    // Do not declare a write lost while a node has not recovered, because that node may hold the only copy. A final
-    // read that misses the write at the leader overrides this.
+    // Do not declare a write lost while a node has not recovered, because that node may hold the only copy. The
+    // exception is a write that a final read at the leader misses.
     let has_recovered = conduct.not_ready.is_empty() && conduct.crashes.is_empty()
         || misses.iter().any(|it| start(it) >= load_end && is_at_leader(it));
     let is_elsewhere = ends_with(true) || is_kept && gap.is_none();
@@ -258,7 +262,8 @@ fn trace<'a>(key: &Key<'a>, place: usize, timeline: &Timeline<'_>, conduct: &Con
     }
 }
 
-/// Maps each node to whether any of its final reads shows the write at `place`.
+/// Maps each node to whether any of its final reads shows the write `key.writes[place]`. A node is omitted if its final
+/// reads neither show the write nor all miss it.
 fn final_states<'a>(
     key: &Key<'a>,
     place: usize,

@@ -21,8 +21,8 @@ use crate::finding::{ANY, Circumstances, Finding, KnownBug, Signature, fault_kin
 use crate::system::ProgramCommand;
 use crate::verdict::{Doubt, DoubtKind};
 
-/// The anomaly name for a violation that was proved on only one key (see [`CheckedRun::has_proved_part`]), or that has
-/// no diagnosis.
+/// The generic anomaly name for a violation that has no diagnosis, or that was proved by checking a single key after
+/// the check of the whole history gave up (see [`CheckedRun::has_proved_part`]).
 pub(crate) const PROVED_PART: &str = "violation";
 /// A rule's messages may all differ, so only this many new ones are listed.
 const MOST_NEW_RULES: usize = 10;
@@ -145,7 +145,8 @@ impl Search<'_> {
     fn add_violation(&mut self, found: &Counterexample, diagnosis: &Diagnosis, alike: &[&str]) -> bool {
         let mut finding = Finding::from(diagnosis.signature.clone());
         finding.may_be.clone_from(&diagnosis.may_be);
-        // A cas that succeeds on an old value may have missed a write, or may not have compared at all.
+        // If a cas succeeded although it expected an outdated value, either the system missed the newer write, or it
+        // did not compare the values at all. Without a read to tell these apart, the finding may also be `wrong-cas`.
         let needed = || found.operations.iter().filter(|it| !it.weakened);
         if needed().any(|it| it.f == "cas") && needed().all(|it| it.f != "get" && it.outcome != Outcome::Fail)
         {

@@ -115,7 +115,7 @@ pub fn doubts(conduct: &Conduct, plan: &Plan) -> Vec<String> {
     Assessment::new(Vec::new(), shortfalls(conduct, plan)).listed_doubts()
 }
 
-/// The reasons why the run is inconclusive because it did not carry out all of its plan.
+/// Returns the ways in which the run fell short of its plan. Each one makes the run inconclusive.
 pub(crate) fn shortfalls(conduct: &Conduct, plan: &Plan) -> Vec<Doubt> {
     let mut doubts = disruptions(conduct);
     for minimum in &plan.minimum {

@@ -104,8 +104,8 @@ fn crash(history: &History, node: &str, how: &str, last_line: Option<String>) ->
     }
 }
 
-/// Identifies a crash. Older histories and those from containers record no `Death`, so it is reconstructed from the
-/// quoted log line, which has one of two formats.
+/// Builds the finding by which a crash is matched against known bugs. `recorded` is `None` in older histories and in
+/// those from containers. The `Death` is then reconstructed from the log line in `quote`, which has one of two formats.
 fn crash_identity(recorded: Option<Death>, quote: &str, status: &str) -> Finding {
     let between = |start: &str, end: &str| quote.split_once(start)?.1.split(end).next();
     let (error, last) = (
@@ -115,7 +115,8 @@ fn crash_identity(recorded: Option<Death>, quote: &str, status: &str) -> Finding
     let was_signalled = !status.starts_with("exit code");
     let death = recorded.unwrap_or_else(|| Death::of("", error, last, was_signalled));
     let mut finding = death.finding(status);
-    // Signatures from earlier releases were built from this line, so keep it for matching known bugs.
+    // Known-bug signatures written with earlier releases contain this log line or exit status. Add it to the messages
+    // so that those signatures still match.
     let released = error.or(last.filter(|_| !was_signalled)).unwrap_or(status);
     finding.messages.push(released.to_owned());
     finding.messages.dedup();

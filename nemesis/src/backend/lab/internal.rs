@@ -76,8 +76,8 @@ pub fn listening(lab: &Lab, node: &NodeId) -> io::Result<Vec<SocketAddr>> {
     machine.namespace().inside(|| Ok(super::net::listening()))
 }
 
-/// Removes and returns the first of a node's processes, so that it can become the program of the node's `NodeSpec`. The
-/// process keeps its user and its arguments for the first start.
+/// Removes and returns the first of a node's processes, so that it can become the program of the node's `NodeSpec`. A
+/// `NodeSpec` has no fields for the process's `user` and `first_args`, so they are copied to `extras`.
 pub fn take_main_process(extras: &mut NodeExtras) -> Launch {
     let main = extras.processes.remove(0);
     extras.user.clone_from(&main.user);

@@ -72,7 +72,8 @@ pub struct NodeExtras {
     pub(super) rejoin: Option<Commands>,
     /// The user of the node's program.
     pub(super) user: Option<String>,
-    /// The arguments of the node's program at its first start, if they differ.
+    /// If set, these arguments replace the usual ones of the node's program at its first start, and at the first start
+    /// after a data wipe.
     pub(super) first_args: Option<Vec<OsString>>,
     /// The ports of 127.0.0.1 on which the other nodes and the runner reach this node.
     pub(super) localhost_ports: Vec<u16>,

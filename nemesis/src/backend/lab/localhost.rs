@@ -22,7 +22,7 @@ use super::netlink::{CREATE, attribute, request};
 
 /// The ephemeral ports, used for outgoing connections. Port 65535 is excluded because a routing rule cannot name it.
 const OUTGOING: RangeInclusive<u16> = 32768..=65534;
-/// The routing table that leads to the switch.
+/// The id of the routing table that sends loopback packets to the lab's switch.
 const TABLE: u8 = 7;
 const HOSTS: &str = "/etc/hosts";
 
@@ -32,7 +32,8 @@ const FRA_PRIORITY: u16 = 6;
 const FRA_DPORT_RANGE: u16 = 24;
 const FR_ACT_TO_TBL: u8 = 1;
 
-/// The owners of the loopback ports. An owner is a node's index, or the number of nodes for the runner.
+/// Records which node, or the runner, owns each loopback port. An owner is identified by a number: a node by its index,
+/// and the runner by the number of nodes.
 #[derive(Debug)]
 pub(super) struct Localhost {
     nodes: usize,
@@ -56,7 +57,7 @@ impl Localhost {
         })
     }
 
-    /// How many outgoing ports each owner has.
+    /// The number of ephemeral ports that each owner gets. They are divided equally among the nodes and the runner.
     fn share(&self) -> usize {
         OUTGOING.len() / (self.nodes + 1)
     }
@@ -78,7 +79,8 @@ impl Localhost {
         ranges
     }
 
-    /// The receiver of an IPv4 packet that `from` has sent to a loopback address.
+    /// Returns the owner of the destination port of `packet`, an IPv4 packet that the owner `from` has sent to a
+    /// loopback address.
     pub(super) fn destination(&mut self, from: usize, packet: &[u8]) -> Option<usize> {
         let datagram = (from, [packet[4], packet[5]]);
         let fragment = u16::from_be_bytes([packet[6], packet[7]]);
@@ -130,7 +132,8 @@ fn route(ports: &[[u16; 2]]) -> Result<(), Errno> {
         let header = vec![family, 0, 0, 0, table, 0, 0, FR_ACT_TO_TBL, 0, 0, 0, 0];
         [header, attribute(FRA_PRIORITY, &priority.to_ne_bytes())].concat()
     };
-    // By default, the rule for local addresses has the highest priority. Move it after our rules so that they apply.
+    // By default, the rule for local addresses has priority 0 and is tried first, so it would capture every loopback
+    // packet. Move it to priority 2, after the rules that are added below with priority 1.
     request(libc::RTM_NEWRULE, CREATE, &rule(libc::RT_TABLE_LOCAL, 2))?;
     request(libc::RTM_DELRULE, 0, &rule(libc::RT_TABLE_LOCAL, 0))?;
     for range in ports {

@@ -83,7 +83,7 @@ pub(crate) struct Machine {
     /// What replaces `first` once the node's data was wiped.
     rejoin: Option<Commands>,
     was_wiped: AtomicBool,
-    /// Whether the node has not been started since it was created or wiped.
+    /// True from the node's creation, or from a wipe of its data, until its next start.
     is_new: AtomicBool,
     pub(super) is_deferred: bool,
     runs_in_data: bool,
@@ -398,8 +398,8 @@ impl Machine {
         &self.commands().versions[self.version().0]
     }
 
-    /// Whether the node is pointed at its data directory: a process has the path in its arguments or environment, or
-    /// the node uses it as its working directory.
+    /// Whether the node's configuration refers to its data directory: either a process has the path in its arguments or
+    /// environment, or the node uses the directory as its working directory.
     pub(crate) fn names_its_data(&self) -> bool {
         let data = &self.spec.data;
         let mut words = (self.first.versions.iter().flatten()).flat_map(|launch| {

@@ -9,7 +9,7 @@ use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockProtocol, SockType
 /// The flags of a request that adds something.
 pub(super) const CREATE: libc::c_int = libc::NLM_F_CREATE | libc::NLM_F_EXCL;
 
-/// One attribute of a message: length, kind, value, padding.
+/// Encodes one attribute of a netlink message: its length, `kind` and `value`, padded to a multiple of four bytes.
 pub(super) fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
     let length = u16::try_from(4 + value.len()).expect("attributes are short");
     let mut bytes = [length.to_ne_bytes(), kind.to_ne_bytes()].concat();

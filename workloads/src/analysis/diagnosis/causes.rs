@@ -1,5 +1,5 @@
 //! Determines the cause of a failure. A single run can establish only one kind of cause: unsynced data in a specific
-//! file. Any other cause needs further experiments.
+//! file. Any other cause needs experiments, which are further runs that show which faults the failure needs.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,8 @@ use crate::analysis::lost_file::{Clues, DecisiveFile, decisive_files, is_scratch
 use crate::analysis::timeline::{Harm, Injection};
 use crate::finding::{fault_kind, includes};
 
-/// A cause, and the fact that shows it or makes an experiment worthwhile.
+/// A possible cause of the failure. `fact` is the observation that either proves the cause or suggests testing it with
+/// an experiment.
 #[derive(Debug, Clone, Serialize)]
 pub(super) struct Candidate {
     pub(super) cause: CauseKind,
@@ -73,13 +74,14 @@ impl<'a> Evidence<'a> {
         self.symptom == Lost && !self.scope.tied.is_empty()
     }
 
-    /// Whether `fault` may be responsible. If the lost writes cluster around certain faults, only those faults may be.
+    /// Whether `fault` may be responsible for the failure. If the lost writes cluster around the start of certain
+    /// faults (`scope.tied`), all other faults are ruled out.
     fn can_blame(&self, fault: &Injection) -> bool {
         !self.is_tied() || self.scope.tied.iter().any(|tied| tied.record == fault.record)
     }
 
-    /// The fault to blame, if there is exactly one candidate: either the lost writes cluster around it, or a node or
-    /// the system failed after it.
+    /// Returns the fault to blame, if exactly one fault may be responsible and there is evidence against it: either the
+    /// lost writes cluster around its start, or a node or the whole system failed after it.
     pub(super) fn only_fault(&self) -> Option<&'a Injection> {
         let faults = self.scope.faults.iter().copied();
         let faults = faults.filter(|it| it.harm != Harm::Slowness && self.can_blame(it));
@@ -99,8 +101,8 @@ impl<'a> Evidence<'a> {
             return (self.is_tied() && Some(since) <= first.completed_at() && starts_together)
                 .then_some("the lost writes were acknowledged meanwhile");
         }
-        // A file that was being written at the power failure is not evidence: a recovery bug would also fail on that
-        // file.
+        // Damage to a file that was being written when the power failed does not show a missing sync. A correct system
+        // must expect such damage, so the bug may be in its recovery code instead.
         let outage = self.power_failures().last()?.record.from_ns as i64;
         let was_in_flight = matches!(file.lost, LossKind::Writes | LossKind::Torn)
             && file.from_ns + IN_FLIGHT_NS as i64 >= outage;
@@ -122,8 +124,8 @@ impl<'a> Evidence<'a> {
     pub(super) fn unsynced_file(&self) -> Option<Candidate> {
         let linked = Vec::from_iter(self.files.iter().filter(|it| self.link(it).is_some()));
         let last = self.scope.writes.last().map(|it| it.invoked_at().0 as i64);
-        // If another file was synced after the lost writes, that file may hold them, and the lost file may be only an
-        // access log.
+        // If the node synced another file after the lost writes, that other file may be where it stores them. The lost
+        // file may then be unimportant, such as an access log.
         let is_redundant = |DecisiveFile { file, .. }: &DecisiveFile| {
             matches!(file.lost, LossKind::File | LossKind::Writes | LossKind::Torn)
                 && last.is_some()
@@ -169,8 +171,8 @@ impl<'a> Evidence<'a> {
     }
 }
 
-/// The cause that the loss of `file` indicates. A torn file counts as unsynced data if acknowledged writes were lost,
-/// because synced writes cannot be torn.
+/// Returns the cause that the loss of `file` indicates. If acknowledged writes were lost, a torn file indicates a
+/// missing sync: had those writes been synced, tearing could not have affected them.
 fn cause_of_loss(file: &DecisiveFile, has_lost_writes: bool) -> CauseKind {
     match file.file.lost {
         LossKind::Torn if !has_lost_writes => CauseKind::TornWrite,
@@ -180,7 +182,8 @@ fn cause_of_loss(file: &DecisiveFile, has_lost_writes: bool) -> CauseKind {
     }
 }
 
-/// Maps the kinds of fault that experiments show to be necessary for this failure to its possible causes.
+/// Interprets the results of experiments: given the kinds of fault that a failure needs, determines its possible
+/// causes.
 #[derive(Debug, Clone)]
 pub(super) struct Interpreter {
     symptom: Symptom,
@@ -188,7 +191,7 @@ pub(super) struct Interpreter {
     has_restart: bool,
     /// Whether the leader changed and other nodes took over, without a restart of all nodes that held the data.
     has_failover: bool,
-    /// Whether a paused or partitioned node missed a write that the system still had.
+    /// Whether a read at a paused or partitioned node missed a write that the system still had.
     has_isolated_miss: bool,
     /// The names of the run's operator actions.
     actions: BTreeSet<String>,
@@ -219,16 +222,16 @@ impl Interpreter {
 
     /// Returns the cause if the `needed` kinds of fault all point to the same single cause.
     pub(super) fn cause(&self, needed: &BTreeSet<String>, files: &[DecisiveFile]) -> Option<CauseKind> {
-        // If another kind of fault is also needed, ignore these kinds: they may only set up the failure or reveal the
-        // damage.
+        // Kills, stops, pauses and partitions may only set up a failure or reveal damage that another fault did. They
+        // are therefore ignored if the failure also needs any other kind of fault.
         let is_plain = |kind: &&String| matches!(kind.as_str(), "kill" | "stop" | "pause" | "partition");
         let (plain, others): (Vec<_>, Vec<_>) = needed.iter().partition(is_plain);
         let kinds = if others.is_empty() { plain } else { others };
         let each = Vec::from_iter(kinds.iter().map(|kind| self.causes(kind, files)));
         let causes = Vec::from_iter(BTreeSet::from_iter(each.concat()));
         match causes[..] {
-            // The failure recurs without torn writes, when the file's data is simply lost, so neither a torn write nor
-            // a missing sync is established.
+            // A file was torn in this run, but the failure also recurs without the `torn-write` fault, when the file's
+            // unsynced data is simply dropped. That establishes neither a torn write nor a missing sync.
             [CauseKind::TornWrite] if !needed.contains("torn-write") => None,
             [only] if each.iter().all(|it| !it.is_empty()) => Some(only),
             _ => None,

@@ -47,10 +47,11 @@ pub(crate) struct Diagnosis {
     /// Its symptom as a part of a signature.
     #[serde(skip)]
     pub(crate) signature: Signature,
-    /// The other anomalies that a stale read may really be, when no later read shows whether the missed write survived.
+    /// Other anomaly names under which this finding matches known bugs. Set for a stale read that may really be another
+    /// anomaly, for example because no later read shows whether the missed write survived.
     #[serde(skip)]
     pub(crate) may_be: BTreeSet<String>,
-    /// The stated cause, or else those that experiments could show.
+    /// The established cause, if there is one. Otherwise, the causes that experiments could establish.
     candidates: Vec<Candidate>,
     #[serde(skip)]
     interpreter: Interpreter,
@@ -266,8 +267,9 @@ impl<'a> Observations<'a> {
         let is_about_writes = matches!(symptom, Lost | Diverged | Stale | Missing | Watch);
         let extent = |fate| Extent::of(self.with_fate(fate)).filter(|_| is_about_writes);
         let class = self.class(&evidence);
-        // Report `missing-write` when a loss is unproven: a read may have seen a write that was later rolled back,
-        // which shows neither a loss nor a stale read.
+        // The checker may report a lost write where the run does not prove one. For example, a read may have seen a
+        // write that was later rolled back, which shows neither a loss nor a stale read. The signature is then
+        // `missing-write`.
         let is_unproven = symptom == Missing
             && evidence.power_failures().is_empty()
             && Signature::new(&class) == Signature::new("lost-write")
@@ -361,8 +363,8 @@ impl<'a> Observations<'a> {
         candidates
     }
 
-    /// The other anomalies that a stale read may really be. Earlier releases reported it under these names, so
-    /// known-bug signatures from those releases must still match.
+    /// Returns the names of the other anomalies that a stale read may really be. Known-bug signatures written with
+    /// earlier releases use these names for the same finding, and must still match it.
     fn alternatives(&self, class: &str, evidence: &Evidence<'_>) -> BTreeSet<String> {
         let is_missing = evidence.symptom == Symptom::Missing;
         let mut misses = self.missed.iter().flat_map(|it| &it.misses);
@@ -382,7 +384,8 @@ impl<'a> Observations<'a> {
         names.map(|(_, name)| (*name).to_owned()).collect()
     }
 
-    /// Whether a cas accepted an old value, and no read returned one.
+    /// Whether the only evidence of the violation is a successful cas that expected an outdated value, with no read
+    /// that returned such a value.
     fn is_shown_only_by_cas(&self) -> bool {
         let is_cas = |it: &Operation<'_>| it.f() == "cas" && it.outcome() == Outcome::Ok;
         self.proof.iter().any(is_cas)
@@ -420,8 +423,8 @@ impl<'a> Observations<'a> {
             }
             Symptom::Stale => "stale-read",
             Symptom::Missing if is_undecided && follows_outage => "stale-read",
-            // If individual writes cannot be tracked, it is enough that a write is missing after all nodes that held it
-            // restarted.
+            // `Missing` means that the loss of an individual write could not be proved. It still counts as a loss if a
+            // power failure restarted all nodes that held the write.
             Symptom::Lost | Symptom::Missing if follows_outage => "lost-after-power-failure",
             Symptom::Missing if claims_more && self.rollback.is_none() => "stale-read",
             Symptom::Lost => "lost-write",
@@ -526,7 +529,7 @@ impl Diagnosis {
         self.cause != CauseKind::CannotTell
     }
 
-    /// The fact that shows the cause, if there is one.
+    /// Returns the fact that proves the cause, or `None` if no cause has been established.
     pub(crate) fn proof_of_cause(&self) -> Option<&str> {
         let stated = self.candidates.iter().find(|it| it.cause == self.cause)?;
         Some(&stated.fact)

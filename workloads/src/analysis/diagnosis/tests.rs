@@ -36,7 +36,7 @@ impl Run {
         diagnosis
     }
 
-    /// Expects that no cause is stated.
+    /// Diagnoses the run, and asserts that the diagnosis establishes no cause.
     #[track_caller]
     fn expect_open(&mut self) -> Diagnosis {
         self.expect(CauseKind::CannotTell)
@@ -333,7 +333,8 @@ fn an_isolated_node_proves_neither_a_loss_nor_a_survival() {
         .get(5001, "n1", "k", 1)
         .set(5100, "n2", "k", 3);
     assert_eq!(fates(&run.expect_open()), [0, 0, 1, 0]);
-    // The old leader returns a write that only it has. It is overwritten before the others could get it.
+    // The old leader, n1, returns a write that no other node has. The write is overwritten before the other nodes could
+    // receive it, so its fate is undecided.
     let mut run = Run::new("kv", 3);
     run.set(10, "n1", "k", 1)
         .stop("pause", &["n1"], (100, 5000))
@@ -370,7 +371,8 @@ fn followers_that_serve_their_copy_during_an_outage_have_lost_nothing() {
     run.set(3000, "n3", "k", 3).get(3100, "n2", "k", 3);
     let finding = finding_before(&mut run, 3000);
     assert_eq!(finding.signature.to_string(), "stale-read");
-    // Earlier releases printed the first two signatures for this run.
+    // A known bug may list this finding under either of the first two signatures, which earlier releases printed for
+    // it. Both must match.
     for (released, fits) in [
         ("lost-write needs kill", true),
         ("missing-write", true),
@@ -382,7 +384,7 @@ fn followers_that_serve_their_copy_during_an_outage_have_lost_nothing() {
             "{released}"
         );
     }
-    // Once the restarted node also misses the write, it counts as lost.
+    // Once the restarted node, n1, also misses the write, the write counts as lost.
     assert_eq!(fates(&run.get(2050, "n1", "k", 1).expect_open()), [1, 0, 0, 0]);
 }
 

@@ -1,7 +1,8 @@
 //! Finds a function of a user's own workload that every node began to decline after a fault.
 //!
-//! A plain `fail` may be correct, as when a booking is refused because a show is sold out. The history cannot prove
-//! that such a refusal is a bug, so it makes the run inconclusive rather than invalid.
+//! To decline a request is to fail it definitely, with an error that does not indicate an outage. That may be correct,
+//! as when a booking is refused because a show is sold out. The history cannot prove that such a refusal is a bug, so
+//! it makes the run inconclusive rather than invalid.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,8 +13,8 @@ use super::evidence::{MANY_DECLINES, Reply};
 use super::stuck::{fault_log, requests};
 use crate::analysis::numbers::seconds;
 
-/// Independent keys reach their limits at different times. If this many keys start being declined at once, the store is
-/// the likely cause.
+/// Correct declines begin at different times on different keys, as when shows sell out one by one. If requests for this
+/// many keys start being declined at once, the system under test is the likely cause.
 const MANY_KEYS: usize = 3;
 
 /// A request that succeeded, or that was declined with `error`.
@@ -28,7 +29,8 @@ struct Attempt<'a> {
 /// requests of one function, ordered by end time. `faults` holds the start and end of each fault.
 ///
 /// A series qualifies if its error has not occurred before, and it lasts until the last attempt or until another fault.
-/// It must also begin just as a fault starts or ends, unless it begins after a fault, affects many keys and never ends.
+/// In addition, one of two conditions must hold: the series begins just as a fault starts or ends; or it begins at any
+/// time after the start of a fault, affects many keys and lasts until the last attempt.
 fn suspicious<'a, 'b>(attempts: &'a [Attempt<'b>], faults: &[(Nanos, Nanos)]) -> Option<&'a [Attempt<'b>]> {
     let has_edge = |from, to| {
         faults
@@ -47,8 +49,8 @@ fn suspicious<'a, 'b>(attempts: &'a [Attempt<'b>], faults: &[(Nanos, Nanos)]) ->
             if last.error.is_none() || series.len() < MANY_DECLINES {
                 return false;
             }
-            // Requests overlap, so a few may succeed after the first decline. Skip the last attempts before the series
-            // when deciding whether its error is new.
+            // Requests overlap, so a few may succeed after the first decline, and the same error may occur shortly
+            // before the series. Ignore the last attempts before the series when deciding whether its error is new.
             let settled = &earlier[..earlier.len().saturating_sub(MANY_DECLINES)];
             let is_new = settled.iter().all(|it| it.error != last.error);
             let is_repaired = |next: &Attempt<'_>| {

@@ -225,7 +225,7 @@ impl<'a> Healed<'a> {
         })
     }
 
-    /// The time from `since` to `until`, without the time in which the runner was starved.
+    /// The milliseconds from `since` to `until`, minus the periods in which the runner was starved of CPU time.
     fn counted_ms(&self, since: Nanos, until: Nanos) -> u64 {
         let starved = self.starved.iter().filter(|(end, _)| *end > since);
         (until.0.saturating_sub(since.0) / 1_000_000).saturating_sub(starved.map(|(_, ms)| ms).sum())

@@ -57,7 +57,8 @@ pub(super) fn requests(history: &History) -> Vec<(Request<'_>, Operation<'_>)> {
 }
 
 /// Replays the requests and faults, and returns the recovery conditions that are unmet at the end. Failures after
-/// `load_end` are ignored, because the final reads retry the few requests that fail.
+/// `load_end` are ignored: the final reads retry every request that fails, so a few failing requests would be counted
+/// many times.
 fn missing<'a>(
     requests: impl Iterator<Item = Request<'a>>,
     faults: &[&Interval],
@@ -119,7 +120,8 @@ impl Healed<'_> {
             .iter()
             .filter(is_stuck)
             .partition(|it| it.scope.is_of_keys());
-        // A rarely called function may fail for a while only because its requests happen to use the failing keys.
+        // Failing keys can make a rarely called function look stuck, if its few requests happen to use those keys. So
+        // report the keys, unless a function has been failing for the whole recovery limit.
         let is_overdue =
             |it: &&Missing<'_>| self.counted_ms(it.since, it.last.0) >= self.measured.recovery_limit_ms;
         if !keys.is_empty() && !functions.iter().any(is_overdue) {
@@ -137,7 +139,8 @@ impl Healed<'_> {
     fn stuck_keys(&self, stuck: &Missing<'_>, requests: &[(Request<'_>, Operation<'_>)]) -> Option<Incident> {
         let (failed, last) = (requests.iter()).rfind(|(it, _)| (it.from, it.to) == stuck.last)?;
         let node = node_of(*last);
-        // Name the function, unless other functions of its kind were tried on the key and all of them failed too.
+        // The headline names the failing function. If other functions of the same kind (reads or writes) were tried on
+        // the key and all of them failed too, it says "read" or "write" instead.
         let is_alike = |it: &&Request<'_>| {
             (it.key, it.function.writes) == (failed.key, failed.function.writes)
                 && it.function != failed.function

@@ -1,8 +1,10 @@
-//! Checks during the load whether the system is still doing its background work.
+//! Checks during the load whether the system is still doing its background work, such as running the jobs that writes
+//! have queued.
 //!
-//! Each round samples a few recent writes, and sends the final reads as ordinary operations. The user's rule then
-//! checks a copy of the history in which those reads are marked as final and all other writes are indeterminate. The
-//! rule can therefore require only the background work of the sampled writes.
+//! The check runs in rounds. Each round samples a few recent writes, and sends the workload's final reads as ordinary
+//! operations. The user's rule (the workload's invariants) then checks a copy of the history in which those reads are
+//! marked as final and all writes outside the sample are indeterminate. An indeterminate write may never have happened,
+//! so the rule can require only the background work of the sampled writes.
 //!
 //! A sample shows only that some worker is alive. Another worker may hang while it holds a job, so a round can also
 //! require the work of all writes up to a given time.
@@ -22,7 +24,7 @@ use crate::generator::Invocation;
 use crate::record::notation::IS_FINAL;
 use crate::workload::OwnWorkload;
 
-/// How many writes are sampled.
+/// The maximum number of writes that one round samples.
 const SAMPLE: usize = 3;
 /// The first process id for indeterminate copies of writes. It is higher than any process id of a real run.
 const UNUSED_PROCESS: u64 = 1 << 31;
@@ -33,13 +35,13 @@ pub(crate) struct Backlog {
     reads: Vec<&'static str>,
     /// Violations that match these bugs are ignored: a known bug may lose work, and waiting for that work is pointless.
     known: Vec<KnownBug>,
-    /// When the previous round started, and its results.
+    /// When the previous round started, and the values that its reads returned.
     previous: Option<(Nanos, Vec<Value>)>,
     /// The background work of all writes that ended before this time is known to be done.
     confirmed: Nanos,
 }
 
-/// Which writes a round asks about.
+/// Selects the writes whose background work a round checks.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Question {
     /// Only writes that started at or after this time are sampled: the earliest ones, or the latest ones if `is_quiet`.
@@ -48,11 +50,12 @@ pub(crate) struct Question {
     pub(crate) is_quiet: bool,
     /// If set, the work of every write that ended before this time must be done too.
     pub(crate) all_before: Option<Nanos>,
-    /// Whether to send every final read. Otherwise the round skips the keys that only other writes have used.
+    /// Whether to send every final read. If false, the round skips the keys that were written only by writes that it
+    /// does not check.
     pub(crate) reads_all_keys: bool,
 }
 
-/// The reads that show whether the work of some writes is done.
+/// One round of the check: the sampled writes, and the reads that show whether their background work is done.
 pub(crate) struct Round {
     question: Question,
     /// The ids of the sampled writes.
@@ -147,14 +150,15 @@ impl Backlog {
                 found.into_iter().filter(is_new).map(|it| it.message),
             ))
         };
-        // A violation that does not depend on the chosen writes is left to the final check.
+        // Checks whether the work of the writes that `is_kept` selects is done. If the rule reports the same violations
+        // when no write is selected, they are unrelated to that work and are left to the check at the end of the run.
         let mut has_work_of = |is_kept: &dyn Fn(Operation<'_>) -> bool| {
             let found = messages(is_kept)?;
             Some(found.is_empty() || found == messages(&|_| false)?)
         };
         let is_sampled = |it: Operation<'_>| round.sample.contains(&(it.id().0 as usize));
-        // Once the load is quiet, also try all writes at once, because a rule that compares totals may not hold for a
-        // sample.
+        // Once the load has stopped writing, also accept the round if the rule holds with all writes selected. A rule
+        // that compares totals may fail for a sample even though all work is done.
         let Some(end) = all_before else {
             return Some(is_busy || has_work_of(&is_sampled)? || is_quiet && has_work_of(&|_| true)?);
         };

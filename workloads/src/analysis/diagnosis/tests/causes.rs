@@ -51,7 +51,7 @@ impl Run {
     }
 }
 
-/// Each cause, and the kind of fault that its example needs.
+/// Each cause, with the kind of fault that is needed for the failure in its `example` run.
 const NEEDS: [(CauseKind, &str); 10] = [
     (UnsyncedData, "power-failure"),
     (UnsyncedName, "power-failure"),

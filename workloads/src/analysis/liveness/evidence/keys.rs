@@ -1,6 +1,6 @@
-//! Tracks the keys that keep failing after a heal, at nodes that serve other keys. This is the symptom of a lost shard,
-//! a corrupt file or a lock that is never released. Without per-key tracking, the successes on other keys would hide
-//! it.
+//! Tracks the keys whose requests keep failing after a fault is healed, at nodes that serve other keys. This is the
+//! symptom of a lost shard, a corrupt file or a lock that is never released. Without per-key tracking, the successes on
+//! other keys would hide these failures.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -10,7 +10,8 @@ use checker::history::Nanos;
 use super::{Missing, Reply, Request, Scope};
 use crate::system::reply_status;
 
-/// A key that has not succeeded in the current period counts as part of an outage after this many failures.
+/// A key on which no request has succeeded in the current fault-free period counts as part of an outage after this many
+/// failures.
 const FAILURES: u32 = 2;
 /// A failing key is forgotten once this many requests have followed its last failure, because the load has presumably
 /// moved on to other keys.
@@ -20,9 +21,11 @@ const REPLACED_AFTER: u32 = 100;
 /// outage.
 const OF_A_VALUE: [u16; 5] = [400, 413, 414, 422, 431];
 
-/// Returns a hash of `key`, or `None` if the request's outcome does not show whether the key is available. Requests are
-/// excluded if they may block by design or be refused because of the key's state, which applies to most built-in
-/// functions and to most errors of a user's own functions.
+/// Returns a hash of `key`, or `None` if the outcome of this request does not show whether the key is available.
+/// `is_own` is true if `f` is a function of a user's own workload, and `is_definite` if the request's outcome is known.
+///
+/// A request shows nothing if it may block by design or be refused because of the key's state. That excludes all
+/// built-in functions except the basic key-value ones, and most errors of a user's own functions.
 pub(crate) fn tracked_key(
     f: &str,
     is_own: bool,
@@ -50,8 +53,9 @@ fn hash(value: impl Hash) -> u64 {
 pub(super) struct KeyViews<'a> {
     /// Indexed by view, and then by whether the requests write.
     views: [[Keys<'a>; 2]; 2],
-    /// Whether a view had an outage before the first fault. If so, it reports no outages. The views are switched off
-    /// separately, because a function may always fail on some keys that the other functions can use.
+    /// For each view, whether it had an outage before the first fault. Such a view reports no failures for the rest of
+    /// the run, because its keys fail even without faults. The views are switched off separately, because a function
+    /// may always fail on some keys that the other functions can use.
     is_off: [bool; 2],
 }
 
@@ -90,7 +94,7 @@ struct Keys<'a> {
     /// The current outage: a span in which keys that never succeeded keep failing, and none of them recovers. It
     /// continues when the load moves from one failing key to another.
     outage: Option<Failing<'a>>,
-    /// The keys in use whose last request failed.
+    /// The keys whose last request failed, except those that the load no longer uses (see `REPLACED_AFTER`).
     failing: BTreeMap<u64, Failing<'a>>,
 }
 
@@ -124,8 +128,8 @@ impl<'a> Keys<'a> {
                 self.last_success = request.to;
                 self.served.insert(key);
                 self.failing.remove(&key);
-                // A failing key has recovered, so the store is flaky or recovering, and the outage is over. In a flaky
-                // store, some other keys fail every time purely by chance.
+                // If this key had only failed until now, the system is flaky or recovering, so end the outage. Other
+                // keys that have failed every time do not prolong it: in a flaky system, some do so purely by chance.
                 if self.failures.remove(&key).is_some() {
                     self.outage = None;
                 }
@@ -148,8 +152,9 @@ impl<'a> Keys<'a> {
         self.failing.retain(|_, it| is_current(it));
     }
 
-    /// Returns the earliest series of failures that had begun by `checkpoint`. A series counts only if another key
-    /// succeeded after its midpoint, because a node that has lost its leadership fails on every key.
+    /// Returns the earliest series of failures that had begun by `checkpoint`. A series counts only if a request on
+    /// another key succeeded after the series' midpoint in time. Otherwise the failures may not be specific to these
+    /// keys: a node that has lost its leadership, for example, fails on every key.
     fn missing(&self, checkpoint: Nanos) -> Option<Missing<'a>> {
         let all = self.outage.iter().chain(self.failing.values());
         let is_due = |it: &Missing<'_>| {

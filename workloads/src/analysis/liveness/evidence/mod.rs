@@ -24,8 +24,9 @@ pub(crate) use keys::tracked_key;
 /// How many correct responses without an effect (`Reply::Answer`) count as one success, if no request has failed. Some
 /// functions legitimately never succeed again.
 const FEW_ANSWERS: u32 = 3;
-/// Replaces `FEW_ANSWERS` after a failure. A node that cannot write may still report mismatches, so each failure also
-/// cancels two such responses.
+/// The number of responses without an effect that count as one success once a request has failed. It is higher than
+/// `FEW_ANSWERS` because a node that cannot write may still report mismatches. For the same reason, each failure
+/// subtracts two from the count of such responses.
 const MANY_ANSWERS: u32 = 20;
 /// A node that fails a function this many times before the first fault, and never succeeds, is assumed not to serve it.
 const REFUSALS: u32 = 5;
@@ -35,7 +36,7 @@ const REFUSALS: u32 = 5;
 const STEADY: u32 = 3;
 
 /// A node's declines count as failures once it has declined a function this many times without a success, while the
-/// other nodes have succeeded this many times each, on average.
+/// other nodes have meanwhile completed that function this many times each, on average.
 pub(super) const MANY_DECLINES: usize = 12;
 
 /// The outcome of a request, classified by what it shows about whether the function works.
@@ -65,8 +66,9 @@ impl Reply {
         }
     }
 
-    /// Whether a definite failure with `error` may be the client's own, and so shows nothing about the node. The client
-    /// refuses a cas that expects a missing key, if the system cannot create one.
+    /// Whether a definite failure with `error` may have come from the client without a request being sent, and so shows
+    /// nothing about the node. This happens to a cas that expects its key to be absent: the client rejects it if the
+    /// system has no way to create a key conditionally.
     pub(crate) fn may_be_unsent(f: &str, input: &Value, error: &str) -> bool {
         let expects_none = f == "cas" && matches!(input.as_list(), Some([Value::Nil, _]));
         expects_none && reply_status(error).is_none() && Self::of_error(f, error, false) == Self::Failure
@@ -105,7 +107,7 @@ impl std::fmt::Display for Function<'_> {
 pub(crate) struct Request<'a> {
     pub(crate) node: usize,
     pub(crate) function: Function<'a>,
-    /// See [`tracked_key`].
+    /// The hash of the request's key, or `None` if the request is not tracked per key. See [`tracked_key`].
     pub(crate) key: Option<u64>,
     pub(crate) from: Nanos,
     pub(crate) to: Nanos,
@@ -166,7 +168,8 @@ struct Pair {
     period: Option<usize>,
     has_succeeded: bool,
     has_redirected: bool,
-    /// When the function first succeeded in that period. Set only if it had been failing repeatedly until then.
+    /// When the function first succeeded at this node in `period`. Set only if it had been failing repeatedly until
+    /// then.
     resumed: Option<Nanos>,
     /// The number of successes before the first fault. `has_failed_first` is whether any request failed or was
     /// redirected in that time.
@@ -198,7 +201,7 @@ impl Scope {
     }
 }
 
-/// An unmet recovery condition, with a function and node at which a success would meet it.
+/// A recovery condition that is not met. A successful request for `function` at `node` would meet it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Missing<'a> {
     pub(crate) scope: Scope,
@@ -276,9 +279,9 @@ impl<'a> Evidence<'a> {
         self.period += 1;
     }
 
-    /// Returns the (function, node) pairs that succeeded in this fault-free period, but then seem to have been replaced
-    /// by another node. Either the pair is now failing repeatedly, or it has not succeeded since another node that had
-    /// been failing began to succeed.
+    /// Returns the (function, node) pairs for which the node served the function in this fault-free period, but another
+    /// node then seems to have taken over, as after a leader change. Either the function now fails repeatedly at the
+    /// node, or it has not succeeded there since it began to succeed at another node where it had been failing.
     fn replaced(&self) -> Vec<(Function<'a>, usize)> {
         let current = || {
             self.pairs
@@ -415,8 +418,9 @@ impl<'a> Evidence<'a> {
             } else {
                 let is_everywhere =
                     self.reach.get(&function) == Some(&nodes.len()) && !self.restricted.contains(&function);
-                // Require the function at each node that served it before the first fault, unless another node has
-                // since begun to serve it. That node may have replaced one of them.
+                // `is_shared` covers a function that several nodes served side by side before the first fault. Each of
+                // them must serve it again, unless an additional node has since begun to serve it, because that node
+                // may have replaced one of them.
                 let servers = || pairs().filter(|(_, pair)| pair.has_succeeded);
                 let is_shared = servers().count() > 1
                     && servers().all(|(_, pair)| pair.first_successes >= STEADY && !pair.has_failed_first);
@@ -430,7 +434,8 @@ impl<'a> Evidence<'a> {
             let pairs = || self.pairs.iter().filter(|((_, at), _)| *at == node);
             if !pairs().any(|(_, pair)| pair.response.holds(checkpoint)) {
                 let worked = pairs().filter_map(|(_, pair)| pair.response.worked).max();
-                // Require only reads and redirected functions, because a former leader may refuse writes permanently.
+                // The node must again serve a read or redirect a request, as it did before. Writes that it once served
+                // are not required, because a former leader may refuse them permanently.
                 for (key, pair) in pairs() {
                     if pair.has_redirected || pair.has_succeeded && !key.0.writes {
                         push(Scope::Node, *key, &pair.response, worked);
@@ -448,9 +453,10 @@ impl<'a> Evidence<'a> {
 mod tests {
     use super::*;
 
-    /// Replays a list of events: `kill` and `heal` are faults, and `0set+` is a set at node 0 that succeeds. `-` is a
-    /// failure, `=` a mismatch, `!` a decline and `>` a redirect. A letter after the symbol is a key. Returns what is
-    /// missing at the end, with `?` if it has not been tried.
+    /// Replays `story`, a list of events: `kill` starts a fault, `heal` ends it, and `0set+` is a set at node 0 that
+    /// succeeds. In place of `+`, `-` is a failure, `=` a mismatch, `!` a decline and `>` a redirect. A letter after
+    /// the symbol is a key. Returns the recovery conditions that are unmet at the end, with `?` after those that no
+    /// request has tested.
     fn missing(story: &str) -> String {
         let mut evidence = Evidence::default();
         for (at, word) in (0..).map(Nanos).zip(story.split_whitespace()) {
