@@ -64,8 +64,8 @@ pub(crate) fn host(args: &HostArgs) -> Result<u8> {
         .args(&command[1..])
         .current_dir(&args.dir)
         .env("PYTHONPATH", python_path)
-        // Give the program its own process group. A graceful stop signals the host's whole group, which would otherwise
-        // terminate the program before it has closed its store.
+        // Give the program its own process group. A graceful stop signals the whole group of this host process. If the
+        // program were in that group, the signal would terminate it before it has closed its store.
         .process_group(0)
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())

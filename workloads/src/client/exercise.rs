@@ -36,7 +36,8 @@ pub(crate) struct Exerciser {
     /// The working directory of shell commands.
     here: PathBuf,
     nodes: usize,
-    /// Tracks whether each per-key dump request has ever returned data, indexed by the request's template.
+    /// For each dump request that is sent once per key, whether it has ever returned data. The map is indexed by the
+    /// request's template.
     yields: Mutex<BTreeMap<String, Yield>>,
     has_queued: AtomicBool,
 }

@@ -691,7 +691,8 @@ impl Client {
         if let Some(Ok(index @ 1..)) = member.id.as_str().strip_prefix('n').map(str::parse::<usize>) {
             defaults = (defaults.text("index", index.to_string())).text("index0", (index - 1).to_string());
         }
-        // A param overrides a built-in placeholder of the same name, so that older system files keep working.
+        // An entry of the system file's `params` overrides a built-in placeholder of the same name, so that a file that
+        // defines that name itself keeps its own value.
         let asked = (system
             .params
             .iter()
@@ -794,8 +795,9 @@ fn bind_params(system: &System) -> Bindings<'_> {
 
 fn bind<'a>(system: &'a System, operation: &Operation, invocation: &'a Invocation) -> Bindings<'a> {
     let encoding = system.values.encode;
-    // If `{request}` is used outside a header, it is sent with every operation. Give each operation a unique id,
-    // because the store would treat a repeated id as a retry.
+    // `{request}` is the id by which the store recognises a retry. A header that uses it is needed only for operations
+    // that are repeated, but anywhere else it is sent with every operation. In that case each operation needs a unique
+    // id, or the store would treat it as a retry of an earlier one.
     static NEXT_ID: AtomicU64 = AtomicU64::new(0);
     let name = match &invocation.repeat {
         Some(repeat) => repeat.name.clone(),

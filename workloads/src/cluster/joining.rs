@@ -11,7 +11,8 @@ use crate::client::Client;
 use crate::generator::Invocation;
 use crate::system::{Outcome, System};
 
-/// The longest wait for a leader before the next node starts. Some systems elect none until a majority runs.
+/// How long to wait for a leader before starting the next node anyway. The wait is limited because some systems elect
+/// no leader until a majority of the nodes is running.
 const ELECTION: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(100);
 

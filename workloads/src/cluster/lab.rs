@@ -314,7 +314,8 @@ pub(super) fn spec(
         let bound = params.fold(bound, |bound, (name, text)| {
             bound.named(name.clone(), text.as_str())
         });
-        // A wiped first node must not found a second cluster, so it joins through the second node.
+        // These arguments are for a node that rejoins after its data was wiped. The first node must not bootstrap a
+        // second cluster then, so it joins through the second node, unless it is the only node.
         let once = match plan.start.nodes {
             1 => arguments(bootstrap, &bound),
             _ => arguments(

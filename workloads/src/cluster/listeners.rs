@@ -1,4 +1,4 @@
-//! Explains why a node of the lab cannot be reached, from the addresses on which it listens.
+//! Inspects the addresses on which a node of the lab listens, to explain why the node cannot be reached.
 
 use std::net::SocketAddr;
 

@@ -33,13 +33,13 @@ fn ports(system: &SystemSpec, place: usize) -> Vec<(String, u16)> {
     system.deployment.startup.ports_at(system.node.port, place)
 }
 
-/// Adds the params to `defaults`. A param overrides a default of the same name, so that system files written before the
-/// default existed keep working.
+/// Adds the system file's `params` to `defaults`. A param overrides a default of the same name, so that a file that
+/// defines that name itself keeps its own value.
 fn with_params<'a>(system: &'a SystemSpec, defaults: Bindings<'a>) -> Bindings<'a> {
     (system.params.iter()).fold(defaults, |bound, (name, text)| bound.text(name, text))
 }
 
-/// Adds the placeholders that describe the node at `place` as a member.
+/// Adds the placeholders that identify the node at `place`: its name, address, index and ports.
 fn with_member<'a>(system: &'a SystemSpec, bound: Bindings<'a>, place: usize) -> Bindings<'a> {
     let ports = ports(system, place).into_iter();
     let defaults = ports.fold(bound, |bound, (name, port)| bound.named(name, port.to_string()));
@@ -49,7 +49,7 @@ fn with_member<'a>(system: &'a SystemSpec, bound: Bindings<'a>, place: usize) ->
         .text("index", (place + 1).to_string())
 }
 
-/// Makes `{first}` and its ports stand for the node at `place`.
+/// Binds `{first}` to the address of the node at `place`, and placeholders such as `{first.port}` to its ports.
 pub(super) fn with_first<'a>(system: &SystemSpec, bound: Bindings<'a>, place: usize) -> Bindings<'a> {
     let ports = ports(system, place)
         .into_iter()

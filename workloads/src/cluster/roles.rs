@@ -34,12 +34,12 @@ pub(super) struct Roles {
     pub(super) supervised: BTreeMap<NodeId, RestartPolicy>,
     /// The `after_start` commands that have not run yet.
     pub(super) after_start: Mutex<Vec<(NodeId, Script)>>,
-    /// The nodes that wait for their turn to start.
+    /// The nodes that have not been started yet, because each must wait until the node before it is ready.
     pub(super) deferred: Mutex<Vec<NodeId>>,
-    /// Whether startup may send a test `set`. This requires that the write needs no `[setup]`, and that no workload can
-    /// see the extra key.
+    /// Whether startup may send a `set` to test whether the cluster has a leader. This is allowed only if the write
+    /// needs no `[setup]`, and no workload can see the extra key that it creates.
     pub(super) allows_extra_key: bool,
-    /// The ports that the file gives to each node.
+    /// The ports that the system file assigns to each node.
     pub(super) ports: BTreeMap<NodeId, Vec<u16>>,
 }
 

@@ -92,7 +92,7 @@ impl fmt::Display for LeftOut {
     }
 }
 
-/// Why this machine cannot simulate disks, if it cannot.
+/// Returns the error from opening the FUSE device, if any. Without FUSE, this machine cannot simulate disks.
 pub(crate) fn fuse_error() -> Option<String> {
     let fuse = File::options().read(true).write(true).open(FUSE);
     fuse.err().map(|error| format!("{FUSE}: {error}"))

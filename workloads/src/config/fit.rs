@@ -32,7 +32,8 @@ pub(super) fn fitting_workload(
         .filter(is_usable)
         .min_by_key(|workload| workload.built_in().is_some());
     let workload = match built_in("list-append") {
-        // Older system files may define their own `scan` workload, which takes precedence over the built-in workload.
+        // A system file may define a workload with the name of a built-in one, such as `scan`. The file's definition
+        // takes precedence.
         _ if system.workloads.contains_key(given.name()) => AnyWorkload::own(given.name()),
         _ if !given.is_default() => given,
         _ if matches!(consistency, Consistency::Queue(_)) => named("broker"),

@@ -36,7 +36,7 @@ impl Settings {
                 workload.with_lasting_keys(&self.system, &options)
             }
             (AnyWorkload::BuiltIn(workload), _) => workload.load_for(&self.system, &options),
-            // `exercise` has its own runner, so this load is empty.
+            // `exercise` has its own runner, which generates the requests itself, so the load returned here is empty.
             (AnyWorkload::Exercise, _) => return Ok((self.workload.released().load)(&options)),
             (AnyWorkload::Own(_), Some(own)) => own.load(self.seed),
             (AnyWorkload::Own(name), None) => {

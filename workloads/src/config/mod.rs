@@ -180,8 +180,9 @@ impl Settings {
         }
     }
 
-    /// The longest that the load can take in real time, including any recovery limit that the user has set. For a
-    /// simulated run the bound is generous, because such a run has its own limits.
+    /// The longest that the load can take in real time, including any recovery limit that the user has set. Callers use
+    /// it to decide when a run has hung. A simulated run enforces its own limits, so its bound is deliberately
+    /// generous.
     pub(crate) fn longest_real_load(&self) -> Duration {
         let recovery = self.recovery.and_then(|range| range.max).unwrap_or_default();
         (self.longest_load() + recovery) * if self.simulation.is_some() { 100 } else { 1 }
@@ -210,7 +211,7 @@ impl Settings {
         self.knows_leader() || deployment.roles.is_empty() || servers.count() > 1
     }
 
-    /// Whether its nodes are processes that the run starts on this machine.
+    /// Whether the nodes are processes that the run starts on this machine.
     pub(crate) fn is_in_lab(&self) -> bool {
         self.cluster == ClusterKind::Lab && !self.placement.is_own()
     }

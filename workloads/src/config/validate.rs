@@ -250,8 +250,8 @@ impl Settings {
         Ok(config)
     }
 
-    /// The value of `--bursts`, or its default. Simulated runs use bursts by default, because the guest is so fast that
-    /// evenly spaced operations would never overlap.
+    /// The value of `--bursts`, or its default. Simulated runs use bursts by default. In the simulation's guest
+    /// machine, operations complete so quickly that they would never overlap if they were evenly spaced.
     pub(super) fn largest_burst(&self, options: &RunOptions) -> u32 {
         // Long gaps between the bursts would leave short faults without load.
         let usual = ((self.slowest_rate() / 4.0) as u32)

@@ -1,4 +1,5 @@
-//! Finds out whether a command buffers its output, which delays its acknowledgements.
+//! Detects whether a command buffers its output. The output serves as the acknowledgement of the command's writes, so
+//! buffering makes those writes appear to be acknowledged later than they were.
 
 use std::ffi::OsString;
 
@@ -7,11 +8,12 @@ use anyhow::Result;
 use super::recording::Recording;
 use super::timeline::Timeline;
 
-/// Shell code that starts `sh` with the standard output of C's stdio unbuffered, if `stdbuf` is installed.
+/// Shell code that starts `sh`. If `stdbuf` is installed, it also turns off the buffering of standard output in
+/// programs that use C's stdio.
 pub(super) const UNBUFFERED_SHELL: &str = "$(command -v stdbuf >/dev/null && echo stdbuf -o0) sh";
 
-/// The minimum number of lines in a burst. Even a program that flushes every line may print two lines between
-/// consecutive file-system calls.
+/// The minimum number of lines that count as a burst, which is output with no file-system call in between. Two lines
+/// are not enough, because even a program that flushes every line may print two between consecutive calls.
 const BURST: usize = 3;
 
 /// The environment variables that turn off output buffering in Python and Perl.
@@ -21,10 +23,11 @@ pub(super) fn unbuffered_variables() -> [(OsString, OsString); 2] {
     [("PYTHONUNBUFFERED".into(), "1".into()), ("PERL5OPT".into(), perl)]
 }
 
-/// A command's output and file-system calls, and their relative order. It has no times, so runs can be compared.
+/// A command's output and file-system calls, and their relative order. Timestamps are left out, so that two runs can be
+/// compared.
 struct Behaviour {
     output: Vec<u8>,
-    /// The verb and the size of each of its calls.
+    /// The verb (such as `write`) and the size in bytes of each file-system call.
     calls: Vec<(&'static str, usize)>,
     /// For each piece of the output, its length and the number of calls before it.
     pieces: Vec<(usize, usize)>,
@@ -74,7 +77,8 @@ impl Behaviour {
 }
 
 /// Returns an unbuffered recording of the command if its output arrives earlier that way and nothing else changes.
-/// Otherwise returns `buffered`. Adds notes about the consequences to the recording.
+/// Otherwise returns `buffered`. If buffering or a lack of output affects the check, a note for the report is added to
+/// the returned recording.
 ///
 /// `record` runs the command again, unbuffered if its argument is true. The returned flag is true for an unbuffered
 /// recording.
@@ -93,8 +97,8 @@ pub(super) fn earliest(
     let is_earlier = unbuffered.load.failure.is_none() && after.delay() < before.delay();
     let mut is_same = (&after.output, &after.calls) == (&before.output, &before.calls);
     if is_earlier && !is_same {
-        // The difference may come from timestamps or random values rather than from buffering. Record a second buffered
-        // run, and ignore the kinds of difference that also occur between the two buffered runs.
+        // The two recordings may differ because of timestamps or random values rather than buffering. Record a second
+        // buffered run, and ignore the kinds of difference that also occur between the two buffered runs.
         let again = Behaviour::of(&record(false)?);
         is_same = (after.output == before.output
             || again.output != before.output && after.lines() == before.lines())

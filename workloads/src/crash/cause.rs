@@ -220,7 +220,7 @@ impl Cause {
         }
     }
 
-    /// The first lost call of each file.
+    /// For each file, the number of the first call whose effect is lost.
     pub(super) fn lost_calls(&self) -> Vec<usize> {
         self.files.iter().map(|file| file.first_call).collect()
     }

@@ -48,9 +48,11 @@ struct Run {
     injection: Arc<Injection>,
 }
 
-/// The calls to fail, as pairs of a rank and an index into `sites`. Among calls of the same kind, the first has rank 0.
-/// The last has rank 1, because nothing overwrites its damage, and the others follow in reverse order. A call in the
-/// load's growth phase is kept only if it is the first of its kind.
+/// Returns the calls to fail, as sorted pairs of a rank and an index into `sites`. Lower ranks are tested first. Calls
+/// are of the same kind if they do the same thing to the same file pattern from the same code. Within a kind, the first
+/// call has rank 0. The last has rank 1, because no later call overwrites its damage, and the others follow in reverse
+/// order. A call in the growth phase (the writes added to make the store grow) is kept only if it is the first of its
+/// kind.
 fn ranked(sites: &[Site], load: &Load, skip_creation: bool) -> Vec<(usize, usize)> {
     let (mut kinds, mut previous) = (HashMap::<_, Vec<usize>>::new(), HashMap::new());
     for (place, site) in sites.iter().enumerate().filter(|(_, it)| !it.errors().is_empty()) {
@@ -76,8 +78,9 @@ fn ranked(sites: &[Site], load: &Load, skip_creation: bool) -> Vec<(usize, usize
     ranked
 }
 
-/// Gives each call its stack, and returns notes on what is missing. The kernel may read ahead while the program runs, so
-/// a read gets the stack of the call that opened its file.
+/// Gives each call its stack, and returns notes that explain missing stack information. A read gets the stack of the
+/// call that opened its file, because the kernel may issue the read as read-ahead while the program is running
+/// unrelated code.
 fn add_stacks(sites: &mut [Site], tracer: &Tracer) -> Vec<String> {
     let (stacks, notes) = tracer.stacks(sites.iter().map(|site| (site.node, site.at)));
     let mut opened = HashMap::new();
@@ -237,8 +240,8 @@ impl<'a> ErrorExplorer<'a> {
     }
 
     /// Finds where the load resumed after the error at `target`, as an index into the calls of the error-free run.
-    /// Returns the number of those calls if the load skipped to its end. If the load resumes at the same call after two
-    /// errors, the same code is assumed to have swallowed both.
+    /// Returns the number of those calls if the load skipped to its end. The result helps to group findings: if two
+    /// different errors make the load resume at the same call, the same code is assumed to have swallowed both.
     fn resumption(&self, target: &Site, run: &Run) -> Option<usize> {
         let later = std::mem::take(&mut run.injection.progress.lock().later);
         let start = self.sites.partition_point(|site| site.at <= target.at);
@@ -296,8 +299,8 @@ impl<'a> ErrorExplorer<'a> {
             return Ok(false);
         };
         let load = &run.recording.load;
-        // A program that fails immediately after a short write has checked the number of bytes written, so it passes
-        // this probe.
+        // A probe is a short write that only tests whether the program checks the number of bytes written. A program
+        // that fails without making another call has evidently checked it, and so passes.
         if run.site.is_probe(error)
             && load.failure.is_some()
             && run.injection.progress.lock().later.is_empty()

@@ -15,14 +15,14 @@ use crate::system::Durability;
 pub(super) const ROUND: (usize, usize) = (1, 30);
 /// The writes before each of the two restarts. The others are the growth.
 const STRETCH: usize = 25;
-/// A load with at least this many writes is expected to have written data for every dump request to read.
+/// After this many writes, every dump request is expected to have some data to return.
 pub(super) const TYPICAL_WRITES: usize = 2 * STRETCH;
 /// A request is considered ineffective if it was sent at least this many times and never changed the dump.
 const OFTEN: usize = 10;
 
 pub(super) struct Exercise {
     writes: OnceLock<Vec<Invocation>>,
-    /// The name of each request, by its text.
+    /// Maps the text of each request to the request's name.
     names: OnceLock<BTreeMap<String, String>>,
     fewest_writes: usize,
 }
@@ -90,9 +90,10 @@ fn is_related(write: &Invocation, path: &str) -> bool {
     Owner::of(path).is_none_or(|owner| owner.prefix() == write.key)
 }
 
-/// For a dump that matches no state that the store ever had, returns a wrong field and the index of the write to blame.
-/// If only fields of the interrupted write are wrong, that write is blamed. Otherwise it is the write whose effect on
-/// the field is missing, or else the last write that changed the field.
+/// Explains a dump, `found`, that matches no state that the store ever had. Returns a field in which it differs from
+/// `dumps[last]`, and the index of the write to blame. If the only such fields are those that the interrupted write
+/// (`last + 1`) changes, that write is blamed. Otherwise the blame goes to the write whose effect on the field is
+/// missing, or else to the last write that changed the field.
 fn blame(
     writes: &[Invocation],
     dumps: &[Value],

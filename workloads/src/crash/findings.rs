@@ -21,7 +21,7 @@ const COMPARED_CALLS: usize = 50;
 /// The most further places in the code that a finding lists.
 const OTHER_SITES: usize = 3;
 
-/// The failing states of a group that lose the same calls and have the same symptom.
+/// The crash states within one `FailureGroup` that lose the same calls and fail with the same symptom.
 pub(super) struct Failure {
     pub(super) cause: Cause,
     pub(super) violation: Violation,
@@ -49,7 +49,7 @@ pub(super) struct FailureGroup {
     /// For an injected error: identifiers of the code that mishandles the error. Groups that share an identifier are
     /// the same bug.
     pub(super) origins: BTreeSet<String>,
-    /// The signatures of the other errors that this code mishandles.
+    /// For an injected error: the signatures of the other errors that the same code mishandles.
     pub(super) joined: Vec<Signature>,
     /// If it fails after any kill: the files of the first calls at which it does. Signatures of 0.2.0 name one.
     pub(super) interrupted_files: BTreeSet<String>,
@@ -91,8 +91,9 @@ fn path(cause: &Cause) -> Option<&str> {
     path.filter(|path| cause.is_reduced && !path.is_empty())
 }
 
-/// Whether a finding is `bug`, apart from its call sites. Its reduction has shown that a weaker fault is not enough, so
-/// the faults must be equal. The bug's file is a glob.
+/// Whether `finding` matches the known bug `bug`, ignoring call sites. The finding must need the same faults as the
+/// bug: reduction has already shown that a weaker fault does not cause the finding, so a bug that needs only a weaker
+/// fault is a different one. The file in the bug's signature is matched as a glob.
 pub(crate) fn is_same_bug(finding: &Finding, bug: &Signature) -> bool {
     let (own, mut finding) = (&finding.signature, finding.clone());
     if let (Some(path), Some(glob)) = (&own.file, bug.file.as_deref().map(file_pattern))
@@ -103,7 +104,8 @@ pub(crate) fn is_same_bug(finding: &Finding, bug: &Signature) -> bool {
     {
         finding.signature.file = Some(glob);
     }
-    // For a disk error, the finding's frame may be `call/request`. A known bug that names only the call matches too.
+    // For a disk error, the `frame` of the finding's signature may have the form `call/request`. A known bug whose
+    // `frame` names only the call matches too.
     let is_error = own.needs.iter().flatten().any(|fault| fault.starts_with("disk-"));
     if is_error && own.frame.as_deref().and_then(|it| it.split('/').next()) == bug.frame.as_deref() {
         finding.signature.frame.clone_from(&bug.frame);
@@ -346,14 +348,14 @@ pub(super) fn listed(known: &[KnownBug]) -> BTreeSet<String> {
     known.iter().flat_map(|bug| bug.signature.sites.clone()).collect()
 }
 
-/// Whether a group is accepted only by known bugs that list call sites.
+/// Whether the group matches at least one known bug, and every bug that it matches is restricted to listed call sites.
 pub(super) fn is_known_by_site(group: &FailureGroup) -> bool {
     !group.known.is_empty() && group.known.iter().all(|bug| !bug.signature.sites.is_empty())
 }
 
-/// Removes the group's known bugs that do not match its call sites. A bug that lists call sites is kept only if it
-/// lists one of the group's, and the group's known bugs together list all of them. If the group's call sites are
-/// unknown, every bug is kept.
+/// Removes the known bugs that do not match the group's call sites. A bug that lists call sites is kept only if it
+/// lists at least one call site of the group, and every call site of the group is listed by one of the group's known
+/// bugs. If the group's call sites are unknown, every bug is kept.
 pub(super) fn require_listed(group: &mut FailureGroup) {
     let sites = &group.signature.sites;
     let are_listed = sites.is_subset(&listed(&group.known));
@@ -363,8 +365,8 @@ pub(super) fn require_listed(group: &mut FailureGroup) {
     });
 }
 
-/// Whether `other` can be merged into `one`. Merging must not hide an unlisted call site behind a known bug, or turn a
-/// listed call site into part of a new finding.
+/// Whether `other` can be merged into `one`. Merging must not let a known bug accept a call site that it does not list,
+/// nor make a call site that a known bug does list part of a new finding.
 fn may_join(one: &FailureGroup, other: &FailureGroup) -> bool {
     match is_known_by_site(one) {
         true => other.signature.sites.is_subset(&listed(&one.known)),

@@ -18,15 +18,15 @@ const LARGEST_WRITE: u64 = (1 << 20) - PAGE;
 /// The disk stays full for at most this duration and this number of refused calls, so that a program that waits for
 /// free space eventually finishes.
 const LONGEST_FULL: (Duration, usize) = (Duration::from_secs(10), 1000);
-/// The number of calls after an error that are kept, to find where the load resumes.
+/// How many calls after an injected error are recorded. They are used to find where the load resumes.
 const LATER_CALLS: usize = 100;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum DiskError {
     /// A write takes only a part of its bytes. The rest can be written.
     Short,
-    /// The disk fills up and stays full: a call gets ENOSPC if it needs more blocks than the program has freed since. A
-    /// write that partly fits is cut short first.
+    /// The disk fills up and stays full: a call gets ENOSPC if it needs more blocks than the program has freed since
+    /// the disk filled up. A write that partly fits becomes a short write, and ENOSPC follows when the rest is written.
     StaysFull,
     /// Like `StaysFull`, but only until the program has seen ENOSPC once.
     Full,
@@ -52,20 +52,22 @@ pub(super) struct Site {
     pub(super) at: Instant,
     /// The pattern of its path.
     pub(super) file: String,
-    /// How many earlier calls on the same node have the same verb and `file`. This identifies the call in another run.
+    /// How many earlier calls on the same node have the same verb and `file`. Together with those, this count
+    /// identifies the same call in another run of the load.
     pub(super) nth: usize,
     pub(super) stack: Option<Arc<Stack>>,
     /// Whether this call appears to continue a write that the kernel has split. If such a call fails, the program sees
     /// a short write instead of the error.
     is_rest: bool,
-    /// Whether the call appends to a file whose earlier writes needed new blocks. At another offset, this call would
-    /// need a block too.
+    /// Whether the call appends to a file whose earlier writes needed new blocks. Even if this append fits into the
+    /// file's last block, the same code could need a new block when the file has a different length.
     grows: bool,
 }
 
 impl Site {
-    /// The errors to inject at this call. [`DiskError::Full`] is not listed: it is tried afterwards, and only if
-    /// `StaysFull` refused further calls after the program had seen ENOSPC.
+    /// The errors to inject at this call. [`DiskError::Full`] is not listed: it is tried after `StaysFull`, and only if
+    /// `StaysFull` refused further calls after the program had seen ENOSPC. Otherwise the two errors would have the
+    /// same effect.
     pub(super) fn errors(&self) -> &'static [DiskError] {
         use DiskError::{Io, Short, StaysFull};
         let needs_space = !self.call.room.is_empty() || self.call.verb == "create";
@@ -100,7 +102,8 @@ impl Site {
         self.cut().map_or(self.length() / 2, |(_, room)| room)
     }
 
-    /// The number of calls that must be refused before the program sees ENOSPC.
+    /// The number of calls that must be refused before the program sees ENOSPC. Refusing the remainder of a split write
+    /// only produces a short write, so that case takes a second refusal.
     fn refusals_until_seen(&self) -> usize {
         1 + usize::from(self.is_rest)
     }
@@ -144,7 +147,7 @@ impl Counter {
 
 /// A disk that has run out of space.
 struct FullDisk {
-    /// Its size in blocks.
+    /// The size of the disk in blocks.
     capacity: u64,
     /// Whether creating a file fails too. This is tracked separately because a new file needs an inode, but usually no
     /// block.
@@ -196,7 +199,7 @@ pub(super) struct Injection {
 #[derive(Default)]
 pub(super) struct Progress {
     pub(super) sites: Vec<Site>,
-    /// The verb and the file pattern of the node's first calls after the error.
+    /// The verb and the file pattern of each call that the affected node made after the error, up to `LATER_CALLS`.
     pub(super) later: Vec<(&'static str, String)>,
     counter: Counter,
     previous: PendingCall,
@@ -208,8 +211,8 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// Builds the `Site` of a call. Returns `None` for the remainder of a split write that needs no space, because the
-    /// program would not see its error.
+    /// Builds the `Site` of a call. Returns `None` if the call continues a write that the kernel has split and needs no
+    /// new block, because the program would not see an error injected there.
     fn site(&mut self, node: usize, call: PendingCall) -> Option<Site> {
         let PendingCall { path, bytes, .. } = std::mem::replace(&mut self.previous, call.clone());
         let continues = path == call.path && !bytes.is_empty() && bytes.end == call.bytes.start;

@@ -333,8 +333,9 @@ impl Crash {
             });
         }
         findings::locate(&mut explored.findings, timeline, &second, &stacks);
-        // The load's growth phase mostly repeats the calls of the script. A recording that was cut short therefore
-        // makes the result inconclusive only if it did not finish the script.
+        // A known bug that lists call sites may have accepted failures whose call sites this recording had no time to
+        // find. That makes the result inconclusive only if the recording ended before the scripted writes were done,
+        // because the growth phase that follows mostly repeats their calls.
         let load = &timeline.recording.load;
         let script = (load.growth.as_ref()).map(|growth| load.sent.partition_point(|at| *at < growth.start));
         if was_cut_short

@@ -100,7 +100,8 @@ impl RandomNames {
 pub(super) struct StableNames(HashSet<String>);
 
 impl StableNames {
-    /// Collects the names in the `paths` of `run`, except names that `run` created and `other` did not.
+    /// Collects the names in `paths`, which come from `run`. A name that `run` created and `other` did not is left out,
+    /// because it is presumably random.
     pub(super) fn new<'a>(
         paths: impl Iterator<Item = &'a str>,
         run: &Timeline<'_>,

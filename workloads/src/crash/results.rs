@@ -161,8 +161,8 @@ impl Summary {
         (path.is_file().then(read).transpose()).with_context(|| format!("cannot read {}", path.display()))
     }
 
-    /// Converts the summary to an assessment. Older files lack signatures and the kind of reason for an inconclusive
-    /// result, so generic ones are substituted.
+    /// Converts the summary to an assessment. A summary written by an older version may have no signatures, and may not
+    /// classify the reason for an inconclusive result. Generic values are substituted for those.
     pub(crate) fn assessment(&self) -> Assessment {
         let findings = self.findings.iter().map(|it| Finding {
             known: it.known.clone(),

@@ -1,7 +1,7 @@
 //! Splits groups of failures by call site, and restricts each known bug to the call sites that it lists.
 //!
-//! Call sites come from the stacks of a second recording. Until that exists, known bugs are matched without regard to
-//! call sites.
+//! Call sites come from the stacks captured in a second recording of the load. Until that recording has been made,
+//! known bugs are matched without regard to call sites.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,7 @@ use crate::finding::{KnownBug, Signature};
 /// The placeholder call site for all failures during a recovery, because no stacks are captured for a recovery.
 pub(super) const RECOVERY: &str = "recovery";
 
-/// Whether these bugs list a call site of the group.
+/// Whether any of the `known` bugs lists one of the group's call sites.
 pub(super) fn is_listed(group: &FailureGroup, known: &[KnownBug]) -> bool {
     !group.signature.sites.is_disjoint(&listed(known))
 }
@@ -86,8 +86,9 @@ pub(super) fn split(
     Ok(groups)
 }
 
-/// Lets a known bug that has matched a finding also accept every other error at the call sites that it lists. One
-/// error-handling bug appears at several calls and with several errors, but its signature names only the first.
+/// Lets a known bug that has matched a finding also accept every other injected error at the call sites that the bug
+/// lists. A single error-handling bug can show at several calls and with several errors, but its signature names only
+/// the first of those failures.
 pub(super) fn accept_other_errors(groups: &mut [FailureGroup]) {
     groups.iter_mut().for_each(require_listed);
     let shown = groups.iter().flat_map(|group| {

@@ -90,11 +90,12 @@ impl Change {
     }
 }
 
-/// Tracks whether a per-key dump request has ever returned data. A refusal alone is not a failure, because the key
-/// might not exist.
+/// Tracks whether a dump request that is sent once per key has ever returned data. A single refusal does not show that
+/// the request is broken, because the key might not exist.
 #[derive(Debug, Default)]
 pub(crate) struct Yield {
-    /// The first response, which is what an empty store returns. `Some(None)` means that the request was refused.
+    /// The first response, which is assumed to be what an empty store returns. Only a different response counts as
+    /// data. `Some(None)` means that the first request was refused.
     blank: Option<Option<String>>,
     has_data: bool,
     last_error: Option<String>,

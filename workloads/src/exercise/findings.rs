@@ -1,4 +1,4 @@
-//! Groups the differences of a run into findings, and writes their scripts.
+//! Groups the differences between a run's dumps into findings, and builds the scripts that reproduce them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,8 +33,8 @@ impl Ledger {
         })
     }
 
-    /// The *culprit* of a shrunk difference: the name of the last request that it needs. `None` if it has not been
-    /// shrunk.
+    /// The *culprit* of a shrunk difference: the name of the last request in its minimal sequence. Returns `None` if
+    /// the difference has not been shrunk.
     pub(crate) fn culprit(&self, difference: &Difference) -> Option<String> {
         (self.rounds[difference.round].purpose == Purpose::Shrunk).then_some(())?;
         Some(self.case(difference)?.requests.pop()?.name)
@@ -51,7 +51,7 @@ impl Ledger {
         pairs.collect()
     }
 
-    /// The differences that the search has found.
+    /// The differences found in search rounds, as opposed to control rounds and the rounds that shrink a sequence.
     pub(crate) fn searched(&self) -> impl Iterator<Item = &Difference> {
         (self.differences.iter()).filter(|it| self.rounds[it.round].purpose == Purpose::Search)
     }
@@ -64,8 +64,8 @@ impl Ledger {
         }
     }
 
-    /// The differences without their unstable fields, each split into one difference per sequence that owns a changed
-    /// key.
+    /// Returns the differences without their unstable fields, which are those that also change in control rounds. A
+    /// difference that affects the keys of several sequences is split into one difference per sequence.
     fn stable_differences(&self) -> Vec<Difference> {
         let mut all = Vec::new();
         for difference in &self.differences {
@@ -108,8 +108,9 @@ impl Ledger {
     pub(crate) fn findings(&self) -> Vec<Difference> {
         let mut all = self.stable_differences();
         all.sort_by_cached_key(|it| {
-            // Among unshrunk differences, take those with fewer fields first. A field that also differs on its own is
-            // then reported as a separate bug.
+            // Among unshrunk differences, take those with fewer fields first. If a field differs both alone and
+            // together with other fields, it then gets a finding of its own, instead of being explained by the larger
+            // difference.
             let unshrunk = self
                 .culprit(it)
                 .is_none()
@@ -137,8 +138,9 @@ impl Ledger {
                 )
             };
             let mut changes = unexplained(&|name| requests.iter().any(|it| it.name == *name));
-            // Shrinking showed that this sequence needs its own culprit. Keep it even if it also contains another
-            // finding's culprit, unless a finding with the same culprit, or with none, explains one of its changes.
+            // Earlier findings seem to explain every change, because this sequence contains their culprits. However,
+            // shrinking showed that the sequence needs its own culprit, so it may be another bug. Keep it, unless a
+            // finding with the same culprit, or with no culprit, explains one of its changes.
             if changes.is_empty() && culprit.is_some() {
                 changes = unexplained(&|name| Some(name) == culprit.as_ref());
                 if changes.len() < difference.changes.len() {

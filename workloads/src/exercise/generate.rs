@@ -44,7 +44,8 @@ fn names(start: &[Pattern], others: &[Pattern]) -> Vec<String> {
         .map(|(it, name)| it.name(if shared[name] > 1 { 2 } else { 0 }));
     let mut names = Vec::from_iter(start.iter().map(|it| it.name(0)).chain(longer));
     let all = Vec::from_iter(start.iter().chain(others));
-    // A template may be listed twice, to make it more frequent.
+    // Group the templates by name, and then by pattern. A template may be listed twice to make it more frequent, and
+    // both copies must keep the same name.
     let mut groups = BTreeMap::<String, BTreeMap<&Pattern, Vec<usize>>>::new();
     for (place, (name, pattern)) in names.iter().zip(&all).enumerate() {
         groups

@@ -17,8 +17,10 @@ use super::witness::Stuck;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "step", rename_all = "kebab-case")]
 pub(crate) enum Mark {
-    /// Round 0 has no requests. The sequences from the number `sequences` on are markers, one for each value of `after`,
-    /// and then probes.
+    /// The start of a round. Round 0 has no requests. The round's own sequences are numbered from 0 up to, but
+    /// excluding, `sequences`. The next numbers belong to markers (requests that show when a replica has caught up),
+    /// one before the first fault and one after each fault. Any higher numbers belong to probes, which test whether the
+    /// store accepts requests again after a fault.
     Round {
         purpose: Purpose,
         faults: Vec<FaultSpec>,
@@ -357,8 +359,9 @@ impl Ledger {
                 difference.changes.push(change);
             }
         }
-        // A count or digest of all keys differs as soon as any key does, and between replicas that difference may be
-        // permanent.
+        // A field that belongs to no key may be a count or a digest of all keys, which differs as soon as any key does.
+        // Drop such fields if a differing key explains them. Also drop them if a key has ever differed between
+        // replicas, because those replicas may never agree again.
         let have_diverged =
             || (self.differences.iter()).any(|it| it.has_key() && it.node != it.comparison.writer);
         let is_explained =

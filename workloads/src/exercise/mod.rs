@@ -5,8 +5,8 @@
 //! - Each sequence of each round has its own keys, so the key in a field's path identifies the requests behind it.
 //! - A run and the analysis of its history feed a [`Ledger`] with the same events, and so reach the same differences.
 //! - A sequence is not compared after a request with an unknown outcome, nor after its first difference.
-//! - A finding explains only differences in its own fields. Once it is shrunk, it explains them only in sequences
-//!   that contain its request.
+//! - A finding explains only differences in its own fields. Once the finding is shrunk, it explains them only in
+//!   sequences that contain its culprit, which is the last request of the shrunk sequence.
 
 mod dump;
 mod findings;

@@ -28,7 +28,7 @@ const DEEPEST: usize = 32;
 const LARGEST_BLOB: usize = 16 << 20;
 /// The maximum size in bytes of a list of templates, after every reference to a set of values is expanded.
 const LARGEST_EXPANSION: usize = 1 << 20;
-/// The maximum size in bytes of a request as sent. The next constant limits its number of blobs and base64 parts.
+/// The maximum size in bytes of a request as sent. `MOST_ENCODINGS` limits the number of its blobs and base64 parts.
 const LARGEST_REQUEST: usize = 64 << 20;
 const MOST_ENCODINGS: usize = 1000;
 
@@ -67,7 +67,7 @@ fn is_name(text: &str) -> bool {
 /// Parses templates, and limits the total size of all the templates that it parses.
 pub(crate) struct Parser {
     values: ValueSets,
-    /// The bytes that may still be parsed.
+    /// How many more bytes may be parsed before the total exceeds `LARGEST_EXPANSION`.
     room: usize,
 }
 

@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 use super::pattern::check_size;
 use crate::finding::Signature;
 
-/// Limits on a script, in order: its size in bytes, its number of rounds and of faults, and the sequences per round.
+/// The maximum size of a script in bytes. `MOST_STEPS` limits its number of rounds and of faults, and `MOST_SEQUENCES`
+/// limits the number of sequences in a round.
 const LARGEST_SCRIPT: u64 = 64 << 20;
 const MOST_STEPS: usize = 10_000;
 const MOST_SEQUENCES: usize = u16::MAX as usize;
@@ -166,7 +167,7 @@ impl Script {
         script.marker.iter().try_for_each(check).context("marker")?;
         for (number, round) in (1..).zip(&script.rounds) {
             let (count, mut requests) = (round.sequences.len(), round.sequences.iter().flatten());
-            // A round of trials may have three times as many sequences as a round of the search.
+            // A round that shrinks failing sequences may have up to three times as many sequences as a search round.
             let most = if round.purpose == Purpose::Search {
                 MOST_SEQUENCES
             } else {

@@ -42,8 +42,8 @@ impl Summary {
     pub(super) fn junit(&self) -> String {
         let mut lines = vec![self.headline.clone()];
         lines.extend(self.findings.iter().map(|it| it.cause.clone()));
-        // Add the reason for an inconclusive result only if there are findings. Otherwise the headline already states
-        // it.
+        // Add the reason for an inconclusive result only if there are findings. Without findings, the headline already
+        // states that reason.
         lines.extend(self.inconclusive.clone().filter(|_| !self.findings.is_empty()));
         junit_of_one(
             &self.system,

@@ -91,7 +91,7 @@ impl Found {
             .map(|pair| &*pair[1])
     }
 
-    /// `None` if the run reached no verdict.
+    /// The assessment of the run or of the crash exploration, or `None` if neither reached a verdict.
     fn assessment(&self) -> Option<Assessment> {
         let of_run = self.results.as_ref().map(Results::assessment);
         of_run.or_else(|| self.crash.as_ref().map(Summary::assessment))

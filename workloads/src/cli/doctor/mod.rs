@@ -414,8 +414,9 @@ async fn check_state_digest(system: &System, client: &Client, node: SocketAddr) 
 /// Runs the trials against one node, in order, and prints each result.
 pub async fn on_a_node(system: &System, client: &Client, node: SocketAddr) -> Vec<Finding> {
     let (mut findings, mut late) = (Vec::new(), None);
-    // `was_written` tracks whether the last write was acknowledged. `may_settle` is cleared once retrying a wrong read
-    // has not helped, so that later reads are not retried.
+    // `was_written` tracks whether the last write was acknowledged. A read that misses an acknowledged write is
+    // retried, in case the write becomes visible late. `may_settle` is cleared once such retries have not helped, so
+    // that later reads are not retried.
     let (mut was_written, mut may_settle) = (false, true);
     for trial in trials(system) {
         let outcome = client.invoke(system, node, &trial.invocation).await;

@@ -1,4 +1,5 @@
-//! The doctor's checks that the nodes form one cluster: one of them accepts writes, and those reach the others.
+//! The checks of `doctor` that the nodes form one cluster: one node accepts writes, and those writes reach the other
+//! nodes.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -121,15 +122,17 @@ pub(super) async fn examine(
                     } if wanted.is_some() && writer.id == first.id => {
                         unreached.push(reader.id.as_str());
                     }
-                    // If the write went to the first node, that node's own checks report a wrong value. A node that
-                    // writes do not reach is reported below.
+                    // Report nothing here in two cases. If the write went to the first node, a wrong value is left to
+                    // the trials that `on_a_node` runs against that node. If `member` is in `unreached`, it is reported
+                    // after the loop.
                     _ if writer.id == first.id || unreached.contains(&member.id.as_str()) => {}
                     read => findings.extend(complaint(writer, reader, &read, wanted)),
                 }
             }
         }
     }
-    // If the first node does not return its own writes either, its own checks have already reported the problem.
+    // Blame replication only if the first node does not miss its own writes as well. If it does miss them, the trials
+    // that `on_a_node` ran against it have already reported the problem.
     let own = Invocation::new("get", "doctor-probe", Value::Nil);
     if !unreached.is_empty() && !lacks(&client.invoke(system, first.client, &own).await, &Value::Int(1)) {
         let seen = format!(
@@ -143,7 +146,8 @@ pub(super) async fn examine(
 }
 
 /// Reads from `node`, retrying while it returns something other than the acknowledged value `wanted`, and prints the
-/// result. It retries because a stale read does not mean that the system file is wrong.
+/// result. The retries give a lagging replica time to catch up, so that a stale read is not mistaken for an error in
+/// the system file.
 async fn read_back(
     system: &System,
     client: &Client,

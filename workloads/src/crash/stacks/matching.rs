@@ -36,7 +36,7 @@ impl Call {
 pub(super) struct Matcher {
     first: Vec<Call>,
     second: Vec<Call>,
-    /// The kind of each call, for each of the two recordings.
+    /// The result of `Call::kind` for each call, in `first` and in `second`.
     kinds: [Vec<[String; 2]>; 2],
 }
 

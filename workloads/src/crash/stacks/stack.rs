@@ -63,7 +63,8 @@ pub(in crate::crash) struct Frame {
     pub(super) offset: Option<u64>,
     /// Identifies the frame's source line within its function, without depending on the line number.
     pub(super) statement: Option<String>,
-    /// The place of the call within the function's machine code.
+    /// The position of the call within the function's machine code. It identifies the call if `statement` is
+    /// unavailable.
     pub(super) position: Option<String>,
 }
 
@@ -187,7 +188,9 @@ impl Stack {
     /// and `file`, the pattern of the call's path.
     pub(in crate::crash) fn call_site(&self, file: &str) -> CallSite {
         let mut marks = Vec::from_iter(self.named.iter().enumerate().map(|(depth, frame)| {
-            // Any edit of a caller moves its machine code, so a caller is identified by its name alone.
+            // Any edit of a calling function shifts the positions in its machine code, which would change the name of
+            // the call site. A position is therefore used only for the innermost frame, and for frames without a
+            // function name.
             let position = frame
                 .position
                 .as_ref()

@@ -172,7 +172,7 @@ pub(super) fn may_be_key(text: &str) -> bool {
     first.len() >= 16 && looks_random(first) && text.bytes().all(is_encoded)
 }
 
-/// Whether the file is source code, in which an unquoted value is a variable.
+/// Whether the file is source code. In source code, an unquoted value is the name of a variable, not a credential.
 fn is_program(path: &Path) -> bool {
     let kinds = [
         "py", "js", "mjs", "ts", "rb", "lua", "pl", "go", "rs", "java", "c", "proto",
@@ -270,7 +270,8 @@ impl Credentials {
         }
     }
 
-    /// Remembers the credentials in a line of the file `path`, such as a log. Returns whether it has any.
+    /// Remembers the credentials in `line`, which comes from the file at `path`, such as a log. Returns whether the
+    /// line contains any.
     pub(super) fn add_line(&mut self, path: &Path, line: &str) -> bool {
         let mut has_any = starts_key(line);
         for (pattern, is_secret) in patterns(is_program(path)) {
