@@ -14,9 +14,10 @@ use super::script::Request;
 
 /// The maximum number of witnesses kept for each request.
 pub(crate) const WITNESSES: usize = 3;
-/// A request counts as working once it has this many witnesses. A single success may be due to chance.
+/// A request counts as working once it has this many witnesses. One is not enough, because a single success may be due
+/// to chance.
 const ENOUGH: usize = 2;
-/// The maximum number of texts, and of error kinds, remembered for each request.
+/// The maximum size of `Record::texts` and of `Record::errors`.
 const REMEMBERED: usize = 1000;
 
 /// The result of sending a request.
@@ -34,11 +35,12 @@ pub(crate) struct Response {
 pub(crate) enum Scope {
     /// The keys of its sequence.
     Keys,
-    /// State that all sequences share. Another sequence may have changed it by the time a probe runs.
+    /// State that all sequences share, because the request has no key. Another sequence may have changed this state by
+    /// the time a probe runs.
     Store,
 }
 
-/// What has failed ever since a fault.
+/// The thing that has kept failing since a fault was injected.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Failing {
@@ -58,7 +60,7 @@ pub(crate) struct Stuck {
     /// The label of the fault.
     pub(crate) fault: String,
     pub(crate) error: String,
-    /// The recovery limit.
+    /// How long the failure lasted, which is recorded as the recovery limit because the wait ends there.
     pub(crate) lasted_ms: u64,
 }
 
@@ -81,7 +83,7 @@ impl fmt::Display for Stuck {
     }
 }
 
-/// A request that has worked, and is no longer accepted.
+/// A request that the store used to accept, but no longer does.
 #[derive(Debug)]
 pub(crate) struct Refusal {
     pub(crate) name: String,
@@ -95,12 +97,14 @@ pub(crate) struct Refusal {
 struct Record {
     /// The shortest witnesses, each from a different sequence.
     witnesses: Vec<(Owner, Vec<Request>)>,
-    /// The accepted request texts that contain no key. A text counts as repeatable only after it was accepted twice.
+    /// The texts of the accepted requests that contain no key. Such a request gets a witness only when the same text is
+    /// accepted a second time, which shows that a probe can repeat it.
     texts: BTreeSet<String>,
     /// The [kinds](kind_of) of error that the request returned while it still worked, and which are therefore normal.
     errors: BTreeSet<String>,
-    /// Set when a fault or a new kind of error puts the request in doubt, and cleared once it is accepted again. Holds
-    /// the latest error, or an empty string if the request has not been sent since.
+    /// `Some` while the request is *unconfirmed*, which means that it must be shown to work again. A fault or a new
+    /// kind of error makes it unconfirmed, normally until it is next accepted. The string is the latest error, or is
+    /// empty if the request has not been sent since the fault.
     unconfirmed: Option<String>,
     /// The kind of the new error that made the request unconfirmed. `None` if a fault made it unconfirmed.
     novelty: Option<String>,
@@ -120,8 +124,9 @@ fn kind_of(error: &str) -> String {
 pub(crate) struct Witnesses(BTreeMap<(Scope, String), Record>);
 
 impl Witnesses {
-    /// Records a response. `earlier` holds the preceding requests of its sequence, or is `None` for a marker or a
-    /// probe.
+    /// Records a response. `earlier` holds the requests that preceded this one in its sequence. It is `None` for
+    /// requests that must not become witnesses: probes, and markers (requests sent to detect that a replica has caught
+    /// up).
     pub(crate) fn observe(&mut self, response: &Response, earlier: Option<&[Request]>) {
         let Response {
             owner,
@@ -201,7 +206,7 @@ impl Witnesses {
         all.map(|(key, record)| (&key.1, record))
     }
 
-    /// The number of requests that have worked.
+    /// The number of distinct request names in `scope` that count as working.
     pub(crate) fn count(&self, scope: Scope) -> usize {
         self.of(scope).count()
     }
@@ -210,8 +215,9 @@ impl Witnesses {
         self.of(scope).any(|(_, it)| it.unconfirmed.is_some())
     }
 
-    /// One witness for each unconfirmed request. For `Scope::Store`, retries include all other requests too, because
-    /// any of them may set up the state that an unconfirmed request needs.
+    /// Returns the probes to send: one witness for each unconfirmed request of `scope`. For `Scope::Store`, every
+    /// attempt after the first also includes a witness for each of the other working requests, because any of them may
+    /// set up the state that an unconfirmed request needs.
     pub(crate) fn probes(&self, scope: Scope, attempt: usize) -> Vec<Vec<Request>> {
         let due = (self.of(scope))
             .filter(|(_, it)| it.unconfirmed.is_some() || scope == Scope::Store && attempt > 0);
@@ -240,7 +246,7 @@ impl Witnesses {
         self.of(scope).filter_map(refusal).collect()
     }
 
-    /// Stops requiring the unconfirmed requests to work again. Called after they have been reported.
+    /// Stops requiring the unconfirmed requests of `scope` to work again. Called when their refusals are reported.
     pub(crate) fn give_up(&mut self, scope: Scope) {
         for (_, record) in self.0.iter_mut().filter(|(key, _)| key.0 == scope) {
             record.is_abandoned |= record.unconfirmed.is_some();

@@ -102,13 +102,14 @@ fn check_name(noun: &str, typed: &str, names: &[&str]) -> Result<(), String> {
     }
 }
 
-/// Returns a note for each known bug that matches no finding, and for each that matches more broadly than the user
-/// typed it or covers several signatures.
+/// Returns notes for the user about the `known` bugs. A known bug gets a note if it matches no finding, if part of its
+/// signature is interpreted more broadly than it was typed, or if it may be accepting several different bugs.
 pub(crate) fn unseen(known: &[KnownBug], findings: &[Finding]) -> Vec<String> {
     notes(known, findings, "")
 }
 
-/// Like [`unseen`], but for a single run, whose check stops at a new finding and may therefore miss a known bug.
+/// Like [`unseen`], but for a single run. The check of a run stops at a finding that is not a known bug, so if there is
+/// such a finding, the note about an unseen known bug adds that the finding may hide it.
 pub(crate) fn unseen_in_run(known: &[KnownBug], findings: &[Finding]) -> Vec<String> {
     match findings.iter().any(|it| it.known.is_none()) {
         true => notes(known, findings, ". The new finding may hide it"),

@@ -54,7 +54,8 @@ pub(crate) struct Finding {
     /// The other anomalies that this known bug may have hidden in its run, or [`ANY`].
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) hides: BTreeSet<String>,
-    /// The other anomalies that this finding may really be. Earlier releases reported it under these names.
+    /// The names of other anomalies that could also explain this finding. A known bug that uses one of these names
+    /// matches too, because it may have been written for a release that reports the finding under that name.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) may_be: BTreeSet<String>,
     #[serde(flatten)]
@@ -130,8 +131,8 @@ impl Finding {
                 Some(own) => file_pattern(own) == file,
                 None => around.lost_files.contains(&file),
             });
-        // Earlier releases gave several requests the same name. Each name now has a suffix after a `/`, so also match
-        // without it.
+        // A frame may end in a suffix after a `/`, which distinguishes requests that would otherwise have the same
+        // name. A known bug may have been written without the suffix, so also match the part before the `/`.
         let stem = own.frame.as_deref().and_then(|it| Some(it.split_once('/')?.0));
         let has_frame = bug.frame.is_none() || bug.frame == own.frame || bug.frame.as_deref() == stem;
         let has_what = bug

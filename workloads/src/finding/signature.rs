@@ -26,7 +26,8 @@ pub(crate) struct Signature {
     pub(crate) file: Option<String>,
     /// The function or source file in which it failed.
     pub(crate) frame: Option<String>,
-    /// The call sites of a finding of `crash`. Only `crash` compares them, because a run cannot know them.
+    /// The call sites at which the `workloads crash` command produced this finding. Only that command compares them,
+    /// because an ordinary run does not know the call sites.
     pub(crate) sites: BTreeSet<String>,
     /// The words of the fatal log line, assertion or rule. A known bug has them as they were typed.
     pub(crate) line: Option<String>,
@@ -66,8 +67,9 @@ impl Signature {
         Self { frame, ..self }
     }
 
-    /// The signature of a failed assertion. A signature's words omit numbers and punctuation, and also match longer
-    /// messages, so a digest of the whole message is added to distinguish this assertion from all others.
+    /// The signature of a failed assertion. The words of a signature omit numbers and punctuation, and also match
+    /// longer messages that contain them, so they could match a different assertion. A digest of the whole message is
+    /// therefore added as the frame.
     pub(crate) fn of_assertion(message: &str) -> Self {
         let digest = String::from_iter(
             Sha256::digest(message)[..4]
@@ -113,7 +115,7 @@ impl Signature {
         self.what == IncidentKind::NoRecovery.name()
     }
 
-    /// Whether the system stops serving when this happens, or the run ends early because of it.
+    /// Whether this kind of bug makes the system stop serving requests, or makes the run end early.
     pub(crate) fn stops_the_run(&self) -> bool {
         let kinds = [
             IncidentKind::Crash,

@@ -12,7 +12,8 @@ use nemesis::control::Client;
 /// The environment variable that gives a run its [slot](Links::slot).
 pub(crate) const SLOT: &str = "ORDEAL_SLOT";
 
-/// The links by which a campaign finds the folder of one of its runs.
+/// The `latest` and `current` symlinks in a results directory, which a campaign follows to find the folder of one of
+/// its runs.
 #[derive(Debug, Clone)]
 pub(crate) struct Links {
     pub(crate) store: PathBuf,
@@ -50,7 +51,7 @@ pub(crate) fn link_names(name: &str) -> impl Iterator<Item = String> {
         .chain(slot.map(|slot| format!("{name}.{slot}")))
 }
 
-/// The links in `store` that have this name, in any slot.
+/// The symlinks in `store` that are named `name`, with or without a slot suffix.
 pub(crate) fn links_named(store: &Path, name: &'static str) -> impl Iterator<Item = PathBuf> + use<> {
     let entries = fs::read_dir(store).into_iter().flatten().flatten();
     (entries.map(|entry| entry.path()))
@@ -151,7 +152,8 @@ impl RunDir {
     pub fn release(&self) -> io::Result<()> {
         for current in link_names("current").map(|name| self.root.join(name)) {
             if fs::read_link(&current).is_ok_and(|target| self.root.join(target) == self.path) {
-                // Another run may have replaced and removed the link meanwhile.
+                // A parallel run may have replaced the link and then removed it since the check above, so a failure to
+                // remove it is an error only if the link still exists.
                 fs::remove_file(&current)
                     .or_else(|error| if current.is_symlink() { Err(error) } else { Ok(()) })?;
             }
@@ -162,7 +164,8 @@ impl RunDir {
     /// Points the link `name` at this run. It is replaced by a rename, so that it is never missing.
     fn link(&self, name: &str) -> io::Result<()> {
         let target = self.path.strip_prefix(&self.root).unwrap_or(&self.path);
-        // Include the run's name in the temporary link, because runs in different labs have the same process id.
+        // Include the run's name in the name of the temporary link. The process id alone is not unique, because
+        // parallel runs in different labs (separate PID namespaces) can have the same one.
         let run = self.path.file_name().unwrap_or_default().to_string_lossy();
         let aside = self.root.join(format!(".{name}.{}.{run}", std::process::id()));
         let _ = fs::remove_file(&aside);

@@ -35,7 +35,8 @@ pub(crate) enum Origin {
         /// The original of each virtual environment, by the place at which the packed files expect it.
         #[serde(default)]
         environments: BTreeMap<PathBuf, PathBuf>,
-        /// The real paths of the files and folders that the bundle has under their [`packed_name`].
+        /// The original paths of the files and folders that the bundle stores under a different name (see
+        /// [`packed_name`]).
         #[serde(default)]
         renamed: BTreeSet<PathBuf>,
     },
@@ -63,7 +64,7 @@ impl Attributes {
         })
     }
 
-    /// The same attributes, for the copy under its [`packed_name`].
+    /// Returns these attributes with `path` replaced by its [`packed_name`].
     pub(crate) fn packed(&self) -> Self {
         Self {
             path: packed_name(&self.path),
@@ -102,7 +103,8 @@ impl Attributes {
     }
 }
 
-/// The path of a file in a bundle. GitHub's artifacts refuse some characters, so those are percent-encoded.
+/// The path under which a bundle stores the file `path`. GitHub rejects artifacts with certain characters in their file
+/// names, so those characters are percent-encoded.
 pub(crate) fn packed_name(path: &Path) -> PathBuf {
     let mut name = String::new();
     for character in path.to_string_lossy().chars() {
@@ -118,8 +120,9 @@ pub(crate) fn packed_name(path: &Path) -> PathBuf {
 /// their original names.
 fn restore_names(run: &Path, renamed: &BTreeSet<PathBuf>) -> Result<()> {
     let mut paths = Vec::from_iter(renamed.iter().flat_map(|path| path.ancestors()));
-    // Shortest first, so that folders precede their contents. Also, one file's real name can equal the packed name of a
-    // file with a shorter name, which must be renamed first.
+    // Rename the shortest paths first, so that a folder is renamed before its contents. This order also avoids
+    // collisions: the original name `a%3A` is the packed name of the shorter `a:`, so it is free only after `a:` has
+    // been restored.
     paths.sort_by_key(|path| path.as_os_str().len());
     for path in paths {
         let Some(name) = path.file_name() else { continue };
@@ -233,8 +236,9 @@ pub(crate) enum Consent {
     Flag(bool),
 }
 
-/// Asks before running the programs of a folder from elsewhere. `programs` names them: a system, or a command. Once
-/// they may run, a bundle's files get back their names and [`Attributes`].
+/// Asks before running the programs of a folder from elsewhere. `programs` names them: a system, or a command. If the
+/// user consents and the folder belongs to a bundle, also restores the original names and [`Attributes`] of the
+/// bundle's files.
 pub(crate) fn confirm_programs(folder: &Path, programs: &str, consent: Consent) -> Result<()> {
     require_consent(folder, programs, consent)?;
     let run = run_of(folder);

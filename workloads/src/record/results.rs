@@ -32,7 +32,7 @@ pub struct Results<Figures = IgnoredAny, A = Analysis, C = Conduct, V = Coverage
     pub(crate) valid: Validity,
     /// The verdict in a sentence.
     pub sentence: String,
-    /// The lines that an invalid run printed below that sentence. Empty in older results.
+    /// For an invalid run, the lines of evidence that were printed below `sentence`. Empty in older results.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) proof: Vec<String>,
     pub(crate) test: String,
@@ -44,7 +44,7 @@ pub struct Results<Figures = IgnoredAny, A = Analysis, C = Conduct, V = Coverage
     pub(crate) findings: Vec<finding::Finding>,
     /// Why the run is inconclusive.
     pub doubts: Vec<String>,
-    /// The doubts with their kinds. `None` in older results.
+    /// The reasons why the run is inconclusive, as in `doubts`, but each with its kind. `None` in older results.
     pub(crate) reasons: Option<Vec<Doubt>>,
     pub(crate) notes: Vec<String>,
     pub(crate) violation: Option<Violation>,
@@ -71,7 +71,7 @@ pub struct Finding {
     pub sentence: String,
 }
 
-/// The name of a violation, and its cause if one is shown.
+/// The name of a violation, and its cause if the run's evidence establishes one.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Cause {
@@ -184,8 +184,8 @@ impl<Figures: DeserializeOwned + Default> Results<Figures> {
         vec![only]
     }
 
-    /// Returns the run's findings and doubts. Older results do not record the kind of a doubt, so theirs become
-    /// `Legacy`.
+    /// Returns the run's findings, and its doubts (the reasons why it is inconclusive). Older results store only the
+    /// text of each doubt, so their doubts get the kind `DoubtKind::Legacy`.
     pub(crate) fn assessment(&self) -> Assessment {
         let legacy = || {
             let undecided = self.valid == Validity::Unknown && self.doubts.is_empty();

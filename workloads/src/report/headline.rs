@@ -37,7 +37,7 @@ pub(crate) struct Brief {
     pub(super) facts: Vec<Fact>,
     /// What follows the facts, in order: the explanation, the faults, the cause, other findings or reasons.
     pub(super) sections: Vec<Section>,
-    /// How many of the sections belong to the proof.
+    /// The number of leading entries of `sections` that belong to the proof, which ends with the cause.
     proof_sections: usize,
     /// The command that repeats the finding.
     pub(super) replay: Option<String>,
@@ -104,11 +104,12 @@ impl Brief {
         brief
     }
 
-    /// Adds the cause and its evidence, if a cause was established. Without such evidence, lists the lost files that
-    /// may explain the failure.
+    /// Adds the cause and its evidence, if a cause was established. If there is no evidence for a cause, lists instead
+    /// the files that lost data in a power failure, since they may explain the violation.
     fn cause(&mut self, input: &ReportInput<'_>, details: &Details) {
         let diagnosis = details.diagnosis.as_ref();
-        // A cause that differs from the diagnosis was supplied through the library API, so always show it.
+        // Omit the cause if it only repeats a diagnosis that could not determine one. A cause that differs from the
+        // diagnosis was supplied through the library API, so it is always shown.
         let is_stated = |cause: &&Cause| diagnosis.is_none_or(|it| it.has_cause() || it.summary != **cause);
         let cause = input.run.cause.iter().filter(is_stated);
         self.add("Cause", cause.map(|it| it.sentence.clone()));

@@ -44,7 +44,8 @@ pub(crate) fn junit_with(input: &ReportInput<'_>, brief: &Brief) -> String {
             .first()
             .map(|first| ("error", "no-evidence".to_owned(), first.clone(), doubts)),
     });
-    // Only problems of the kind that determines the run's grade keep their tag. The others are reported as skipped.
+    // CI must reach the same result as the run's grade. So a problem keeps its tag (`failure` or `error`) only if that
+    // is also the tag of the grade, and every other problem is reported as `skipped`.
     for (tag, ..) in cases.iter_mut().filter_map(|case| case.problem.as_mut()) {
         if *tag != brief.grade.junit_tag() {
             *tag = Grade::KnownOnly.junit_tag();

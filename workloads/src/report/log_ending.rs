@@ -15,9 +15,10 @@ pub(crate) const FAILURES: [&str; 6] = ["fail", "fatal", "cannot", "could not", 
 pub(crate) const SURVIVED: SignedDuration = SignedDuration::from_secs(2);
 /// A process that logs this many lines of ordinary work after an error did not die of that error.
 const WORK_LINES: usize = 3;
-/// How many of the last entries are examined.
+/// How many entries at the end of the log are examined.
 const MOST_ENTRIES: usize = 400;
-/// How many entries before a cleanup error are searched for the error that really ended the process.
+/// When an error may come from cleanup code, this many preceding entries are searched for the error that really ended
+/// the process.
 const CLEANUP_ENTRIES: usize = 8;
 const ROUTINE: [&str; 9] = [
     "INFO",
@@ -30,7 +31,7 @@ const ROUTINE: [&str; 9] = [
     "\"s\":\"I\"",
     "[Note]",
 ];
-/// Words that announce an exit.
+/// Substrings that indicate that a line announces a shutdown or an exit.
 const EXITS: [&str; 6] = ["shut", "stop", "exit", "bye", "abort", "terminat"];
 /// Substrings that indicate cleanup work when they occur in a message or a function name.
 const CLEANUP: [&str; 7] = [
@@ -51,7 +52,7 @@ enum Kind {
     /// An entry that reports no error.
     Plain,
     Error,
-    /// An exception that a handler has printed, or that has ended only a thread.
+    /// An exception that a handler has caught and logged, or that has terminated one thread but not the process.
     Caught,
     /// A line logged at the fatal level, or a panic in a thread other than the main thread.
     Fatal,
@@ -61,11 +62,12 @@ enum Kind {
     Abort,
 }
 
-/// A line with its continuation, such as a stack trace.
+/// One log entry: a line and any continuation lines, such as a stack trace.
 #[derive(Debug)]
 struct Entry<'a> {
     text: &'a str,
-    /// The entry's first line. For a Python traceback it is the last line, which names the exception.
+    /// The line that summarizes the entry. This is the first line, except in a Python traceback, where it is the last
+    /// line because that one names the exception.
     message: &'a str,
     kind: Kind,
 }
@@ -187,8 +189,8 @@ fn remove_cleanup(entries: &mut Vec<Entry<'_>>) -> bool {
     is_removed
 }
 
-/// Whether the process kept running after `entry`: before it starts to shut down, the `later` entries show enough
-/// ordinary work or elapsed time.
+/// Whether the process kept running after it logged `entry`. It did if the `later` entries, up to the start of its
+/// shutdown, contain at least `WORK_LINES` lines of ordinary work or reach more than `SURVIVED` past `entry`.
 fn goes_on(entry: &Entry<'_>, later: &[Entry<'_>]) -> bool {
     let until = later
         .iter()
@@ -211,7 +213,8 @@ pub(crate) fn log_ending(log: &str, status: Option<EndStatus>, is_stale: bool) -
     while remove_cleanup(&mut all) {}
     let is_killed = matches!(status, Some(EndStatus::Signaled(signal)) if signal != nix::libc::SIGABRT);
     let mut start = all.len().saturating_sub(MOST_ENTRIES);
-    // A dump of all threads can be longer than `MOST_ENTRIES`, so start no later than the first abort.
+    // An abort may be followed by the stack traces of all threads, which can take more than `MOST_ENTRIES` entries.
+    // Start no later than the first abort, so that it is not cut off.
     start = all
         .iter()
         .position(|it| it.kind == Kind::Abort)
@@ -220,8 +223,8 @@ pub(crate) fn log_ending(log: &str, status: Option<EndStatus>, is_stale: bool) -
         let later = &all[place + 1..];
         let is_repeated = || {
             let alike = |it: &Entry<'_>| it.kind == entry.kind && template(it.text) == template(entry.text);
-            // A caught exception that was logged before did not kill the process. Other errors may be retries that end
-            // in an exit.
+            // If the same caught exception also appears earlier in the log, the process is known to survive it. This
+            // does not hold for other repeated errors, which may be retries after which the process gives up and exits.
             let earlier = &all[place.saturating_sub(MOST_ENTRIES)..place];
             entry.kind == Kind::Caught && earlier.iter().any(alike)
         };
@@ -234,7 +237,8 @@ pub(crate) fn log_ending(log: &str, status: Option<EndStatus>, is_stale: bool) -
                     || status.is_some_and(|it| it != EndStatus::Exited(1)) && goes_on(entry, later)
             }
             Kind::Caught if later.iter().any(Entry::is_reason) => true,
-            // If the log ends with a line that has no log level, that line may be the real reason for the exit.
+            // If the log ends with a line that has no log level, that line may be the real reason for the exit, so
+            // treat the traceback before it as survived.
             Kind::Caught if entry.text.contains(TRACEBACK) && later.last().is_some_and(Entry::is_bare) => {
                 true
             }
@@ -244,7 +248,8 @@ pub(crate) fn log_ending(log: &str, status: Option<EndStatus>, is_stale: bool) -
             later.is_empty() || entry.kind == Kind::Uncaught && status == Some(EndStatus::Exited(1));
         match entry.kind {
             _ if has_survived => start = place + 1,
-            // Return the whole traceback, because an exception can have any name and a message of any number of lines.
+            // If a traceback ended the process, return all of it. Its relevant lines cannot be picked out reliably,
+            // because an exception can have any name and a message of any number of lines.
             Kind::Uncaught | Kind::Caught if is_last && entry.text.contains(TRACEBACK) => {
                 return entry.text.trim_end().to_owned();
             }

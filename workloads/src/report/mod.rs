@@ -215,7 +215,8 @@ impl ReportInput<'_> {
         RunOutcome::of(&self.assessment())
     }
 
-    /// The assessment for input from the library API, which has no known bugs and gives its reasons only as text.
+    /// Derives the assessment from this input alone, for reports that are built through the library API. Such input has
+    /// no known bugs, and its reasons for an inconclusive run are plain text, so they get the kind `Legacy`.
     fn assessment(&self) -> Assessment {
         let violation = counterexample::counterexample(self).map(|found| anomaly_name(found.anomaly));
         let anomalies = self.run.anomalies.iter().map(|it| &it.kind);

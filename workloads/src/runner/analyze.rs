@@ -1,7 +1,8 @@
 //! The end of a run: checks its history, prints the verdict, writes the reports, and picks the exit code.
 //!
-//! A run that has just ended and one that is analyzed again later take the same path: all input comes from the run's
-//! folder. That is `history.jsonl` and the nodes' logs, and `control.json` and `simulation.json` if the run has them.
+//! A run that has just ended is checked by the same code as one that is analyzed again later, because all input comes
+//! from the run's folder: `history.jsonl`, the nodes' logs, and `control.json` and `simulation.json` if the run has
+//! them.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -271,7 +272,8 @@ impl Checking<'_> {
             follow_up::add_experiments(dir, &mut assessment.findings, diagnosis);
             super::control::apply(dir, known, &coverage.situations, self.signals, &mut assessment);
         }
-        // A violation counts even if it has no diagnosis.
+        // If there is a violation but no finding was derived for it above, add a generic finding so that the run is
+        // still invalid.
         if assessment.findings.is_empty()
             && (!anomalies.is_empty() || matches!(verdict, Some(Verdict::Illegal(_))))
         {
@@ -325,7 +327,8 @@ impl Checking<'_> {
     }
 
     /// Adds to `assessment` any reasons to doubt the checker's verdict. Returns a finding if the online checker
-    /// reported a violation that only a separate check of its key could prove.
+    /// reported a violation during the load that the check of the whole history did not confirm, but a separate check
+    /// of the affected key does.
     fn review_model(
         &self,
         analysis: &Analysis,
@@ -368,7 +371,7 @@ impl Checking<'_> {
     }
 }
 
-/// The reasons why the run is inconclusive because it did not test everything that it should have.
+/// Returns a doubt, which makes the run inconclusive, for each way in which the run tested less than it should have.
 fn coverage_doubts(history: &History, conduct: &Conduct, coverage: &Coverage, plan: &Plan) -> Vec<Doubt> {
     let mut doubts = shortfalls(conduct, &coverage.adjust(plan));
     doubts.extend(Note::incomplete_faults(history).map(|it| DoubtKind::FaultHadNoEffect.because(it)));
@@ -534,8 +537,8 @@ pub fn last_line(code: u8) -> &'static str {
     Grade::of_exit_code(code).last_line()
 }
 
-/// The last line to print for the run in `dir`. Exit code 0 does not show whether known bugs occurred, so the stored
-/// results are consulted for a run that passed.
+/// The last line to print for the run in `dir`. A run exits with 0 both if it found nothing and if it found only known
+/// bugs, so for that exit code the stored results are read to tell the two cases apart.
 pub(crate) fn closing_line(code: u8, dir: &Path) -> &'static str {
     let stored = || {
         <results::Results>::read(dir)

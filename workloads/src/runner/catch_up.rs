@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use crate::analysis::{Backlog, Violated};
 use crate::record::recorder::Recorder;
 
-/// The pause before each round.
+/// The pause before each additional round of final reads.
 const PAUSE: Duration = Duration::from_secs(1);
 /// How long to wait for the online checker to process the last of the final reads.
 const CHECKER_LAG: Duration = Duration::from_millis(30);
@@ -21,7 +21,8 @@ pub(super) struct CatchUp {
     violation: watch::Receiver<Option<Violated>>,
     history: PathBuf,
     rounds: usize,
-    /// The number of missing writes before the last round, used to tell whether the backlog is shrinking.
+    /// The number of writes that the final reads had missed at the previous check. Comparing it with the current number
+    /// shows whether the nodes are still catching up.
     missing: Option<usize>,
 }
 
@@ -38,8 +39,8 @@ impl CatchUp {
     /// Returns whether to repeat the final reads. Sleeps for `PAUSE` before it returns true.
     pub(super) async fn needs_round(&mut self, recorder: &Recorder) -> Result<bool> {
         let is_needed = if self.rounds == 0 {
-            // Even without a backlog, a violation gets one more round, because a deposed leader may not have stepped
-            // down yet.
+            // After a violation, always repeat the reads once, without checking whether any writes are missing. A
+            // deposed leader may not have stepped down yet, and may return different values once it has.
             let is_violated = async { self.violation.wait_for(Option::is_some).await.is_ok() };
             tokio::time::timeout(CHECKER_LAG, is_violated).await == Ok(true)
         } else {

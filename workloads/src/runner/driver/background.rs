@@ -1,5 +1,6 @@
-//! Holds the next fault until the background work of a user's own workload has been seen to resume. Otherwise a restart
-//! could repair a worker that hangs, and the final reads would find all of its jobs done.
+//! Delays the next fault until the background work of a user's own workload, such as queued jobs, has been seen to
+//! resume. Otherwise that fault could restart a hung worker, which would then finish its jobs before the final reads
+//! and so hide the bug.
 
 use std::time::Duration;
 
@@ -10,17 +11,17 @@ use super::{Driver, TICK};
 use crate::analysis::rule::{Backlog, Question};
 use crate::workload::Load;
 
-/// The longest that the first fault waits for the background work of the first writes. The wait is also capped at a
-/// fifth of the load's time limit.
+/// How long the first fault may be delayed while the background work caused by the run's first writes finishes. The
+/// delay is also capped at a fifth of the load's time limit.
 const CALM_LIMIT: Duration = Duration::from_secs(3);
 /// If background work has not resumed after this long, the clients stop writing until it does.
 const QUIET_AFTER: Duration = Duration::from_secs(2);
-/// If a round of reads and its check take longer than this, only faults that restart a process wait for background work
-/// from then on.
+/// If a round of reads and its check take longer than this, checking before every fault is too expensive. From then on,
+/// the driver waits for background work only before faults that restart a process.
 const SLOW_ROUND: Duration = Duration::from_secs(1);
 /// The shortest and the longest pause between two rounds of reads.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
-/// Asks whether the work of the run's first writes is done.
+/// Asks whether the background work caused by the run's first writes is done.
 const FIRST_WRITES: Question = Question {
     since: Nanos(0),
     is_quiet: false,
@@ -31,10 +32,12 @@ const FIRST_WRITES: Question = Question {
 /// What the driver knows about the background work of a run.
 pub(super) struct Background {
     backlog: Backlog,
-    /// When the background work of the first writes was seen to be done. Until then, only restarts wait for
-    /// background work, because the rule may be unable to detect it while the clients write.
+    /// When the background work caused by the first writes was seen to be done. While this is `None`, the workload's
+    /// rule may be unable to detect finished work while the clients write, so the driver waits for background work only
+    /// before faults that restart a process.
     first_seen: Option<Duration>,
-    /// Whether the background work or its check is slow. If so, only faults that restart a process wait for it.
+    /// Whether the background work or its check is slow. If so, the driver waits for the work only before faults that
+    /// restart a process.
     is_slow: bool,
 }
 
@@ -49,9 +52,10 @@ impl Background {
 }
 
 impl Driver<'_> {
-    /// Waits until the background work of a sample of the writes since the last heal is done. If the next fault
-    /// restarts a process, waits for the work of all earlier writes too. At the recovery limit, stops the load and
-    /// leaves the verdict to the final reads and the rule.
+    /// Samples the writes since the last heal, and waits until the background work that they caused is done. If the
+    /// next fault restarts a process, also waits for the work of all earlier writes. If the work is still unfinished at
+    /// the recovery limit, stops the load without reporting a finding: the workload's rule decides later, from the
+    /// final reads, whether the run is valid.
     pub(super) async fn await_background_work(&mut self) {
         if self.background.is_some()
             && self.must_recover()
@@ -62,7 +66,8 @@ impl Driver<'_> {
             self.run.steering.send(Vec::new(), false);
             self.background = was_quiet.map(|_| background);
             if was_quiet == Some(true) {
-                // Let the clients write again first, so that the next fault hits work in progress.
+                // The clients stopped writing during the wait. Let them write again before the next fault, so that the
+                // fault hits work in progress.
                 self.await_fresh_writes().await;
             }
         }
@@ -127,7 +132,8 @@ impl Driver<'_> {
         Some(())
     }
 
-    /// Performs one round of reads, for which it waits up to `limit`. Returns whether the work is done.
+    /// Sends one round of reads, and waits up to `limit` for them to complete. Returns whether they show that the
+    /// background work in `question` is done, or `None` if that cannot be checked.
     async fn ask(
         &mut self,
         background: &mut Background,

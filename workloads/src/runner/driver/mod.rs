@@ -65,7 +65,7 @@ pub(super) struct Context<'a> {
     pub(super) events: Arc<Events>,
     pub(super) faults: Watch,
     pub(super) steering: Steering,
-    /// The functions of the load, with their shares.
+    /// The name of each function (such as `get` or `set`) that the load sends, with its fraction of all operations.
     pub(super) shares: Vec<(&'static str, f64)>,
     /// Whether `reduce` or `replay` made the plan, which may leave too little time after its last fault.
     pub(super) is_experiment: bool,
@@ -294,7 +294,8 @@ impl<'a> Driver<'a> {
         plan
     }
 
-    /// Records the measurements of a load that was planned at `rate`.
+    /// Records the measured startup and recovery times in the history, along with `rate`, the planned number of
+    /// operations per second.
     pub(super) fn record_measurements(&self, rate: f64) {
         let (pacing, millis) = (&self.pacing, |duration: Duration| duration.as_millis() as u64);
         Note::Measured(Measurements {
@@ -307,7 +308,7 @@ impl<'a> Driver<'a> {
         .record(&self.run.recorder, "measured");
     }
 
-    /// Notes that the faults which outlasted the load have just been healed.
+    /// Starts tracking recovery from now. Called after healing the faults that were still active when the load ended.
     pub(super) fn healed_late(&mut self) {
         self.run.observer.evidence().disturb();
         self.pacing.recovery.since = Some(self.now());

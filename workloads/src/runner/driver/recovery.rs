@@ -12,17 +12,19 @@ use crate::analysis::{FEWEST_FAILURES, Missing, NEEDS_REPAIR, Note};
 use crate::config::killed;
 use crate::finding::fault_kind;
 
-/// The longest that the first fault waits for each function to be tried at each node. The wait is also capped at a
-/// tenth of the load's time limit.
+/// How long the first fault may be delayed so that the load can try each function (such as `get` or `set`) at each
+/// node. The delay is also capped at a tenth of the load's time limit.
 const CALM_START: Duration = Duration::from_secs(3);
-/// If a plan restarts a node within this time after a recovery, it is assumed to target the node's catch-up, so the
-/// restart is not delayed.
+/// If a plan restarts a node within this time after all nodes became ready, the plan is assumed to mean to interrupt
+/// the node while it catches up. Such a restart is therefore not delayed.
 const CATCH_UP: Duration = Duration::from_millis(500);
 /// The minimum and maximum time to wait for the load to send a function that has not been tried yet.
 const GRACE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(5));
-/// The extra time that the load gets to retry a function that failed, since workers back off.
+/// The extra time to wait for the load to retry a function that failed. Workers back off after a failure, so the retry
+/// does not come at once.
 const BACKOFF: Duration = Duration::from_millis(1250);
-/// Replaces [`BACKOFF`] if giving up would make the run inconclusive.
+/// Used instead of [`BACKOFF`] at the end of the load for a function that keeps failing, because giving up on it then
+/// would make the run inconclusive.
 const LAST_BACKOFF: Duration = Duration::from_secs(10);
 /// A function counts as rare if its share of the load is below this fraction.
 const RARE: f64 = 0.025;
@@ -71,8 +73,8 @@ impl Driver<'_> {
         !untried.is_empty()
     }
 
-    /// Holds the next fault until everything has been seen to work, or else stops the load. Returns whether the fault
-    /// may start.
+    /// Delays the next fault until everything that worked before has been seen to work again. Stops the load if that
+    /// does not happen within the recovery limit. Returns whether the fault may start.
     pub(super) async fn await_calm(&mut self) -> bool {
         let end = self.pacing.schedule.first + CALM_START.min(self.run.config.time_limit / 10);
         while let now = self.observe()
@@ -87,7 +89,7 @@ impl Driver<'_> {
         !self.stopped()
     }
 
-    /// Whether the next fault restarts a process, which would repair one that hangs.
+    /// Whether the next fault restarts a process. A restart would repair a hung process, and so hide the hang.
     pub(super) fn is_restart_next(&self) -> bool {
         self.pacing.next_turn(self.now()).is_some_and(|turn| {
             let stops = matches!(
@@ -102,8 +104,9 @@ impl Driver<'_> {
         })
     }
 
-    /// Delays the next step of a plan if the load can be extended and the step restarts a node. Waits for any function
-    /// that has recovered on only some nodes or keys, and for background work. Returns whether the step may start.
+    /// Delays the next step of a plan if the step restarts a node and the load can be extended. The delay lasts until
+    /// background work is done, and until any function that has recovered on only some nodes or keys works on the rest.
+    /// Returns whether the step may start.
     pub(super) async fn await_step(&mut self) -> bool {
         if self.executed.is_empty() {
             self.await_background_work().await;
@@ -123,7 +126,8 @@ impl Driver<'_> {
         !self.stopped()
     }
 
-    /// Whether the load must continue after its end, because something has not been seen to work since the last heal.
+    /// Whether the load must be extended past its planned end, because something has not been seen to work since the
+    /// last heal.
     pub(in crate::runner) fn lacks_evidence(&mut self) -> bool {
         let now = self.observe();
         let is_missing = !self.missing(now).is_empty() || self.pacing.recovery.since.is_some();
@@ -146,8 +150,9 @@ impl Driver<'_> {
         missing.into_iter().filter_map(with_share).collect()
     }
 
-    /// Waits until every function has been seen to work, for as long as the load keeps trying, and stops the load at
-    /// the recovery limit. If `is_last` is set, also waits for rare functions and for an acknowledged write.
+    /// Waits until every function has been seen to work since the last heal. Gives up on a function that the load no
+    /// longer sends, and stops the load if one still fails at the recovery limit. `is_last` marks the wait at the end
+    /// of the load, which also waits for rare functions and for an acknowledged write.
     pub(super) async fn await_evidence(&mut self, is_last: bool) {
         let checkpoint = self.observe();
         let (mut busy, mut is_announced, mut began) = (checkpoint, false, None);
@@ -191,7 +196,8 @@ impl Driver<'_> {
     }
 
     /// Returns the unmet recovery conditions, and the (node, function) pairs among them that are still worth waiting
-    /// for. Sets `busy` to the current time if a request in flight may be blocking an attempt, which extends the wait.
+    /// for. Sets `busy` to the current time if a request in flight may be keeping the load from trying one of those
+    /// functions. A later `busy` extends the wait.
     fn awaited(
         &self,
         checkpoint: Duration,
@@ -225,8 +231,9 @@ impl Driver<'_> {
         (missing, awaited)
     }
 
-    /// The time at which to give up on a function, or `None` until a request for it has failed after the recovery
-    /// limit. A rare function may have last failed long ago, so the deadline is always some time after `checkpoint`.
+    /// The time at which to give up on a failing function. Returns `None` until a request that was sent after the
+    /// recovery limit has failed. The deadline is at least `SILENCE` after `checkpoint`, the start of the wait, because
+    /// a rare function may have last failed long ago and needs a chance to be tried again.
     fn deadline_of(&self, missing: &Missing<'_>, checkpoint: Duration) -> Option<Duration> {
         let since = duration(missing.since);
         let deadline = self.pacing.deadline_after(since).max(checkpoint + SILENCE);

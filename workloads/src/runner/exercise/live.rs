@@ -1,4 +1,5 @@
-//! Sends requests, takes dumps and injects faults on the run's cluster, and records them.
+//! The `Testbed` of a real run: sends requests, takes dumps and injects faults on the run's cluster, and records all of
+//! these in the history.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -34,8 +35,8 @@ pub(super) struct LiveTestbed<'a> {
     /// The history process id of each client. Process 0 is reserved for the dumps.
     processes: Vec<u64>,
     last_dump: Dump,
-    /// The remaining time for sending a script's requests. `None` for a search, and for `reduce` and `replay`, which
-    /// have their own budgets.
+    /// How much of the time limit remains for sending a script's requests. `None` means that no limit applies here:
+    /// either the run has no script, or it was started by `reduce` or `replay`, which have their own time budgets.
     sending: Option<Duration>,
 }
 
@@ -241,7 +242,8 @@ impl Testbed for LiveTestbed<'_> {
     }
 }
 
-/// Truncates a successful response in place, for the history. Returns the kind of the outcome, and its error text.
+/// Truncates the value of a successful response in place, to keep the history small. Returns the kind of the outcome,
+/// and its error text (empty for a success).
 fn abridge(outcome: &mut Outcome) -> (history::Outcome, String) {
     match outcome {
         Outcome::Ok { value, .. } => {

@@ -1,6 +1,8 @@
-//! The load of the workload `exercise`: a search or a script, and then the rounds that shrink its differences.
+//! Runs the load of the `exercise` workload. The load plays rounds of requests and faults, either drawn at random (a
+//! search) or read from a script, and compares dumps of the nodes' state. If dumps differ, further rounds shrink the
+//! requests and faults that caused the difference.
 //!
-//! Only `live.rs` does I/O.
+//! Of the submodules, only `live.rs` does I/O.
 
 mod live;
 mod options;

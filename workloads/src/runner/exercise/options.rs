@@ -1,4 +1,4 @@
-//! The settings of a session, as plain values.
+//! The settings of an `exercise` session, extracted from the run's configuration and the system file.
 
 use std::time::Duration;
 
@@ -12,9 +12,10 @@ use crate::system::ExerciseTable;
 
 /// The default number of sequences in a round.
 const SEQUENCES: usize = 30;
-/// The default of `settle`, for a server and for an embedded store.
+/// The default of `settle`, which is how long dumps must stay unchanged to count as final. The first value is for a
+/// server, and the second for an embedded store.
 const SETTLE: (Duration, Duration) = (Duration::from_secs(3), Duration::from_millis(20));
-/// The minimum time that nodes are given to catch up.
+/// The lower bound of `Options::catch_up`, the time that a comparison of dumps waits for nodes to catch up.
 const CATCH_UP: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Default)]
@@ -23,16 +24,16 @@ pub(super) struct Options {
     pub(super) sequences: usize,
     /// The faults that the search injects, in the order in which they get a round.
     pub(super) faults: Vec<FaultSpec>,
-    /// The fault that follows an operator action.
+    /// The fault that is injected after each operator action, to restart the nodes.
     pub(super) restart: Option<FaultSpec>,
     /// The faults from which the system promises no recovery.
     pub(super) unpromised: Vec<FaultSpec>,
-    /// How many upgrades lead to the newest version.
+    /// The number of upgrades that it takes to reach the newest version of the system.
     pub(super) upgrades: usize,
     pub(super) known: Vec<KnownBug>,
     pub(super) is_script: bool,
     pub(super) time_limit: Duration,
-    /// The time limit that applies until every fault has had a round.
+    /// The time limit that applies instead of `time_limit` until every fault has had a round.
     pub(super) longest_load: Duration,
     pub(super) ops: Option<u64>,
     pub(super) settle: Duration,

@@ -9,11 +9,13 @@ use super::testbed::Testbed;
 use crate::config::rebuilds;
 use crate::exercise::{Failing, Mark, Scope, Stuck, WITNESSES};
 
-/// The minimum and maximum delay between probes. The first `WITNESSES` attempts are not delayed.
+/// The minimum and maximum delay between probes. The first `WITNESSES` attempts are not delayed, because they try the
+/// request's different witnesses in turn.
 const RETRY: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(5));
 
 impl<T: Testbed> Session<T> {
-    /// Sends probes until each unconfirmed request of `scope` has been accepted again.
+    /// Sends probes until each unconfirmed request of `scope` has been accepted again. Reports the requests that are
+    /// still refused at the recovery limit.
     pub(super) async fn confirm_requests(&mut self, scope: Scope) -> Result<()> {
         let started = self.testbed.now();
         for attempt in 0.. {
@@ -39,7 +41,7 @@ impl<T: Testbed> Session<T> {
         self.send(node, (first..).zip(probes).collect()).await
     }
 
-    /// Reports the requests that the writer still refuses at the recovery limit.
+    /// Reports the requests that the writer (the node that receives the requests) still refuses at the recovery limit.
     async fn report_refusals(&mut self, scope: Scope) -> Result<()> {
         let (mut refusals, writer) = (self.witnesses.refusals(scope), self.writer);
         let node = self.options.nodes[writer].clone();
@@ -63,7 +65,8 @@ impl<T: Testbed> Session<T> {
         }
         let is_total = refusals.len() > 1 && refusals.len() == self.witnesses.count(scope);
         self.witnesses.give_up(scope);
-        // Report only the new refusals: the other requests may fail merely because they depend on these.
+        // If some refusals are new, meaning that they began after a fault and with an error not seen before, report
+        // only those. The other requests may fail merely because they depend on the newly refused ones.
         if refusals.iter().any(|it| it.is_new) {
             refusals.retain(|it| it.is_new);
         }
@@ -87,8 +90,9 @@ impl<T: Testbed> Session<T> {
         Ok(())
     }
 
-    /// Records that something has kept failing since the last fault, unless the system promises no recovery from that
-    /// fault. Returns the reason why the run is inconclusive.
+    /// Records a finding that `failing` has kept failing on `node` since the last fault, unless the system is not
+    /// required to recover from the faults so far. In both cases, returns a message that the caller can use as the
+    /// reason why the run is inconclusive.
     pub(super) fn stuck(&mut self, node: String, failing: Failing, error: &str) -> String {
         let fault = self.injected.last().expect("it follows a fault");
         let stuck = Stuck {

@@ -1,4 +1,4 @@
-//! Plays one round: its requests, its faults, and the comparisons between them.
+//! Plays one round: sends its requests, injects its faults, and compares the nodes' dumps after each of these steps.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -28,19 +28,21 @@ pub(super) struct Session<T> {
     pub(super) marker: Vec<Request>,
     /// Reasons why the run is inconclusive, other than an error that ends the load.
     pub(super) doubts: Vec<String>,
-    /// The dump fields that a control round has already tested for changing on their own.
+    /// The dump fields for which a control round (the same faults, but no requests) has already been played, to test
+    /// whether they change without any request.
     pub(super) controlled: BTreeSet<String>,
     /// The size of the last dump, in bytes.
     pub(super) dump_size: usize,
     /// The node that gets the requests.
     pub(super) writer: usize,
-    /// The faults so far.
+    /// The faults that have been injected so far, in all rounds.
     pub(super) injected: Vec<FaultSpec>,
-    /// The number of the round, and that of its sequences and markers.
+    /// Identifies the keys of the current round: the round's number, and how many sequences and markers it has.
     pub(super) keys: (usize, usize),
     /// How many probes this round has sent. Their keys are numbered after those of the markers.
     pub(super) probes: usize,
-    /// Whether the store has been seen to apply requests late: the writer's dump changed after the last response.
+    /// Whether the store has been seen to apply a request after responding to it, that is, whether the writer's dump
+    /// has ever kept changing after the last response.
     applies_late: bool,
 }
 
@@ -97,13 +99,13 @@ impl<T: Testbed> Session<T> {
             if after == 0 || !due.is_empty() || must_probe {
                 self.find_writer().await?;
                 if is_search {
-                    // Probe whole-store requests first. Later on, such a request (a checkpoint, for example) would hide
-                    // the differences that earlier requests caused.
+                    // Probe the requests that act on the whole store before sending the round's sequences. Sent after
+                    // them, such a request (a checkpoint, for example) would hide the differences that they caused.
                     if after == 0 {
                         self.confirm_requests(Scope::Store).await?;
                     }
-                    // Send the last sequence after the probes. A probe at the end would sync earlier writes, and so
-                    // hide a missing sync.
+                    // Hold back the last sequence until after the probes. If a probe came last, it could make the store
+                    // sync the earlier writes to disk, and so hide a bug in which those writes are not synced.
                     let bulk = Vec::from_iter(due.drain(..due.len().saturating_sub(1)));
                     self.send(self.writer, bulk).await?;
                     self.confirm_requests(Scope::Keys).await?;
@@ -135,7 +137,8 @@ impl<T: Testbed> Session<T> {
         Ok(())
     }
 
-    /// Sends sequences of this round, each with its number.
+    /// Sends `sequences` to `node` and records the responses. Each sequence is paired with its number within the
+    /// current round, which determines its keys.
     pub(super) async fn send(&mut self, node: usize, sequences: Vec<(usize, Vec<Request>)>) -> Result<()> {
         let round = self.keys.0;
         let owned = |(sequence, requests)| (Owner { round, sequence }, requests);
@@ -153,8 +156,9 @@ impl<T: Testbed> Session<T> {
     }
 
     async fn send_marker(&mut self, sequence: usize) -> Result<()> {
-        // A single node needs no marker. Syncing the marker would also persist earlier requests, and so hide a missing
-        // sync.
+        // The marker is a sequence that is sent last, so that a replica whose dump shows it is known to have caught up.
+        // A single node needs no marker. Sending one anyway could hide a missing sync, because syncing the marker to
+        // disk would also persist the earlier requests.
         let needs_marker = self.marker.is_empty() && self.options.nodes.len() > 1;
         if needs_marker && self.keys.0 > 0 && self.dump(self.writer).await.is_ok() {
             let writer = &self.options.nodes[self.writer];
@@ -192,8 +196,9 @@ impl<T: Testbed> Session<T> {
     /// How long the dumps must stay unchanged before the comparison ends, even if they already agree. `is_baseline`
     /// means that later dumps will be compared with these.
     ///
-    /// Waiting gives a store time to persist data that it has only in memory, which could hide a bug. So unless the
-    /// system file sets `settle`, a baseline waits for it only once the store is known to apply requests late.
+    /// Waiting gives a store time to persist data that it has only in memory, which could hide a bug. So a baseline
+    /// waits for the `settle` time only if the system file sets `settle`, or if the store is known to apply requests
+    /// after responding to them.
     fn least_stable_time(&self, follows_requests: bool, is_baseline: bool) -> Option<Duration> {
         let (options, round) = (&self.options, self.keys.0);
         let is_late = options.has_settle || self.applies_late || self.testbed.has_queued();

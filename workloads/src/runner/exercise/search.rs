@@ -1,4 +1,4 @@
-//! Chooses the rounds of a run: those of a script, or random ones.
+//! Chooses the rounds of a run: reads them from a script, or draws them at random.
 
 use std::time::Duration;
 
@@ -25,7 +25,8 @@ impl<T: Testbed> Session<T> {
         Ok(())
     }
 
-    /// Gives each fault a round in turn. A last round without faults shows that the store still works.
+    /// Plays random rounds, cycling through the faults with one round for each. Ends with a round without faults, which
+    /// shows that the store still works after the last fault.
     pub(super) async fn search(&mut self, generator: &mut Sequences) -> Result<()> {
         self.play(&control(Vec::new()), Duration::ZERO).await?;
         let count = if generator.are_separate() {
@@ -44,8 +45,8 @@ impl<T: Testbed> Session<T> {
             // Stop before the dump gets too large: a dump of the whole store grows with each round.
             let is_full = pass > 0 && self.dump_size > LARGEST_DUMP / 2;
             let is_over = self.testbed.now() > limit || is_full || options.ops.is_some_and(|ops| sent >= ops);
-            // If the dumps name no keys, stop at the first difference. It would recur in all later rounds, and hide any
-            // other.
+            // If the dumps contain no keys, stop at the first difference. Without keys to separate the rounds' data,
+            // that difference would recur in every later round and hide any other.
             let is_spoilt = !self.ledger.differences.is_empty() && !self.ledger.has_keys;
             if is_over && sent > 0 || is_spoilt || !self.ledger.unstable.is_empty() {
                 break;
@@ -66,7 +67,8 @@ impl<T: Testbed> Session<T> {
         Ok(())
     }
 
-    /// Draws a random round. In every second pass, an additional fault interrupts the sequences.
+    /// Draws a random round for the fault at index `turn`. `pass` counts the completed cycles through all faults. In
+    /// every second pass, an additional random fault is injected partway through the sequences.
     fn draw_round(&self, generator: &mut Sequences, count: usize, (pass, turn): (usize, usize)) -> Round {
         let (faults, mut round) = (&self.options.faults, Round::default());
         if pass % 2 == 1 {

@@ -31,15 +31,16 @@ pub(super) enum Bug {
     Mangles(&'static str, &'static str),
     /// Like `Mangles`, but only on the last node and without a restart.
     ReplicaMangles(&'static str, &'static str),
-    /// After the fault with this number, the operation `op` is refused. An empty `op` refuses every operation.
+    /// Once `fault` faults have been injected, the operation `op` is refused. An empty `op` refuses every operation. If
+    /// `until_restart` is set, the next fault ends the refusals.
     Refuses {
         op: &'static str,
         fault: usize,
         until_restart: bool,
     },
-    /// After the fault with this number, the dump of the last node fails.
+    /// Once this many faults have been injected, every dump of the last node fails.
     Unreadable(usize),
-    /// After the fault with this number, the last node never becomes ready.
+    /// Once this many faults have been injected, the last node never becomes ready.
     Hangs(usize),
 }
 
@@ -288,7 +289,7 @@ impl Testbed for Simulated {
             return Ok(Injection::NotReady { node, error });
         }
         self.now += Duration::from_millis(100);
-        // A restart applies the whole log.
+        // Every fault is simulated as a restart, which replays the whole log and so makes stalled writes visible.
         self.log.iter_mut().for_each(|it| it.shows_at = Duration::ZERO);
         self.loaded_at = self.now + self.quirks.loading;
         Ok(Injection::Recovered)

@@ -1,4 +1,5 @@
-//! What the workload needs from a cluster. `live.rs` implements it, and the tests simulate it.
+//! The interface through which the `exercise` workload uses a cluster. `live.rs` implements it for a real cluster, and
+//! `simulated.rs` for tests.
 
 use std::time::Duration;
 
@@ -14,12 +15,13 @@ pub(super) enum Injection {
     Refused,
     /// Every node is ready again.
     Recovered,
-    /// A node still runs, but was not ready in time.
+    /// A node is still running, but did not become ready within the time limit.
     NotReady { node: String, error: String },
 }
 
-/// A cluster and its history. Nodes are identified by index. A `keys` argument selects the keys of one round: it holds
-/// the round's number and a count of sequences, in which markers and probes may be included.
+/// A cluster and its history. Nodes are identified by index. A `keys` argument selects the keys of one round. It is a
+/// pair `(round, count)`, which stands for the keys of that round's first `count` sequences. Markers and probes are
+/// numbered as further sequences, so `count` may include them.
 pub(super) trait Testbed {
     /// The time on the history's clock.
     fn now(&self) -> Duration;
@@ -29,7 +31,7 @@ pub(super) trait Testbed {
     /// Prints a line of progress.
     fn say(&self, line: &str);
 
-    /// Records a step, and returns its time.
+    /// Records `mark`, a step of the workload such as the start of a round, in the history. Returns its timestamp.
     fn mark(&mut self, mark: &Mark) -> Nanos;
 
     /// The node that should get the requests, if the system reports one.
@@ -42,7 +44,7 @@ pub(super) trait Testbed {
     /// Returns a dump of the node's state, and the dump's size in bytes.
     async fn dump(&mut self, node: usize, keys: (usize, usize)) -> Result<(Dump, usize), String>;
 
-    /// Injects a fault, undoes it, and waits at most `limit` for the nodes.
+    /// Injects a fault, undoes it, and waits at most `limit` for all nodes to become ready.
     async fn inject(&mut self, fault: &FaultSpec, writer: usize, limit: Duration) -> Result<Injection>;
 
     /// Sends the system file's `clear` requests, which remove the data of a round.
