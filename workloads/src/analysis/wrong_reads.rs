@@ -110,7 +110,8 @@ pub(super) fn wrong_reads<'a>(
             add(wrong, first.invoked_at(), *operation, vec![*operation]);
         }
     }
-    // A read that returns an invented value also lacks the real one, which is not a second bug.
+    // A read that returns a value that was never written also misses the value that was written. Both have one cause,
+    // so report such a read only as `Unwritten`.
     let invented = all.iter().filter(|it| it.wrong == Wrong::Unwritten);
     let invented = BTreeSet::from_iter(invented.flat_map(|it| &it.reads).map(|it| it.id()));
     all.retain_mut(|it| {
@@ -130,9 +131,12 @@ fn elements(value: Value) -> Vec<Value> {
     }
 }
 
-/// For each outage that rolled registers back: when the first missed write began, and the reads that show the rollback.
-/// Later writes soon overwrite such a loss, so it resembles stale reads. It differs from them in two ways: none of the
-/// missed writes reappears, and several reads find their key empty, or further behind than any stale read of the run.
+/// Finds the outages that rolled registers back to older values. For each, returns the time at which the earliest lost
+/// write began, and the reads that show the rollback.
+///
+/// Later writes soon overwrite the old values, so a rollback resembles stale reads. It differs from them in two ways.
+/// First, no later read returns a write that was missed. Second, several reads find their key empty, or miss more
+/// writes than any stale read that no outage explains.
 fn rollbacks<'a>(keys: &[Key<'a>], outages: &[&Injection]) -> Vec<(Nanos, Vec<Operation<'a>>)> {
     let start = |outage: &Injection| Nanos(outage.record.from_ns);
     let (mut usual_lag, mut survived, mut suspects) = (1, BTreeSet::new(), Vec::new());
@@ -158,7 +162,8 @@ fn rollbacks<'a>(keys: &[Key<'a>], outages: &[&Injection]) -> Vec<(Nanos, Vec<Op
             {
                 survived.insert(outage);
             }
-            // Count only reads at nodes that the outage affected, because other nodes also respond before the recovery.
+            // Count only reads at nodes that the outage affected. Any other node keeps responding during the outage, so
+            // an old value from it does not show what the affected nodes recovered.
             if read.operation.node().is_none_or(|it| fault.nodes.contains(it)) {
                 suspects.push((outage, read, missed.len(), oldest.invoked_at()));
             }
@@ -169,7 +174,7 @@ fn rollbacks<'a>(keys: &[Key<'a>], outages: &[&Injection]) -> Vec<(Nanos, Vec<Op
     });
     let each = outages.iter().filter_map(|outage| {
         let own = suspects.iter().filter(|it| it.0 == start(outage));
-        // The loss may have happened at any outage since the earliest write.
+        // The loss may have happened at any outage since the earliest missed write began, so report that time.
         let from = own.clone().map(|it| it.3).min()?;
         Some((from, Vec::from_iter(own.map(|it| it.1.operation))))
     });

@@ -188,7 +188,8 @@ impl Attempts {
             .read(&links))
     }
 
-    /// Starts a run as a child process. The child is killed when the calling thread exits.
+    /// Starts a run as a child process. The kernel kills the child when the calling thread exits (`PR_SET_PDEATHSIG`),
+    /// so call this from a thread that outlives the run.
     pub(super) fn spawn(&self, job: &Job, links: &Links) -> Result<Child> {
         // Remove the links to an earlier run, so that it is not mistaken for this one.
         links.remove()?;
@@ -265,7 +266,8 @@ impl Exit {
             .iter()
             .find_map(|name| fs::canonicalize(links.path(name)).ok());
         if links.slot.is_some() {
-            // An error can be ignored here: the next run in this slot removes the links again, and reports any failure.
+            // Ignore an error here. `spawn` removes the links again before the next run in this slot, and reports an
+            // error if that fails.
             let _ = links.remove();
         }
         let results = match (&folder, code) {

@@ -86,8 +86,8 @@ fn run_controls(arguments: &[String], request: &Request, attempts: &Attempts) ->
             .into_iter()
             .filter(|it| !original.faults().contains(it));
         new.all(|fault| {
-            // Do not add a pause to the `exercise` workload, which only compares an idle store before and after a
-            // fault.
+            // Do not add a pause to the `exercise` workload. That workload only compares the data of an idle system
+            // before and after a fault, so a pause would test nothing.
             let is_refused = config.workload == AnyWorkload::Exercise && fault.kind.name() == "pause";
             !is_refused && is_in_scope(&config.system, fault) && cluster.cannot(fault).is_none()
         })

@@ -1,8 +1,9 @@
 //! The machinery for many runs, shared by `hunt`, `soak`, `matrix`, `reduce`, `replay`, `scorecard` and `controls`.
 //!
-//! One loop (`execute/`) starts the runs that a command's strategy chooses. Each run is a child process
-//! ([`Attempts`]), which isolates it from the next. It is written to a [`Journal`] as soon as it ends, so that a killed
-//! command can resume. A run that Ctrl-C interrupted is deleted; the same command repeats it.
+//! One loop (`execute/`) starts the runs, and each command supplies a strategy that chooses them. Each run is a child
+//! process ([`Attempts`]), which isolates it from other runs. A run's result is written to a [`Journal`] as soon as the
+//! run ends, so that a killed command can resume. A run that Ctrl-C interrupted is deleted, and is repeated when the
+//! command resumes.
 //!
 //! Invariants:
 //! - Only finished runs are counted, and a run without a verdict never counts as passed.

@@ -1,25 +1,29 @@
-//! How many clusters run at once: a pure function of the flag, the machine and what the runs so far have used.
+//! Decides how many clusters run at once. The number is a pure function of `--jobs`, the machine's resources, and the
+//! resources that the runs so far have used.
 
 use super::usage::{Machine, Usage};
 use crate::campaign::job::Jobs;
 use crate::config::Settings;
 
-/// The most clusters at once without `--jobs`.
+/// The maximum number of clusters that run at once if `--jobs` is not given.
 const MOST: usize = 32;
-/// Even an idle cluster counts as this many processors, since it needs more whenever a node starts.
+/// The minimum number of processors that a cluster is assumed to need. Even a mostly idle cluster has a burst of load
+/// whenever a node starts.
 const LEAST_PROCESSORS: f64 = 0.25;
 /// The share of the available memory that the clusters may use.
 const MEMORY_SHARE: f64 = 0.6;
-/// Without `--jobs`, the number of clusters grows at most by this factor before it is measured again.
+/// Without `--jobs`, the number of clusters is at most this multiple of the largest number at which a run has been
+/// measured.
 const GROWTH: usize = 4;
 
 /// The limit on the clusters of one command.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Limit {
     most: usize,
-    /// Unless the user chose the number, how many times the clusters may book each processor.
+    /// The factor by which the clusters' total demand for processors may exceed the number of processors: 1.0 allows no
+    /// excess. `None` if the number of clusters is not derived from the machine's resources.
     booking: Option<f64>,
-    /// Whether two clusters may share a file or a server.
+    /// Whether two clusters might use the same file or server, because a system file does not allow parallel runs.
     pub(super) may_collide: bool,
 }
 
@@ -30,7 +34,8 @@ impl Limit {
         may_collide: false,
     };
 
-    /// The limit for runs with these settings, which leaves each the processor time that it takes alone.
+    /// Returns the limit for runs with these settings. Without `--jobs`, it allows only as many clusters as can each
+    /// get the processor time that they would use alone.
     pub(crate) fn of<'a>(jobs: Jobs, runs: impl IntoIterator<Item = &'a Settings>) -> Self {
         let (mut is_lab, mut may_collide) = (true, false);
         for config in runs {
@@ -49,7 +54,8 @@ impl Limit {
         }
     }
 
-    /// The limit for a search. It gains more from further runs than it loses when their bursts of load coincide.
+    /// Returns a limit that allows 50% more demand for processors than the machine can meet. This suits a search for
+    /// bugs, which gains more from the additional runs than it loses when several clusters are busy at the same moment.
     pub(crate) fn overbooked(self) -> Self {
         Self {
             booking: self.booking.map(|it| it * 1.5),
@@ -70,13 +76,16 @@ impl Limit {
     }
 }
 
-/// How many clusters fit the processors and the memory; 0 before the first measurement.
+/// Returns how many clusters fit the machine's processors and memory, given what `runs` have used. Returns 0 if no run
+/// has been measured yet.
 fn fitting(machine: Machine, booking: f64, runs: &[Usage]) -> usize {
     let mean = |wanted: fn(&&Usage) -> bool| {
         let sum = |of: fn(&Usage) -> f64| runs.iter().filter(wanted).map(of).sum::<f64>();
         sum(|it| it.processor_s) / sum(|it| it.wall_s).max(f64::EPSILON)
     };
-    // Clusters that compete get less than they would take, so their use alone would let the number grow for ever.
+    // Clusters that compete for processors each use less than they would alone. With only the overall mean, adding
+    // clusters would make each look cheaper, and so allow still more. Therefore assume that a cluster needs at least
+    // the mean of the runs that ran alone.
     let processors = mean(|_| true)
         .max(mean(|it| it.clusters == 1))
         .max(LEAST_PROCESSORS);
@@ -87,7 +96,10 @@ fn fitting(machine: Machine, booking: f64, runs: &[Usage]) -> usize {
     (by_processors.min(by_memory) as usize).min(tried * GROWTH)
 }
 
-/// A starved run lowers the ceiling by a third. It rises by one after that many runs in a row were not starved.
+/// Returns an upper bound on the number of clusters, based on which `runs` were starved of processor time.
+///
+/// There is no bound at first. A starved run lowers the bound to two thirds of the number of clusters that were running
+/// with it, its own included. A bound of N rises by one after N consecutive runs that were not starved.
 fn ceiling(runs: &[Usage]) -> usize {
     let (mut ceiling, mut calm) = (usize::MAX, 0);
     for run in runs {

@@ -2,8 +2,8 @@
 //! [`Executor`] keeps as many in progress as its [`Limit`] allows, enforces the time budget and handles Ctrl-C.
 //!
 //! Invariants:
-//! - Each run that a strategy offers is recorded at most once.
-//! - A result that the other runs may have caused is repeated alone before the strategy gets it.
+//! - The result of each run that a strategy chooses is recorded at most once.
+//! - If interference from parallel runs may have caused a result, the run is repeated alone before it is recorded.
 
 mod limit;
 mod pool;
@@ -33,7 +33,7 @@ use crate::workload::Workload;
 
 /// What a command prints when Ctrl-C has stopped it.
 pub(crate) const STOPPED: &str = "stopped; repeat the command to resume";
-/// How often a finding is repeated alone before it counts as unconfirmed.
+/// The maximum number of times that a run is repeated alone to confirm a finding that it made in parallel with others.
 const CONFIRMATIONS: usize = 2;
 
 /// Chooses runs and records their results.
@@ -41,18 +41,22 @@ pub(crate) trait Strategy {
     /// What the strategy needs in order to record a run.
     type Pending;
 
-    /// The next run, beside those that are `running`, of at most `width` at once. After `None` it is asked again when
-    /// one of them has ended. A run that does not fit the budget is dropped without a call of [`Strategy::record`], and
-    /// must not be offered again.
+    /// Chooses the next run. `running` describes the runs in progress, and `width` is how many may run at once.
+    ///
+    /// If this returns `None` while runs are in progress, it is called again when one of them has ended. If the chosen
+    /// run does not fit the budget, the executor drops it without calling [`Strategy::record`]. The strategy must not
+    /// choose that run again.
     fn next(&mut self, running: &[&Self::Pending], width: usize) -> Result<Option<(Job, Self::Pending)>>;
 
-    /// Whether a run counts as it is.
+    /// Decides whether to accept the result of `run`, or to repeat the run alone because parallel runs may have
+    /// disturbed it.
     fn review(&self, pending: &Self::Pending, run: &Finished) -> Review;
 
-    /// Takes the result of a run. Runs may end in any order.
+    /// Records the result of a run. Runs may end in a different order than they started.
     fn record(&mut self, pending: Self::Pending, ran: Ran) -> Result<()>;
 
-    /// Whether the runs in progress are no longer needed.
+    /// Whether the strategy needs no more results, for example because it has found a bug. The executor then cancels
+    /// the runs in progress.
     fn is_decided(&self) -> bool;
 }
 
@@ -65,7 +69,7 @@ pub struct Ending {
     pub interrupted: bool,
 }
 
-/// Starts runs.
+/// Starts runs as child processes, within a time budget.
 #[derive(Clone, Copy)]
 pub(crate) struct Executor<'a> {
     pub(crate) attempts: &'a Attempts,
@@ -80,7 +84,8 @@ impl Executor<'_> {
     pub(crate) fn execute<S: Strategy>(&self, limit: Limit, strategy: &mut S) -> Result<Ending> {
         let (mut pool, mut left_out) = (Pool::new(*self, limit), 0);
         let mut running: Vec<(Ticket, Job, S::Pending)> = Vec::new();
-        // The runs that wait for the machine to be free. No other starts meanwhile.
+        // Finished runs that must be repeated alone. No new run starts while this queue is not empty, so that the runs
+        // in progress finish and leave the machine free.
         let mut suspects: VecDeque<(Review, Finished, Job, S::Pending)> = VecDeque::new();
         loop {
             if !(running.is_empty() && suspects.is_empty()) && strategy.is_decided() {
@@ -126,7 +131,8 @@ impl Executor<'_> {
         }
     }
 
-    /// The result of a repetition alone, or the `first` if the budget has no time for one. `None` after a signal.
+    /// Repeats `job` alone and returns the new result, which replaces `first`. Returns the result of `first` instead if
+    /// the budget has no time for a repetition, and `None` if a signal interrupts the repetition.
     fn repeat(&self, pool: &mut Pool<'_>, first: Finished, job: &Job) -> Result<Option<Ran>> {
         if !fits(job.estimate, self.deadline.or(job.stop.map(Stop::at))) {
             return Ok(Some(first.ran));
@@ -143,7 +149,8 @@ impl Executor<'_> {
 }
 
 impl Finished {
-    /// The review of a run with these settings. With `must_pass`, every inconclusive run prevents a pass.
+    /// Decides whether to accept this run, which used the settings `config`, or to repeat it alone. Set `must_pass` if
+    /// any inconclusive run prevents the command from passing.
     pub(crate) fn review(&self, config: &Settings, must_pass: bool) -> Review {
         let demands = Demands {
             has_deadlines: has_deadlines(config),
@@ -156,8 +163,8 @@ impl Finished {
     }
 }
 
-/// Whether the run's check waits a limited time for a value, a message or a job, or assumes that a client acts within
-/// its lease.
+/// Whether a slow but correct system can fail the run's check. This is the case if the check waits a limited time for a
+/// value, a message or a job, or assumes that a client acts before its lease expires.
 pub(crate) fn has_deadlines(config: &Settings) -> bool {
     let is_eventual = config
         .consistency
@@ -177,7 +184,10 @@ pub(crate) fn announce_repetition(label: &str, what: &str) {
     nemesis::say!("{:11}{label}: {what} other runs; repeating it alone", "");
 }
 
-/// A repetition that fails alone, or else the `first` run without its findings. The budget does not limit this.
+/// Tries to confirm the findings of `first`, which ran in parallel with other runs, by repeating `job` alone.
+///
+/// Returns the first repetition that is invalid. If there is none, returns `first` with its findings removed and its
+/// verdict changed to unknown. The repetitions run even if the time budget has ended.
 fn confirm(pool: &mut Pool<'_>, first: Finished, job: Job) -> Result<Ran> {
     let job = Job { stop: None, ..job };
     announce_repetition(&job.label, "failed beside");

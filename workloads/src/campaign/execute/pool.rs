@@ -1,4 +1,4 @@
-//! The runs that are in progress: starts them, measures them, and hands over their results.
+//! A pool of runs in progress. It starts the runs, measures the resources that they use, and returns their results.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -23,12 +23,12 @@ use crate::verdict::company::Company;
 
 /// How often the runs are measured.
 const SAMPLE: Duration = Duration::from_secs(1);
-/// A run in progress tells what a cluster uses once it has lasted this long, in seconds.
+/// How long, in seconds, a run in progress must have lasted before its resource usage is taken as representative.
 const TELLING_S: f64 = 10.0;
-/// The time between two starts, since a cluster uses most while it starts.
+/// The minimum time between the starts of two runs. A cluster's load peaks while it starts, so this spreads the peaks.
 const STAGGER: Duration = Duration::from_millis(250);
 
-/// Identifies a run of a pool. A run that started later has a larger one.
+/// Identifies a run within a pool. Tickets are ordered by the time at which their runs started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Ticket(u64);
 
@@ -41,7 +41,7 @@ pub(crate) struct Finished {
 }
 
 impl Finished {
-    /// Deletes its folder.
+    /// Deletes the run's folder.
     pub(crate) fn discard(self) {
         self.ran
             .folder
@@ -56,19 +56,22 @@ struct Running {
     last_line: Arc<Mutex<String>>,
     kill: Arc<Notify>,
     meter: Meter,
-    /// Whether it is like the other runs, and so tells what they use. One with a results directory of its own is not.
+    /// Whether this run's resource usage is representative of the other runs. This is false for a job with its own
+    /// results directory, such as a hunt's `crash` stage.
     is_typical: bool,
 }
 
-/// Dropping it kills and deletes every run that has not been taken.
+/// A set of runs that execute in parallel, within a `Limit`. Dropping the pool kills and deletes every run whose result
+/// has not been retrieved with `take`.
 pub(crate) struct Pool<'a> {
     executor: Executor<'a>,
     limit: Limit,
     machine: Machine,
     running: BTreeMap<Ticket, Running>,
-    /// `None` for a run that a signal cut short.
+    /// The results that `take` has not retrieved yet. `Ok(None)` stands for a run that a signal interrupted.
     finished: BTreeMap<Ticket, Result<Option<Finished>>>,
-    /// What the finished runs have used, after a first measurement of a run in progress.
+    /// The resource usage of the finished runs, oldest first. The first entry may instead be an early measurement of a
+    /// run that was still in progress.
     used: Vec<Usage>,
     exits: (Sender<Ending>, Receiver<Ending>),
     started: u64,
@@ -97,7 +100,11 @@ impl<'a> Pool<'a> {
         self.limit.width(self.machine, &self.used)
     }
 
-    /// A hunt's `crash` stage gets a longer budget beside other runs. It must not block them if the width then falls.
+    /// Whether another run may start now.
+    ///
+    /// Once usage has been measured, a parallel pool always has room for one typical run, even if that exceeds the
+    /// width. A hunt's `crash` stage, which is not typical, gets a longer budget on the assumption that other runs
+    /// continue beside it. Without this exception, the stage would block all of them if the width fell to 1.
     pub(crate) fn has_room(&self) -> bool {
         let is_measured = self.limit.is_parallel() && !self.used.is_empty();
         self.running.len() < self.width() || is_measured && !self.running.values().any(|it| it.is_typical)
@@ -107,7 +114,7 @@ impl<'a> Pool<'a> {
         self.running.contains_key(&ticket)
     }
 
-    /// Starts a run, whether or not there is room.
+    /// Starts a run. This does not check `has_room`, so the caller is responsible for keeping to the limit.
     pub(crate) fn start(&mut self, job: &Job) -> Result<Ticket> {
         if let Some(last) = self.running.values().next_back() {
             std::thread::sleep(STAGGER.saturating_sub(last.meter.started.elapsed()));
@@ -149,7 +156,7 @@ impl<'a> Pool<'a> {
             let exit = exit
                 .await
                 .and_then(|exit| logged.map(|()| exit).context(unwritable));
-            // The pool outlives its runs.
+            // Sending cannot fail, because the pool owns the receiver and waits for all its runs when it is dropped.
             let _ = exits.send((ticket, exit));
         });
         self.running.insert(ticket, run);
@@ -160,7 +167,7 @@ impl<'a> Pool<'a> {
         Ok(ticket)
     }
 
-    /// Shows the progress until a run has ended, or more may run.
+    /// Blocks until a run ends or the number of clusters that may run increases. Displays progress while it waits.
     pub(crate) fn wait(&mut self) {
         let (width, has_heartbeat) = (self.width(), self.executor.attempts.has_heartbeat);
         let mut progress = Progress::new(
@@ -186,7 +193,8 @@ impl<'a> Pool<'a> {
         let processes = Process::all();
         for run in self.running.values_mut() {
             run.meter.sample(&processes);
-            // The first run may be long, so others need not wait for its end.
+            // Without `--jobs`, no second run starts until there is a measurement. The first run may be long, so record
+            // its usage before it ends.
             if self.used.is_empty() && run.is_typical && run.meter.usage.wall_s >= TELLING_S {
                 self.used.push(run.meter.usage);
             }
@@ -214,7 +222,8 @@ impl<'a> Pool<'a> {
                 finished.discard();
                 return None;
             }
-            // A cluster that did not start tells nothing about the others, unless it was starved.
+            // A run without results may have failed to start its cluster, so its usage is not representative. Record it
+            // only if a typical run was starved of processor time, which shows that the machine is overloaded.
             let is_telling = finished.ran.results.is_some() || run.is_typical && usage.is_starved();
             self.used
                 .extend(Some(usage).filter(|it| it.wall_s > 0.0 && is_telling));
@@ -223,7 +232,8 @@ impl<'a> Pool<'a> {
         self.finished.insert(ticket, finished);
     }
 
-    /// Waits for a run. After a signal it returns `None` and deletes the run, unless that had found a violation.
+    /// Waits for a run to end, and removes its result from the pool. If a signal interrupted the run before it found a
+    /// violation, the run is deleted and this returns `None`.
     pub(crate) fn take(&mut self, ticket: Ticket) -> Result<Option<Finished>> {
         while self.is_running(ticket) {
             self.wait();
@@ -231,7 +241,7 @@ impl<'a> Pool<'a> {
         self.finished.remove(&ticket).expect("a run is taken once")
     }
 
-    /// Waits until no other run is in progress, and executes this one. Returns as [`Pool::take`].
+    /// Waits until no other run is in progress, and then executes `job`. The return value is as for [`Pool::take`].
     pub(crate) fn run_alone(&mut self, job: &Job) -> Result<Option<Finished>> {
         while !self.running.is_empty() {
             self.wait();
@@ -243,7 +253,7 @@ impl<'a> Pool<'a> {
         self.take(ticket)
     }
 
-    /// Kills these runs unless they have ended, and deletes them.
+    /// Kills those of the given runs that are still in progress, and deletes the folders of all the given runs.
     pub(crate) fn cancel(&mut self, tickets: &[Ticket]) {
         tickets
             .iter()

@@ -1,4 +1,5 @@
-//! Shows the runs in progress: a live line for each in a terminal, and otherwise a line now and then.
+//! Displays the runs in progress. In a terminal, each run has a status line that is redrawn in place. Otherwise, a
+//! progress line is printed periodically.
 
 use std::io::{IsTerminal, stderr, stdout};
 use std::time::{Duration, Instant};
@@ -8,7 +9,7 @@ use nemesis::out::one_line;
 
 /// How often the live lines are redrawn.
 pub(super) const TICK: Duration = Duration::from_millis(120);
-/// Without a terminal, the longest silence.
+/// The interval between progress lines when the output is not a terminal.
 const HEARTBEAT: Duration = Duration::from_secs(15);
 
 fn is_terminal() -> bool {
@@ -31,10 +32,11 @@ pub(crate) fn spinner(label: &str) -> ProgressBar {
     bar
 }
 
-/// Dropping it clears the live lines, so that other output can follow.
+/// The display of the runs in progress. Dropping it clears any status lines from the terminal, so that other output can
+/// follow.
 pub(super) enum Progress {
     Live(Vec<ProgressBar>),
-    /// Reports the oldest run.
+    /// Periodically prints a line about the oldest run in progress.
     Heartbeat {
         started: Instant,
         last: Instant,
@@ -43,7 +45,7 @@ pub(super) enum Progress {
 }
 
 impl Progress {
-    /// `runs` are the label and the start of each run, oldest first.
+    /// Creates the display. `runs` yields the label and start time of each run, oldest first.
     pub(super) fn new<'a>(mut runs: impl Iterator<Item = (&'a str, Instant)>, has_heartbeat: bool) -> Self {
         if !is_terminal() {
             let oldest = runs.next().filter(|_| has_heartbeat);
@@ -62,7 +64,7 @@ impl Progress {
         Self::Live(runs.map(line).collect())
     }
 
-    /// Takes the last line that each run has printed.
+    /// Updates the display. `last_lines` yields the last line that each run has printed, oldest run first.
     pub(super) fn show(&mut self, mut last_lines: impl Iterator<Item = String>) {
         match self {
             Self::Live(lines) => {

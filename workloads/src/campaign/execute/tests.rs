@@ -1,4 +1,4 @@
-//! The executor, with a shell script in place of `workloads`.
+//! Tests of the executor, which start a shell script in place of the `workloads` program.
 
 use std::fs;
 
@@ -6,7 +6,9 @@ use super::limit::tests::exactly;
 use super::*;
 use crate::campaign::child::tests::program;
 
-/// Runs its first argument as a shell command, which may set `code` and `finding`. `await FILE` waits for another run.
+/// A stand-in for a run. It evaluates its first argument as a shell command, which may set the variables `code` (the
+/// exit code) and `finding`. The second argument is the run's name. The command can call `await began-NAME` to wait
+/// until the run with that name has started.
 const SCRIPT: &str = r#"
     await() { until [ -e $store/$1 ]; do sleep 0.05; done; }
     mkdir -p $store/t/$$; ln -sfn t/$$ $store/latest${ORDEAL_SLOT:+.$ORDEAL_SLOT}; touch $store/began-$2
@@ -14,7 +16,8 @@ const SCRIPT: &str = r#"
     echo '{"sentence":"'$2'","findings":['${finding:+'{"signature":"'$finding'"}'}']}' >$store/t/$$/results.json
     exit $code"#;
 
-/// Offers runs with these names, commands and estimates in seconds. It is decided by the first finding.
+/// A strategy that starts a fixed list of runs, each given as a name, a shell command and an estimated duration in
+/// seconds. It needs no more results once it has recorded an invalid run.
 struct Scripted {
     runs: VecDeque<(&'static str, &'static str, u64)>,
     recorded: Vec<(&'static str, Ran)>,
@@ -52,7 +55,8 @@ impl Strategy for Scripted {
     }
 }
 
-/// The name and exit code of each recorded run, sorted, and the number of runs that were left out.
+/// Executes `runs`, at most `jobs` at once. Returns the name and exit code of each recorded run, sorted by name, and
+/// the number of runs that were skipped or cancelled.
 fn execute(jobs: usize, runs: &[(&'static str, &'static str, u64)]) -> (Vec<(&'static str, i32)>, usize) {
     let folder = tempfile::tempdir().expect("a folder");
     let store = &folder.path().join("runs");

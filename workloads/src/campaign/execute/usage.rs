@@ -1,4 +1,5 @@
-//! What the machine has, and what the processes of a run use of it, read from `/proc` and the control groups.
+//! Measures the machine's processors and memory, and how much of them the processes of a run use. The figures come from
+//! `/proc` and the control groups.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -7,11 +8,13 @@ use std::time::Instant;
 
 use nix::unistd::{SysconfVar, sysconf};
 
-/// A run is starved between two samples if one of its threads waited for a processor for more than this share of the time.
-/// A search overbooks the processors on purpose, so a busy thread often waits for half of the time.
+/// The interval between two samples counts as starved if one of the run's threads waited for a processor for more than
+/// this share of it. The threshold is well above one half, because a search deliberately runs more clusters than the
+/// processors can serve, so a busy thread often waits for half of the time.
 const WAITING_SHARE: f64 = 0.75;
-/// The run counts as starved if that was so for this share of its time, and for at least [`LEAST_STARVED_S`]. Nodes
-/// that start together compete for a moment on any machine.
+/// A run counts as starved if its starved intervals add up to at least this share of its duration, and to at least
+/// [`LEAST_STARVED_S`] seconds. Shorter starvation is ignored, because nodes that start together compete briefly on any
+/// machine.
 const STARVED_SHARE: f64 = 0.25;
 const LEAST_STARVED_S: f64 = 2.5;
 
@@ -19,7 +22,7 @@ const LEAST_STARVED_S: f64 = 2.5;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Machine {
     pub(super) processors: usize,
-    /// In bytes.
+    /// The available memory, in bytes.
     pub(super) memory: u64,
 }
 
@@ -39,7 +42,8 @@ impl Machine {
     }
 }
 
-/// The lowest memory limit of the control groups in `groups` and of their ancestors, in either version of the interface.
+/// Returns the lowest memory limit of the control groups in `groups` and of their ancestors. `groups` is the content of
+/// `/proc/self/cgroup`. Both cgroup v1 and v2 are supported.
 fn memory_limit(groups: &str, root: &Path) -> Option<u64> {
     let of_group = |line: &str| {
         let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
@@ -66,9 +70,9 @@ pub(super) struct Usage {
     pub(super) wall_s: f64,
     pub(super) processor_s: f64,
     pub(super) starved_s: f64,
-    /// The peak of its resident memory, in bytes.
+    /// The peak resident memory of the run's processes together, in bytes.
     pub(super) memory: u64,
-    /// The most clusters that ran at once, its own included.
+    /// The largest number of clusters that ran at once during this run, including this run's cluster.
     pub(super) clusters: usize,
 }
 
@@ -83,7 +87,7 @@ impl Usage {
 pub(super) struct Process {
     id: u64,
     parent: u64,
-    /// Its processor time, with that of the children that it has waited for.
+    /// The process's processor time in clock ticks, including that of the exited children that it has waited for.
     ticks: u64,
     pages: u64,
 }
@@ -109,7 +113,8 @@ impl Process {
         })
     }
 
-    /// By its id, the nanoseconds that each thread has waited for a processor. Empty if the kernel does not count them.
+    /// Returns the id of each thread of this process, with the total nanoseconds that the thread has waited for a
+    /// processor. Yields nothing if the kernel does not record these times.
     fn waits(&self) -> impl Iterator<Item = (u64, u64)> + use<> {
         let threads = fs::read_dir(format!("/proc/{}/task", self.id))
             .into_iter()
@@ -123,7 +128,7 @@ impl Process {
     }
 }
 
-/// Measures one run: its runner, its clients and its nodes.
+/// Measures the resource usage of one run: its runner process and all descendants, such as clients and nodes.
 pub(super) struct Meter {
     root: u64,
     pub(super) started: Instant,
@@ -181,7 +186,8 @@ mod tests {
 
     #[test]
     fn run_is_starved_if_one_thread_keeps_waiting() {
-        // The milliseconds that the second of two threads waits in each second.
+        // Simulates a run with two threads, of which only one ever waits for a processor. `waits` gives the
+        // milliseconds that this thread waits in each second of the run.
         let is_starved = |waits: &[u64]| {
             let (mut meter, mut total) = (Meter::new(1), 0);
             for (second, wait) in (1..).zip(waits) {

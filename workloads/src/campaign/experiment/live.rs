@@ -61,8 +61,9 @@ impl From<Recipe> for Order {
     }
 }
 
-/// An `Order` together with the adjustments that follow from earlier runs. A run that was started ahead of its turn is
-/// used only if its terms are still the same when its turn comes.
+/// An `Order` together with the adjustments that earlier results call for, such as longer faults. A run may be started
+/// before the search requests it. Its result is used only if the terms computed at the time of the request equal those
+/// that it was started with.
 #[derive(Clone, PartialEq)]
 struct Terms {
     order: Order,
@@ -87,7 +88,8 @@ pub(crate) struct LiveRunner<'a> {
     pub(crate) config: &'a Settings,
     /// The symptoms that count as the finding.
     symptoms: Vec<Signature>,
-    /// Whether the next failing run decides the command's verdict.
+    /// Whether the next failing run decides the command's verdict. Such a failure must be confirmed by a repetition
+    /// alone if parallel runs may have caused it.
     pub(crate) awaits_verdict: bool,
     /// Whether a run that would decide the verdict failed in parallel with other runs, but did not fail alone.
     pub(crate) has_unconfirmed_failure: bool,
@@ -191,8 +193,8 @@ impl<'a> LiveRunner<'a> {
         self.run_first(label, &[recipe.clone().into()], required)
     }
 
-    /// How many orders to pass to [`LiveRunner::run_first`] in addition to the first. This is twice the number of other
-    /// slots in the pool, because short runs may finish while the first is still running.
+    /// Returns how many orders to pass to [`LiveRunner::run_first`] in addition to the first. While the first order
+    /// runs, each other slot in the pool may have time for more than one short run, so this allows two orders per slot.
     pub(crate) fn lookahead(&self) -> usize {
         2 * (self.pool.borrow().width() - 1)
     }
@@ -360,7 +362,8 @@ impl<'a> LiveRunner<'a> {
             let run = self.pool.borrow_mut().take(started.ticket)?;
             let ran = match unless_late(&self.executor, run).map(|run| (self.review(&started, &run), run)) {
                 Some((Review::Accept, run)) => Some(run.ran),
-                // After a run was starved of CPU, the pool runs fewer clusters at once, so try again.
+                // The run was starved of CPU. The pool reacts to that by running fewer clusters at once, so an ordinary
+                // retry is enough, and the run need not be repeated alone.
                 Some((Review::Repeat, run)) if run.company.is_starved => {
                     nemesis::say!(
                         "  {}: does not count: it waited too long for a processor",
@@ -387,8 +390,8 @@ impl<'a> LiveRunner<'a> {
 
     fn review(&self, started: &Started, run: &Finished) -> Review {
         let mut assessment = run.ran.results.as_ref().map(Results::assessment);
-        // A masked run treats every bug as known, so that another symptom cannot stop it. Review its findings as new
-        // ones, because the run has still failed.
+        // A masked run is told to treat every bug as known, so that an unrelated symptom cannot stop it early. The
+        // review ignores known findings, so clear that mark here, or the run would not be reviewed as a failure.
         for finding in assessment.iter_mut().flat_map(|it| &mut it.findings) {
             finding.known.take_if(|_| started.terms.is_masked);
         }
@@ -460,7 +463,7 @@ fn in_budget(executor: &Executor<'_>, job: &Job, config: &Settings) -> Job {
     }
 }
 
-/// Returns `run`, unless it finished after the budget ended and is not invalid. Such a run is deleted.
+/// Returns `run` if it finished within the budget or is invalid. Otherwise deletes the run and returns `None`.
 fn unless_late(executor: &Executor<'_>, mut run: Option<Finished>) -> Option<Finished> {
     let is_late =
         |run: &mut Finished| executor.deadline.is_some_and(|it| it <= run.at) && run.ran.code != Some(1);

@@ -13,7 +13,8 @@ use crate::crash::{FindingResult, Summary, unsupported};
 use crate::verdict::company::{Demands, Review};
 use crate::verdict::{Assessment, DoubtKind};
 
-/// The stage's budget is the hunt's budget divided by this. It is doubled if other runs execute in parallel.
+/// The stage's budget is the hunt's budget divided by this. That budget is doubled if other runs execute in parallel
+/// with the stage.
 const SHARE: u32 = 5;
 /// The stage is skipped if its share is below the first limit, and never gets more than the second.
 const LIMITS: (Duration, Duration) = (Duration::from_secs(6), Duration::from_secs(60));
@@ -23,9 +24,10 @@ const GRACE: Duration = Duration::from_secs(15);
 const FOLDER: &str = "crash";
 /// The file in the stage's directory that records how many seconds into the hunt the stage began.
 const BEGAN: &str = "began";
-/// The lower and upper limits for a shortened load. Checking a crash state takes one start of the store. If the budget
-/// allows fewer starts than the upper limit, the load has one write per start, but no fewer than the lower limit. A
-/// longer load would leave most of its calls unchecked.
+/// The range for the number of writes in a shortened load. Checking one crash state requires starting the system once,
+/// so the budget limits how many states can be checked. If it allows fewer starts than the upper limit, the load is
+/// shortened to one write per start, but to no fewer writes than the lower limit. A longer load would produce many more
+/// crash states than could be checked.
 const FEW_WRITES: (u32, u32) = (16, 64);
 /// The kind of finding that a slow start of the store can cause even if the store has no bug.
 const DOES_NOT_OPEN: &str = "does-not-open";
@@ -62,8 +64,8 @@ impl Planned {
         let is_narrowed = args.runs.is_some()
             || has(&["nemesis", "workload", "simulate"])
             || (args.except.iter()).any(|name| name == "power-failure" || name == "torn-write");
-        // A clustered system is held to single-node durability only if the hunt's own runs also include power failures
-        // on a single node.
+        // Skip the stage for a clustered system, which need not be durable on a single node. The exception is a hunt
+        // whose other runs already test power failures on a single node.
         let mut alone = space
             .sizes
             .iter()
@@ -103,7 +105,8 @@ impl Planned {
         width: usize,
         startup: Option<Duration>,
     ) -> Option<Job> {
-        // If only one cluster runs at a time, spend the first half of the budget looking for replication bugs.
+        // If only one cluster runs at a time, delay the stage until half of the hunt's budget is spent, so that the
+        // other runs can look for replication bugs first.
         let is_due = self.is_main || startup.is_some() && (width > 1 || left <= self.budget / 2);
         let budget = ((self.budget / SHARE).min(LIMITS.1) * if width > 1 { 2 } else { 1 }).min(left / 2);
         let starts = startup.map_or(u32::MAX, |it| budget.div_duration_f64(it) as u32);
@@ -122,7 +125,7 @@ impl Planned {
 }
 
 impl CrashStage {
-    /// Notes that the stage begins after the hunt has searched for `elapsed`.
+    /// Creates an empty directory for the stage, and records in it that the stage begins `elapsed` into the hunt.
     pub(super) fn begin(out: &Path, elapsed: Duration) -> std::io::Result<()> {
         Self::discard(out);
         std::fs::create_dir_all(out.join(FOLDER))?;

@@ -280,8 +280,8 @@ impl Entry {
     /// may be broken, as opposed to waiting for a backlog.
     fn leaves_rule_open(&self) -> bool {
         let is_undecided = match &self.observation.doubts[..] {
-            // Older journals do not record the kinds of reasons. In those journals, such a run's only reason equals its
-            // headline.
+            // An entry from an older journal has no `doubts`. Such a run was undecided if its only reason for being
+            // inconclusive is the same text as its summary sentence.
             [] => self.trial.verdict == Verdict::Unknown(vec![self.trial.sentence.clone()]),
             doubts => doubts == [DoubtKind::CheckUndecided],
         };

@@ -353,8 +353,8 @@ impl<'a> Session<'a> {
             nemesis::say!("  a power failure at each call: skipped ({why})");
             self.crash = None;
         }
-        // A killed hunt may have left an incomplete stage behind. Discard it, unless this is a single-node hunt, which
-        // must not pass without the stage.
+        // A killed hunt may have left an incomplete stage behind, which would count as inconclusive. Discard it if the
+        // stage is optional. A single-node hunt keeps it, so that the hunt cannot pass until the stage has completed.
         if self.crash.is_some_and(|it| !it.is_main) {
             CrashStage::discard(self.out);
         }

@@ -104,21 +104,22 @@ pub(super) struct Observation {
     pub(super) restart_ms: Option<u64>,
     /// How long the load lasted.
     pub(super) load_ms: Option<u64>,
-    /// The slowest failover, apart from those in which the leader handed over by itself.
+    /// The duration of the slowest failover, excluding those in which the leader may have handed over voluntarily.
     pub(super) failover_ms: Option<u64>,
     /// The longest that the leader was isolated without a failover.
     pub(super) stalled_ms: Option<u64>,
     /// The kinds of reasons for which the run is inconclusive.
     pub(super) doubts: Vec<DoubtKind>,
-    /// Only in journals without `doubts`: whether the system failed to recover although it promises to.
+    /// Whether the system failed to recover although it promises to. Only older journals, which have no `doubts`, set
+    /// this field.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) unrecovered: bool,
     /// Whether a node's log mentions a snapshot.
     pub(super) logs_snapshots: bool,
     /// How often each node sent each command to another.
     pub(super) commands: BTreeMap<String, BTreeMap<String, u64>>,
-    /// Only in older journals without `doubts`: the reasons that report faults without effect, in a run in which some
-    /// other fault did take effect.
+    /// The reasons for an inconclusive verdict that say that a fault had no effect. Empty unless some other fault of
+    /// the run did take effect. Only older journals, which have no `doubts`, set this field.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) missing_faults: Vec<String>,
 }

@@ -68,7 +68,8 @@ impl Row {
         ]
     }
 
-    /// How many items of this list were not covered by any conclusive run, such as `3 of 22 scenarios`.
+    /// Describes how many of this row's items no conclusive run has covered, such as `3 of 22 scenarios`. Returns
+    /// `None` if all were covered.
     pub(super) fn shortfall(&self) -> Option<String> {
         let missed = self.missed.len() as u64;
         (missed > 0).then(|| format!("{missed} of {} {}", self.reached + missed, self.name))

@@ -210,8 +210,9 @@ fn outage(plan: &mut Timeline<'_>) -> Option<()> {
     }
     let later = plan.deck([all, holds, power.unwrap_or_default()].concat());
     inject_all(plan, later)?;
-    // Nodes differ, and the other scenarios pause only some nodes for long enough that their timers expire. This pause
-    // comes last, because a later restart would repair a node that the pause has left stuck.
+    // Finally, pause all nodes for long enough that their timers expire. The other scenarios do this to only some
+    // nodes, and so can miss a bug that only one particular node has. This pause comes last, because a later restart
+    // would repair a node that the pause has left stuck.
     let pause = |target| FaultSpec::from(FaultKind::Pause { target });
     let majority = pause(Target::Majority);
     if plan.round == 0

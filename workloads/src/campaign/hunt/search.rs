@@ -1,10 +1,12 @@
 //! Chooses the next run: a pure function of the search space, the seed, the time left and the runs so far.
 //!
-//! The first run uses the defaults. A sweep then tries each scenario and each workload once, starting with those that
-//! find the most bugs. Only then does the search repeat what a run did not reach, and try harder for each missed goal.
-//! After that, the scenarios share the time by weight, and all other settings are drawn at random. Each run is built
-//! around one scenario. Further scenarios that suit its load are added until the run is long enough to justify the cost
-//! of starting a cluster.
+//! The first run uses the defaults. It is followed by the sweep, a phase that tries each scenario and each workload
+//! once, starting with those that find the most bugs. Next, the search retries the scenarios that their runs did not
+//! reach, and makes further attempts at each coverage goal that was missed. After that, the scenarios share the time by
+//! weight, and all other settings are drawn at random.
+//!
+//! Each run is built around one scenario. Further scenarios that suit its load are added until the run is long enough
+//! to justify the cost of starting a cluster.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -54,7 +56,8 @@ const SCENARIOS: &[(Scenario, f64)] = &[
     (Scenario::Timeouts, 1.0),
     (Scenario::Exercise, 4.0),
 ];
-/// The sweep starts with this many scenarios, and then alternates the others with the workloads.
+/// The sweep starts with this many scenarios. It then alternates between the remaining scenarios and the workloads that
+/// it has yet to try.
 const OPENING: usize = 6;
 /// The share of quiet runs is this much larger for transactions, whose anomalies need many interleavings and no fault.
 const TRANSACTIONS: f64 = 4.0;
@@ -76,11 +79,11 @@ const SHORT: Duration = Duration::from_secs(4);
 const OPERATIONS: u32 = 1500;
 /// The maximum length to which a scenario is extended for a slow system.
 const LONG: Duration = Duration::from_secs(12);
-/// A pair (multiple, divisor) that sets the target length of a run's load: the run's overhead times the multiple, but
-/// at most the budget divided by the divisor.
+/// A pair `(multiple, divisor)` that sets how long a run's load should be to justify the cost of starting a cluster.
+/// The target length is the run's overhead times `multiple`, but at most the hunt's budget divided by `divisor`.
 const WORTHWHILE: (u32, u32) = (4, 5);
-/// Replaces [`WORTHWHILE`] during the sweep. It gives shorter runs, because repeating a scenario would delay the
-/// scenarios that have not run yet.
+/// Replaces [`WORTHWHILE`] during the sweep, and gives shorter runs. Filling a long run would require repeating
+/// scenarios, which would delay the scenarios that have not run yet.
 const WORTHWHILE_IN_SWEEP: (u32, u32) = (3, 20);
 /// During the sweep, the scenarios that are still due are added to a run until its load is at least this long.
 const AGED: Duration = Duration::from_secs(25);
@@ -157,7 +160,8 @@ impl<'a> Search<'a> {
             .map(|run| Entry::assumed((*run).clone(), self.cost(run)));
         let all = Vec::from_iter(self.past.iter().cloned().chain(assumed));
         let search = Search { past: &all, ..*self };
-        // If a run was never recorded, the search may draw a seed that is already in use, so skip such candidates.
+        // A candidate's seed is derived from the number of runs so far. If a run was started but never recorded, that
+        // number can recur and give a seed that is already in use, so skip such candidates.
         let is_free = |run: &Experiment| {
             all.iter().all(|it| it.experiment.seed != run.seed)
                 && !running.iter().any(|it| it.must_precede(run))

@@ -1,7 +1,8 @@
 //! Predicts the next experiments of a search, so that they can start early.
 //!
-//! The search depends only on its ledger and on the outcomes of its runs. To predict it, a copy of the search is given
-//! the real outcomes so far, and then the most likely outcomes. A wrong guess wastes a run, but changes no result.
+//! The search is deterministic: it depends only on its ledger (its record of recipes and outcomes) and on the outcomes
+//! of its runs. To predict it, a copy of the search is restarted and given the real outcomes so far, followed by the
+//! most likely outcomes. A wrong guess wastes a run, but changes no result.
 
 use std::time::Duration;
 
@@ -23,7 +24,7 @@ pub(super) struct Forecast {
 }
 
 impl Forecast {
-    /// Up to `count` recipes that are likely to follow the one that the search asks for now.
+    /// Returns up to `count` recipes that the search is likely to request after the one that it is requesting now.
     pub(super) fn following(&self, count: usize) -> Vec<Recipe> {
         let (mut outcomes, mut known, mut next) = (self.outcomes.iter(), self.start.clone(), Vec::new());
         let mut runner = |recipe: &Recipe| {
@@ -33,8 +34,8 @@ impl Forecast {
             }
             next.push(recipe.clone());
             ensure!(next.len() <= count, "enough");
-            // Predict a failure if at least half of this recipe's runs have failed, counting the failure that the
-            // original recipe started with. Predict a pass for an untried candidate, since most of them pass.
+            // Predict a failure if at least half of this recipe's runs have failed. For the original recipe, also count
+            // the failing run that is being reduced. Predict a pass for an untried candidate, since most of them pass.
             let before = usize::from(*recipe == known.adopted[0]);
             let rate = known.rate(recipe).plus(Rate {
                 failed: before,

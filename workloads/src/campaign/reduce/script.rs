@@ -61,8 +61,8 @@ pub(super) fn reduce(
         rate = Rate { failed: 1, runs: 1 };
         let mut requests = script.requests();
         complete = minimize(&mut script, |candidate| {
-            // A candidate that keeps all the requests differs only in its faults. It must pass to prove that the
-            // removed faults are needed, so an inconclusive run is retried.
+            // A candidate that keeps all the requests differs only in its faults, so it acts as a control. Only a pass
+            // of that candidate proves that the removed faults are needed, so retry it once if it is inconclusive.
             let is_control = candidate.requests() == requests;
             let mut outcome = run(candidate, &recipe)?;
             if is_control && outcome.as_ref().is_some_and(is_open) {

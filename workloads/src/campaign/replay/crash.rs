@@ -199,8 +199,11 @@ impl CrashReplay {
     }
 }
 
-/// Whether `finding` is a recurrence of `bug`. With different timing, a weaker fault may cause the same symptom. An
-/// attempted fix may rename the call site, so a different site counts as another bug only if a known bug accepts it.
+/// Whether `finding` is a recurrence of `bug`.
+///
+/// A new finding also counts if it has the same symptom under a weaker fault, which can happen with different timing. A
+/// finding at a different call site still counts, because an attempted fix may have renamed the site, unless the
+/// finding matches a known bug.
 fn is_back(bug: &Signature, finding: &Finding) -> bool {
     let own = &finding.signature;
     let mut faults = bug.needs.iter().flatten().zip(own.needs.iter().flatten());

@@ -369,8 +369,8 @@ impl RunReplay {
                 variation: variation::of_run(number, spent) * u64::from(may_vary && live.awaits_verdict),
                 ..recipe.clone().into()
             };
-            // Start no other runs beside the first: it often decides the verdict, and needs no confirmation if it ran
-            // alone.
+            // Run the first attempt alone. It often decides the verdict, and a failure in parallel with other runs
+            // might have to be repeated alone to confirm it.
             let ahead = if done == 0 { 0 } else { live.lookahead() as u64 };
             done += 1;
             let orders = Vec::from_iter((done..=done + ahead).map(order));
@@ -406,7 +406,7 @@ impl RunReplay {
             None => nemesis::say!("  with {recipe}"),
         }
         let is_untouched = args.system.is_none() && is_untouched(folder, &self.target)?;
-        // Outside the lab, Ordeal cannot see the system's files, so it cannot tell that they have changed.
+        // Only a system in the lab can count as changed, because Ordeal cannot see the files of any other.
         let is_changed = !is_untouched && evidence.place.is_empty() && self.target.is_in_lab();
         let code = session.count(
             evidence,

@@ -1,8 +1,8 @@
 //! Chooses which runs of a replay use a different seed and different fault times. Varying them can expose an incomplete
 //! fix, which handles only the operations that the original seed sends before a fault.
 
-/// Runs are varied only during this initial share of the budget. The rest is reserved for the unvaried passes that are
-/// required to accept a fix.
+/// Runs are varied only during this initial share of the budget. Accepting a fix requires passing runs with the
+/// original seed and fault times, so the rest of the budget is reserved for those.
 const SHARE: f64 = 1.0 / 3.0;
 
 /// The variation for run `number` (counted from 1), given the share of the budget already `spent`. Returns 0 for no

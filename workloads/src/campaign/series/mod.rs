@@ -282,7 +282,8 @@ impl<'a> Campaign<'a> {
         keep::thin_out(&valid);
     }
 
-    /// Without `--reduce`, only the first invalid trial is reduced.
+    /// Whether `trial` should be reduced. With `--reduce`, every invalid trial is reduced, and with `--no-reduce`, none
+    /// is. By default, only the first invalid trial is reduced.
     fn wants_reduction(&self, trial: &Trial) -> bool {
         let is_chosen = self.args.reduce || is_first_violation(self.journal.entries(), trial);
         !self.args.no_reduce && trial.verdict == Verdict::Illegal && is_chosen
@@ -328,7 +329,7 @@ struct Remaining<'c, 'a> {
     found: bool,
     /// Tasks that `--stop-on-first` skipped.
     skipped: usize,
-    /// The invalid runs whose reduction has not been considered yet.
+    /// The invalid runs that are waiting to be passed to `Campaign::reduce`, which decides whether to reduce them.
     to_reduce: VecDeque<&'c NamedRun>,
 }
 

@@ -21,7 +21,7 @@ use crate::system::quoted;
 
 /// The most lines of one log that are searched for credentials, and the most of those that differ only in digits.
 const SEARCHED_LINES: (usize, usize) = (1000, 20);
-/// The minimum length of a printable string in a binary file for it to be searched for credentials.
+/// Printable strings in a binary file are searched for credentials only if they have at least this many bytes.
 const SHORTEST_PART: usize = 8;
 /// Files in these folders are installed, and not the user's.
 const INSTALLED: [&str; 8] = ["/bin", "/dev", "/etc", "/lib", "/proc", "/sbin", "/sys", "/usr"];
@@ -47,7 +47,8 @@ pub(super) enum Source {
     File(PathBuf),
     /// The same, compressed with gzip.
     Compressed(PathBuf),
-    /// A file that must not change: a binary or large one, or one on a saved disk. It is left out if it has a credential.
+    /// A file that is packed unmodified: a binary file, a large file, or a file on a node's saved disk. A credential in
+    /// such a file cannot be redacted, so the whole file is left out if it contains one.
     Exact(PathBuf),
 }
 
@@ -63,7 +64,7 @@ pub(super) struct Contents {
     pub(super) credentials: Credentials,
     /// What was left out or changed.
     pub(super) notes: BTreeSet<String>,
-    /// The lines that may still hold credentials, by file in the run's folder.
+    /// The numbers of the lines that may still contain credentials, keyed by the file's path in the run's folder.
     pub(super) suspicious: BTreeMap<PathBuf, BTreeSet<usize>>,
     /// The original of each virtual environment, by its place in the run's folder.
     environments: BTreeMap<PathBuf, PathBuf>,
@@ -388,8 +389,8 @@ impl Contents {
             .transpose()?;
         let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
         let known = text.as_deref().unwrap_or_default();
-        // Keep an empty file even if its name suggests a credential. It holds no secret, and its being empty may be the
-        // bug that a crash state shows.
+        // Keep an empty file even if its name suggests a credential. It contains no secret, and in a crash state the
+        // empty file may itself be the evidence of the bug.
         if is_credential(name, known) && file.metadata()?.len() > 0 {
             self.credentials.add(known.trim());
             self.credentials.extract(name, known);
