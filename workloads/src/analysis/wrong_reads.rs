@@ -135,8 +135,8 @@ fn elements(value: Value) -> Vec<Value> {
 /// write began, and the reads that show the rollback.
 ///
 /// Later writes soon overwrite the old values, so a rollback resembles stale reads. It differs from them in two ways.
-/// First, no later read returns a write that was missed. Second, several reads find their key empty, or miss more
-/// writes than any stale read that no outage explains.
+/// First, the writes that these reads missed never appear again. Second, several reads find their key empty or are
+/// unusually stale. A read is unusually stale if it misses more writes than every stale read outside the outages.
 fn rollbacks<'a>(keys: &[Key<'a>], outages: &[&Injection]) -> Vec<(Nanos, Vec<Operation<'a>>)> {
     let start = |outage: &Injection| Nanos(outage.record.from_ns);
     let (mut usual_lag, mut survived, mut suspects) = (1, BTreeSet::new(), Vec::new());

@@ -250,6 +250,11 @@ impl<G> Shared<G> {
     pub fn look(&self) -> impl std::ops::Deref<Target = G> {
         self.0.lock()
     }
+
+    /// Locks the generator for a change.
+    pub(crate) fn lock(&self) -> impl std::ops::DerefMut<Target = G> {
+        self.0.lock()
+    }
 }
 
 impl<G: ?Sized> Clone for Shared<G> {

@@ -184,6 +184,24 @@ impl Mixed {
         self.window.used()
     }
 
+    /// Returns a new operation `f` on the key `name`, if that key is still in use. The key then stays in use for at
+    /// least half a lifetime, so that it can be retried again.
+    pub(crate) fn retry(&mut self, f: &'static str, name: &str) -> Option<Invocation> {
+        let key = self
+            .window
+            .prolong(name, self.options.operations_per_key.div_ceil(2))?;
+        let value = if f == "get" {
+            Value::Nil
+        } else {
+            key.changed_by(f, None)
+        };
+        let mut invocation = Invocation::new(f, name, value);
+        if f == "append" && key.kind == Kind::Repeated {
+            invocation.repeat = Some(self.repeat());
+        }
+        Some(invocation)
+    }
+
     /// Assigns the next request id, and decides whether the first response is discarded.
     fn repeat(&mut self) -> Repeat {
         let number = self.next_request;
@@ -341,6 +359,17 @@ impl Generator for Mixed {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn retried_key_stays_in_use_and_gets_new_values() {
+        let mut load = Mixed::new(MixedOptions::default());
+        let mut values = std::collections::BTreeSet::new();
+        for _ in 0..100 {
+            assert!(values.insert(load.retry("set", "k0").expect("in use").value));
+            (0..100).for_each(|_| drop(load.next(Context::at(0, 0, 0))));
+        }
+        assert_eq!(load.retry("set", "k1"), None, "it has been replaced");
+    }
 
     #[test]
     fn kinds_are_dealt_like_cards_and_one_of_each_first() {

@@ -86,6 +86,13 @@ impl<K> Window<K> {
         slot.map(|slot| &mut slot.key)
     }
 
+    /// Like [`Self::known`], but also keeps the key in use for at least `operations` more operations.
+    pub(super) fn prolong(&mut self, name: &str, operations: u32) -> Option<&mut K> {
+        let slot = self.slots.iter_mut().find(|slot| slot.name == name)?;
+        slot.left = slot.left.max(operations);
+        Some(&mut slot.key)
+    }
+
     /// The names of all keys used so far, oldest first.
     #[must_use]
     pub fn used(&self) -> Vec<String> {

@@ -24,6 +24,8 @@ const SLOW: Duration = Duration::from_millis(500);
 pub(super) struct Observer {
     state: Mutex<State>,
     evidence: Mutex<Evidence<'static>>,
+    /// The names of the keys on which a built-in function has failed, by their hashes in the evidence.
+    failed_keys: Mutex<BTreeMap<u64, String>>,
     /// Ends the load when a node reports lost data.
     stop: Option<watch::Sender<bool>>,
 }
@@ -92,6 +94,7 @@ impl Observer {
         Self {
             state: Mutex::default(),
             evidence: Mutex::default(),
+            failed_keys: Mutex::default(),
             stop,
         }
     }
@@ -136,6 +139,25 @@ impl Observer {
         self.evidence.lock()
     }
 
+    /// A function and a key on which it has been failing at `node`, while other keys work.
+    pub(super) fn failing_key(&self, node: usize) -> Option<(&'static str, String)> {
+        let evidence = self.evidence();
+        let failing = evidence
+            .missing_keys(Nanos(u64::MAX))
+            .filter(|it| it.node == node);
+        let oldest = failing.min_by_key(|it| it.last)?;
+        Some((
+            oldest.function.name,
+            self.failed_keys.lock().get(&oldest.key?)?.clone(),
+        ))
+    }
+
+    /// Whether a request that began in `period` is still in flight, and its outcome may show whether its key works.
+    pub(super) fn has_open_key_request(&self, period: std::ops::Range<Duration>) -> bool {
+        let is_tracked = |it: &Open| tracked_key(it.function.name, it.is_own, &it.key, None, true).is_some();
+        (self.state.lock().requests.values()).any(|it| period.contains(&it.since) && is_tracked(it))
+    }
+
     /// Whether `node` has a request for `function` in flight, or any request that started before `slow`.
     pub(super) fn is_occupied(&self, node: usize, function: Function<'_>, slow: Option<Duration>) -> bool {
         let state = self.state.lock();
@@ -157,6 +179,12 @@ impl Observer {
             _ => (None, true),
         };
         let key = tracked_key(function.name, open.is_own, &open.key, error, is_definite);
+        if let Some(key) = key.filter(|_| reply == Reply::Failure && !open.is_own) {
+            self.failed_keys
+                .lock()
+                .entry(key)
+                .or_insert_with(|| open.key.clone());
+        }
         let redirect = (node != open.node && !open.repeats).then_some((open.node, Reply::Redirect));
         for (node, reply) in redirect.into_iter().chain([(node, reply)]) {
             self.evidence().add(&Request {

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use checker::history::Nanos;
 use parking_lot::Mutex;
 
+use super::observer::Observer;
 use crate::generator::{Context, Generator, Invocation, Next, at_once};
 use crate::system::Outcome;
 use crate::workload::Load;
@@ -19,6 +20,8 @@ use crate::workload::Load;
 const UNSTEERED: [&str; 2] = ["watch", "release"];
 /// The maximum number of operations to read ahead in a user's own workload when looking for a wanted function.
 const LOOK_AHEAD: usize = 1000;
+/// While a key keeps failing at a node, one in this many operations at that node retries the key.
+const RETRY_EVERY: usize = 7;
 /// How often a worker checks whether a paused load has resumed, in nanoseconds.
 const POLL_NS: u64 = 20_000_000;
 
@@ -37,6 +40,8 @@ struct State {
     /// The (node, function) pairs that the driver has requested. A worker takes the first pair for its node and moves
     /// that pair to the back, so that the functions requested for a node take turns.
     wanted: VecDeque<(usize, &'static str)>,
+    /// Reports the keys that keep failing.
+    observer: Option<Arc<Observer>>,
     draws: usize,
     /// The driver's own reads that are still to be sent. `reading` holds the workers that have one in flight.
     reads: VecDeque<Invocation>,
@@ -52,11 +57,18 @@ impl Steering {
             overtaken: VecDeque::new(),
             only: Vec::new(),
             wanted: VecDeque::new(),
+            observer: None,
             draws: 0,
             reads: VecDeque::new(),
             reading: BTreeSet::new(),
             is_paused: false,
         })))
+    }
+
+    /// Makes the load retry the keys that `observer` sees failing after a heal. Otherwise the load would soon replace
+    /// such a key, and the run could not tell whether the key ever recovers.
+    pub(super) fn retry_failing_keys(&self, observer: Arc<Observer>) {
+        self.0.lock().observer = Some(observer);
     }
 
     /// Asks the load to prefer these (node, function) pairs. Replaces the pairs of the previous call.
@@ -101,6 +113,15 @@ impl Steering {
 }
 
 impl State {
+    fn retry(&mut self, context: Context) -> Option<Next> {
+        let observer = self
+            .observer
+            .as_ref()
+            .filter(|_| self.draws.is_multiple_of(RETRY_EVERY))?;
+        let (f, key) = observer.failing_key(context.node)?;
+        Some(at_once(context, self.load.retry(context, f, &key)?))
+    }
+
     fn steered(&mut self, context: Context) -> Option<Next> {
         let place = self.wanted.iter().position(|(node, _)| *node == context.node)?;
         // Let the load choose every third operation, because a wanted operation may succeed only after other operations
@@ -129,7 +150,7 @@ impl Generator for Steering {
         if state.is_paused {
             let until = Nanos(context.now.0 + POLL_NS);
             Next::Wait { until }
-        } else if let Some(next) = state.steered(context) {
+        } else if let Some(next) = state.retry(context).or_else(|| state.steered(context)) {
             next
         } else if !state.only.is_empty() {
             (state.load).next_of(context, state.only[state.draws / 3 % state.only.len()])

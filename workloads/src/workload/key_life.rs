@@ -125,6 +125,13 @@ impl Generator for Lasting {
 }
 
 impl Load for Lasting {
+    fn retry(&mut self, context: Context, f: &'static str, key: &str) -> Option<Invocation> {
+        match key.strip_prefix(PREFIX) {
+            Some(number) => self.lasting.retry(context, f, &format!("k{number}")).map(renamed),
+            None => self.main.retry(context, f, key),
+        }
+    }
+
     fn final_reads(&self, node: usize) -> Vec<Invocation> {
         let lasting = self.lasting.final_reads(node).into_iter().map(renamed);
         self.main.final_reads(node).into_iter().chain(lasting).collect()

@@ -110,6 +110,10 @@ impl Generator for Keys {
 }
 
 impl Load for Keys {
+    fn retry(&mut self, _context: Context, f: &'static str, key: &str) -> Option<Invocation> {
+        self.mixed.retry(f, key)
+    }
+
     fn final_reads(&self, _node: usize) -> Vec<Invocation> {
         self.mixed.keys_used().into_iter().map(get).collect()
     }

@@ -53,7 +53,7 @@ pub use shape::weigh::{Weighed, weigh};
 
 use optimistic::Means;
 
-use crate::generator::{Arrivals, Generator, Invocation, KeyChoice};
+use crate::generator::{Arrivals, Context, Generator, Invocation, KeyChoice};
 use crate::system::{Operation, Outcome, System};
 
 /// A transaction that writes.
@@ -180,6 +180,13 @@ pub trait Load: Generator {
     /// read-only `txn`. Each entry is the operation, the name of the kind, and the kind's share of that operation.
     fn parts(&self) -> Vec<(&'static str, &'static str, f64)> {
         Vec::new()
+    }
+
+    /// Returns a new operation `f` on `key`, and keeps that key in use for longer. Returns `None` if the load has
+    /// already replaced the key, or cannot choose its keys.
+    #[doc(hidden)]
+    fn retry(&mut self, _context: Context, _f: &'static str, _key: &str) -> Option<Invocation> {
+        None
     }
 }
 
@@ -315,7 +322,7 @@ fn nothing_done(outcome: &Outcome) -> Outcome {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::generator::{Context, Next};
+    use crate::generator::Next;
     use std::collections::BTreeSet;
 
     fn options(seed: u64) -> LoadOptions {

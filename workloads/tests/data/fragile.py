@@ -265,6 +265,18 @@ def shard(request, since):
     return (503, "the shard is down") if sum(request[1].encode()) % 2 else None
 
 
+@effect()
+def locked(request, since):
+    """Refuses one key, which the load replaces after a few hundred operations."""
+    return (503, "the key is locked") if request[1].endswith("k9") else None
+
+
+@effect()
+def deadlock(request, since):
+    """Does not respond to requests for one key."""
+    return (0, "hang") if request[1].endswith("k9") else None
+
+
 # These give wrong answers.
 
 

@@ -100,6 +100,7 @@ pub(super) struct Driver<'a> {
 impl<'a> Driver<'a> {
     pub(super) fn new(run: Context<'a>, pacing: Pacing<'a>, named: NamedFaults<'a>) -> Self {
         let config = run.config;
+        run.steering.retry_failing_keys(run.observer.clone());
         let may_read = !config.is_shaped() && config.phases.is_empty();
         let may_wait = pacing.is_paced()
             || config.check_gap.is_some()

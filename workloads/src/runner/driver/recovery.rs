@@ -154,6 +154,36 @@ impl Driver<'_> {
     /// longer sends, and stops the load if one still fails at the recovery limit. `is_last` marks the wait at the end
     /// of the load, which also waits for rare functions and for an acknowledged write.
     pub(super) async fn await_evidence(&mut self, is_last: bool) {
+        self.await_conditions(is_last).await;
+        if !is_last && !self.is_restart_next() {
+            return;
+        }
+        // A request that hangs on one key fails only at its timeout. So let the requests in flight end, and then wait
+        // once more for any key that has begun to fail in the meantime.
+        let now = self.now();
+        let Some(healed) = self.run.observer.evidence().healed() else {
+            return;
+        };
+        let may_wait =
+            |driver: &Self| !driver.stopped() && driver.must_recover() && !driver.has_active_fault();
+        while self.run.observer.has_open_key_request(duration(healed)..now)
+            && self.observe() < now + self.run.config.timeout + TICK
+            && may_wait(self)
+        {
+            self.sleep_until(self.now() + TICK).await;
+        }
+        if may_wait(self)
+            && self
+                .missing(self.now())
+                .iter()
+                .any(|(it, _)| it.scope.is_of_keys())
+        {
+            self.await_conditions(is_last).await;
+        }
+    }
+
+    /// One wait of [`Self::await_evidence`]. It ignores failures that begin during the wait.
+    async fn await_conditions(&mut self, is_last: bool) {
         let checkpoint = self.observe();
         let (mut busy, mut is_announced, mut began) = (checkpoint, false, None);
         while self.must_recover() && !self.has_active_fault() {
@@ -161,7 +191,11 @@ impl Driver<'_> {
             let (missing, awaited) = self.awaited(checkpoint, &mut busy, is_last);
             let failing = || missing.iter().filter(|it| it.failures >= FEWEST_FAILURES);
             let longest = failing().min_by_key(|it| it.since);
-            began = began.or(longest.map(|it| duration(it.since)));
+            // The wait for a key also ends if the load stops using that key, so it does not measure a recovery.
+            let outage = failing()
+                .filter(|it| !it.scope.is_of_keys())
+                .map(|it| duration(it.since));
+            began = began.or(outage.min());
             let write_deadline = self.pacing.recovery_deadline().filter(|_| is_last);
             let deadlines = failing().filter_map(|it| self.deadline_of(it, checkpoint));
             let overdue = deadlines.chain(write_deadline).find(|deadline| now > *deadline);

@@ -46,6 +46,11 @@ impl Generator for Shaped {
 }
 
 impl Load for Shaped {
+    fn retry(&mut self, context: Context, f: &'static str, key: &str) -> Option<Invocation> {
+        let is_allowed = self.duty(context.worker).is_none_or(|duty| duty == f);
+        is_allowed.then(|| self.load.lock().retry(context, f, key))?
+    }
+
     fn final_reads(&self, node: usize) -> Vec<Invocation> {
         self.load.look().final_reads(node)
     }

@@ -7,7 +7,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use checker::history::Nanos;
 
-use super::{Missing, Reply, Request, Scope};
+use super::{Missing, Reply, Request, Scope, is_unavailable};
 use crate::system::reply_status;
 
 /// A key on which no request has succeeded in the current fault-free period counts as part of an outage after this many
@@ -25,7 +25,7 @@ const OF_A_VALUE: [u16; 5] = [400, 413, 414, 422, 431];
 /// `is_own` is true if `f` is a function of a user's own workload, and `is_definite` if the request's outcome is known.
 ///
 /// A request shows nothing if it may block by design or be refused because of the key's state. That excludes all
-/// built-in functions except the basic key-value ones, and most errors of a user's own functions.
+/// built-in functions except the basic key-value ones, and the refusals of a user's own functions.
 pub(crate) fn tracked_key(
     f: &str,
     is_own: bool,
@@ -34,8 +34,9 @@ pub(crate) fn tracked_key(
     is_definite: bool,
 ) -> Option<u64> {
     let is_outage = error.is_none_or(|error| match reply_status(error) {
-        Some((status, _)) => status >= 500 || !is_own && !OF_A_VALUE.contains(&status),
-        None => !is_definite && !is_own,
+        Some(_) if is_own => is_unavailable(error),
+        Some((status, _)) => !OF_A_VALUE.contains(&status),
+        None => !is_definite,
     });
     (is_outage && (is_own || matches!(f, "get" | "set" | "cas" | "append" | "delete"))).then(|| hash(key))
 }
@@ -118,7 +119,8 @@ impl<'a> Keys<'a> {
                 scope,
                 node: request.node,
                 function: request.function,
-                since: before.map_or(request.to, |it| it.missing.since),
+                key: request.key,
+                since: before.map_or(request.from, |it| it.missing.since),
                 failures: before.map_or(first, |it| it.missing.failures + 1),
                 last: (request.from, request.to),
             },
@@ -158,7 +160,7 @@ impl<'a> Keys<'a> {
     fn missing(&self, checkpoint: Nanos) -> Option<Missing<'a>> {
         let all = self.outage.iter().chain(self.failing.values());
         let is_due = |it: &Missing<'_>| {
-            it.since <= checkpoint && self.last_success.0 > it.since.0.midpoint(it.last.1.0)
+            it.since <= checkpoint && self.last_success.0 > it.since.0.midpoint(it.last.0.0)
         };
         all.map(|it| it.missing).filter(is_due).min_by_key(|it| it.since)
     }

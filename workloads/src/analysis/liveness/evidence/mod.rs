@@ -207,6 +207,8 @@ pub(crate) struct Missing<'a> {
     pub(crate) scope: Scope,
     pub(crate) node: usize,
     pub(crate) function: Function<'a>,
+    /// The failing key, if the condition is about keys. See [`tracked_key`].
+    pub(crate) key: Option<u64>,
     /// The last heal, or the last time after it that the condition was met.
     pub(crate) since: Nanos,
     /// The number of failures after `since`. Zero if the function has not been tried.
@@ -403,6 +405,7 @@ impl<'a> Evidence<'a> {
                 scope,
                 node,
                 function,
+                key: None,
                 since: worked.unwrap_or(healed),
                 failures: streak.failures,
                 last: streak.last,
@@ -443,9 +446,14 @@ impl<'a> Evidence<'a> {
                 }
             }
         }
-        let keys = std::iter::once(&self.keys).chain(self.node_keys.values());
-        missing.extend(keys.flat_map(|keys| keys.missing(checkpoint)));
+        missing.extend(self.missing_keys(checkpoint));
         missing
+    }
+
+    /// The part of [`Self::missing`] that is about keys.
+    pub(crate) fn missing_keys(&self, checkpoint: Nanos) -> impl Iterator<Item = Missing<'a>> {
+        let keys = std::iter::once(&self.keys).chain(self.node_keys.values());
+        (keys.filter(|_| self.healed().is_some())).flat_map(move |keys| keys.missing(checkpoint))
     }
 }
 
