@@ -55,8 +55,8 @@ impl Behaviour {
         sum as f64 / (self.output.len() * self.calls.len()) as f64
     }
 
-    /// Whether most output lines arrived in bursts, each after many calls without any output. This detects a script in
-    /// which one process buffers its output until it exits, while the other processes do not.
+    /// Whether most output lines arrived in bursts, each after many file-system calls without any output. This detects
+    /// a script in which one process buffers its output until it exits, while the other processes do not.
     fn arrives_in_bursts(&self) -> bool {
         let (mut rest, mut before, mut late) = (&self.output[..], 0, 0);
         for burst in self.pieces.chunk_by(|one, other| one.1 == other.1) {

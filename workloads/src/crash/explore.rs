@@ -14,6 +14,7 @@ use super::cause::{Cause, Group, Trigger};
 use super::findings::FailureGroup;
 use super::names::pattern;
 use super::points::{Points, kind};
+use super::postponed::Postponed;
 use super::rounds::{self, COUNTLESS, Round};
 use super::sites::RECOVERY;
 use super::subject::{Attempt, Profile, Tester};
@@ -101,6 +102,7 @@ pub(super) struct Explorer<'a> {
     next: AtomicUsize,
     findings: Mutex<BTreeMap<Group, FailureGroup>>,
     explored: Mutex<Explored>,
+    postponed: Mutex<Postponed>,
     /// One state for each kind of damage, until it is taken.
     survived: Mutex<HashMap<Damage, Option<Survived>>>,
 }
@@ -117,21 +119,42 @@ impl<'a> Explorer<'a> {
             next: AtomicUsize::new(0),
             findings: Mutex::default(),
             explored: Mutex::default(),
+            postponed: Mutex::default(),
             survived: Mutex::default(),
         }
     }
 
     /// Checks some states of one point. Returns false if none is left or the time is up.
     pub(super) fn step(&self, tester: &mut dyn Tester) -> Result<bool> {
-        let Some(&(point, round)) = self.tasks.get(self.next.fetch_add(1, Relaxed)) else {
+        let number = self.next.fetch_add(1, Relaxed);
+        // The first tasks check the likeliest states at one point of each kind. A search that stops after `enough`
+        // states may end with these tasks, so it postpones nothing.
+        let is_first_pass = number < self.plan.points.representatives.len() && self.plan.enough.is_none();
+        if let Some(&(point, round)) = self
+            .tasks
+            .get(number)
+            .filter(|_| is_first_pass && !self.is_over())
+        {
+            self.check_round(tester, &self.plan.timeline.at(point), round, true)?;
+            return Ok(true);
+        }
+        while let Some((point, state)) = self.take_postponed() {
+            self.examine(tester, &self.plan.timeline.at(point), state)?;
+        }
+        let Some(&(point, round)) = self.tasks.get(number) else {
             return Ok(false);
         };
         // Once there is a finding, skip the states with several losses. They would mostly repeat it.
         if self.is_over() || round >= Round::SomeCombinations && self.has_new_finding() {
             return Ok(false);
         }
-        self.check_round(tester, &self.plan.timeline.at(point), round)?;
+        self.check_round(tester, &self.plan.timeline.at(point), round, false)?;
         Ok(true)
+    }
+
+    /// Takes a postponed failure, and releases the lock before the caller reduces that failure.
+    fn take_postponed(&self) -> Option<(usize, Vec<Loss>)> {
+        self.postponed.lock().take()
     }
 
     /// A state whose recovery is worth interrupting. Torn files come first, since they need the most repair.
@@ -236,7 +259,13 @@ impl<'a> Explorer<'a> {
         choices
     }
 
-    fn check_round(&self, tester: &mut dyn Tester, disks: &Disks<'_>, round: Round) -> Result<()> {
+    fn check_round(
+        &self,
+        tester: &mut dyn Tester,
+        disks: &Disks<'_>,
+        round: Round,
+        may_postpone: bool,
+    ) -> Result<()> {
         let choices = self.choices(disks);
         for state in round.states(&choices) {
             if self.is_over() {
@@ -257,12 +286,14 @@ impl<'a> Explorer<'a> {
             if violation.is_none() && !self.plan.timeline.is_early(disks.point) {
                 self.note_survival(disks, &state);
             }
-            if violation.is_some() {
+            if let Some(violation) = violation {
                 self.explored
                     .lock()
                     .masked
                     .extend(state.is_empty().then_some(disks.point));
-                self.examine(tester, disks, state)?;
+                if !(may_postpone && self.postponed.lock().offer(disks.point, &state, &violation)) {
+                    self.examine(tester, disks, state)?;
+                }
             }
         }
         self.explored

@@ -22,6 +22,7 @@ mod names;
 mod own;
 mod page;
 mod points;
+mod postponed;
 mod record;
 mod recording;
 mod results;
