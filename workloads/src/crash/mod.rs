@@ -320,6 +320,10 @@ impl Crash {
         let (second, stacks) = (Timeline::new(&recording), stacks.unwrap_or_default());
         let names = RandomNames::new(timeline, &second);
         let sites_of = |call| stacks.sites_of(call, &names.pattern(&timeline.call(call).path));
+        if needs_sites && explored.findings.iter().all(|it| !it.known.is_empty()) {
+            let points = sites::unchecked(&plan, &explored.points, sites_of);
+            self.check_call_sites(plan, points, explored, (dir, handle))?;
+        }
         let mut confirm = |failure: &Failure| {
             let group = on_thread(|| self.confirm(failure, timeline, (dir, handle)))?;
             explored
@@ -353,6 +357,43 @@ impl Crash {
             );
         }
         Ok(notes)
+    }
+
+    /// Checks the likeliest states at each of `points`, and adds the results to `explored`.
+    fn check_call_sites(
+        &self,
+        plan: Plan<'_>,
+        points: Vec<usize>,
+        explored: &mut Explored,
+        (dir, handle): Place<'_>,
+    ) -> Result<()> {
+        if points.is_empty() {
+            return Ok(());
+        }
+        let points = Points {
+            order: points.clone(),
+            representatives: points,
+            skipped: 0,
+        };
+        let plan = Plan {
+            points: &points,
+            deadline: Instant::now() + self.args.budget.max(LEAST_RERUN),
+            enough: Some(0),
+            ..plan
+        };
+        let more = self.check_states(plan, dir, handle)?;
+        if !more.kinds_unchecked.is_empty() || more.has_unreduced {
+            let doubt = "there was no time to check the call sites that the known bugs do not list; increase --budget";
+            explored.doubt.get_or_insert(doubt.to_owned());
+        }
+        explored
+            .findings
+            .extend(more.findings.into_iter().filter(|it| it.cause.is_reduced));
+        explored.unconfirmed.extend(more.unconfirmed);
+        explored.points.extend(more.points);
+        explored.checked += more.checked;
+        explored.lossy += more.lossy;
+        Ok(())
     }
 
     /// Tests a failure again in a new process. If it recurs, returns a new group with this failure as its example.

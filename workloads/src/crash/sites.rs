@@ -8,7 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 
 use super::cause::Cause;
+use super::explore::Plan;
 use super::findings::{Failure, FailureGroup, is_known_by_site, listed, require_listed};
+use super::points::kind;
 use super::stacks::CallSite;
 use crate::finding::{KnownBug, Signature};
 
@@ -18,6 +20,37 @@ pub(super) const RECOVERY: &str = "recovery";
 /// Whether any of the `known` bugs lists one of the group's call sites.
 pub(super) fn is_listed(group: &FailureGroup, known: &[KnownBug]) -> bool {
     !group.signature.sites.is_disjoint(&listed(known))
+}
+
+/// Returns one crash point for each combination of kind and call site that none of the `checked` points has.
+///
+/// The search chooses its points without knowing their call sites. A known bug at a frequent call site could therefore
+/// use up the budget, and hide the same mistake at a rare one.
+pub(super) fn unchecked(
+    plan: &Plan<'_>,
+    checked: &BTreeSet<usize>,
+    sites_of: impl Fn(usize) -> Vec<CallSite>,
+) -> Vec<usize> {
+    let class = |point: usize| {
+        let sites = if point > 0 { sites_of(point) } else { Vec::new() };
+        (
+            kind(plan.timeline, point),
+            Vec::from_iter(sites.into_iter().map(|site| site.name)),
+        )
+    };
+    let mut seen = BTreeSet::from_iter(checked.iter().map(|point| class(*point)));
+    let others = plan
+        .points
+        .order
+        .iter()
+        .copied()
+        .filter(|point| !checked.contains(point));
+    others
+        .filter(|point| {
+            let (kind, sites) = class(*point);
+            !sites.is_empty() && seen.insert((kind, sites))
+        })
+        .collect()
 }
 
 /// The failures whose lost calls come from the same line of code. `calls` maps each call site (that line with one chain

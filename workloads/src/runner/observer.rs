@@ -179,7 +179,7 @@ impl Observer {
             _ => (None, true),
         };
         let key = tracked_key(function.name, open.is_own, &open.key, error, is_definite);
-        if let Some(key) = key.filter(|_| reply == Reply::Failure && !open.is_own) {
+        if let Some(key) = key.filter(|_| matches!(reply, Reply::Failure | Reply::Redirect) && !open.is_own) {
             self.failed_keys
                 .lock()
                 .entry(key)

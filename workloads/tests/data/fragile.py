@@ -277,6 +277,12 @@ def deadlock(request, since):
     return (0, "hang") if request[1].endswith("k9") else None
 
 
+@effect()
+def loop(request, since):
+    """Redirects requests for one key, as a node with a stale shard map does."""
+    return (307, "ask another node") if request[1].endswith("k9") else None
+
+
 # These give wrong answers.
 
 

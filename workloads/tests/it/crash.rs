@@ -725,6 +725,25 @@ fn accepted_call_site_survives_moved_lines_and_hides_no_other() {
 
 #[test]
 #[ignore = "needs FUSE"]
+fn accepted_frequent_call_site_does_not_hide_a_rare_one() {
+    let dir = folder();
+    let (dir, check) = (dir.path(), "grep -q . f");
+    let program = |rare: u32| {
+        let save = "def save():\n    open('t', 'wb', 0).write(b'x'); os.rename('t', 'f'); os.sync()\n";
+        let calls = format!("for i in range(100):\n    save()\n    if i == {rare}: other()");
+        python(dir, &format!("{save}def other(): save()\n{calls}"))
+    };
+    command(dir, &program(100), check, &["--budget=5s"], 1);
+    let known = format!("--known-bug={}=reported", printed_signatures(dir)[0]);
+    // With `--enough`, the search stops as soon as it has checked one point of each kind.
+    let flags = [&known, "--enough=1", "--budget=10m"];
+    command(dir, &program(100), check, &flags, 0);
+    let out = command(dir, &program(57), check, &flags, 1);
+    assert!(out.contains("from other (app.py:4)"), "{out}");
+}
+
+#[test]
+#[ignore = "needs FUSE"]
 fn buffered_output_is_unbuffered_unless_that_changes_it() {
     let dir = folder();
     let (dir, check) = (dir.path(), "grep -q old f && ! grep -vxFf f");

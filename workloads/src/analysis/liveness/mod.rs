@@ -3,6 +3,7 @@
 //! A stall is a finding only if the requests that fail at its end are of a kind that succeeded earlier. Otherwise a
 //! mistake in the system file would look like a stall. Time in which the runner itself was starved does not count.
 
+mod abandoned;
 mod declined;
 mod evidence;
 mod stuck;
@@ -118,6 +119,7 @@ impl Liveness {
                 .doubt(excuse)
                 .or_else(|| run.unrecovered(excuse))
                 .or_else(|| run.declined_function())
+                .or_else(|| run.abandoned_keys())
                 .or_else(|| run.stalled_shard(true))
                 .or_else(|| run.stalled_shard(false))
                 .map_or(Self::Unremarkable, |why| Self::Doubtful {

@@ -2,13 +2,13 @@
 //! symptom of a lost shard, a corrupt file or a lock that is never released. Without per-key tracking, the successes on
 //! other keys would hide these failures.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use checker::history::Nanos;
 
 use super::{Missing, Reply, Request, Scope, is_unavailable};
-use crate::system::reply_status;
+use crate::system::{is_elsewhere, reply_status};
 
 /// A key on which no request has succeeded in the current fault-free period counts as part of an outage after this many
 /// failures.
@@ -20,6 +20,11 @@ const REPLACED_AFTER: u32 = 100;
 /// HTTP statuses that may be caused by the key's value (one that is too large, for example), and so do not indicate an
 /// outage.
 const OF_A_VALUE: [u16; 5] = [400, 413, 414, 422, 431];
+
+/// Whether `error` has a status that a correct store may return for good when a key has used up its quota.
+pub(crate) fn may_be_quota(error: &str) -> bool {
+    matches!(reply_status(error), Some((429 | 507, _)))
+}
 
 /// Returns a hash of `key`, or `None` if the outcome of this request does not show whether the key is available.
 /// `is_own` is true if `f` is a function of a user's own workload, and `is_definite` if the request's outcome is known.
@@ -34,6 +39,8 @@ pub(crate) fn tracked_key(
     is_definite: bool,
 ) -> Option<u64> {
     let is_outage = error.is_none_or(|error| match reply_status(error) {
+        _ if is_elsewhere(error) => true,
+        _ if may_be_quota(error) => false,
         Some(_) if is_own => is_unavailable(error),
         Some((status, _)) => !OF_A_VALUE.contains(&status),
         None => !is_definite,
@@ -45,6 +52,74 @@ fn hash(value: impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     value.hash(&mut hasher);
     hasher.finish()
+}
+
+/// The failures of either the reads or the writes before the first fault. They show whether each node may own only some
+/// of the keys.
+#[derive(Debug, Default)]
+pub(super) struct FirstFailures {
+    requests: u32,
+    failures: u32,
+    /// Whether a request was redirected, or failed in a way that is not tracked by key.
+    has_refusal: bool,
+    /// The (node, key) pairs that failed then, and have not succeeded since.
+    unrecovered: BTreeSet<(usize, u64)>,
+}
+
+impl FirstFailures {
+    /// Records a request. `is_first` is true before the first fault.
+    pub(super) fn add(&mut self, request: &Request<'_>, reply: Reply, is_first: bool) {
+        self.requests += u32::from(is_first);
+        match (reply, request.key) {
+            (Reply::Success, Some(key)) => _ = self.unrecovered.remove(&(request.node, key)),
+            (Reply::Failure, Some(key)) if is_first => {
+                self.failures += 1;
+                self.unrecovered.insert((request.node, key));
+            }
+            (Reply::Failure | Reply::Redirect, _) => self.has_refusal |= is_first,
+            _ => {}
+        }
+    }
+
+    /// Whether every node serves every key. A few stray errors are allowed, if those keys later worked at those nodes.
+    pub(super) fn is_uniform(&self) -> bool {
+        !self.has_refusal && self.unrecovered.is_empty() && 10 * self.failures <= self.requests
+    }
+}
+
+/// Detects keys for which every node redirects the client to another one.
+#[derive(Debug, Default)]
+pub(super) struct Redirects {
+    /// Every node that has received a request.
+    nodes: BTreeSet<usize>,
+    /// For each function and key, the nodes that have redirected it since its last success in this period.
+    by_key: HashMap<u64, BTreeSet<usize>>,
+}
+
+impl Redirects {
+    /// Records a request, and returns its reply. A redirect becomes a failure once every node has redirected the key.
+    pub(super) fn weigh(&mut self, request: &Request<'_>) -> Reply {
+        self.nodes.insert(request.node);
+        let Some(key) = request.key.map(|key| hash((key, request.function.name))) else {
+            return request.reply;
+        };
+        match request.reply {
+            Reply::Redirect => {
+                let nodes = self.by_key.entry(key).or_default();
+                nodes.insert(request.node);
+                if *nodes == self.nodes {
+                    return Reply::Failure;
+                }
+            }
+            Reply::Failure => {}
+            Reply::Success | Reply::Answer | Reply::Decline => _ = self.by_key.remove(&key),
+        }
+        request.reply
+    }
+
+    pub(super) fn end_period(&mut self) {
+        self.by_key.clear();
+    }
 }
 
 /// Per-key outcomes in the current fault-free period, in two views. In the first view, any write that succeeds shows

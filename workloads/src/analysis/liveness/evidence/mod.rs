@@ -5,8 +5,8 @@
 //! 2. Each node that ever served a read or redirected a client must respond again.
 //! 3. A function that every node serves must succeed at each node again. A redirect suffices if (1) holds. The same goes
 //!    for several nodes that served a function side by side before the first fault, while the others refuse it.
-//! 4. No function may keep failing on some keys, while requests succeed on others. If no request failed before the
-//!    first fault, this also holds for each node by itself.
+//! 4. No function may keep failing on some keys, while requests succeed on others. If every node served every key
+//!    before the first fault, this also holds for each node by itself.
 //!
 //! The runner updates this evidence during the load to decide what to wait for. The analysis rebuilds it from the
 //! history.
@@ -18,8 +18,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use checker::history::{Nanos, Value};
 
 use crate::system::{ErrorCode, is_unconfirmed_ack, reply_status};
-use keys::KeyViews;
-pub(crate) use keys::tracked_key;
+use keys::{FirstFailures, KeyViews, Redirects};
+pub(crate) use keys::{may_be_quota, tracked_key};
 
 /// How many correct responses without an effect (`Reply::Answer`) count as one success, if no request has failed. Some
 /// functions legitimately never succeed again.
@@ -252,9 +252,10 @@ pub(crate) struct Evidence<'a> {
     keys: KeyViews<'a>,
     /// Like `keys`, but separately for each node.
     node_keys: BTreeMap<usize, KeyViews<'a>>,
-    /// Whether any read (index 0) or write (index 1) failed or was redirected before the first fault. If so, each node
-    /// may own only some keys, so `node_keys` does not track that kind of request.
-    has_refused: [bool; 2],
+    /// The failures of reads (index 0) and writes (index 1) before the first fault. If they suggest that each node owns
+    /// only some keys, `node_keys` does not track that kind of request.
+    first_failures: [FirstFailures; 2],
+    redirects: Redirects,
 }
 
 impl<'a> Evidence<'a> {
@@ -265,6 +266,7 @@ impl<'a> Evidence<'a> {
         }
         self.keys.end_period(self.period == 0);
         self.node_keys.clear();
+        self.redirects.end_period();
         let (mut counts, replaced) = (BTreeMap::new(), self.replaced());
         for (key @ (function, _), pair) in &mut self.pairs {
             if pair.period == Some(self.period) {
@@ -324,11 +326,15 @@ impl<'a> Evidence<'a> {
         if self.period == 0 {
             pair.first_successes += u32::from(reply == Reply::Success);
             pair.has_failed_first |= matches!(reply, Reply::Failure | Reply::Redirect);
-            self.has_refused[kind] |= pair.has_failed_first;
         }
+        self.first_failures[kind].add(request, reply, self.period == 0);
         let node_works = pair.period == Some(self.period);
-        self.keys.add(Scope::Keys, request, node_works);
-        if !self.has_refused[kind] {
+        let anywhere = Request {
+            reply: self.redirects.weigh(request),
+            ..*request
+        };
+        self.keys.add(Scope::Keys, &anywhere, node_works);
+        if self.first_failures[kind].is_uniform() {
             let keys = self.node_keys.entry(request.node).or_default();
             keys.add(Scope::KeysAtNode, request, node_works);
         }
@@ -580,6 +586,31 @@ mod tests {
         let always = format!("0set+a 0cas+a {stuck}");
         assert_eq!(after(&always, stuck), "", "it never worked");
         assert_eq!(after(&always, "0set-c 0set-c"), "0set", "no write of c works");
+    }
+
+    #[test]
+    fn key_is_due_at_each_node_despite_a_stray_error_before_the_first_fault() {
+        let calm = "0set+a 1set+a ".repeat(5);
+        let after = |first: &str| {
+            missing(&format!(
+                "{calm} {first} kill heal 0set+a 1set+a 1set-b 0set+b 1set+a"
+            ))
+        };
+        assert_eq!(after("1set-c 1set+c"), "1set");
+        assert_eq!(after("1set-c"), "", "it may belong to another node");
+        assert_eq!(after("1set-c 1set-c 1set-c 1set+c"), "", "too many");
+    }
+
+    #[test]
+    fn key_that_every_node_redirects_is_due() {
+        let after = |rest: &str| {
+            missing(&format!(
+                "0set+a 1set>a 1set+c kill heal 0set+a 1set+c {rest} 0set+a"
+            ))
+        };
+        assert_eq!(after("0set>b 0set>b"), "");
+        assert_eq!(after("0set>b 1set>b"), "1set");
+        assert_eq!(after("0set>b 1set>b 0set+b"), "");
     }
 
     #[test]

@@ -1,0 +1,148 @@
+//! Finds keys on which a function kept failing after a fault, in cases where the run cannot prove that they are stuck.
+//!
+//! There are two such cases. A user's own workload may stop using a failing key before the recovery limit, and the
+//! runner cannot invent a retry for it. And some statuses report either a stuck key or a correct quota. Both cases make
+//! the run inconclusive rather than valid.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use checker::history::Operation;
+
+use super::evidence::{Reply, Request, may_be_quota};
+use super::stuck::{fault_log, requests};
+use super::{FEWEST_FAILURES, Healed, tracked_key};
+use crate::analysis::incident::node_of;
+use crate::record::notation::IS_WRITE;
+
+/// The run is inconclusive only if the suspicious keys have at least this many failures in all.
+const MANY_FAILURES: usize = 12;
+
+/// A request to one key, sent while no fault was active.
+#[derive(Clone, Copy)]
+struct Attempt {
+    /// Identifies the function and the key.
+    target: usize,
+    /// The number of faults that had ended before the request.
+    period: usize,
+    has_failed: bool,
+}
+
+/// Returns the indices of the failed `attempts` on keys that never worked again.
+///
+/// A series of failures counts only if it is more than twice as long as any series that ended in a success. A flaky or
+/// slowly recovering store has many of those. Nothing counts if a key that never worked again was already failing before
+/// the first fault.
+fn unrecovered(attempts: &[Attempt]) -> Vec<usize> {
+    let (mut open, mut longest_recovered) = (BTreeMap::<usize, Vec<usize>>::new(), 0);
+    for (index, attempt) in attempts.iter().enumerate() {
+        if attempt.has_failed {
+            open.entry(attempt.target).or_default().push(index);
+        } else if let Some(series) = open.remove(&attempt.target) {
+            longest_recovered = longest_recovered.max(series.len());
+        }
+    }
+    let is_long =
+        |series: &Vec<usize>| series.len() >= (FEWEST_FAILURES as usize).max(2 * longest_recovered + 1);
+    let mut failures = Vec::from_iter(open.into_values().filter(is_long).flatten());
+    failures.sort_unstable();
+    if failures.len() < MANY_FAILURES || attempts[failures[0]].period == 0 {
+        failures.clear();
+    }
+    failures
+}
+
+/// Whether `request` failed in one of the two ways that the recovery conditions cannot decide.
+fn is_undecided(request: &Request<'_>, operation: Operation<'_>) -> bool {
+    let is_own = operation.said(IS_WRITE).is_some();
+    let is_tracked = tracked_key(operation.f(), is_own, "", None, true).is_some();
+    request.reply == Reply::Failure
+        && (is_own && request.key.is_some() || is_tracked && operation.error().is_some_and(may_be_quota))
+}
+
+impl Healed<'_> {
+    /// Why the run is inconclusive, if a function never worked again on some keys while it worked on others.
+    pub(super) fn abandoned_keys(&self) -> Option<String> {
+        let (log, requests) = (fault_log(self.history), requests(self.history));
+        let faults = log.intervals().iter().filter(|it| it.record.applied);
+        let faults =
+            Vec::from_iter(faults.map(|it| (it.record.from_ns, it.record.to_ns.unwrap_or(u64::MAX))));
+        // The fault-free period of a request, unless it overlaps a fault.
+        let period_of = |it: &Request<'_>| {
+            let is_calm = faults
+                .iter()
+                .all(|(from, to)| it.to.0 < *from || *to <= it.from.0);
+            is_calm.then(|| faults.iter().filter(|(_, to)| *to <= it.from.0).count())
+        };
+        // A failure counts only if its node served the function both before and after it, in the same period.
+        let mut served = BTreeMap::new();
+        for (request, _) in requests.iter().filter(|(it, _)| it.reply == Reply::Success) {
+            let place = (period_of(request), request.node, request.function);
+            served.entry(place).or_insert((request.to, request.to)).1 = request.to;
+        }
+        let (mut targets, mut attempts, mut operations) = (BTreeMap::new(), Vec::new(), Vec::new());
+        for (request, operation) in &requests {
+            let (period, Some(key)) = (period_of(request), operation.key()) else {
+                continue;
+            };
+            let has_failed = period.is_some()
+                && is_undecided(request, *operation)
+                && (served.get(&(period, request.node, request.function)))
+                    .is_some_and(|(first, last)| *first <= request.to && request.from <= *last);
+            if has_failed || matches!(request.reply, Reply::Success | Reply::Answer | Reply::Decline) {
+                let next = targets.len();
+                attempts.push(Attempt {
+                    target: *targets.entry((request.function, key)).or_insert(next),
+                    period: period.unwrap_or_default(),
+                    has_failed,
+                });
+                operations.push(*operation);
+            }
+        }
+        let failures = unrecovered(&attempts);
+        let last = operations[*failures.last()?];
+        let keys = BTreeSet::from_iter(failures.iter().filter_map(|index| operations[*index].key()));
+        Some(format!(
+            "after a fault, {} requests failed on {} of the keys and never succeeded there again, while other keys \
+             worked; the last {} of {} at {} failed: {}. Check whether those keys are stuck. If the refusal is correct, \
+             as for a quota, give it the outcome `mismatch` or a status such as 422",
+            failures.len(),
+            keys.len(),
+            last.f(),
+            last.key()?,
+            node_of(last),
+            last.error().unwrap_or("no response"),
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Counts the suspicious failures in `story`. A lowercase letter is a success on that key, an uppercase letter is a
+    /// failure, and `|` is a fault.
+    fn suspicious(story: &str) -> usize {
+        let attempts = story.split('|').enumerate().flat_map(|(period, part)| {
+            part.bytes().map(move |letter| Attempt {
+                target: letter.to_ascii_lowercase().into(),
+                period,
+                has_failed: letter.is_ascii_uppercase(),
+            })
+        });
+        unrecovered(&Vec::from_iter(attempts)).len()
+    }
+
+    #[test]
+    fn keys_that_fail_after_a_fault_and_never_work_again_are_suspicious() {
+        let stuck = "ABCd".repeat(4);
+        assert_eq!(suspicious(&format!("abc|{stuck}")), 12);
+        assert_eq!(suspicious(&format!("abc|{stuck}|a")), 0, "one of them recovered");
+        assert_eq!(
+            suspicious(&format!("Abc|{stuck}")),
+            0,
+            "it failed without a fault"
+        );
+        assert_eq!(suspicious(&format!("abc|EEe{stuck}")), 0, "the store is flaky");
+        assert_eq!(suspicious("a|ABCDEFGHIJKLMNOPz"), 0, "each key failed once");
+    }
+}
