@@ -19,6 +19,8 @@ import time
 import urllib.parse
 
 PORT = 8000
+# How long a copy waits before it is sent, in seconds. This stands for the delay of a real network.
+LAG = 0.02
 lock = threading.Lock()
 SETUP = """
     PRAGMA locking_mode = exclusive;
@@ -43,7 +45,8 @@ def ask(node, method, path, body=b""):
 def copy(other):
     """Sends what is written here to another node, in order, until each arrived."""
     while True:
-        key, value = queues[other].get()
+        key, value, due = queues[other].get()
+        time.sleep(max(0, due - time.monotonic()))
         while True:
             try:
                 ask(other, "PUT", f"/copy/{key}", value.encode())
@@ -55,7 +58,7 @@ def copy(other):
 def write(key, value):
     notes.execute("REPLACE INTO notes VALUES (?, ?)", (key, value))
     for waiting in queues.values():
-        waiting.put((key, value))
+        waiting.put((key, value, time.monotonic() + LAG))
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
