@@ -85,7 +85,8 @@ impl Executor<'_> {
         let (mut pool, mut left_out) = (Pool::new(*self, limit), 0);
         let mut running: Vec<(Ticket, Job, S::Pending)> = Vec::new();
         // Finished runs that must be repeated alone. No new run starts while this queue is not empty, so that the runs
-        // in progress finish and leave the machine free.
+        // in progress finish and leave the machine free. The exception is while a run is overdue: the machine
+        // will not be free until that run ends, so other runs may use it meanwhile.
         let mut suspects: VecDeque<(Review, Finished, Job, S::Pending)> = VecDeque::new();
         loop {
             if !(running.is_empty() && suspects.is_empty()) && strategy.is_decided() {
@@ -93,7 +94,7 @@ impl Executor<'_> {
                 pool.cancel(&Vec::from_iter(running.drain(..).map(|(ticket, ..)| ticket)));
                 suspects.drain(..).for_each(|(_, run, ..)| run.discard());
             }
-            while suspects.is_empty()
+            while (suspects.is_empty() || pool.has_overdue_run())
                 && pool.has_room()
                 && !self.attempts.interrupted()
                 && let Some((job, pending)) =

@@ -27,6 +27,8 @@ const SAMPLE: Duration = Duration::from_secs(1);
 const TELLING_S: f64 = 10.0;
 /// The minimum time between the starts of two runs. A cluster's load peaks while it starts, so this spreads the peaks.
 const STAGGER: Duration = Duration::from_millis(250);
+/// A run is overdue once it has exceeded its estimate by half, and by at least this long.
+const LEAST_OVERRUN: Duration = Duration::from_secs(10);
 
 /// Identifies a run within a pool. Tickets are ordered by the time at which their runs started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -56,6 +58,8 @@ struct Running {
     last_line: Arc<Mutex<String>>,
     kill: Arc<Notify>,
     meter: Meter,
+    /// The duration after which the run is overdue.
+    patience: Duration,
     /// Whether this run's resource usage is representative of the other runs. This is false for a job with its own
     /// results directory, such as a hunt's `crash` stage.
     is_typical: bool,
@@ -110,6 +114,11 @@ impl<'a> Pool<'a> {
         self.running.len() < self.width() || is_measured && !self.running.values().any(|it| it.is_typical)
     }
 
+    /// Whether some run has lasted much longer than its estimate, so that its end cannot be predicted.
+    pub(crate) fn has_overdue_run(&self) -> bool {
+        (self.running.values()).any(|it| it.meter.started.elapsed() > it.patience)
+    }
+
     pub(crate) fn is_running(&self, ticket: Ticket) -> bool {
         self.running.contains_key(&ticket)
     }
@@ -138,6 +147,7 @@ impl<'a> Pool<'a> {
         let run = Running {
             label: job.label.clone(),
             meter: Meter::new(child.id()),
+            patience: job.estimate.saturating_add(LEAST_OVERRUN.max(job.estimate / 2)),
             is_typical: job.store.is_none(),
             last_line: Arc::default(),
             kill: child.kill.clone(),
@@ -167,9 +177,11 @@ impl<'a> Pool<'a> {
         Ok(ticket)
     }
 
-    /// Blocks until a run ends or the number of clusters that may run increases. Displays progress while it waits.
+    /// Blocks until a run ends, a run becomes overdue, or the number of clusters that may run increases. Displays
+    /// progress while it waits.
     pub(crate) fn wait(&mut self) {
         let (width, has_heartbeat) = (self.width(), self.executor.attempts.has_heartbeat);
+        let was_overdue = self.has_overdue_run();
         let mut progress = Progress::new(
             self.running.values().map(|it| (&*it.label, it.meter.started)),
             has_heartbeat,
@@ -182,7 +194,7 @@ impl<'a> Pool<'a> {
             }
             if self.limit.is_parallel() && self.sampled.elapsed() >= SAMPLE {
                 self.sample();
-                if self.width() > width {
+                if self.width() > width || !was_overdue && self.has_overdue_run() {
                     return;
                 }
             }

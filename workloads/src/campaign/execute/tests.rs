@@ -159,3 +159,16 @@ fn output_of_a_run_goes_to_its_log() {
         "given 11\n"
     );
 }
+
+#[test]
+fn runs_keep_starting_while_a_repetition_waits_for_an_overdue_run() {
+    let runs = [
+        ("overdue", "await began-third", 0),
+        ("stalled", "code=1; finding=no-recovery", 0),
+        ("third", "", 0),
+    ];
+    assert_eq!(
+        execute(2, &runs).0,
+        [("overdue", 0), ("stalled", 1), ("third", 0)]
+    );
+}
