@@ -321,7 +321,7 @@ impl Crash {
         let names = RandomNames::new(timeline, &second);
         let sites_of = |call| stacks.sites_of(call, &names.pattern(&timeline.call(call).path));
         if needs_sites && explored.findings.iter().all(|it| !it.known.is_empty()) {
-            let points = sites::unchecked(&plan, &explored.points, sites_of);
+            let points = sites::unchecked(timeline, &plan.points.order, &explored.points, sites_of);
             self.check_call_sites(plan, points, explored, (dir, handle))?;
         }
         let mut confirm = |failure: &Failure| {
@@ -345,7 +345,7 @@ impl Crash {
         let script = (load.growth.as_ref()).map(|growth| load.sent.partition_point(|at| *at < growth.start));
         if was_cut_short
             && script.is_none_or(|writes| recording.load.sent.len() < writes)
-            && explored.findings.iter().any(sites::accepts_unlocated)
+            && explored.findings.iter().any(findings::is_known_by_site)
         {
             let doubt = "there was no time to see whether every failure comes from the call sites of a known bug; increase --budget";
             explored.doubt.get_or_insert(doubt.to_owned());

@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 
 use super::cause::Cause;
-use super::explore::Plan;
 use super::findings::{Failure, FailureGroup, is_known_by_site, listed, require_listed};
 use super::points::kind;
 use super::stacks::CallSite;
+use super::timeline::Timeline;
 use crate::finding::{KnownBug, Signature};
 
 /// The placeholder call site for all failures during a recovery, because no stacks are captured for a recovery.
@@ -22,29 +22,25 @@ pub(super) fn is_listed(group: &FailureGroup, known: &[KnownBug]) -> bool {
     !group.signature.sites.is_disjoint(&listed(known))
 }
 
-/// Returns one crash point for each combination of kind and call site that none of the `checked` points has.
+/// Returns one of the `points` for each combination of kind and call site that none of the `checked` points has.
 ///
 /// The search chooses its points without knowing their call sites. A known bug at a frequent call site could therefore
 /// use up the budget, and hide the same mistake at a rare one.
 pub(super) fn unchecked(
-    plan: &Plan<'_>,
+    timeline: &Timeline<'_>,
+    points: &[usize],
     checked: &BTreeSet<usize>,
     sites_of: impl Fn(usize) -> Vec<CallSite>,
 ) -> Vec<usize> {
     let class = |point: usize| {
         let sites = if point > 0 { sites_of(point) } else { Vec::new() };
         (
-            kind(plan.timeline, point),
+            kind(timeline, point),
             Vec::from_iter(sites.into_iter().map(|site| site.name)),
         )
     };
     let mut seen = BTreeSet::from_iter(checked.iter().map(|point| class(*point)));
-    let others = plan
-        .points
-        .order
-        .iter()
-        .copied()
-        .filter(|point| !checked.contains(point));
+    let others = points.iter().copied().filter(|point| !checked.contains(point));
     others
         .filter(|point| {
             let (kind, sites) = class(*point);
@@ -149,7 +145,7 @@ pub(super) fn doubt(groups: &[FailureGroup]) -> Option<String> {
 }
 
 /// Whether a known bug that lists call sites has accepted a state whose call site is not known.
-pub(super) fn accepts_unlocated(group: &FailureGroup) -> bool {
+fn accepts_unlocated(group: &FailureGroup) -> bool {
     group.unlocated > 0 && is_known_by_site(group)
 }
 

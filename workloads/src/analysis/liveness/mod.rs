@@ -400,10 +400,14 @@ impl<'a> Healed<'a> {
                 return None;
             };
             let counted_ms = self.counted_ms(Nanos(at.0.saturating_sub(lasted_ms * 1_000_000)), at);
+            // The history names only the last node of a chain of redirects, so it may show less than the runner saw.
+            let why = match excuse.is_none() && counted_ms >= self.measured.recovery_limit_ms {
+                true => "the history does not prove that the store is stuck, so check those requests in the report".to_owned(),
+                false => self.why_no_finding(excuse, lasted_ms.saturating_sub(counted_ms), "such requests"),
+            };
             Some(format!(
-                "no {function} succeeded at {node} in the last {} of the load, with every fault healed; {}",
-                seconds(lasted_ms),
-                self.why_no_finding(excuse, lasted_ms.saturating_sub(counted_ms), "such requests")
+                "no {function} succeeded at {node} in the last {} of the load, with every fault healed; {why}",
+                seconds(lasted_ms)
             ))
         })
     }
