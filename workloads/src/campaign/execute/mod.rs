@@ -41,7 +41,8 @@ pub(crate) trait Strategy {
     /// What the strategy needs in order to record a run.
     type Pending;
 
-    /// Chooses the next run. `running` describes the runs in progress, and `width` is how many may run at once.
+    /// Chooses the next run. `running` describes the runs that are in progress or wait for a repetition, and
+    /// `width` is how many may run at once.
     ///
     /// If this returns `None` while runs are in progress, it is called again when one of them has ended. If the chosen
     /// run does not fit the budget, the executor drops it without calling [`Strategy::record`]. The strategy must not
@@ -97,8 +98,9 @@ impl Executor<'_> {
             while (suspects.is_empty() || pool.has_overdue_run())
                 && pool.has_room()
                 && !self.attempts.interrupted()
-                && let Some((job, pending)) =
-                    strategy.next(&Vec::from_iter(running.iter().map(|(.., it)| it)), pool.width())?
+                && let unrecorded =
+                    (running.iter().map(|(.., it)| it)).chain(suspects.iter().map(|(.., it)| it))
+                && let Some((job, pending)) = strategy.next(&Vec::from_iter(unrecorded), pool.width())?
             {
                 match fits(job.estimate, self.deadline) {
                     true => running.push((pool.start(&job)?, job, pending)),
