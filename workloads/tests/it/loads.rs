@@ -28,7 +28,7 @@ fn done(results: &serde_json::Value, f: &str) -> u64 {
 fn what_is_watched_counted_and_moved_at_once_is_valid_and_evidence() {
     let dir = crate::program::folder();
     let cases = [
-        ("watch", "5s", &["watch", "set", "get"][..]),
+        ("watch", "10s", &["watch", "set", "get"][..]),
         ("monotonic", "2s", &["inc", "read"]),
         ("list-append", "2s", &["txn"]),
         ("queue", "2s", &["enqueue"]),

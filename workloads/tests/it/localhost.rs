@@ -82,7 +82,7 @@ fn raft_template_is_valid_until_its_leader_reads_locally() {
     fs::write(dir.join("kv.py"), changed(&store, &[local_reads])).unwrap();
     let out = expect(
         dir,
-        &format!("{run} --nemesis partition-leader --time-limit 30s"),
+        &format!("{run} --nemesis partition-leader --recovery 3s..60s --time-limit 30s"),
         1,
     );
     assert!(out.contains("stale-read"), "{out}");
