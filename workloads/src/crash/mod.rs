@@ -289,6 +289,9 @@ impl Crash {
         else {
             return Ok(Vec::new());
         };
+        // A pass requires a check at every call site, including those that first appear after the last failure.
+        let may_pass = needs_sites && explored.findings.iter().all(|it| !it.known.is_empty());
+        let last = if may_pass { timeline.calls.len() } else { last };
         let (tracer, folder) = (Tracer::new().map(Arc::new), dir.join("2"));
         let rerun = &Rerun {
             tracer: tracer.as_ref().ok().cloned(),
@@ -320,7 +323,7 @@ impl Crash {
         let (second, stacks) = (Timeline::new(&recording), stacks.unwrap_or_default());
         let names = RandomNames::new(timeline, &second);
         let sites_of = |call| stacks.sites_of(call, &names.pattern(&timeline.call(call).path));
-        if needs_sites && explored.findings.iter().all(|it| !it.known.is_empty()) {
+        if may_pass {
             let points = sites::unchecked(timeline, &plan.points.order, &explored.points, sites_of);
             self.check_call_sites(plan, points, explored, (dir, handle))?;
         }

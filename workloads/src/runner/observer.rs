@@ -152,6 +152,17 @@ impl Observer {
         ))
     }
 
+    /// Whether [`Self::take_untested_key`] has a key for any node.
+    pub(super) fn has_untested_key(&self) -> bool {
+        self.evidence().untested_keys().next().is_some()
+    }
+
+    /// Returns a function and a key that failed at `node` before the node recovered. Each is returned only once.
+    pub(super) fn take_untested_key(&self, node: usize) -> Option<(&'static str, String)> {
+        let (function, key) = self.evidence().take_untested_key(node)?;
+        Some((function.name, self.failed_keys.lock().get(&key)?.clone()))
+    }
+
     /// Whether a request that began in `period` is still in flight, and its outcome may show whether its key works.
     pub(super) fn has_open_key_request(&self, period: std::ops::Range<Duration>) -> bool {
         let is_tracked = |it: &Open| tracked_key(it.function.name, it.is_own, &it.key, None, true).is_some();

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use super::observer::Observer;
 use crate::generator::{Context, Generator, Invocation, Next, at_once};
 use crate::system::Outcome;
-use crate::workload::Load;
+use crate::workload::{Load, Retry};
 
 /// Functions that the driver may not request. A worker that is told to `watch` would keep watching, and one that is
 /// told to `release` would release another worker's lock.
@@ -66,7 +66,8 @@ impl Steering {
     }
 
     /// Makes the load retry the keys that `observer` sees failing after a heal. Otherwise the load would soon replace
-    /// such a key, and the run could not tell whether the key ever recovers.
+    /// such a key, and the run could not tell whether the key ever recovers. A key that failed together with its whole
+    /// node is retried once, as soon as the node works again.
     pub(super) fn retry_failing_keys(&self, observer: Arc<Observer>) {
         self.0.lock().observer = Some(observer);
     }
@@ -114,12 +115,19 @@ impl Steering {
 
 impl State {
     fn retry(&mut self, context: Context) -> Option<Next> {
-        let observer = self
-            .observer
-            .as_ref()
-            .filter(|_| self.draws.is_multiple_of(RETRY_EVERY))?;
-        let (f, key) = observer.failing_key(context.node)?;
-        Some(at_once(context, self.load.retry(context, f, &key)?))
+        let observer = self.observer.as_ref()?;
+        let is_due = self.draws.is_multiple_of(RETRY_EVERY);
+        let failing = is_due.then(|| observer.failing_key(context.node)).flatten();
+        let untested = std::iter::from_fn(|| observer.take_untested_key(context.node));
+        let mut candidates = failing.into_iter().chain(untested);
+        let invocation = candidates.find_map(|(f, key)| {
+            self.load.retry(Retry {
+                context,
+                f,
+                key: &key,
+            })
+        })?;
+        Some(at_once(context, invocation))
     }
 
     fn steered(&mut self, context: Context) -> Option<Next> {

@@ -1,6 +1,6 @@
 //! How long keys live: `--ops-per-key`, and a few keys that are in use through every fault.
 
-use super::{AnyWorkload, Load, LoadOptions, Workload};
+use super::{AnyWorkload, Load, LoadOptions, Retry, Workload};
 use crate::generator::{Context, Generator, Invocation, Next};
 use crate::system::{Outcome, System};
 
@@ -125,11 +125,12 @@ impl Generator for Lasting {
 }
 
 impl Load for Lasting {
-    fn retry(&mut self, context: Context, f: &'static str, key: &str) -> Option<Invocation> {
-        match key.strip_prefix(PREFIX) {
-            Some(number) => self.lasting.retry(context, f, &format!("k{number}")).map(renamed),
-            None => self.main.retry(context, f, key),
-        }
+    fn retry(&mut self, retry: Retry<'_>) -> Option<Invocation> {
+        let Some(number) = retry.key.strip_prefix(PREFIX) else {
+            return self.main.retry(retry);
+        };
+        let key = &format!("k{number}");
+        self.lasting.retry(Retry { key, ..retry }).map(renamed)
     }
 
     fn final_reads(&self, node: usize) -> Vec<Invocation> {

@@ -182,13 +182,25 @@ pub trait Load: Generator {
         Vec::new()
     }
 
-    /// Returns a new operation `f` on `key`, and keeps that key in use for longer. Returns `None` if the load has
+    /// Returns a new operation on the given key, and keeps that key in use for longer. Returns `None` if the load has
     /// already replaced the key, or cannot choose its keys.
     #[doc(hidden)]
-    fn retry(&mut self, _context: Context, _f: &'static str, _key: &str) -> Option<Invocation> {
+    fn retry(&mut self, _retry: Retry<'_>) -> Option<Invocation> {
         None
     }
 }
+
+/// Other crates cannot name [`Retry`], so they can neither call nor override [`Load::retry`].
+mod sealed {
+    /// A request to repeat the operation `f` on `key`.
+    #[derive(Debug, Clone, Copy)]
+    pub struct Retry<'a> {
+        pub(crate) context: super::Context,
+        pub(crate) f: &'static str,
+        pub(crate) key: &'a str,
+    }
+}
+pub(crate) use sealed::Retry;
 
 /// The next step in performing one operation.
 #[derive(Debug, Clone, PartialEq)]

@@ -266,6 +266,12 @@ def shard(request, since):
 
 
 @effect()
+def reject(request, since):
+    """Refuses half of the keys with a status that may also mean a wrong request."""
+    return (400, "the table is missing") if sum(request[1].encode()) % 2 else None
+
+
+@effect()
 def locked(request, since):
     """Refuses one key, which the load replaces after a few hundred operations."""
     return (503, "the key is locked") if request[1].endswith("k9") else None

@@ -55,13 +55,15 @@ class Journal(Client):
             os.ftruncate(log, 0)
             os.write(log, json.dumps(state).encode() + b"\n")
             os.fsync(log)
+        if bug == "late-unsynced-snapshot" and os.fstat(log).st_size > 100_000:
+            self.other(None)
 
     def other(self, request):
         print("maintained")
         with open("snapshot.tmp", "w") as new:
             json.dump(state, new)
             new.flush()
-            if bug != "unsynced-snapshot":
+            if bug not in ("unsynced-snapshot", "late-unsynced-snapshot"):
                 os.fsync(new.fileno())
         if bug == "two-renames" and os.path.exists("snapshot"):
             os.rename("snapshot", "snapshot.old")

@@ -744,6 +744,24 @@ fn accepted_frequent_call_site_does_not_hide_a_rare_one() {
 
 #[test]
 #[ignore = "needs FUSE"]
+fn accepted_call_site_of_a_store_does_not_hide_one_that_first_appears_later() {
+    let dir = folder();
+    let dir = dir.path();
+    explore(dir, &journal(dir, "unsynced-snapshot", ""), 1);
+    let known = printed_signatures(dir).into_iter();
+    let known = Vec::from_iter(known.map(|it| format!("--known-bug={it}=reported")));
+    for (bug, code) in [("unsynced-snapshot", 0), ("late-unsynced-snapshot", 1)] {
+        let system = journal(dir, bug, "");
+        let mut crash = workloads(dir);
+        crash.args(["crash", "--system", &system, "--enough=1", "--budget=2m"]);
+        let (exit, out, errors) = said(&crash.args(&known).output().expect("it runs"));
+        assert_eq!(exit, Some(code), "{bug}\n{out}{errors}");
+        assert_eq!(out.contains("from set (journal.py"), code == 1, "{out}");
+    }
+}
+
+#[test]
+#[ignore = "needs FUSE"]
 fn buffered_output_is_unbuffered_unless_that_changes_it() {
     let dir = folder();
     let (dir, check) = (dir.path(), "grep -q old f && ! grep -vxFf f");

@@ -1,14 +1,14 @@
 //! Finds keys on which a function kept failing after a fault, in cases where the run cannot prove that they are stuck.
 //!
 //! There are two such cases. A user's own workload may stop using a failing key before the recovery limit, and the
-//! runner cannot invent a retry for it. And some statuses report either a stuck key or a correct quota. Both cases make
-//! the run inconclusive rather than valid.
+//! runner cannot invent a retry for it. And some errors report either a stuck key or a correct refusal, as for a quota.
+//! Both cases make the run inconclusive rather than valid.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use checker::history::Operation;
 
-use super::evidence::{Reply, Request, may_be_quota};
+use super::evidence::{Reply, Request, blames_value, may_be_quota};
 use super::stuck::{fault_log, requests};
 use super::{FEWEST_FAILURES, Healed, tracked_key};
 use crate::analysis::incident::node_of;
@@ -20,7 +20,7 @@ const MANY_FAILURES: usize = 12;
 /// A request to one key, sent while no fault was active.
 #[derive(Clone, Copy)]
 struct Attempt {
-    /// Identifies the function and the key.
+    /// Identifies the function and the key, and possibly the node.
     target: usize,
     /// The number of faults that had ended before the request.
     period: usize,
@@ -54,14 +54,26 @@ fn unrecovered(attempts: &[Attempt]) -> Vec<usize> {
 /// Whether `request` failed in one of the two ways that the recovery conditions cannot decide.
 fn is_undecided(request: &Request<'_>, operation: Operation<'_>) -> bool {
     let is_own = operation.said(IS_WRITE).is_some();
-    let is_tracked = tracked_key(operation.f(), is_own, "", None, true).is_some();
+    let error = operation.error().unwrap_or_default();
     request.reply == Reply::Failure
-        && (is_own && request.key.is_some() || is_tracked && operation.error().is_some_and(may_be_quota))
+        && match is_own {
+            true => request.key.is_some() || may_be_quota(error),
+            false => {
+                let is_tracked = tracked_key(operation.f(), is_own, "", None, true).is_some();
+                is_tracked && request.key.is_none() && !blames_value(error)
+            }
+        }
 }
 
 impl Healed<'_> {
     /// Why the run is inconclusive, if a function never worked again on some keys while it worked on others.
     pub(super) fn abandoned_keys(&self) -> Option<String> {
+        self.suspicious_keys(false).or_else(|| self.suspicious_keys(true))
+    }
+
+    /// With `is_per_node`, a key recovers only at the node where it succeeds. That view is used only if no request failed
+    /// before the first fault, because the nodes of a sharded store rightly refuse some keys.
+    fn suspicious_keys(&self, is_per_node: bool) -> Option<String> {
         let (log, requests) = (fault_log(self.history), requests(self.history));
         let faults = log.intervals().iter().filter(|it| it.record.applied);
         let faults =
@@ -84,6 +96,10 @@ impl Healed<'_> {
             let (period, Some(key)) = (period_of(request), operation.key()) else {
                 continue;
             };
+            if is_per_node && period == Some(0) && matches!(request.reply, Reply::Failure | Reply::Redirect) {
+                return None;
+            }
+            let node = is_per_node.then_some(request.node);
             let has_failed = period.is_some()
                 && is_undecided(request, *operation)
                 && (served.get(&(period, request.node, request.function)))
@@ -91,7 +107,7 @@ impl Healed<'_> {
             if has_failed || matches!(request.reply, Reply::Success | Reply::Answer | Reply::Decline) {
                 let next = targets.len();
                 attempts.push(Attempt {
-                    target: *targets.entry((request.function, key)).or_insert(next),
+                    target: *targets.entry((request.function, key, node)).or_insert(next),
                     period: period.unwrap_or_default(),
                     has_failed,
                 });

@@ -130,7 +130,9 @@ impl Driver<'_> {
     /// last heal.
     pub(in crate::runner) fn lacks_evidence(&mut self) -> bool {
         let now = self.observe();
-        let is_missing = !self.missing(now).is_empty() || self.pacing.recovery.since.is_some();
+        let is_missing = !self.missing(now).is_empty()
+            || self.pacing.recovery.since.is_some()
+            || self.run.observer.has_untested_key();
         is_missing && self.pacing.recovery.overdue.is_none() && self.must_recover()
     }
 
@@ -158,14 +160,19 @@ impl Driver<'_> {
         if !is_last && !self.is_restart_next() {
             return;
         }
-        // A request that hangs on one key fails only at its timeout. So let the requests in flight end, and then wait
-        // once more for any key that has begun to fail in the meantime.
-        let now = self.now();
         let Some(healed) = self.run.observer.evidence().healed() else {
             return;
         };
         let may_wait =
             |driver: &Self| !driver.stopped() && driver.must_recover() && !driver.has_active_fault();
+        // Let the load retry the keys that failed together with their node, because they may still be failing.
+        let end = self.now() + BACKOFF;
+        while self.run.observer.has_untested_key() && self.observe() < end && may_wait(self) {
+            self.sleep_until(self.now() + TICK).await;
+        }
+        // A request that hangs on one key fails only at its timeout. So let the requests in flight end, and then wait
+        // once more for any key that has begun to fail in the meantime.
+        let now = self.now();
         while self.run.observer.has_open_key_request(duration(healed)..now)
             && self.observe() < now + self.run.config.timeout + TICK
             && may_wait(self)

@@ -2,7 +2,7 @@
 
 use crate::generator::{AnyGenerator, Context, Generator, Invocation, Next, Shared, soon};
 use crate::system::Outcome;
-use crate::workload::Load;
+use crate::workload::{Load, Retry};
 
 /// A load wrapped in a generator that reshapes it.
 pub(super) struct Shaped {
@@ -46,9 +46,9 @@ impl Generator for Shaped {
 }
 
 impl Load for Shaped {
-    fn retry(&mut self, context: Context, f: &'static str, key: &str) -> Option<Invocation> {
-        let is_allowed = self.duty(context.worker).is_none_or(|duty| duty == f);
-        is_allowed.then(|| self.load.lock().retry(context, f, key))?
+    fn retry(&mut self, retry: Retry<'_>) -> Option<Invocation> {
+        let is_allowed = self.duty(retry.context.worker).is_none_or(|duty| duty == retry.f);
+        is_allowed.then(|| self.load.lock().retry(retry))?
     }
 
     fn final_reads(&self, node: usize) -> Vec<Invocation> {

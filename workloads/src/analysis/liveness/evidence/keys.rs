@@ -7,7 +7,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use checker::history::Nanos;
 
-use super::{Missing, Reply, Request, Scope, is_unavailable};
+use super::{Missing, REFUSALS, Reply, Request, Scope, is_unavailable};
 use crate::system::{is_elsewhere, reply_status};
 
 /// A key on which no request has succeeded in the current fault-free period counts as part of an outage after this many
@@ -17,9 +17,14 @@ const FAILURES: u32 = 2;
 /// moved on to other keys.
 const REPLACED_AFTER: u32 = 100;
 
-/// HTTP statuses that may be caused by the key's value (one that is too large, for example), and so do not indicate an
-/// outage.
-const OF_A_VALUE: [u16; 5] = [400, 413, 414, 422, 431];
+/// At least this many keys must have succeeded at every node to show that a flaky store is not sharded.
+const SHARED_KEYS: usize = 3;
+
+/// Whether `error` has a status that blames the key's value (one that is too large, for example). Such an error does not
+/// indicate an outage.
+pub(crate) fn blames_value(error: &str) -> bool {
+    matches!(reply_status(error), Some((413 | 414 | 422 | 431, _)))
+}
 
 /// Whether `error` has a status that a correct store may return for good when a key has used up its quota.
 pub(crate) fn may_be_quota(error: &str) -> bool {
@@ -30,7 +35,8 @@ pub(crate) fn may_be_quota(error: &str) -> bool {
 /// `is_own` is true if `f` is a function of a user's own workload, and `is_definite` if the request's outcome is known.
 ///
 /// A request shows nothing if it may block by design or be refused because of the key's state. That excludes all
-/// built-in functions except the basic key-value ones, and the refusals of a user's own functions.
+/// built-in functions except the basic key-value ones, and the refusals of a user's own functions. A refusal with status
+/// 400, or without a status, counts only for `get` and `set`, which work on a key in any state.
 pub(crate) fn tracked_key(
     f: &str,
     is_own: bool,
@@ -38,12 +44,14 @@ pub(crate) fn tracked_key(
     error: Option<&str>,
     is_definite: bool,
 ) -> Option<u64> {
+    let works_in_any_state = !is_own && matches!(f, "get" | "set");
     let is_outage = error.is_none_or(|error| match reply_status(error) {
         _ if is_elsewhere(error) => true,
         _ if may_be_quota(error) => false,
         Some(_) if is_own => is_unavailable(error),
-        Some((status, _)) => !OF_A_VALUE.contains(&status),
-        None => !is_definite,
+        Some((400, _)) => works_in_any_state,
+        Some(_) => !blames_value(error),
+        None => !is_definite || works_in_any_state,
     });
     (is_outage && (is_own || matches!(f, "get" | "set" | "cas" | "append" | "delete"))).then(|| hash(key))
 }
@@ -62,19 +70,31 @@ pub(super) struct FirstFailures {
     failures: u32,
     /// Whether a request was redirected, or failed in a way that is not tracked by key.
     has_refusal: bool,
-    /// The (node, key) pairs that failed then, and have not succeeded since.
-    unrecovered: BTreeSet<(usize, u64)>,
+    /// The number of failures of each (key, node) pair that failed then, and has not succeeded since.
+    unrecovered: BTreeMap<(u64, usize), u32>,
+    /// The nodes that received a request then.
+    nodes: BTreeSet<usize>,
+    /// For each key, the nodes at which it succeeded then.
+    servers: HashMap<u64, BTreeSet<usize>>,
+    /// The result of [`Self::are_scattered`] when the last fault began.
+    were_scattered: bool,
 }
 
 impl FirstFailures {
     /// Records a request. `is_first` is true before the first fault.
     pub(super) fn add(&mut self, request: &Request<'_>, reply: Reply, is_first: bool) {
         self.requests += u32::from(is_first);
+        self.nodes.extend(is_first.then_some(request.node));
         match (reply, request.key) {
-            (Reply::Success, Some(key)) => _ = self.unrecovered.remove(&(request.node, key)),
+            (Reply::Success, Some(key)) => {
+                self.unrecovered.remove(&(key, request.node));
+                if is_first {
+                    self.servers.entry(key).or_default().insert(request.node);
+                }
+            }
             (Reply::Failure, Some(key)) if is_first => {
                 self.failures += 1;
-                self.unrecovered.insert((request.node, key));
+                *self.unrecovered.entry((key, request.node)).or_default() += 1;
             }
             (Reply::Failure | Reply::Redirect, _) => self.has_refusal |= is_first,
             _ => {}
@@ -82,8 +102,26 @@ impl FirstFailures {
     }
 
     /// Whether every node serves every key. A few stray errors are allowed, if those keys later worked at those nodes.
+    /// So are many, if they are scattered.
     pub(super) fn is_uniform(&self) -> bool {
-        !self.has_refusal && self.unrecovered.is_empty() && 10 * self.failures <= self.requests
+        let has_few_failures = self.unrecovered.is_empty() && 10 * self.failures <= self.requests;
+        !self.has_refusal && (has_few_failures || self.were_scattered)
+    }
+
+    pub(super) fn end_period(&mut self) {
+        self.were_scattered = self.are_scattered();
+    }
+
+    /// Whether the failures look random, and not like a node refusing keys that it does not own. That requires that no
+    /// node kept refusing a key, and that most keys succeeded at every node.
+    fn are_scattered(&self) -> bool {
+        if self.unrecovered.values().any(|failures| *failures >= REFUSALS) {
+            return false;
+        }
+        let refused = BTreeSet::from_iter(self.unrecovered.keys().map(|(key, _)| key));
+        let needed = SHARED_KEYS.max(2 * refused.len());
+        let mut shared = self.servers.values().filter(|nodes| **nodes == self.nodes);
+        shared.nth(needed - 1).is_some()
     }
 }
 

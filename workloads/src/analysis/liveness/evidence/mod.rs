@@ -19,7 +19,7 @@ use checker::history::{Nanos, Value};
 
 use crate::system::{ErrorCode, is_unconfirmed_ack, reply_status};
 use keys::{FirstFailures, KeyViews, Redirects};
-pub(crate) use keys::{may_be_quota, tracked_key};
+pub(crate) use keys::{blames_value, may_be_quota, tracked_key};
 
 /// How many correct responses without an effect (`Reply::Answer`) count as one success, if no request has failed. Some
 /// functions legitimately never succeed again.
@@ -256,6 +256,9 @@ pub(crate) struct Evidence<'a> {
     /// only some keys, `node_keys` does not track that kind of request.
     first_failures: [FirstFailures; 2],
     redirects: Redirects,
+    /// The (node, function, key) triples whose last request failed since the last heal, before the node had served that
+    /// function again. Such a failure does not show whether the node or the key was at fault.
+    untested: BTreeSet<(usize, Function<'a>, u64)>,
 }
 
 impl<'a> Evidence<'a> {
@@ -266,6 +269,8 @@ impl<'a> Evidence<'a> {
         }
         self.keys.end_period(self.period == 0);
         self.node_keys.clear();
+        self.untested.clear();
+        self.first_failures.iter_mut().for_each(FirstFailures::end_period);
         self.redirects.end_period();
         let (mut counts, replaced) = (BTreeMap::new(), self.replaced());
         for (key @ (function, _), pair) in &mut self.pairs {
@@ -329,6 +334,13 @@ impl<'a> Evidence<'a> {
         }
         self.first_failures[kind].add(request, reply, self.period == 0);
         let node_works = pair.period == Some(self.period);
+        if let Some(key) = request.key.filter(|_| self.period > 0) {
+            let target = (request.node, request.function, key);
+            match reply {
+                Reply::Failure if !node_works => self.untested.insert(target),
+                _ => self.untested.remove(&target),
+            };
+        }
         let anywhere = Request {
             reply: self.redirects.weigh(request),
             ..*request
@@ -456,6 +468,22 @@ impl<'a> Evidence<'a> {
         missing
     }
 
+    /// Returns the (node, function, key) triples that failed while the whole node was failing, and have not been tried
+    /// since the node recovered.
+    pub(crate) fn untested_keys(&self) -> impl Iterator<Item = (usize, Function<'a>, u64)> {
+        let has_recovered = |(node, function, _): &(usize, Function<'a>, u64)| {
+            self.pairs[&(*function, *node)].period == Some(self.period)
+        };
+        self.untested.iter().copied().filter(has_recovered)
+    }
+
+    /// Removes one of the [`Self::untested_keys`] of `node`, and returns its function and key.
+    pub(crate) fn take_untested_key(&mut self, node: usize) -> Option<(Function<'a>, u64)> {
+        let target @ (_, function, key) = self.untested_keys().find(|it| it.0 == node)?;
+        self.untested.remove(&target);
+        Some((function, key))
+    }
+
     /// The part of [`Self::missing`] that is about keys.
     pub(crate) fn missing_keys(&self, checkpoint: Nanos) -> impl Iterator<Item = Missing<'a>> {
         let keys = std::iter::once(&self.keys).chain(self.node_keys.values());
@@ -469,9 +497,8 @@ mod tests {
 
     /// Replays `story`, a list of events: `kill` starts a fault, `heal` ends it, and `0set+` is a set at node 0 that
     /// succeeds. In place of `+`, `-` is a failure, `=` a mismatch, `!` a decline and `>` a redirect. A letter after
-    /// the symbol is a key. Returns the recovery conditions that are unmet at the end, with `?` after those that no
-    /// request has tested.
-    fn missing(story: &str) -> String {
+    /// the symbol is a key.
+    fn replay(story: &str) -> Evidence<'_> {
         let mut evidence = Evidence::default();
         for (at, word) in (0..).map(Nanos).zip(story.split_whitespace()) {
             match word {
@@ -496,7 +523,12 @@ mod tests {
                 }),
             }
         }
-        let missing = evidence.missing(Nanos(u64::MAX));
+        evidence
+    }
+
+    /// Returns the recovery conditions that are unmet after `story`, with `?` after those that no request has tested.
+    fn missing(story: &str) -> String {
+        let missing = replay(story).missing(Nanos(u64::MAX));
         let named = |it: &Missing<'_>| {
             let mark = if it.failures == 0 { "?" } else { "" };
             format!("{}{}{mark}", it.node, it.function)
@@ -599,6 +631,54 @@ mod tests {
         assert_eq!(after("1set-c 1set+c"), "1set");
         assert_eq!(after("1set-c"), "", "it may belong to another node");
         assert_eq!(after("1set-c 1set-c 1set-c 1set+c"), "", "too many");
+    }
+
+    #[test]
+    fn key_is_due_at_each_node_of_a_flaky_store_unless_it_may_be_sharded() {
+        let flaky = "0set-a 0set+a 1set+a 0set+b 1set-b 1set+b 0set-c 0set+c 1set+c";
+        let after = |first: &str| missing(&format!("{first} kill heal 0set+a 1set+a 1set-b 0set+b 1set+a"));
+        assert_eq!(after(flaky), "1set");
+        assert_eq!(after(&format!("{flaky} 1set-d")), "1set");
+        assert_eq!(
+            after(&format!("{flaky} 1set-d 0set-e")),
+            "",
+            "many keys are refused"
+        );
+        let refused = "1set-d ".repeat(5);
+        assert_eq!(
+            after(&format!("{flaky} {refused}")),
+            "",
+            "one key is always refused"
+        );
+        assert_eq!(
+            after(&format!("{flaky} 2set+d")),
+            "",
+            "no key succeeded at every node"
+        );
+    }
+
+    #[test]
+    fn key_that_failed_with_its_node_is_untested_once_the_node_has_recovered() {
+        let untested = |rest: &str| {
+            replay(&format!("0set+a kill heal {rest}"))
+                .untested_keys()
+                .count()
+        };
+        assert_eq!(untested("0set-b 0set+a"), 1);
+        assert_eq!(untested("0set-b"), 0, "the node is still failing");
+        assert_eq!(untested("0set-b 0set+a 0set+b"), 0);
+        assert_eq!(untested("0set-b 0set+a kill heal 0set+a"), 0);
+        let mut evidence = replay("0set+a kill heal 0set-b 0set+a");
+        assert_eq!(evidence.take_untested_key(1), None);
+        assert_eq!(evidence.take_untested_key(0).map(|it| it.1), Some(b'b'.into()));
+        assert_eq!(evidence.take_untested_key(0), None);
+    }
+
+    #[test]
+    fn refusal_without_a_status_is_an_outage_only_for_get_and_set() {
+        let is_tracked = |f, is_own| tracked_key(f, is_own, "k", Some("shard offline"), true).is_some();
+        assert!(is_tracked("get", false) && is_tracked("set", false));
+        assert!(!is_tracked("cas", false) && !is_tracked("set", true));
     }
 
     #[test]
