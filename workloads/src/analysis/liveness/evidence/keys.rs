@@ -17,7 +17,7 @@ const FAILURES: u32 = 2;
 /// moved on to other keys.
 const REPLACED_AFTER: u32 = 100;
 
-/// At least this many keys must have succeeded at every node to show that a flaky store is not sharded.
+/// Keys must have succeeded at every node at least this many times to show that a flaky store is not sharded.
 const SHARED_KEYS: usize = 3;
 
 /// Whether `error` has a status that blames the key's value (one that is too large, for example). Such an error does not
@@ -36,7 +36,7 @@ pub(crate) fn may_be_quota(error: &str) -> bool {
 ///
 /// A request shows nothing if it may block by design or be refused because of the key's state. That excludes all
 /// built-in functions except the basic key-value ones, and the refusals of a user's own functions. A refusal with status
-/// 400, or without a status, counts only for `get` and `set`, which work on a key in any state.
+/// 400, or without a status, does not count for `append`, because the value may have grown too large.
 pub(crate) fn tracked_key(
     f: &str,
     is_own: bool,
@@ -44,7 +44,7 @@ pub(crate) fn tracked_key(
     error: Option<&str>,
     is_definite: bool,
 ) -> Option<u64> {
-    let works_in_any_state = !is_own && matches!(f, "get" | "set");
+    let works_in_any_state = !is_own && f != "append";
     let is_outage = error.is_none_or(|error| match reply_status(error) {
         _ if is_elsewhere(error) => true,
         _ if may_be_quota(error) => false,
@@ -72,25 +72,18 @@ pub(super) struct FirstFailures {
     has_refusal: bool,
     /// The number of failures of each (key, node) pair that failed then, and has not succeeded since.
     unrecovered: BTreeMap<(u64, usize), u32>,
-    /// The nodes that received a request then.
-    nodes: BTreeSet<usize>,
-    /// For each key, the nodes at which it succeeded then.
-    servers: HashMap<u64, BTreeSet<usize>>,
-    /// The result of [`Self::are_scattered`] when the last fault began.
-    were_scattered: bool,
+    spread: Spread,
 }
 
 impl FirstFailures {
     /// Records a request. `is_first` is true before the first fault.
     pub(super) fn add(&mut self, request: &Request<'_>, reply: Reply, is_first: bool) {
         self.requests += u32::from(is_first);
-        self.nodes.extend(is_first.then_some(request.node));
+        self.spread.nodes.insert(request.node);
         match (reply, request.key) {
             (Reply::Success, Some(key)) => {
                 self.unrecovered.remove(&(key, request.node));
-                if is_first {
-                    self.servers.entry(key).or_default().insert(request.node);
-                }
+                self.spread.add(key, request.node);
             }
             (Reply::Failure, Some(key)) if is_first => {
                 self.failures += 1;
@@ -105,23 +98,48 @@ impl FirstFailures {
     /// So are many, if they are scattered.
     pub(super) fn is_uniform(&self) -> bool {
         let has_few_failures = self.unrecovered.is_empty() && 10 * self.failures <= self.requests;
-        !self.has_refusal && (has_few_failures || self.were_scattered)
+        !self.has_refusal && (has_few_failures || self.are_scattered())
+    }
+
+    /// Whether the failures look random, and not like a node refusing keys that it does not own. That requires that the
+    /// nodes serve most keys side by side, and that no node kept refusing a key.
+    fn are_scattered(&self) -> bool {
+        self.spread.shared >= SHARED_KEYS.max(2 * self.unrecovered.len())
+            && 2 * self.spread.moves >= self.spread.stays
+            && self.unrecovered.values().all(|failures| *failures < REFUSALS)
     }
 
     pub(super) fn end_period(&mut self) {
-        self.were_scattered = self.are_scattered();
+        self.spread.servers.clear();
     }
+}
 
-    /// Whether the failures look random, and not like a node refusing keys that it does not own. That requires that no
-    /// node kept refusing a key, and that most keys succeeded at every node.
-    fn are_scattered(&self) -> bool {
-        if self.unrecovered.values().any(|failures| *failures >= REFUSALS) {
-            return false;
+/// How the successes on each key are spread over the nodes. Successes are compared only within one fault-free period,
+/// because a fault may give a key a new owner.
+#[derive(Debug, Default)]
+struct Spread {
+    /// Every node that has received a request.
+    nodes: BTreeSet<usize>,
+    /// For each key, the nodes at which it has succeeded in this period, and the latest of them.
+    servers: HashMap<u64, (BTreeSet<usize>, usize)>,
+    /// How often a key has succeeded at every node within one period.
+    shared: usize,
+    /// How often a key succeeded at another node than the time before, and how often at the same node. A key that has
+    /// one owner at a time rarely moves.
+    moves: u64,
+    stays: u64,
+}
+
+impl Spread {
+    fn add(&mut self, key: u64, node: usize) {
+        let (servers, latest) = self.servers.entry(key).or_default();
+        if !servers.is_empty() {
+            self.moves += u64::from(*latest != node);
+            self.stays += u64::from(*latest == node);
         }
-        let refused = BTreeSet::from_iter(self.unrecovered.keys().map(|(key, _)| key));
-        let needed = SHARED_KEYS.max(2 * refused.len());
-        let mut shared = self.servers.values().filter(|nodes| **nodes == self.nodes);
-        shared.nth(needed - 1).is_some()
+        *latest = node;
+        let is_new = servers.insert(node);
+        self.shared += usize::from(is_new && servers.len() == self.nodes.len().max(2));
     }
 }
 
@@ -193,7 +211,7 @@ impl<'a> KeyViews<'a> {
     /// Returns the series of failures that had begun by `checkpoint`. See [`Keys::missing`].
     pub(super) fn missing(&self, checkpoint: Nanos) -> impl Iterator<Item = Missing<'a>> {
         let views = self.views.iter().zip(self.is_off).filter(|(_, is_off)| !is_off);
-        views.flat_map(move |(view, _)| view.iter().filter_map(move |keys| keys.missing(checkpoint)))
+        views.flat_map(move |(view, _)| view.iter().flat_map(move |keys| keys.missing(checkpoint)))
     }
 }
 
@@ -267,14 +285,16 @@ impl<'a> Keys<'a> {
         self.failing.retain(|_, it| is_current(it));
     }
 
-    /// Returns the earliest series of failures that had begun by `checkpoint`. A series counts only if a request on
+    /// Returns the outage and the key that has been failing longest, if they had begun by `checkpoint`. The load
+    /// retries both, because the outage ends when any key recovers. A series counts only if a request on
     /// another key succeeded after the series' midpoint in time. Otherwise the failures may not be specific to these
     /// keys: a node that has lost its leadership, for example, fails on every key.
-    fn missing(&self, checkpoint: Nanos) -> Option<Missing<'a>> {
-        let all = self.outage.iter().chain(self.failing.values());
+    fn missing(&self, checkpoint: Nanos) -> impl Iterator<Item = Missing<'a>> + use<'a> {
         let is_due = |it: &Missing<'_>| {
             it.since <= checkpoint && self.last_success.0 > it.since.0.midpoint(it.last.0.0)
         };
-        all.map(|it| it.missing).filter(is_due).min_by_key(|it| it.since)
+        let keys = self.failing.values().map(|it| it.missing).filter(is_due);
+        let outage = self.outage.map(|it| it.missing).filter(is_due);
+        outage.into_iter().chain(keys.min_by_key(|it| it.since))
     }
 }

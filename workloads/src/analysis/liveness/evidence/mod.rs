@@ -639,8 +639,9 @@ mod tests {
         let after = |first: &str| missing(&format!("{first} kill heal 0set+a 1set+a 1set-b 0set+b 1set+a"));
         assert_eq!(after(flaky), "1set");
         assert_eq!(after(&format!("{flaky} 1set-d")), "1set");
+        assert_eq!(after(&format!("0set-a kill heal {flaky}")), "1set", "seen later");
         assert_eq!(
-            after(&format!("{flaky} 1set-d 0set-e")),
+            after(&format!("{flaky} 1set-d 0set-e 1set-f")),
             "",
             "many keys are refused"
         );
@@ -651,9 +652,25 @@ mod tests {
             "one key is always refused"
         );
         assert_eq!(
-            after(&format!("{flaky} 2set+d")),
+            after(&format!("2set+d {flaky}")),
             "",
             "no key succeeded at every node"
+        );
+        let (before, moved) = ("0set+a 0set+b 0set+c 1set-a ", "1set+a 1set+b 1set+c ");
+        assert_eq!(
+            after(&(before.repeat(3) + &moved.repeat(3))),
+            "",
+            "a shard has moved"
+        );
+    }
+
+    #[test]
+    fn key_that_has_failed_longest_is_due_beside_an_outage() {
+        let evidence = replay("0set+a kill heal 0set+a 0set-b 0set-b 0set-c 0set-c 0set+a");
+        let keys = evidence.missing_keys(Nanos(u64::MAX)).filter_map(|it| it.key);
+        assert_eq!(
+            BTreeSet::from_iter(keys),
+            BTreeSet::from([b'b', b'c'].map(u64::from))
         );
     }
 
@@ -675,10 +692,10 @@ mod tests {
     }
 
     #[test]
-    fn refusal_without_a_status_is_an_outage_only_for_get_and_set() {
+    fn refusal_without_a_status_is_an_outage_unless_the_value_may_explain_it() {
         let is_tracked = |f, is_own| tracked_key(f, is_own, "k", Some("shard offline"), true).is_some();
-        assert!(is_tracked("get", false) && is_tracked("set", false));
-        assert!(!is_tracked("cas", false) && !is_tracked("set", true));
+        assert!(is_tracked("get", false) && is_tracked("cas", false));
+        assert!(!is_tracked("append", false) && !is_tracked("set", true));
     }
 
     #[test]
