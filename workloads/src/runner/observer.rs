@@ -139,12 +139,13 @@ impl Observer {
         self.evidence.lock()
     }
 
-    /// A function and a key on which it has been failing at `node`, while other keys work.
+    /// A function and a key on which it has been failing, while other keys work, and that `node` should retry. A key that
+    /// has succeeded at no node is retried at each, because any of them may own it.
     pub(super) fn failing_key(&self, node: usize) -> Option<(&'static str, String)> {
         let evidence = self.evidence();
         let failing = evidence
             .missing_keys(Nanos(u64::MAX))
-            .filter(|it| it.node == node);
+            .filter(|it| it.node == node || it.is_of_keys_everywhere());
         let oldest = failing.min_by_key(|it| it.last)?;
         Some((
             oldest.function.name,

@@ -289,6 +289,19 @@ def loop(request, since):
     return (307, "ask another node") if request[1].endswith("k9") else None
 
 
+@effect()
+def absent(request, since):
+    """Fails on a key that does not exist."""
+    return (503, "no index entry") if execute(["get", request[1]])[0] == 404 else None
+
+
+@effect()
+def conflict(request, since):
+    """Returns an error instead of a mismatch."""
+    reply = execute(request)
+    return (500, "unhandled conflict") if reply[0] == 409 else reply
+
+
 # These give wrong answers.
 
 
@@ -337,6 +350,22 @@ def blind(request, since):
 @effect(0.2)
 def flaky(request, since):
     return 503, "try again"
+
+
+def shard_owner(key: str) -> str:
+    return f"n{sum(key.encode()) % len(MEMBERS) + 1}"
+
+
+@effect()
+def owned(request, since):
+    """Refuses the keys of the other nodes' shards."""
+    return (503, "not the owner") if shard_owner(request[1]) != NODE else None
+
+
+@effect()
+def routed(request, since):
+    """Redirects a third of the keys. Each key has two replicas."""
+    return (307, "ask another node") if shard_owner(request[1]) == NODE else None
 
 
 @effect()

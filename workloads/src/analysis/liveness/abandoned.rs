@@ -6,16 +6,60 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use checker::history::Operation;
+use checker::history::{History, Nanos, Operation};
 
-use super::evidence::{Reply, Request, blames_value, may_be_quota};
+use super::evidence::{Function, Reply, Request, blames_value, may_be_quota};
 use super::stuck::{fault_log, requests};
 use super::{FEWEST_FAILURES, Healed, tracked_key};
 use crate::analysis::incident::node_of;
 use crate::record::notation::IS_WRITE;
 
 /// The run is inconclusive only if the suspicious keys have at least this many failures in all.
-const MANY_FAILURES: usize = 12;
+pub(super) const MANY_FAILURES: usize = 12;
+
+/// The fault-free periods of a run, and when each node served each function in them.
+pub(super) struct Calm<'a> {
+    /// The start and end of each fault.
+    faults: Vec<(u64, u64)>,
+    /// The first and last success for each period, node and function.
+    served: BTreeMap<(usize, usize, Function<'a>), (Nanos, Nanos)>,
+}
+
+impl<'a> Calm<'a> {
+    /// `requests` must be in the order in which they ended.
+    pub(super) fn new(history: &History, requests: &[(Request<'a>, Operation<'_>)]) -> Self {
+        let log = fault_log(history);
+        let faults = log.intervals().iter().filter(|it| it.record.applied);
+        let mut calm = Self {
+            faults: Vec::from_iter(faults.map(|it| (it.record.from_ns, it.record.to_ns.unwrap_or(u64::MAX)))),
+            served: BTreeMap::new(),
+        };
+        for (request, _) in requests.iter().filter(|(it, _)| it.reply == Reply::Success) {
+            if let Some(period) = calm.period_of(request) {
+                let place = (period, request.node, request.function);
+                calm.served.entry(place).or_insert((request.to, request.to)).1 = request.to;
+            }
+        }
+        calm
+    }
+
+    pub(super) fn faults_begun(&self, at: Nanos) -> usize {
+        self.faults.iter().filter(|(from, _)| *from <= at.0).count()
+    }
+
+    /// The fault-free period of a request, unless it overlaps a fault.
+    fn period_of(&self, request: &Request<'_>) -> Option<usize> {
+        let is_calm = (self.faults.iter()).all(|(from, to)| request.to.0 < *from || *to <= request.from.0);
+        is_calm.then(|| self.faults_begun(request.to))
+    }
+
+    /// Whether the request's node served its function both before and after it, in the same fault-free period.
+    pub(super) fn was_served_around(&self, request: &Request<'a>) -> bool {
+        let served = |period| self.served.get(&(period, request.node, request.function));
+        (self.period_of(request).and_then(served))
+            .is_some_and(|(first, last)| *first <= request.to && request.from <= *last)
+    }
+}
 
 /// A request to one key, sent while no fault was active.
 #[derive(Clone, Copy)]
@@ -74,36 +118,18 @@ impl Healed<'_> {
     /// With `is_per_node`, a key recovers only at the node where it succeeds. That view is used only if no request failed
     /// before the first fault, because the nodes of a sharded store rightly refuse some keys.
     fn suspicious_keys(&self, is_per_node: bool) -> Option<String> {
-        let (log, requests) = (fault_log(self.history), requests(self.history));
-        let faults = log.intervals().iter().filter(|it| it.record.applied);
-        let faults =
-            Vec::from_iter(faults.map(|it| (it.record.from_ns, it.record.to_ns.unwrap_or(u64::MAX))));
-        // The fault-free period of a request, unless it overlaps a fault.
-        let period_of = |it: &Request<'_>| {
-            let is_calm = faults
-                .iter()
-                .all(|(from, to)| it.to.0 < *from || *to <= it.from.0);
-            is_calm.then(|| faults.iter().filter(|(_, to)| *to <= it.from.0).count())
-        };
-        // A failure counts only if its node served the function both before and after it, in the same period.
-        let mut served = BTreeMap::new();
-        for (request, _) in requests.iter().filter(|(it, _)| it.reply == Reply::Success) {
-            let place = (period_of(request), request.node, request.function);
-            served.entry(place).or_insert((request.to, request.to)).1 = request.to;
-        }
+        let requests = requests(self.history);
+        let calm = Calm::new(self.history, &requests);
         let (mut targets, mut attempts, mut operations) = (BTreeMap::new(), Vec::new(), Vec::new());
         for (request, operation) in &requests {
-            let (period, Some(key)) = (period_of(request), operation.key()) else {
+            let (period, Some(key)) = (calm.period_of(request), operation.key()) else {
                 continue;
             };
             if is_per_node && period == Some(0) && matches!(request.reply, Reply::Failure | Reply::Redirect) {
                 return None;
             }
             let node = is_per_node.then_some(request.node);
-            let has_failed = period.is_some()
-                && is_undecided(request, *operation)
-                && (served.get(&(period, request.node, request.function)))
-                    .is_some_and(|(first, last)| *first <= request.to && request.from <= *last);
+            let has_failed = is_undecided(request, *operation) && calm.was_served_around(request);
             if has_failed || matches!(request.reply, Reply::Success | Reply::Answer | Reply::Decline) {
                 let next = targets.len();
                 attempts.push(Attempt {

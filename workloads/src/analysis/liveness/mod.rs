@@ -4,8 +4,10 @@
 //! mistake in the system file would look like a stall. Time in which the runner itself was starved does not count.
 
 mod abandoned;
+mod cases;
 mod declined;
 mod evidence;
+mod refusals;
 mod stuck;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -115,11 +117,12 @@ impl Liveness {
                 }));
                 Self::Violated(incident.with_stuck(absent.iter().map(String::as_str)).into())
             }
-            None => run
-                .doubt(excuse)
+            None => (excuse.is_none().then(|| run.lasting_refusal(load_end)).flatten())
+                .or_else(|| run.doubt(excuse))
                 .or_else(|| run.unrecovered(excuse))
                 .or_else(|| run.declined_function())
                 .or_else(|| run.abandoned_keys())
+                .or_else(|| run.failing_case().filter(|_| excuse.is_none()))
                 .or_else(|| run.stalled_shard(true))
                 .or_else(|| run.stalled_shard(false))
                 .map_or(Self::Unremarkable, |why| Self::Doubtful {
@@ -242,10 +245,20 @@ impl<'a> Healed<'a> {
         self.stall(&writes, |write| write.outcome() == Outcome::Ok)
     }
 
+    /// Whether `stall` has lasted for the whole recovery limit, and its refusals cannot be correct. `is_partial` is true
+    /// if other nodes still serve requests.
+    fn is_stuck(&self, stall: &Stall<'_>, is_partial: bool) -> bool {
+        stall.counted_ms >= self.measured.recovery_limit_ms
+            && self
+                .reason_to_refuse(stall.last, stall.since, is_partial)
+                .is_none()
+    }
+
     /// The finding, if no node has acknowledged a write within the recovery limit.
     fn stalled_cluster(&self) -> Option<Incident> {
-        let stall =
-            (self.stalled_writes()).filter(|stall| stall.counted_ms >= self.measured.recovery_limit_ms)?;
+        let stall = self
+            .stalled_writes()
+            .filter(|stall| self.is_stuck(stall, false))?;
         Some(self.incident(&stall, None, "no node acknowledged a write"))
     }
 
@@ -263,7 +276,7 @@ impl<'a> Healed<'a> {
             is_served(operation) || has_server && operation.error().is_some_and(is_elsewhere)
         };
         let all: Vec<_> = self.history.operations().collect();
-        let is_long = |stall: &Stall<'_>| stall.counted_ms >= self.measured.recovery_limit_ms;
+        let is_long = |stall: &Stall<'_>| self.is_stuck(stall, has_server);
         if !has_server {
             return Some(self.incident(
                 &self.stall(&all, progress).filter(is_long)?,
@@ -575,6 +588,34 @@ mod tests {
         assert_eq!(with_failing("n2", "set", "503", 44, &[]), "");
         let note = json!({"event": "unrecovered", "node": "n2", "function": "set", "lasted_ms": 41_000});
         assert_eq!(with_failing("n2", "set", "503", 44, &[(44, note)]), "doubt");
+    }
+
+    #[test]
+    fn quota_that_fills_after_the_recovery_is_a_doubt() {
+        let full = [30, 60, 90].map(|at| (at, "n1", "set", Some("507 full")));
+        assert_eq!(after_kill(&[], &full), NO_RECOVERY);
+        let recovered = [(5, "n1", "set", None)];
+        assert_eq!(after_kill(&[], &[&recovered[..], &full].concat()), "doubt");
+    }
+
+    #[test]
+    fn node_that_refuses_as_its_successor_once_did_is_a_doubt() {
+        let kill = json!({"fault": "kill", "target": "all"});
+        let over = [(70, json!({"event": "load-over", "cut_short": null}))];
+        let deposed = |first, later| {
+            let mut all: Vec<Did> = vec![(1, "n1", "set", None), (1, "n1", "get", None)];
+            all.extend(["get", "set"].map(|f| (1, "n2", f, Some(first))));
+            for at in [4, 30, 69, 71] {
+                all.extend(["get", "set"].map(|f| (at, "n2", f, None)));
+                all.extend(["get", "set"].map(|f| (at, "n1", f, Some(later))));
+            }
+            check(&kill, &over, &all)
+        };
+        assert_eq!(deposed("503 n2 is a standby", "503 n1 is a standby"), "doubt");
+        assert_eq!(
+            deposed("503 n2 is a standby", "503 the log is corrupt"),
+            "No recovery of n1 after the faults were healed"
+        );
     }
 
     #[test]

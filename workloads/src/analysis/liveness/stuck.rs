@@ -1,13 +1,13 @@
 //! Finds and describes the functions that have stopped working in a history, at one node or at all nodes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use checker::history::{History, Nanos, Operation, Outcome};
 use nemesis::effect::ProcessChange;
 
 use super::evidence::{Evidence, Function, Missing, Reply, Request, Scope};
-use super::{FEWEST_FAILURES, Healed, tracked_key};
-use crate::analysis::events::Entry;
+use super::{FEWEST_FAILURES, Healed, notes, tracked_key};
+use crate::analysis::events::{Entry, Note};
 use crate::analysis::faults::{FaultLog, Interval};
 use crate::analysis::incident::{Incident, is_write, node_of};
 use crate::analysis::numbers::seconds;
@@ -56,14 +56,14 @@ pub(super) fn requests(history: &History) -> Vec<(Request<'_>, Operation<'_>)> {
     requests
 }
 
-/// Replays the requests and faults, and returns the recovery conditions that are unmet at the end. Failures after
+/// Replays the requests and faults, and returns what they show about recovery. Failures after
 /// `load_end` are ignored: the final reads retry every request that fails, so a few failing requests would be counted
 /// many times.
-fn missing<'a>(
+pub(super) fn replay<'a>(
     requests: impl Iterator<Item = Request<'a>>,
     faults: &[&Interval],
     load_end: Nanos,
-) -> Vec<Missing<'a>> {
+) -> Evidence<'a> {
     let edges = |it: &&Interval| {
         [
             (it.record.from_ns, false),
@@ -84,7 +84,32 @@ fn missing<'a>(
         }
         request.inspect(|request| evidence.add(request));
     }
-    evidence.missing(Nanos(u64::MAX))
+    evidence
+}
+
+/// The last request that failed for `missing`.
+fn last_of<'a>(missing: &Missing<'_>, requests: &[(Request<'_>, Operation<'a>)]) -> Option<Operation<'a>> {
+    let last = requests.iter().rfind(|(it, _)| (it.from, it.to) == missing.last);
+    last.map(|(_, operation)| *operation)
+}
+
+/// Whether some key has failed, since its last success, at every node that serves the function of `stuck`. Otherwise a
+/// node that was not asked may own the keys.
+fn was_tried_everywhere(stuck: &Missing<'_>, requests: &[(Request<'_>, Operation<'_>)]) -> bool {
+    let (mut servers, mut asked) = (BTreeSet::new(), BTreeMap::<_, BTreeSet<_>>::new());
+    let later = requests
+        .iter()
+        .map(|(it, _)| it)
+        .filter(|it| it.from >= stuck.since);
+    for request in later.filter(|it| it.function == stuck.function) {
+        if request.reply == Reply::Success {
+            servers.insert(request.node);
+            asked.remove(&request.key);
+        } else if request.key.is_some() && matches!(request.reply, Reply::Failure | Reply::Redirect) {
+            asked.entry(request.key).or_default().insert(request.node);
+        }
+    }
+    asked.values().any(|nodes| nodes.is_superset(&servers))
 }
 
 /// Returns the time and a description of the first fault to end after `worked`, such as `it restarted at 4.2 s`. In the
@@ -111,7 +136,8 @@ impl Healed<'_> {
     pub(super) fn signature(&self, load_end: Nanos) -> Signature {
         let (log, requests) = (fault_log(self.history), requests(self.history));
         let faults = Vec::from_iter(log.intervals().iter().filter(|it| it.record.applied));
-        let missing = missing(requests.iter().map(|(request, _)| *request), &faults, load_end);
+        let evidence = replay(requests.iter().map(|(request, _)| *request), &faults, load_end);
+        let missing = evidence.missing(Nanos(u64::MAX));
         let is_stuck = |it: &&Missing<'_>| {
             it.failures >= FEWEST_FAILURES
                 && 2 * self.counted_ms(it.since, it.last.0) >= self.measured.recovery_limit_ms
@@ -175,15 +201,53 @@ impl Healed<'_> {
         Some(Incident::new(IncidentKind::NoRecovery, headline, sentence, facts).with_stuck([node]))
     }
 
+    /// The recovery conditions whose requests have kept failing for the whole recovery limit.
+    fn overdue<'a>(
+        &self,
+        requests: &[(Request<'a>, Operation<'_>)],
+        faults: &[&Interval],
+        load_end: Nanos,
+    ) -> Vec<Missing<'a>> {
+        let evidence = replay(requests.iter().map(|(request, _)| *request), faults, load_end);
+        // The history omits most redirects that a client has followed. If there are any, only the runner knows whether
+        // a key kept failing at one node.
+        let is_complete = requests.iter().all(|(it, _)| it.reply != Reply::Redirect)
+            || notes(self.history).any(|(_, note)| matches!(note, Note::Unrecovered { .. }));
+        let mut missing = evidence.missing(Nanos(u64::MAX));
+        missing.retain(|it| {
+            it.failures >= FEWEST_FAILURES
+                && self.counted_ms(it.since, it.last.0) >= self.measured.recovery_limit_ms
+                && match it.scope {
+                    Scope::Keys => was_tried_everywhere(it, requests),
+                    Scope::KeysAtNode => is_complete,
+                    _ => true,
+                }
+        });
+        missing
+    }
+
+    /// Why the store may be right to refuse the requests of `missing`.
+    fn reason_for(&self, missing: &Missing<'_>, requests: &[(Request<'_>, Operation<'_>)]) -> Option<String> {
+        let is_of_node = matches!(missing.scope, Scope::Node | Scope::FunctionAtNode);
+        self.reason_to_refuse(last_of(missing, requests)?, missing.since, is_of_node)
+    }
+
+    /// Why the run is inconclusive, if a function has kept failing with a refusal that may be correct.
+    pub(super) fn lasting_refusal(&self, load_end: Nanos) -> Option<String> {
+        let (log, requests) = (fault_log(self.history), requests(self.history));
+        let faults = Vec::from_iter(log.intervals().iter().filter(|it| it.record.applied));
+        let overdue = self.overdue(&requests, &faults, load_end);
+        overdue.iter().find_map(|it| self.reason_for(it, &requests))
+    }
+
     /// Returns a finding if a function has kept failing for the whole recovery limit, at a node or on keys where it is
     /// required to work.
     pub(super) fn stuck_function(&self, load_end: Nanos) -> Option<Incident> {
         let (log, requests) = (fault_log(self.history), requests(self.history));
         let faults = Vec::from_iter(log.intervals().iter().filter(|it| it.record.applied));
-        let mut stuck = missing(requests.iter().map(|(request, _)| *request), &faults, load_end);
+        let mut stuck = self.overdue(&requests, &faults, load_end);
+        stuck.retain(|it| self.reason_for(it, &requests).is_none());
         let counted_ms = |it: &Missing<'_>| self.counted_ms(it.since, it.last.0);
-        stuck
-            .retain(|it| it.failures >= FEWEST_FAILURES && counted_ms(it) >= self.measured.recovery_limit_ms);
         let first = *stuck
             .iter()
             .min_by_key(|it| (it.scope.is_of_keys(), it.scope == Scope::KeysAtNode, it.since))?;

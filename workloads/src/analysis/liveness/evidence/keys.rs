@@ -26,9 +26,9 @@ pub(crate) fn blames_value(error: &str) -> bool {
     matches!(reply_status(error), Some((413 | 414 | 422 | 431, _)))
 }
 
-/// Whether `error` has a status that a correct store may return for good when a key has used up its quota.
+/// Whether `error` is one that a correct store may return for good when a quota is used up.
 pub(crate) fn may_be_quota(error: &str) -> bool {
-    matches!(reply_status(error), Some((429 | 507, _)))
+    matches!(reply_status(error), Some((429 | 507, _))) || error.to_lowercase().contains("quota")
 }
 
 /// Returns a hash of `key`, or `None` if the outcome of this request does not show whether the key is available.
@@ -68,7 +68,7 @@ fn hash(value: impl Hash) -> u64 {
 pub(super) struct FirstFailures {
     requests: u32,
     failures: u32,
-    /// Whether a request was redirected, or failed in a way that is not tracked by key.
+    /// Whether a request failed in a way that is not tracked by key.
     has_refusal: bool,
     /// The number of failures of each (key, node) pair that failed then, and has not succeeded since.
     unrecovered: BTreeMap<(u64, usize), u32>,
@@ -89,12 +89,13 @@ impl FirstFailures {
                 self.failures += 1;
                 *self.unrecovered.entry((key, request.node)).or_default() += 1;
             }
-            (Reply::Failure | Reply::Redirect, _) => self.has_refusal |= is_first,
+            (Reply::Redirect, Some(key)) => _ = self.unrecovered.remove(&(key, request.node)),
+            (Reply::Failure, _) => self.has_refusal |= is_first,
             _ => {}
         }
     }
 
-    /// Whether every node serves every key. A few stray errors are allowed, if those keys later worked at those nodes.
+    /// Whether every node serves or redirects every key. A few stray errors are allowed, if those keys later worked at those nodes.
     /// So are many, if they are scattered.
     pub(super) fn is_uniform(&self) -> bool {
         let has_few_failures = self.unrecovered.is_empty() && 10 * self.failures <= self.requests;

@@ -5,8 +5,8 @@
 //! 2. Each node that ever served a read or redirected a client must respond again.
 //! 3. A function that every node serves must succeed at each node again. A redirect suffices if (1) holds. The same goes
 //!    for several nodes that served a function side by side before the first fault, while the others refuse it.
-//! 4. No function may keep failing on some keys, while requests succeed on others. If every node served every key
-//!    before the first fault, this also holds for each node by itself.
+//! 4. No function may keep failing on some keys, while requests succeed on others. If every node served or
+//!    redirected every key before the first fault, this also holds for each node by itself.
 //!
 //! The runner updates this evidence during the load to decide what to wait for. The analysis rebuilds it from the
 //! history.
@@ -76,7 +76,7 @@ impl Reply {
 }
 
 /// Whether an error means that the node was unavailable: HTTP status 408, 429 or 500 and above, or a connection error.
-fn is_unavailable(error: &str) -> bool {
+pub(super) fn is_unavailable(error: &str) -> bool {
     match reply_status(error) {
         Some((status, _)) => matches!(status, 408 | 429 | 500..),
         None => ["connection", "os error", "errno", "not running"]
@@ -223,6 +223,11 @@ impl Missing<'_> {
         self.scope != Scope::Function
     }
 
+    /// Whether the problem is that some keys succeed at no node.
+    pub(crate) fn is_of_keys_everywhere(&self) -> bool {
+        self.scope == Scope::Keys
+    }
+
     /// Describes the failing requests for a message, such as `cas` or `set of some keys`.
     pub(crate) fn requests(&self) -> String {
         let keys = if self.scope.is_of_keys() {
@@ -346,17 +351,26 @@ impl<'a> Evidence<'a> {
             ..*request
         };
         self.keys.add(Scope::Keys, &anywhere, node_works);
-        if self.first_failures[kind].is_uniform() {
-            let keys = self.node_keys.entry(request.node).or_default();
-            keys.add(Scope::KeysAtNode, request, node_works);
-        }
         pair.service.add(request, reply);
-        let response = if reply == Reply::Redirect {
-            Reply::Success
-        } else {
-            reply
+        let as_response = |reply| match reply {
+            Reply::Redirect => Reply::Success,
+            reply => reply,
         };
-        pair.response.add(request, response);
+        pair.response.add(request, as_response(reply));
+        if self.first_failures[kind].is_uniform() {
+            let response = Request {
+                reply: as_response(request.reply),
+                ..*request
+            };
+            let node_responds = node_works || pair.has_redirected && pair.response.worked.is_some();
+            let keys = self.node_keys.entry(request.node).or_default();
+            keys.add(Scope::KeysAtNode, &response, node_responds);
+        }
+    }
+
+    /// Whether every node serves or redirects every key, for writes or else for reads.
+    pub(super) fn is_uniform(&self, writes: bool) -> bool {
+        self.first_failures[usize::from(writes)].is_uniform()
     }
 
     /// Returns the request's reply. A decline becomes a failure if this node has declined many times while other nodes
@@ -652,7 +666,7 @@ mod tests {
             "one key is always refused"
         );
         assert_eq!(
-            after(&format!("2set+d {flaky}")),
+            after(&format!("2set-d {flaky}")),
             "",
             "no key succeeded at every node"
         );
@@ -696,6 +710,17 @@ mod tests {
         let is_tracked = |f, is_own| tracked_key(f, is_own, "k", Some("shard offline"), true).is_some();
         assert!(is_tracked("get", false) && is_tracked("cas", false));
         assert!(!is_tracked("append", false) && !is_tracked("set", true));
+    }
+
+    #[test]
+    fn redirects_of_other_keys_do_not_hide_a_key_that_fails_at_a_node() {
+        let after = |rest: &str| {
+            missing(&format!(
+                "0set+a 1set>a 1set+b kill heal 0set+a 1set>a {rest} 1set>a"
+            ))
+        };
+        assert_eq!(after("1set-b 0set+b"), "1set");
+        assert_eq!(after("1set-b 0set+b 1set>b"), "");
     }
 
     #[test]
