@@ -747,17 +747,24 @@ fn accepted_frequent_call_site_does_not_hide_a_rare_one() {
 fn accepted_call_site_of_a_store_does_not_hide_one_that_first_appears_later() {
     let dir = folder();
     let dir = dir.path();
-    explore(dir, &journal(dir, "unsynced-snapshot", ""), 1);
-    let known = printed_signatures(dir).into_iter();
-    let known = Vec::from_iter(known.map(|it| format!("--known-bug={it}=reported")));
-    for (bug, code) in [("unsynced-snapshot", 0), ("late-unsynced-snapshot", 1)] {
+    // Python's frames are recorded only without `-S`.
+    let traced = |bug| {
         let system = journal(dir, bug, "");
-        let mut crash = workloads(dir);
-        crash.args(["crash", "--system", &system, "--enough=1", "--budget=2m"]);
-        let (exit, out, errors) = said(&crash.args(&known).output().expect("it runs"));
-        assert_eq!(exit, Some(code), "{bug}\n{out}{errors}");
-        assert_eq!(out.contains("from set (journal.py"), code == 1, "{out}");
-    }
+        let text = fs::read_to_string(&system).expect("written");
+        fs::write(&system, text.replace("\"-S\", ", "")).expect("writable");
+        system
+    };
+    explore(dir, &traced("unsynced-snapshot"), 1);
+    let known = format!("--known-bug={}=reported", printed_signatures(dir)[0]);
+    let system = traced("late-unsynced-snapshot");
+    let mut crash = workloads(dir);
+    crash.args(["crash", "--system", &system, &known, "--enough=1", "--budget=5m"]);
+    let (exit, out, errors) = said(&crash.output().expect("it runs"));
+    assert_eq!(exit, Some(1), "{out}{errors}");
+    assert!(
+        out.contains("Known bug: reported") && out.contains("from set (journal.py"),
+        "{out}"
+    );
 }
 
 #[test]

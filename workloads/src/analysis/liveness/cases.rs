@@ -3,16 +3,20 @@
 //!
 //! The load cannot repeat such a case at will, so the run cannot prove that it is stuck, and is inconclusive.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use checker::history::{Nanos, Operation, Outcome, Value};
 
 use super::Healed;
 use super::abandoned::{Calm, MANY_FAILURES};
 use super::evidence::{Reply, Request};
+use super::refusals::refusal;
 use super::stuck::requests;
 use crate::analysis::incident::node_of;
 use crate::record::notation::IS_WRITE;
+
+/// Retries change the mix of cases for a while, so this factor is far above what chance alone would need.
+const OVERDUE: usize = 24;
 
 /// What a request shows about one case of its function.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,7 +42,7 @@ struct Gap {
 ///
 /// The failures must be more than twice as many as in the longest series in the other cases, so that a flaky store is
 /// not suspected. If `is_guessed`, a failure may belong to any case. The case must then also have been absent for
-/// `MANY_FAILURES` times as long as usual.
+/// `OVERDUE` times as long as usual.
 fn lost_case(signs: &[(Sign, usize)], is_guessed: bool) -> Option<usize> {
     let others = signs.split(|(sign, _)| *sign == Sign::OtherWorks);
     let series = others.map(|it| it.iter().filter(|(sign, _)| *sign == Sign::OtherFails).count());
@@ -51,8 +55,7 @@ fn lost_case(signs: &[(Sign, usize)], is_guessed: bool) -> Option<usize> {
             Sign::OtherWorks => gap.other_successes += 1,
             Sign::OtherFails => {}
             Sign::Works => {
-                let is_overdue =
-                    gap.other_successes * successes >= MANY_FAILURES * other_successes.max(successes);
+                let is_overdue = gap.other_successes * successes >= OVERDUE * other_successes.max(successes);
                 let is_lost = successes > 0 && gap.failures >= needed && (is_overdue || !is_guessed);
                 if let Some((last, _)) = gap
                     .last
@@ -95,6 +98,11 @@ impl Healed<'_> {
         let calm = Calm::new(self.history, &requests);
         requests.retain(|(it, operation)| it.key.is_some() && operation.said(IS_WRITE).is_none());
         requests.sort_by_key(|(it, _)| it.from);
+        // An error that the store also gave before the first fault says nothing about a case.
+        let first = requests
+            .iter()
+            .filter(|(it, _)| it.reply == Reply::Failure && calm.faults_begun(it.to) == 0);
+        let usual = HashSet::<_>::from_iter(first.map(|(_, operation)| refusal(*operation)));
         // The signs and operations of each function and case, at all nodes together and at each one.
         let mut cases = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
         for ((request, operation), is_absent) in requests.iter().zip(absences(&requests)) {
@@ -103,6 +111,7 @@ impl Healed<'_> {
                 continue;
             }
             let is_case = match (f, has_failed) {
+                (_, true) if usual.contains(&refusal(*operation)) => false,
                 ("cas", true) => true,
                 ("cas", false) => request.reply == Reply::Answer,
                 ("get", false) => operation.output() == Value::Nil,
@@ -173,7 +182,7 @@ mod tests {
 
     #[test]
     fn guessed_case_must_be_absent_for_much_longer_than_usual() {
-        assert!(is_lost(&format!("oocooc|{}", "Coo".repeat(12)), true));
-        assert!(!is_lost(&format!("oocooc|{}", "Co".repeat(12)), true));
+        assert!(is_lost(&format!("oocooc|{}", "Coo".repeat(24)), true));
+        assert!(!is_lost(&format!("oocooc|{}", "Co".repeat(24)), true));
     }
 }

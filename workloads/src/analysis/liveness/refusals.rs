@@ -9,7 +9,7 @@ use crate::analysis::incident::{is_write, node_of};
 use crate::system::is_reply;
 
 /// The error without its digits, which may name a key or a node. `None` unless the node itself refused the request.
-fn refusal(operation: Operation<'_>) -> Option<String> {
+pub(super) fn refusal(operation: Operation<'_>) -> Option<String> {
     let is_refusal =
         |error: &&str| is_reply(error) || operation.outcome() == Outcome::Fail && !is_unavailable(error);
     let error = operation.error().filter(is_refusal)?;

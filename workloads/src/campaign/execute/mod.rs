@@ -27,6 +27,7 @@ use super::job::Job;
 use super::results::{Results, Verdict};
 use super::stop::Stop;
 use crate::config::Settings;
+use crate::finding::Signature;
 use crate::verdict::company::{Demands, Review};
 use crate::verdict::{DoubtKind, Validity};
 use crate::workload::Workload;
@@ -89,11 +90,30 @@ impl Executor<'_> {
         // in progress finish and leave the machine free. The exception is while a run is overdue: the machine
         // will not be free until that run ends, so other runs may use it meanwhile.
         let mut suspects: VecDeque<(Review, Finished, Job, S::Pending)> = VecDeque::new();
+        // The runs that replace one without a verdict, and the signatures that a repetition alone has confirmed.
+        let (mut retries, mut confirmed) = (Vec::new(), Vec::new());
         loop {
             if !(running.is_empty() && suspects.is_empty()) && strategy.is_decided() {
                 left_out += running.len() + suspects.len();
                 pool.cancel(&Vec::from_iter(running.drain(..).map(|(ticket, ..)| ticket)));
                 suspects.drain(..).for_each(|(_, run, ..)| run.discard());
+            }
+            // A cluster may have failed to start by chance. Retry it once beside an overdue run, because the strategy
+            // may need its result to choose any other run.
+            while pool.has_overdue_run()
+                && pool.has_room()
+                && !self.attempts.interrupted()
+                && let Some(place) = suspects.iter().position(|(_, run, job, _)| {
+                    run.may_have_failed_by_chance()
+                        && !retries.contains(&run.ticket)
+                        && self.has_time_for(job)
+                })
+                && let Some((_, first, job, pending)) = suspects.remove(place)
+            {
+                first.discard();
+                let ticket = pool.start(&job)?;
+                retries.push(ticket);
+                running.push((ticket, job, pending));
             }
             while (suspects.is_empty() || pool.has_overdue_run())
                 && pool.has_room()
@@ -116,7 +136,7 @@ impl Executor<'_> {
                     });
                 };
                 let ran = match review {
-                    Review::Confirm => Some(confirm(&mut pool, first, job)?),
+                    Review::Confirm => Some(self.confirm(&mut pool, first, job, &mut confirmed)?),
                     _ => self.repeat(&mut pool, first, &job)?,
                 };
                 ran.map(|ran| strategy.record(pending, ran)).transpose()?;
@@ -134,10 +154,48 @@ impl Executor<'_> {
         }
     }
 
+    fn has_time_for(&self, job: &Job) -> bool {
+        fits(job.estimate, self.deadline.or(job.stop.map(Stop::at)))
+    }
+
+    /// Tries to confirm the findings of `first`, which ran in parallel with other runs, by repeating `job` alone.
+    ///
+    /// Returns the first repetition that is invalid, and adds its signatures to `confirmed`. If there is none, returns
+    /// `first` as unknown. The repetitions run even if the time budget has ended, unless `first` shows only signatures
+    /// that are already confirmed.
+    fn confirm(
+        &self,
+        pool: &mut Pool<'_>,
+        first: Finished,
+        job: Job,
+        confirmed: &mut Vec<Signature>,
+    ) -> Result<Ran> {
+        let signatures = |ran: &Ran| {
+            let findings = ran.results.iter().flat_map(Results::findings);
+            Vec::from_iter(findings.map(|it| it.signature))
+        };
+        if !self.has_time_for(&job) && signatures(&first.ran).iter().all(|it| confirmed.contains(it)) {
+            return Ok(unconfirmed(first.ran));
+        }
+        let job = Job { stop: None, ..job };
+        announce_repetition(&job.label, "failed beside");
+        for _ in 0..CONFIRMATIONS {
+            match pool.run_alone(&job)? {
+                Some(second) if second.ran.verdict() == Verdict::Illegal => {
+                    first.discard();
+                    confirmed.extend(signatures(&second.ran));
+                    return Ok(second.ran);
+                }
+                second => second.into_iter().for_each(Finished::discard),
+            }
+        }
+        Ok(unconfirmed(first.ran))
+    }
+
     /// Repeats `job` alone and returns the new result, which replaces `first`. Returns the result of `first` instead if
     /// the budget has no time for a repetition, and `None` if a signal interrupts the repetition.
     fn repeat(&self, pool: &mut Pool<'_>, first: Finished, job: &Job) -> Result<Option<Ran>> {
-        if !fits(job.estimate, self.deadline.or(job.stop.map(Stop::at))) {
+        if !self.has_time_for(job) {
             return Ok(Some(first.ran));
         }
         announce_repetition(&job.label, "may have been disturbed by");
@@ -152,6 +210,11 @@ impl Executor<'_> {
 }
 
 impl Finished {
+    /// Whether the run has no verdict, although it was neither starved nor able to collide with another run.
+    fn may_have_failed_by_chance(&self) -> bool {
+        self.ran.results.is_none() && !self.company.is_starved && !self.company.may_collide
+    }
+
     /// Decides whether to accept this run, which used the settings `config`, or to repeat it alone. Set `must_pass` if
     /// any inconclusive run prevents the command from passing.
     pub(crate) fn review(&self, config: &Settings, must_pass: bool) -> Review {
@@ -187,23 +250,8 @@ pub(crate) fn announce_repetition(label: &str, what: &str) {
     nemesis::say!("{:11}{label}: {what} other runs; repeating it alone", "");
 }
 
-/// Tries to confirm the findings of `first`, which ran in parallel with other runs, by repeating `job` alone.
-///
-/// Returns the first repetition that is invalid. If there is none, returns `first` with its findings removed and its
-/// verdict changed to unknown. The repetitions run even if the time budget has ended.
-fn confirm(pool: &mut Pool<'_>, first: Finished, job: Job) -> Result<Ran> {
-    let job = Job { stop: None, ..job };
-    announce_repetition(&job.label, "failed beside");
-    for _ in 0..CONFIRMATIONS {
-        match pool.run_alone(&job)? {
-            Some(second) if second.ran.verdict() == Verdict::Illegal => {
-                first.discard();
-                return Ok(second.ran);
-            }
-            second => second.into_iter().for_each(Finished::discard),
-        }
-    }
-    let mut ran = first.ran;
+/// Removes the findings of `ran`, and changes its verdict to unknown.
+fn unconfirmed(mut ran: Ran) -> Ran {
     let results = ran.results.get_or_insert_default();
     let message = format!(
         "it failed beside other runs, but no repetition alone confirmed that; try `workloads replay` on it, or --jobs 1. \
@@ -214,7 +262,7 @@ fn confirm(pool: &mut Pool<'_>, first: Finished, job: Job) -> Result<Ran> {
     (results.valid, results.findings) = (Validity::Unknown, Vec::new());
     (results.doubts, results.sentence) = (vec![message.clone()], message);
     ran.code = Some(results.assessment().grade().exit_code().into());
-    Ok(ran)
+    ran
 }
 
 /// Whether a run that takes `estimate` would end before the deadline.

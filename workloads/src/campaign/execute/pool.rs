@@ -39,6 +39,7 @@ pub(crate) struct Finished {
     pub(crate) ran: Ran,
     pub(crate) company: Company,
     pub(crate) at: Instant,
+    pub(super) ticket: Ticket,
     store: PathBuf,
 }
 
@@ -228,6 +229,7 @@ impl<'a> Pool<'a> {
                     may_collide: self.limit.may_collide,
                 },
                 at,
+                ticket,
                 store: run.links.store.clone(),
             };
             if is_interrupted && finished.ran.verdict() != Verdict::Illegal {

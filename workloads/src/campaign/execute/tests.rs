@@ -172,3 +172,33 @@ fn runs_keep_starting_while_a_repetition_waits_for_an_overdue_run() {
         [("overdue", 0), ("stalled", 1), ("third", 0)]
     );
 }
+
+#[test]
+fn run_that_did_not_start_is_retried_beside_an_overdue_run() {
+    let flaky = "[ -e $store/failed ] || { touch $store/failed; await began-overdue; exit 255; }; touch $store/retried";
+    let runs = [("flaky", flaky, 0), ("overdue", "await retried", 0)];
+    assert_eq!(execute(2, &runs).0, [("flaky", 0), ("overdue", 0)]);
+}
+
+#[test]
+fn confirmed_finding_is_not_confirmed_again_after_the_budget() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let executor = Executor {
+        attempts: &program(folder.path(), SCRIPT),
+        store: &folder.path().join("runs"),
+        deadline: Some(Instant::now()),
+    };
+    let (mut pool, mut confirmed) = (Pool::new(executor, exactly(1)), Vec::new());
+    let codes = ["no-recovery", "no-recovery", "crash"].map(|finding| {
+        let job = Job {
+            arguments: vec![format!("code=1; finding={finding}"), finding.to_owned()],
+            estimate: Duration::from_secs(1),
+            timeout: Duration::from_secs(100),
+            ..Job::default()
+        };
+        let first = pool.run_alone(&job).expect("it runs").expect("no signal");
+        let ran = executor.confirm(&mut pool, first, job, &mut confirmed);
+        ran.expect("it runs").code
+    });
+    assert_eq!(codes, [Some(1), Some(2), Some(1)]);
+}
