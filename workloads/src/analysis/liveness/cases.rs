@@ -14,9 +14,13 @@ use super::refusals::refusal;
 use super::stuck::requests;
 use crate::analysis::incident::node_of;
 use crate::record::notation::IS_WRITE;
+use crate::system::{is_reply, reply_status};
 
 /// Retries change the mix of cases for a while, so this factor is far above what chance alone would need.
 const OVERDUE: usize = 24;
+/// The usual gap between two mismatches counts as at least this many successes, because mismatches are frequent only
+/// while clients contend.
+const SHORTEST_GAP: usize = 4;
 
 /// What a request shows about one case of its function.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,11 +55,14 @@ fn lost_case(signs: &[(Sign, usize)], is_guessed: bool) -> Option<usize> {
     let end = (Sign::Works, usize::MAX);
     for (index, &(sign, period)) in signs.iter().chain([&end]).enumerate() {
         match sign {
+            // A burst of failures may be an outage of the whole node, so it counts once.
+            Sign::Fails if is_guessed && index > 0 && signs[index - 1].0 != Sign::OtherWorks => {}
             Sign::Fails => (gap.failures, gap.last) = (gap.failures + 1, Some((index, period))),
             Sign::OtherWorks => gap.other_successes += 1,
             Sign::OtherFails => {}
             Sign::Works => {
-                let is_overdue = gap.other_successes * successes >= OVERDUE * other_successes.max(successes);
+                let is_overdue = gap.other_successes * successes
+                    >= OVERDUE * other_successes.max(SHORTEST_GAP * successes);
                 let is_lost = successes > 0 && gap.failures >= needed && (is_overdue || !is_guessed);
                 if let Some((last, _)) = gap
                     .last
@@ -82,7 +89,7 @@ fn absences(requests: &[(Request<'_>, Operation<'_>)]) -> Vec<bool> {
             let is_deleted = is_alone && operation.f() == "delete" && operation.outcome() == Outcome::Ok;
             let end = before.map_or(request.to, |(end, _)| end.max(request.to));
             // An error status probably means that the write had no effect.
-            if request.reply != Reply::Failure || !operation.error().is_some_and(crate::system::is_reply) {
+            if request.reply != Reply::Failure || !operation.error().is_some_and(is_reply) {
                 written.insert(request.key, (end, is_deleted));
             }
         }
@@ -98,11 +105,16 @@ impl Healed<'_> {
         let calm = Calm::new(self.history, &requests);
         requests.retain(|(it, operation)| it.key.is_some() && operation.said(IS_WRITE).is_none());
         requests.sort_by_key(|(it, _)| it.from);
-        // An error that the store also gave before the first fault says nothing about a case.
+        // Timeouts, broken connections and errors that also occurred before the first fault say nothing about a case.
         let first = requests
             .iter()
             .filter(|(it, _)| it.reply == Reply::Failure && calm.faults_begun(it.to) == 0);
-        let usual = HashSet::<_>::from_iter(first.map(|(_, operation)| refusal(*operation)));
+        let usual = HashSet::<_>::from_iter(first.filter_map(|(_, operation)| refusal(*operation)));
+        // A cas that consists of a read and a write may fail after a successful read, instead of mismatching.
+        let hides_mismatches = requests.iter().any(|(it, operation)| {
+            let status = operation.error().and_then(reply_status);
+            it.function.name == "cas" && it.reply == Reply::Failure && matches!(status, Some((..300, _)))
+        });
         // The signs and operations of each function and case, at all nodes together and at each one.
         let mut cases = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
         for ((request, operation), is_absent) in requests.iter().zip(absences(&requests)) {
@@ -111,8 +123,8 @@ impl Healed<'_> {
                 continue;
             }
             let is_case = match (f, has_failed) {
-                (_, true) if usual.contains(&refusal(*operation)) => false,
-                ("cas", true) => true,
+                (_, true) if refusal(*operation).is_none_or(|it| usual.contains(&it)) => false,
+                ("cas", true) => !hides_mismatches,
                 ("cas", false) => request.reply == Reply::Answer,
                 ("get", false) => operation.output() == Value::Nil,
                 _ => is_absent,
@@ -182,7 +194,9 @@ mod tests {
 
     #[test]
     fn guessed_case_must_be_absent_for_much_longer_than_usual() {
-        assert!(is_lost(&format!("oocooc|{}", "Coo".repeat(24)), true));
-        assert!(!is_lost(&format!("oocooc|{}", "Co".repeat(24)), true));
+        assert!(is_lost(&format!("oocooc|{}", "Coooo".repeat(24)), true));
+        let burst = "C".repeat(24) + &"o".repeat(96);
+        assert!(!is_lost(&format!("oocooc|o{burst}"), true));
+        assert!(!is_lost(&format!("oocooc|{}", "Cooo".repeat(24)), true));
     }
 }
