@@ -9,10 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use checker::history::{History, Nanos, Operation};
 
 use super::evidence::{Function, Reply, Request, blames_value, may_be_quota};
+use super::refusals::refusal;
 use super::stuck::{fault_log, requests};
 use super::{FEWEST_FAILURES, Healed, tracked_key};
 use crate::analysis::incident::node_of;
 use crate::record::notation::IS_WRITE;
+use crate::system::is_reply;
 
 /// The run is inconclusive only if the suspicious keys have at least this many failures in all.
 pub(super) const MANY_FAILURES: usize = 12;
@@ -115,22 +117,33 @@ impl Healed<'_> {
         self.suspicious_keys(false).or_else(|| self.suspicious_keys(true))
     }
 
-    /// With `is_per_node`, a key recovers only at the node where it succeeds. That view is used only if no request failed
-    /// before the first fault, because the nodes of a sharded store rightly refuse some keys.
+    /// With `is_per_node`, a key recovers only at the node where it succeeds. The nodes of a sharded store rightly refuse
+    /// some keys, so that view ignores the errors that occurred before the first fault. If those were frequent, the
+    /// recovery conditions do not track keys by node, so it counts every other error status.
     fn suspicious_keys(&self, is_per_node: bool) -> Option<String> {
         let requests = requests(self.history);
         let calm = Calm::new(self.history, &requests);
+        let first = &requests[..requests.partition_point(|(it, _)| calm.faults_begun(it.to) == 0)];
+        let failed = first.iter().filter(|(it, _)| it.reply == Reply::Failure);
+        let usual = BTreeSet::from_iter(failed.clone().map(|(_, operation)| refusal(*operation)));
+        let may_be_sharded = is_per_node && 20 * failed.count() > first.len();
         let (mut targets, mut attempts, mut operations) = (BTreeMap::new(), Vec::new(), Vec::new());
         for (request, operation) in &requests {
             let (period, Some(key)) = (calm.period_of(request), operation.key()) else {
                 continue;
             };
-            if is_per_node && period == Some(0) && matches!(request.reply, Reply::Failure | Reply::Redirect) {
-                return None;
-            }
             let node = is_per_node.then_some(request.node);
-            let has_failed = is_undecided(request, *operation) && calm.was_served_around(request);
-            if has_failed || matches!(request.reply, Reply::Success | Reply::Answer | Reply::Decline) {
+            let has_status = request.key.is_some() && operation.error().is_some_and(is_reply);
+            let is_suspect = is_undecided(request, *operation)
+                || may_be_sharded && has_status && request.reply == Reply::Failure;
+            let has_failed = is_suspect
+                && !(is_per_node && usual.contains(&refusal(*operation)))
+                && calm.was_served_around(request);
+            let has_moved = is_per_node && request.reply == Reply::Redirect;
+            if has_failed
+                || has_moved
+                || matches!(request.reply, Reply::Success | Reply::Answer | Reply::Decline)
+            {
                 let next = targets.len();
                 attempts.push(Attempt {
                     target: *targets.entry((request.function, key, node)).or_insert(next),
