@@ -72,6 +72,8 @@ pub(super) struct FirstFailures {
     has_refusal: bool,
     /// The number of failures of each (key, node) pair that failed then, and has not succeeded since.
     unrecovered: BTreeMap<(u64, usize), u32>,
+    /// The hashes of the functions that failed then. Other functions may work everywhere although these are sharded.
+    failed: HashSet<u64>,
     spread: Spread,
 }
 
@@ -81,12 +83,13 @@ impl FirstFailures {
         self.requests += u32::from(is_first);
         self.spread.nodes.insert(request.node);
         match (reply, request.key) {
-            (Reply::Success, Some(key)) => {
+            (Reply::Success, Some(key)) if self.failed.contains(&hash(request.function.name)) => {
                 self.unrecovered.remove(&(key, request.node));
                 self.spread.add(key, request.node);
             }
             (Reply::Failure, Some(key)) if is_first => {
                 self.failures += 1;
+                self.failed.insert(hash(request.function.name));
                 *self.unrecovered.entry((key, request.node)).or_default() += 1;
             }
             (Reply::Redirect, Some(key)) => _ = self.unrecovered.remove(&(key, request.node)),
