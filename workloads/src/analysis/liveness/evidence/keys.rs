@@ -189,10 +189,6 @@ impl Redirects {
 pub(super) struct KeyViews<'a> {
     /// Indexed by view, and then by whether the requests write.
     views: [[Keys<'a>; 2]; 2],
-    /// For each view, whether it had an outage before the first fault. Such a view reports no failures for the rest of
-    /// the run, because its keys fail even without faults. The views are switched off separately, because a function
-    /// may always fail on some keys that the other functions can use.
-    is_off: [bool; 2],
 }
 
 impl<'a> KeyViews<'a> {
@@ -205,21 +201,21 @@ impl<'a> KeyViews<'a> {
         }
     }
 
-    /// Forgets the outcomes of the period that has ended. `is_first` is true for the period before the first fault.
+    /// Forgets the failures of the period that has ended. `is_first` is true for the period before the first fault.
     pub(super) fn end_period(&mut self, is_first: bool) {
-        for (view, is_off) in std::mem::take(&mut self.views).iter().zip(&mut self.is_off) {
-            *is_off |= is_first && view.iter().any(|keys| keys.outage.is_some());
+        for keys in self.views.iter_mut().flatten() {
+            keys.end_period(is_first);
         }
     }
 
     /// Returns the series of failures that had begun by `checkpoint`. See [`Keys::missing`].
     pub(super) fn missing(&self, checkpoint: Nanos) -> impl Iterator<Item = Missing<'a>> {
-        let views = self.views.iter().zip(self.is_off).filter(|(_, is_off)| !is_off);
-        views.flat_map(move |(view, _)| view.iter().flat_map(move |keys| keys.missing(checkpoint)))
+        (self.views.iter().flatten()).flat_map(move |keys| keys.missing(checkpoint))
     }
 }
 
-/// Per-key outcomes of either the reads or the writes in one fault-free period, at one node or across all nodes.
+/// Per-key outcomes of either the reads or the writes, at one node or across all nodes. All fields except `has_worked`
+/// and `never_worked` describe the current fault-free period.
 #[derive(Debug, Default)]
 struct Keys<'a> {
     requests: u32,
@@ -232,6 +228,11 @@ struct Keys<'a> {
     outage: Option<Failing<'a>>,
     /// The keys whose last request failed, except those that the load no longer uses (see `REPLACED_AFTER`).
     failing: BTreeMap<u64, Failing<'a>>,
+    /// The keys that have succeeded in any fault-free period.
+    has_worked: HashSet<u64>,
+    /// The keys that kept failing before the first fault, and have not succeeded since. While there are any, the store
+    /// may reject some keys by design, so only the keys in `has_worked` are required to work.
+    never_worked: HashSet<u64>,
 }
 
 /// A series of failures with no success in between.
@@ -264,6 +265,8 @@ impl<'a> Keys<'a> {
             Reply::Success => {
                 self.last_success = request.to;
                 self.served.insert(key);
+                self.has_worked.insert(key);
+                self.never_worked.remove(&key);
                 self.failing.remove(&key);
                 // If this key had only failed until now, the system is flaky or recovering, so end the outage. Other
                 // keys that have failed every time do not prolong it: in a flaky system, some do so purely by chance.
@@ -271,7 +274,7 @@ impl<'a> Keys<'a> {
                     self.outage = None;
                 }
             }
-            Reply::Failure if node_works => {
+            Reply::Failure if node_works && self.must_work(key) => {
                 self.failing
                     .insert(key, extended(self.failing.get(&key).copied(), 1));
                 if !self.served.contains(&key) {
@@ -287,6 +290,19 @@ impl<'a> Keys<'a> {
         let is_current = |it: &Failing<'_>| number - it.number <= REPLACED_AFTER;
         self.outage = self.outage.filter(is_current);
         self.failing.retain(|_, it| is_current(it));
+    }
+
+    fn must_work(&self, key: u64) -> bool {
+        self.never_worked.is_empty() || self.has_worked.contains(&key)
+    }
+
+    fn end_period(&mut self, is_first: bool) {
+        let ended = std::mem::take(self);
+        (self.has_worked, self.never_worked) = (ended.has_worked, ended.never_worked);
+        if is_first {
+            let failed = ended.failures.into_iter().filter(|(_, count)| *count >= FAILURES);
+            self.never_worked.extend(failed.map(|(key, _)| key));
+        }
     }
 
     /// Returns the outage and the key that has been failing longest, if they had begun by `checkpoint`. The load

@@ -623,6 +623,19 @@ mod tests {
     }
 
     #[test]
+    fn key_refused_by_a_non_owner_before_the_first_fault_does_not_excuse_other_keys() {
+        let start = "0set+a 0set+b 1set+d 1set-c 1set-c kill heal 0set+a 1set+d";
+        let after = |rest: &str| missing(&format!("{start} {rest} 0set+a 1set+d"));
+        assert_eq!(after("1set-b 0set-b"), "0set", "b worked before");
+        assert_eq!(
+            after("1set-e 0set-e"),
+            "",
+            "the store may reject c and e by design"
+        );
+        assert_eq!(after("0set+c 1set-e 0set-e"), "0set", "c works at its owner");
+    }
+
+    #[test]
     fn function_is_due_on_a_key_that_another_function_still_writes() {
         let after =
             |first: &str, rest: &str| missing(&format!("{first} kill heal 0set+a 0cas+a {rest} 0set+a"));
