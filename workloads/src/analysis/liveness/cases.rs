@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use checker::history::{Nanos, Operation, Outcome, Value};
 
-use super::Healed;
 use super::abandoned::{Calm, MANY_FAILURES};
 use super::evidence::{Reply, Request};
 use super::refusals::refusal;
 use super::stuck::requests;
+use super::{FEWEST_FAILURES, Healed};
 use crate::analysis::incident::node_of;
 use crate::record::notation::IS_WRITE;
 use crate::system::{is_reply, reply_status};
@@ -46,11 +46,12 @@ struct Gap {
 ///
 /// The failures must be more than twice as many as in the longest series in the other cases, so that a flaky store is
 /// not suspected. If `is_guessed`, a failure may belong to any case. The case must then also have been absent for
-/// `OVERDUE` times as long as usual.
+/// `OVERDUE` times as long as usual. Otherwise a few failures suffice, if the case never works again and no other case
+/// ever fails.
 fn lost_case(signs: &[(Sign, usize)], is_guessed: bool) -> Option<usize> {
     let others = signs.split(|(sign, _)| *sign == Sign::OtherWorks);
     let series = others.map(|it| it.iter().filter(|(sign, _)| *sign == Sign::OtherFails).count());
-    let needed = MANY_FAILURES.max(2 * series.max().unwrap_or_default() + 1);
+    let longest = series.max().unwrap_or_default();
     let (mut gap, mut successes, mut other_successes) = (Gap::default(), 0, 0);
     let end = (Sign::Works, usize::MAX);
     for (index, &(sign, period)) in signs.iter().chain([&end]).enumerate() {
@@ -63,6 +64,10 @@ fn lost_case(signs: &[(Sign, usize)], is_guessed: bool) -> Option<usize> {
             Sign::Works => {
                 let is_overdue = gap.other_successes * successes
                     >= OVERDUE * other_successes.max(SHORTEST_GAP * successes);
+                let needed = match index == signs.len() && longest == 0 && !is_guessed {
+                    true => FEWEST_FAILURES as usize,
+                    false => MANY_FAILURES.max(2 * longest + 1),
+                };
                 let is_lost = successes > 0 && gap.failures >= needed && (is_overdue || !is_guessed);
                 if let Some((last, _)) = gap
                     .last
@@ -190,6 +195,13 @@ mod tests {
             !is_lost(&format!("co|OOOOOOo{failing}"), false),
             "the store is flaky"
         );
+    }
+
+    #[test]
+    fn few_failures_suffice_if_the_case_never_works_again_in_a_reliable_store() {
+        assert!(is_lost("co|CoCo|Co", false));
+        assert!(!is_lost("co|CoCoCo|c", false), "it may have been slow to recover");
+        assert!(!is_lost("co|OoCoCoCo", false), "other requests fail too");
     }
 
     #[test]
