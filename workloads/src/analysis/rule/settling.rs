@@ -274,7 +274,9 @@ pub(super) fn explain(
 
 /// Says so if a pass needed the default wait, which the user may not know of.
 pub(super) fn note_on_pass(command: &ProgramCommand, history: &History) -> Option<String> {
-    let rounds = Rounds::of(history).filter(|rounds| rounds.count > 2 && command.settle.is_none())?;
+    // Redirects also repeat a read at one node, so only a changed result shows that the wait was needed.
+    let rounds =
+        Rounds::of(history).filter(|it| it.count > 2 && it.changed.is_some() && command.settle.is_none())?;
     Some(format!(
         "The rule held only after the final reads were repeated for {:.1} s. If the system must not lag, set \
          `settle = \"0s\"` in its [workload] table",
