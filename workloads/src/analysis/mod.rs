@@ -49,7 +49,7 @@ pub(crate) use fates::Backlog;
 pub(crate) use faults::FaultLog;
 pub use faults::FaultRecord;
 pub(crate) use liveness::{
-    Evidence, FEWEST_FAILURES, Function, Missing, NEEDS_REPAIR, Reply, Request, tracked_key,
+    Evidence, FEWEST_FAILURES, Function, Missing, NEEDS_REPAIR, Reply, Request, error_kind, tracked_key,
 };
 pub(crate) use lost_file::disk_losses;
 pub(crate) use numbers::{count, percent};
@@ -63,6 +63,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::system::{is_elsewhere, reply_status};
 use crate::verdict::{Assessment, Doubt, DoubtKind};
 
 /// The field of a history's header that lists the nodes that run the user's own code, if some do not.
@@ -201,8 +202,14 @@ pub(crate) fn shortfalls(conduct: &Conduct, plan: &Plan) -> Vec<Doubt> {
     doubts.extend(never_replaced(conduct).filter(|_| plan.takes_over));
     if conduct.unread > 0 {
         let most = conduct.final_excuses.values().max_by_key(|(_, count)| *count);
+        let advice = match most.and_then(|(error, _)| reply_status(error).filter(|_| !is_elsewhere(error))) {
+            Some((300..400 | 421, _)) => {
+                ". If that means that another node has the key, give it the outcome `elsewhere`"
+            }
+            _ => "",
+        };
         doubts.push(DoubtKind::FinalStateUnread.because(format!(
-            "{} final reads did not succeed{}",
+            "{} final reads did not succeed{}{advice}",
             conduct.unread,
             most.map_or_else(String::new, |(error, count)| format!(
                 "; {count} failed with: {error}"

@@ -185,17 +185,16 @@ impl Mixed {
     }
 
     /// Returns a new operation `f` on the key `name`, if that key is still in use. The key then stays in use for at
-    /// least half a lifetime, so that it can be retried again.
+    /// least half a lifetime, so that it can be retried again. A key that has been replaced can only be read.
     pub(crate) fn retry(&mut self, f: &'static str, name: &str) -> Option<Invocation> {
         let key = self
             .window
-            .prolong(name, self.options.operations_per_key.div_ceil(2))?;
-        let value = if f == "get" {
-            Value::Nil
-        } else {
-            key.changed_by(f, None)
-        };
-        let mut invocation = Invocation::new(f, name, value);
+            .prolong(name, self.options.operations_per_key.div_ceil(2));
+        if f == "get" {
+            return Some(Invocation::new(f, name, Value::Nil));
+        }
+        let key = key?;
+        let mut invocation = Invocation::new(f, name, key.changed_by(f, None));
         if f == "append" && key.kind == Kind::Repeated {
             invocation.repeat = Some(self.repeat());
         }
@@ -369,6 +368,10 @@ mod tests {
             (0..100).for_each(|_| drop(load.next(Context::at(0, 0, 0))));
         }
         assert_eq!(load.retry("set", "k1"), None, "it has been replaced");
+        assert_eq!(
+            load.retry("get", "k1"),
+            Some(Invocation::new("get", "k1", Value::Nil))
+        );
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //!
 //! All times are on the run's clock. Nodes are identified by their index in the cluster.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use checker::history::Nanos;
@@ -11,7 +11,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use super::sides::Nodes;
-use crate::analysis::{Evidence, Function, Reply, Request, is_mutation, tracked_key};
+use crate::analysis::{Evidence, Function, Reply, Request, error_kind, is_mutation, tracked_key};
 use crate::client::{Leader, Standing};
 use crate::generator::Invocation;
 use crate::system::{Outcome, is_lost};
@@ -26,6 +26,8 @@ pub(super) struct Observer {
     evidence: Mutex<Evidence<'static>>,
     /// The names of the keys on which a built-in function has failed, by their hashes in the evidence.
     failed_keys: Mutex<BTreeMap<u64, String>>,
+    /// For each node, the functions and keys that it is to retry, the next one first.
+    retries: Mutex<BTreeMap<usize, VecDeque<(&'static str, u64)>>>,
     /// Ends the load when a node reports lost data.
     stop: Option<watch::Sender<bool>>,
 }
@@ -95,6 +97,7 @@ impl Observer {
             state: Mutex::default(),
             evidence: Mutex::default(),
             failed_keys: Mutex::default(),
+            retries: Mutex::default(),
             stop,
         }
     }
@@ -140,17 +143,27 @@ impl Observer {
     }
 
     /// A function and a key on which it has been failing, while other keys work, and that `node` should retry. A key that
-    /// has succeeded at no node is retried at each, because any of them may own it.
+    /// has succeeded at no node is retried at each, because any of them may own it. Each node takes the keys in turn.
     pub(super) fn failing_key(&self, node: usize) -> Option<(&'static str, String)> {
         let evidence = self.evidence();
         let failing = evidence
             .missing_keys(Nanos(u64::MAX))
             .filter(|it| it.node == node || it.is_of_keys_everywhere());
-        let oldest = failing.min_by_key(|it| it.last)?;
-        Some((
-            oldest.function.name,
-            self.failed_keys.lock().get(&oldest.key?)?.clone(),
-        ))
+        let mut failing = Vec::from_iter(failing);
+        failing.sort_by_key(|it| it.since);
+        let failing = Vec::from_iter(failing.iter().filter_map(|it| Some((it.function.name, it.key?))));
+        // Queue new keys behind the others, so that the short failures of a flaky store do not displace a stuck key.
+        let mut queues = self.retries.lock();
+        let queue = queues.entry(node).or_default();
+        queue.retain(|it| failing.contains(it));
+        for it in failing {
+            if !queue.contains(&it) {
+                queue.push_back(it);
+            }
+        }
+        let (function, key) = queue.pop_front()?;
+        queue.push_back((function, key));
+        Some((function, self.failed_keys.lock().get(&key)?.clone()))
     }
 
     /// Whether [`Self::take_untested_key`] has a key for any node.
@@ -206,6 +219,7 @@ impl Observer {
                 from,
                 to,
                 reply,
+                error: error.map(error_kind),
             });
         }
     }
@@ -352,6 +366,35 @@ mod tests {
             "the next one may hang as well"
         );
         assert!(!observer.writes_hang(&node, at(0), at(3000)));
+    }
+
+    #[test]
+    fn each_node_retries_each_key_that_fails_everywhere() {
+        let (observer, mut now) = (Observer::default(), 0);
+        observer.evidence().disturb();
+        observer.evidence().heal(Nanos(0));
+        let mut perform = |node, f, key: &str| {
+            now += 1;
+            let outcome = if key == "good" {
+                Outcome::DONE
+            } else {
+                Outcome::fail("503")
+            };
+            observer.invoked(0, node, &Invocation::new(f, key, Value::Int(1)), Nanos(now));
+            observer.completed(0, node, &outcome, Nanos(now), Nanos(now));
+        };
+        for key in ["good", "bad", "good"] {
+            for (node, f) in [(0, "get"), (1, "get"), (0, "set"), (1, "set")] {
+                perform(node, f, key);
+            }
+        }
+        let retries = [0, 1, 0, 1].map(|node| {
+            let (f, key) = observer.failing_key(node).expect("a failing key");
+            perform(node, f, &key);
+            perform(node, f, "good");
+            (node, f)
+        });
+        assert_eq!(BTreeSet::from(retries).len(), 4, "{retries:?}");
     }
 
     #[test]

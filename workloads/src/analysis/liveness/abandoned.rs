@@ -1,173 +1,259 @@
 //! Finds keys on which a function kept failing after a fault, in cases where the run cannot prove that they are stuck.
 //!
-//! There are two such cases. A user's own workload may stop using a failing key before the recovery limit, and the
-//! runner cannot invent a retry for it. And some errors report either a stuck key or a correct refusal, as for a quota.
+//! There are two such cases. A load may stop using a failing key before the recovery limit, and only the key-value
+//! workloads can retry that key. And some errors report either a stuck key or a correct refusal, as for a quota.
 //! Both cases make the run inconclusive rather than valid.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use checker::history::{History, Nanos, Operation};
+use checker::history::{Operation, Value};
 
-use super::evidence::{Function, Reply, Request, blames_value, may_be_quota};
+use super::calm::Calm;
+use super::evidence::{BASIC, OF_COLLECTIONS, Reply, Request, blames_value, may_be_quota};
 use super::refusals::refusal;
-use super::stuck::{fault_log, requests};
-use super::{FEWEST_FAILURES, Healed, tracked_key};
-use crate::analysis::incident::node_of;
+use super::stuck::requests;
+use super::{FEWEST_FAILURES, Healed};
+use crate::analysis::incident::{is_write, node_of};
 use crate::record::notation::IS_WRITE;
-use crate::system::is_reply;
+use crate::system::reply_status;
 
 /// The run is inconclusive only if the suspicious keys have at least this many failures in all.
 pub(super) const MANY_FAILURES: usize = 12;
+/// An error has ceased once this many attempts have followed it before the next fault.
+const CEASED_AFTER: usize = 100;
 
-/// The fault-free periods of a run, and when each node served each function in them.
-pub(super) struct Calm<'a> {
-    /// The start and end of each fault.
-    faults: Vec<(u64, u64)>,
-    /// The first and last success for each period, node and function.
-    served: BTreeMap<(usize, usize, Function<'a>), (Nanos, Nanos)>,
-}
-
-impl<'a> Calm<'a> {
-    /// `requests` must be in the order in which they ended.
-    pub(super) fn new(history: &History, requests: &[(Request<'a>, Operation<'_>)]) -> Self {
-        let log = fault_log(history);
-        let faults = log.intervals().iter().filter(|it| it.record.applied);
-        let mut calm = Self {
-            faults: Vec::from_iter(faults.map(|it| (it.record.from_ns, it.record.to_ns.unwrap_or(u64::MAX)))),
-            served: BTreeMap::new(),
-        };
-        for (request, _) in requests.iter().filter(|(it, _)| it.reply == Reply::Success) {
-            if let Some(period) = calm.period_of(request) {
-                let place = (period, request.node, request.function);
-                calm.served.entry(place).or_insert((request.to, request.to)).1 = request.to;
-            }
-        }
-        calm
-    }
-
-    pub(super) fn faults_begun(&self, at: Nanos) -> usize {
-        self.faults.iter().filter(|(from, _)| *from <= at.0).count()
-    }
-
-    /// The fault-free period of a request, unless it overlaps a fault.
-    fn period_of(&self, request: &Request<'_>) -> Option<usize> {
-        let is_calm = (self.faults.iter()).all(|(from, to)| request.to.0 < *from || *to <= request.from.0);
-        is_calm.then(|| self.faults_begun(request.to))
-    }
-
-    /// Whether the request's node served its function both before and after it, in the same fault-free period.
-    pub(super) fn was_served_around(&self, request: &Request<'a>) -> bool {
-        let served = |period| self.served.get(&(period, request.node, request.function));
-        (self.period_of(request).and_then(served))
-            .is_some_and(|(first, last)| *first <= request.to && request.from <= *last)
-    }
-}
-
-/// A request to one key, sent while no fault was active.
+/// A request to one key. Failures are included only if no fault was active.
 #[derive(Clone, Copy)]
 struct Attempt {
+    /// Identifies the request. A transaction makes one attempt for each of its keys.
+    request: usize,
     /// Identifies the function and the key, and possibly the node.
     target: usize,
-    /// The number of faults that had ended before the request.
+    /// The number of faults that had begun when the request ended.
     period: usize,
-    has_failed: bool,
+    node: usize,
+    /// The kind of the error, if the request failed.
+    error: Option<u64>,
 }
 
-/// Returns the indices of the failed `attempts` on keys that never worked again.
-///
-/// A series of failures counts only if it is more than twice as long as any series that ended in a success. A flaky or
-/// slowly recovering store has many of those. Nothing counts if a key that never worked again was already failing before
-/// the first fault.
-fn unrecovered(attempts: &[Attempt]) -> Vec<usize> {
-    let (mut open, mut longest_recovered) = (BTreeMap::<usize, Vec<usize>>::new(), 0);
+/// Consecutive failures on one key, as indices of attempts.
+type Series = Vec<usize>;
+
+/// Splits the failures into the series that recovered by themselves, and those that lasted until a fault or the end.
+fn split_series(attempts: &[Attempt]) -> (Vec<Series>, Vec<Series>) {
+    let (mut open, mut recovered, mut stuck) = (BTreeMap::<usize, Series>::new(), Vec::new(), Vec::new());
     for (index, attempt) in attempts.iter().enumerate() {
-        if attempt.has_failed {
+        if attempt.error.is_some() {
             open.entry(attempt.target).or_default().push(index);
         } else if let Some(series) = open.remove(&attempt.target) {
-            longest_recovered = longest_recovered.max(series.len());
+            match series.last() {
+                Some(last) if attempts[*last].period == attempt.period => recovered.push(series),
+                _ => stuck.push(series),
+            }
         }
     }
-    let is_long =
-        |series: &Vec<usize>| series.len() >= (FEWEST_FAILURES as usize).max(2 * longest_recovered + 1);
-    let mut failures = Vec::from_iter(open.into_values().filter(is_long).flatten());
-    failures.sort_unstable();
-    if failures.len() < MANY_FAILURES || attempts[failures[0]].period == 0 {
-        failures.clear();
+    stuck.extend(open.into_values());
+    (recovered, stuck)
+}
+
+/// The errors from which some key has recovered, each with the periods in which it ceased. A shard that is slow to load
+/// returns such an error, and the load may replace its keys before they work.
+fn transient_errors(attempts: &[Attempt], recovered: &[Series]) -> BTreeSet<(Option<u64>, usize)> {
+    let errors = BTreeSet::from_iter(recovered.iter().flatten().map(|index| attempts[*index].error));
+    let mut last = BTreeMap::new();
+    for (index, it) in attempts
+        .iter()
+        .enumerate()
+        .filter(|(_, it)| errors.contains(&it.error))
+    {
+        last.insert((it.error, it.period), index);
     }
-    failures
+    last.retain(|(_, period), index| {
+        attempts
+            .get(*index + CEASED_AFTER)
+            .is_some_and(|it| it.period == *period)
+    });
+    last.into_keys().collect()
+}
+
+/// Returns the indices of the failed `attempts` on keys that never worked again, or only after the next fault. A usual
+/// error may come from a node that does not own the key, so it counts only if the key failed at all `nodes`.
+///
+/// A series of failures counts only if it is more than twice as long as any series that recovered by itself. A flaky or
+/// slowly recovering store has many of those. Nothing counts if such a key failed before the first fault and never
+/// worked.
+fn unrecovered(attempts: &[Attempt], nodes: usize) -> Vec<usize> {
+    let (recovered, mut stuck) = split_series(attempts);
+    let usual = BTreeSet::from_iter(attempts.iter().filter(|it| it.period == 0).map(|it| it.error));
+    let transient = transient_errors(attempts, &recovered);
+    stuck.retain_mut(|series| {
+        let is_everywhere =
+            BTreeSet::from_iter(series.iter().map(|index| attempts[*index].node)).len() >= nodes;
+        series.retain(|index| {
+            let Attempt { error, period, .. } = attempts[*index];
+            !transient.contains(&(error, period)) && (is_everywhere || !usual.contains(&error))
+        });
+        series.len() >= FEWEST_FAILURES as usize
+    });
+    // A transaction with one stuck key fails on its other keys too, which does not make the store flaky.
+    let explained = BTreeSet::from_iter(stuck.iter().flatten().map(|index| attempts[*index].request));
+    let is_stray = |index: &&usize| {
+        let it = attempts[**index];
+        !explained.contains(&it.request) && !transient.contains(&(it.error, it.period))
+    };
+    let lengths = recovered
+        .iter()
+        .map(|series| series.iter().filter(is_stray).count());
+    let longest_recovered = lengths.max().unwrap_or_default();
+    stuck.retain(|series| series.len() > 2 * longest_recovered);
+    let worked = BTreeSet::from_iter(
+        attempts
+            .iter()
+            .filter(|it| it.error.is_none())
+            .map(|it| it.target),
+    );
+    let is_by_design =
+        |index: &usize| attempts[*index].period == 0 && !worked.contains(&attempts[*index].target);
+    let mut failures = stuck.concat();
+    if failures.iter().any(is_by_design) {
+        return Vec::new();
+    }
+    failures.retain(|index| attempts[*index].period > 0);
+    failures.sort_unstable();
+    if failures.len() < MANY_FAILURES {
+        Vec::new()
+    } else {
+        failures
+    }
 }
 
 /// Whether `request` failed in one of the two ways that the recovery conditions cannot decide.
 fn is_undecided(request: &Request<'_>, operation: Operation<'_>) -> bool {
-    let is_own = operation.said(IS_WRITE).is_some();
-    let error = operation.error().unwrap_or_default();
+    let (f, error) = (operation.f(), operation.error().unwrap_or_default());
     request.reply == Reply::Failure
-        && match is_own {
-            true => request.key.is_some() || may_be_quota(error),
-            false => {
-                let is_tracked = tracked_key(operation.f(), is_own, "", None, true).is_some();
-                is_tracked && request.key.is_none() && !blames_value(error)
-            }
+        && !blames_value(error)
+        && match f {
+            _ if operation.said(IS_WRITE).is_some() => request.key.is_some() || may_be_quota(error),
+            _ if BASIC.contains(&f) => request.key.is_none(),
+            _ if is_transaction(operation) || OF_COLLECTIONS.contains(&f) => true,
+            "watch" => false,
+            // The other functions may time out or be refused by design, as when a lock is held.
+            _ => matches!(reply_status(error), Some((500..=503, _))),
         }
+}
+
+fn is_transaction(operation: Operation<'_>) -> bool {
+    matches!(operation.f(), "txn" | "transfer") && operation.said(IS_WRITE).is_none()
+}
+
+/// The keys that the operation writes, or else those that it reads.
+fn keys_of(operation: Operation<'_>) -> BTreeSet<Value> {
+    if !is_transaction(operation) {
+        return operation.key().into_iter().collect();
+    }
+    match operation.input() {
+        Value::List(steps) => {
+            let writes = is_write(operation);
+            let keys = steps.iter().filter_map(|step| match step.as_list()? {
+                [f, key, ..] if !writes || !matches!(f.as_str(), Some("r" | "scan")) => Some(key.clone()),
+                _ => None,
+            });
+            keys.collect()
+        }
+        Value::Map(fields) => (fields.into_iter())
+            .filter_map(|(name, account)| matches!(name.as_str(), Some("from" | "to")).then_some(account))
+            .collect(),
+        _ => BTreeSet::new(),
+    }
 }
 
 impl Healed<'_> {
     /// Why the run is inconclusive, if a function never worked again on some keys while it worked on others.
     pub(super) fn abandoned_keys(&self) -> Option<String> {
-        self.suspicious_keys(false).or_else(|| self.suspicious_keys(true))
-    }
-
-    /// With `is_per_node`, a key recovers only at the node where it succeeds. The nodes of a sharded store rightly refuse
-    /// some keys, so that view ignores the errors that occurred before the first fault. If those were frequent, the
-    /// recovery conditions do not track keys by node, so it counts every other error status.
-    fn suspicious_keys(&self, is_per_node: bool) -> Option<String> {
         let requests = requests(self.history);
         let calm = Calm::new(self.history, &requests);
-        let first = &requests[..requests.partition_point(|(it, _)| calm.faults_begun(it.to) == 0)];
-        let failed = first.iter().filter(|(it, _)| it.reply == Reply::Failure);
-        let usual = BTreeSet::from_iter(failed.clone().map(|(_, operation)| refusal(*operation)));
-        let may_be_sharded = is_per_node && 20 * failed.count() > first.len();
-        let (mut targets, mut attempts, mut operations) = (BTreeMap::new(), Vec::new(), Vec::new());
-        for (request, operation) in &requests {
-            let (period, Some(key)) = (calm.period_of(request), operation.key()) else {
-                continue;
-            };
-            let node = is_per_node.then_some(request.node);
-            let has_status = request.key.is_some() && operation.error().is_some_and(is_reply);
-            let is_suspect = is_undecided(request, *operation)
-                || may_be_sharded && has_status && request.reply == Reply::Failure;
-            let has_failed = is_suspect
-                && !(is_per_node && usual.contains(&refusal(*operation)))
-                && calm.was_served_around(request);
-            let has_moved = is_per_node && request.reply == Reply::Redirect;
-            if has_failed
-                || has_moved
-                || matches!(request.reply, Reply::Success | Reply::Answer | Reply::Decline)
-            {
-                let next = targets.len();
-                attempts.push(Attempt {
-                    target: *targets.entry((request.function, key, node)).or_insert(next),
-                    period: period.unwrap_or_default(),
-                    has_failed,
-                });
-                operations.push(*operation);
-            }
-        }
-        let failures = unrecovered(&attempts);
-        let last = operations[*failures.last()?];
-        let keys = BTreeSet::from_iter(failures.iter().filter_map(|index| operations[*index].key()));
-        Some(format!(
-            "after a fault, {} requests failed on {} of the keys and never succeeded there again, while other keys \
-             worked; the last {} of {} at {} failed: {}. Check whether those keys are stuck. If the refusal is correct, \
-             as for a quota, give it the outcome `mismatch` or a status such as 422",
-            failures.len(),
-            keys.len(),
-            last.f(),
-            last.key()?,
-            node_of(last),
-            last.error().unwrap_or("no response"),
-        ))
+        suspicious_keys(&requests, &calm, false).or_else(|| suspicious_keys(&requests, &calm, true))
     }
+}
+
+/// With `is_per_node`, a key recovers only at the node where it succeeds. The nodes of a sharded store rightly refuse
+/// some keys, so that view ignores the errors that occurred before the first fault.
+fn suspicious_keys<'a>(
+    requests: &[(Request<'a>, Operation<'_>)],
+    calm: &Calm<'a>,
+    is_per_node: bool,
+) -> Option<String> {
+    let first = &requests[..requests.partition_point(|(it, _)| calm.faults_begun(it.to) == 0)];
+    let failed = first.iter().filter(|(it, _)| it.reply == Reply::Failure);
+    let usual = BTreeSet::from_iter(failed.map(|(_, operation)| refusal(*operation)));
+    let (mut targets, mut attempts, mut keys) = (BTreeMap::new(), Vec::new(), Vec::new());
+    // The functions whose last request failed. A burst of failures may be an outage of the whole store, during which
+    // a built-in load uses up many keys, so only the burst's first failure counts.
+    let mut bursts = BTreeSet::new();
+    for (index, (request, operation)) in requests.iter().enumerate() {
+        let is_own = operation.said(IS_WRITE).is_some();
+        let can_retry = !is_own && BASIC.contains(&operation.f());
+        let has_failed = match request.reply {
+            // A key that is only ever redirected has no owner.
+            Reply::Redirect => {
+                !is_per_node && !can_retry && index >= first.len() && calm.was_served_anywhere_around(request)
+            }
+            _ if !is_undecided(request, *operation) => false,
+            _ if is_per_node => !usual.contains(&refusal(*operation)) && calm.was_served_around(request),
+            // A node whose only shard is stuck serves nothing, but its refusal shows that it is up.
+            _ if refusal(*operation).is_some() => calm.was_served_anywhere_around(request),
+            _ => calm.was_served_around(request),
+        };
+        let has_worked = match request.reply {
+            // An empty queue can be read even if no element can be taken from it.
+            Reply::Success => is_own || operation.f() != "dequeue" || !operation.output().is_nil(),
+            // A transaction may abort before it reaches the key.
+            Reply::Answer | Reply::Decline => !is_transaction(*operation),
+            Reply::Redirect => is_per_node,
+            Reply::Failure => false,
+        };
+        let node = is_per_node.then_some(request.node);
+        let may_burst = !is_own && !can_retry;
+        if has_worked {
+            bursts.remove(&(request.function, node));
+        } else if !has_failed || may_burst && !bursts.insert((request.function, node)) {
+            continue;
+        }
+        for key in keys_of(*operation) {
+            let target = targets
+                .entry((request.function, key.clone(), node))
+                .or_insert_with(|| {
+                    keys.push(key);
+                    keys.len() - 1
+                });
+            attempts.push(Attempt {
+                request: index,
+                target: *target,
+                period: calm.faults_begun(request.to),
+                node: request.node,
+                error: has_failed.then(|| request.error.unwrap_or_default()),
+            });
+        }
+    }
+    let nodes = if is_per_node { 1 } else { calm.nodes };
+    let failures = Vec::from_iter(
+        unrecovered(&attempts, nodes)
+            .into_iter()
+            .map(|index| attempts[index]),
+    );
+    let (last, key) = failures
+        .last()
+        .map(|it| (requests[it.request].1, &keys[it.target]))?;
+    Some(format!(
+        "after a fault, {} requests failed on {} of the keys that did not recover by themselves, while other keys \
+         worked; the last {} of {key} at {} failed: {}. Check whether those keys are stuck. If the refusal is correct, \
+         as for a quota, give it the outcome `mismatch` or a status such as 422",
+        BTreeSet::from_iter(failures.iter().map(|it| it.request)).len(),
+        BTreeSet::from_iter(failures.iter().map(|it| &keys[it.target])).len(),
+        last.f(),
+        node_of(last),
+        last.error().unwrap_or("no response"),
+    ))
 }
 
 #[cfg(test)]
@@ -175,23 +261,65 @@ mod tests {
     use super::*;
 
     /// Counts the suspicious failures in `story`. A lowercase letter is a success on that key, an uppercase letter is a
-    /// failure, and `|` is a fault.
+    /// failure, and `|` is a fault. `+` joins the keys of a transaction, and `@` moves on to the next node.
     fn suspicious(story: &str) -> usize {
-        let attempts = story.split('|').enumerate().flat_map(|(period, part)| {
-            part.bytes().map(move |letter| Attempt {
-                target: letter.to_ascii_lowercase().into(),
-                period,
-                has_failed: letter.is_ascii_uppercase(),
-            })
-        });
-        unrecovered(&Vec::from_iter(attempts)).len()
+        let (mut attempts, mut period, mut request, mut node) = (Vec::new(), 0, 0, 0);
+        for letter in story.bytes() {
+            match letter {
+                b'|' => period += 1,
+                b'@' => node += 1,
+                b'+' => request -= 1,
+                _ => {
+                    request += 1;
+                    attempts.push(Attempt {
+                        request,
+                        target: letter.to_ascii_lowercase().into(),
+                        period,
+                        node,
+                        error: letter.is_ascii_uppercase().then_some(1),
+                    });
+                }
+            }
+        }
+        unrecovered(&attempts, node + 1).len()
+    }
+
+    #[test]
+    fn key_that_only_the_next_fault_repairs_is_suspicious() {
+        let stuck = "Ab".repeat(12);
+        assert_eq!(suspicious(&format!("a|{stuck}|a")), 12);
+        assert_eq!(suspicious(&format!("a|{stuck}|Aa")), 0, "it is slow to recover");
+    }
+
+    #[test]
+    fn usual_error_counts_only_if_the_key_fails_at_every_node() {
+        let stuck = "Ab".repeat(12);
+        assert_eq!(suspicious(&format!("Cc|{stuck}@b")), 0);
+        assert_eq!(suspicious(&format!("Cc|{stuck}@A")), 13);
+    }
+
+    #[test]
+    fn error_that_ceases_is_excused_if_some_key_has_recovered_from_it() {
+        let (stuck, calm) = ("Ab".repeat(12), "b".repeat(CEASED_AFTER));
+        assert_eq!(suspicious(&format!("a|{stuck}Cc{calm}")), 0);
+        assert_eq!(suspicious(&format!("a|{stuck}{calm}")), 12);
+    }
+
+    #[test]
+    fn keys_that_fail_in_transactions_with_a_stuck_key_do_not_hide_it() {
+        assert_eq!(suspicious(&format!("ab|{}b", "A+Bc".repeat(12))), 12);
+        assert_eq!(
+            suspicious(&format!("ab|{}b", "ABc".repeat(12))),
+            0,
+            "b failed by itself"
+        );
     }
 
     #[test]
     fn keys_that_fail_after_a_fault_and_never_work_again_are_suspicious() {
         let stuck = "ABCd".repeat(4);
         assert_eq!(suspicious(&format!("abc|{stuck}")), 12);
-        assert_eq!(suspicious(&format!("abc|{stuck}|a")), 0, "one of them recovered");
+        assert_eq!(suspicious(&format!("abc|{stuck}a")), 0, "one of them recovered");
         assert_eq!(
             suspicious(&format!("Abc|{stuck}")),
             0,

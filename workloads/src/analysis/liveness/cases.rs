@@ -7,8 +7,9 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use checker::history::{Nanos, Operation, Outcome, Value};
 
-use super::abandoned::{Calm, MANY_FAILURES};
-use super::evidence::{Reply, Request};
+use super::abandoned::MANY_FAILURES;
+use super::calm::Calm;
+use super::evidence::{BASIC, Reply, Request};
 use super::refusals::refusal;
 use super::stuck::requests;
 use super::{FEWEST_FAILURES, Healed};
@@ -108,7 +109,9 @@ impl Healed<'_> {
     pub(super) fn failing_case(&self) -> Option<String> {
         let mut requests = requests(self.history);
         let calm = Calm::new(self.history, &requests);
-        requests.retain(|(it, operation)| it.key.is_some() && operation.said(IS_WRITE).is_none());
+        requests.retain(|(it, operation)| {
+            it.key.is_some() && BASIC.contains(&it.function.name) && operation.said(IS_WRITE).is_none()
+        });
         requests.sort_by_key(|(it, _)| it.from);
         // Timeouts, broken connections and errors that also occurred before the first fault say nothing about a case.
         let first = requests

@@ -4,8 +4,10 @@
 //! mistake in the system file would look like a stall. Time in which the runner itself was starved does not count.
 
 mod abandoned;
+mod calm;
 mod cases;
 mod declined;
+mod declined_keys;
 mod evidence;
 mod refusals;
 mod stuck;
@@ -23,7 +25,7 @@ use super::summary::Conduct;
 use crate::finding::IncidentKind;
 use crate::system::{is_elsewhere, is_reply};
 
-pub(crate) use evidence::{Evidence, Function, Missing, Reply, Request, tracked_key};
+pub(crate) use evidence::{Evidence, Function, Missing, Reply, Request, error_kind, tracked_key};
 
 /// Families of faults after which a correct system may refuse to serve until it is repaired.
 pub(crate) const NEEDS_REPAIR: [&str; 5] = ["damage", "wipe", "bit-flip", "disk-full", "disk-error"];
@@ -121,6 +123,7 @@ impl Liveness {
                 .or_else(|| run.doubt(excuse))
                 .or_else(|| run.unrecovered(excuse))
                 .or_else(|| run.declined_function())
+                .or_else(|| run.declined_keys())
                 .or_else(|| run.abandoned_keys())
                 .or_else(|| run.failing_case().filter(|_| excuse.is_none()))
                 .or_else(|| run.stalled_shard(true))
@@ -448,7 +451,8 @@ mod tests {
     use super::*;
     use crate::analysis::made_up::{history, nemesis, operation};
 
-    /// Second, node, function, and the error unless it succeeded.
+    /// Second, node, function, and the error unless it succeeded. The key follows the function, or else is the node's
+    /// name. `own` is a write of a user's own workload.
     type Did = (u64, &'static str, &'static str, Option<&'static str>);
 
     const SERVED: [Did; 4] = [
@@ -459,9 +463,8 @@ mod tests {
     ];
     const NO_RECOVERY: &str = "No recovery after the faults were healed";
 
-    /// Analyzes a run with a fault from second 2 to 3 and a recovery limit of 60 s. Returns the finding's headline,
-    /// "doubt" if the run is inconclusive, or else "".
-    fn check(fault: &Value, notes: &[(u64, Value)], operations: &[Did]) -> String {
+    /// A run with a fault from second 2 to 3 and a recovery limit of 60 s.
+    fn history_of(fault: &Value, notes: &[(u64, Value)], operations: &[Did]) -> History {
         let mut events = vec![
             nemesis(
                 2,
@@ -475,7 +478,11 @@ mod tests {
         ];
         events.extend(notes.iter().map(|(at, note)| nemesis(*at, note)));
         for (process, &(at, node, f, error)) in operations.iter().enumerate() {
-            let fields = json!({"process": process, "f": f, "key": node, "value": 1, "node": node});
+            let (f, key) = f.split_once(' ').unwrap_or((f, node));
+            let mut fields = json!({"process": process, "f": f, "key": key, "value": 1, "node": node});
+            if f == "own" {
+                fields[crate::record::notation::IS_WRITE] = true.into();
+            }
             let end = match error {
                 None => json!({"type": "ok"}),
                 Some("timeout") => json!({"type": "info", "error": error}),
@@ -483,7 +490,12 @@ mod tests {
             };
             events.extend(operation(at, at, &fields, &end));
         }
-        let history = history(&json!({}), events);
+        history(&json!({}), events)
+    }
+
+    /// Analyzes such a run. Returns the finding's headline, "doubt" if the run is inconclusive, or else "".
+    fn check(fault: &Value, notes: &[(u64, Value)], operations: &[Did]) -> String {
+        let history = history_of(fault, notes, operations);
         match Liveness::of(&history, &Conduct::of(&history), &Coverage::of(&history)) {
             Liveness::Violated(incident) => {
                 assert!(incident.facts.is_sorted_by_key(|(at, _)| *at));
@@ -616,6 +628,41 @@ mod tests {
             deposed("503 n2 is a standby", "503 the log is corrupt"),
             "No recovery of n1 after the faults were healed"
         );
+    }
+
+    #[test]
+    fn former_owner_that_declines_an_own_function_is_a_doubt() {
+        let refused = Some("421 not the owner");
+        let mut all: Vec<Did> = Vec::new();
+        for error in [refused, None] {
+            all.extend(["n1", "n2"].map(|node| (1, node, "own", error)));
+        }
+        all.extend((4..100).flat_map(|at| [(at, "n1", "own", refused), (at, "n2", "own", None)]));
+        let over = [(98, json!({"event": "load-over", "cut_short": null}))];
+        assert_eq!(
+            check(&json!({"fault": "kill", "target": "all"}), &over, &all),
+            "doubt"
+        );
+    }
+
+    #[test]
+    fn stuck_keys_are_named_in_the_signature_beside_a_stuck_function() {
+        let signature = |error| {
+            let round = |at, set, get| {
+                [
+                    (at, "n1", "set", set),
+                    (at, "n1", "get", None),
+                    (at, "n1", "get other", get),
+                ]
+            };
+            let later = (4..70).flat_map(|at| round(at, Some("503 read-only"), error));
+            let all = Vec::from_iter(round(1, None, None).into_iter().chain(later));
+            let history = history_of(&json!({"fault": "kill", "target": "all"}), &[], &all);
+            let run = Healed::of(&history, &Conduct::of(&history), &Coverage::of(&history)).expect("healed");
+            run.signature(Nanos(u64::MAX)).to_string()
+        };
+        assert_eq!(signature(None), "no-recovery at set");
+        assert_eq!(signature(Some("500 corrupt")), "no-recovery at set.some-keys");
     }
 
     #[test]

@@ -3,17 +3,16 @@
 use checker::history::{Nanos, Operation, Outcome};
 
 use super::Healed;
-use super::evidence::{Reply, is_unavailable, may_be_quota};
+use super::evidence::{Reply, error_kind, is_unavailable, may_be_quota};
 use super::stuck::{fault_log, replay, requests};
 use crate::analysis::incident::{is_write, node_of};
 use crate::system::is_reply;
 
-/// The error without its digits, which may name a key or a node. `None` unless the node itself refused the request.
-pub(super) fn refusal(operation: Operation<'_>) -> Option<String> {
+/// The [`error_kind`] of the operation. `None` unless the node itself refused the request.
+pub(super) fn refusal(operation: Operation<'_>) -> Option<u64> {
     let is_refusal =
         |error: &&str| is_reply(error) || operation.outcome() == Outcome::Fail && !is_unavailable(error);
-    let error = operation.error().filter(is_refusal)?;
-    Some(error.replace(|it: char| it.is_ascii_digit(), ""))
+    operation.error().filter(is_refusal).map(error_kind)
 }
 
 impl Healed<'_> {
@@ -55,11 +54,13 @@ impl Healed<'_> {
             .unwrap_or_default();
         requests.retain(|(it, _)| it.function.writes == is_write(last));
         let (first, later) = requests.split_at(requests.partition_point(|(it, _)| it.to.0 < first_fault));
-        let refused = first
-            .iter()
-            .filter(|(_, it)| refusal(*it).as_ref() == Some(&error));
+        let refused = first.iter().filter(|(_, it)| refusal(*it) == Some(error));
         let refusers = Vec::from_iter(refused.map(|(it, _)| it.node));
-        !evidence.is_uniform(is_write(last))
+        // A user's own function may decline the keys of other nodes, which the evidence does not count as failures.
+        let has_declines = first
+            .iter()
+            .any(|(it, _)| it.reply == Reply::Decline && it.error == Some(error));
+        (has_declines || !evidence.is_uniform(is_write(last)))
             && 10 * refusers.len() > first.len()
             && later.iter().any(|(it, operation)| {
                 it.reply == Reply::Success

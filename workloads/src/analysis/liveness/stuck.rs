@@ -6,7 +6,7 @@ use checker::history::{History, Nanos, Operation, Outcome};
 use nemesis::effect::ProcessChange;
 
 use super::evidence::{Evidence, Function, Missing, Reply, Request, Scope};
-use super::{FEWEST_FAILURES, Healed, notes, tracked_key};
+use super::{FEWEST_FAILURES, Healed, error_kind, notes, tracked_key};
 use crate::analysis::events::{Entry, Note};
 use crate::analysis::faults::{FaultLog, Interval};
 use crate::analysis::incident::{Incident, is_write, node_of};
@@ -14,6 +14,9 @@ use crate::analysis::numbers::seconds;
 use crate::finding::{IncidentKind, Signature};
 use crate::record::notation::IS_WRITE;
 use crate::system::is_reply;
+
+/// The place in the signature of a failure that affects only some keys.
+const SOME_KEYS: &str = "some-keys";
 
 pub(super) fn fault_log(history: &History) -> FaultLog {
     let mut log = FaultLog::default();
@@ -42,6 +45,7 @@ pub(super) fn requests(history: &History) -> Vec<(Request<'_>, Operation<'_>)> {
                 name: operation.f(),
                 writes: is_write(operation),
             },
+            error: error.map(error_kind),
             from: operation.invoked_at(),
             to: operation.completed_at()?,
             reply: match (operation.outcome(), operation.error()) {
@@ -89,7 +93,9 @@ pub(super) fn replay<'a>(
 
 /// The last request that failed for `missing`.
 fn last_of<'a>(missing: &Missing<'_>, requests: &[(Request<'_>, Operation<'a>)]) -> Option<Operation<'a>> {
-    let last = requests.iter().rfind(|(it, _)| (it.from, it.to) == missing.last);
+    let last = requests
+        .iter()
+        .rfind(|(it, _)| it.node == missing.node && (it.from, it.to) == missing.last);
     last.map(|(_, operation)| *operation)
 }
 
@@ -131,17 +137,22 @@ fn onset(faults: &[&Interval], node: Option<&str>, worked: Nanos) -> Option<(Nan
 }
 
 impl Healed<'_> {
+    /// Whether the requests have failed for half of the recovery limit. The load stops when the first failure reaches
+    /// the limit, so a second failure that began a little later cannot reach it.
+    fn is_lasting(&self, missing: &Missing<'_>) -> bool {
+        missing.failures >= FEWEST_FAILURES
+            && 2 * self.counted_ms(missing.since, missing.last.0) >= self.measured.recovery_limit_ms
+    }
+
     /// The signature of a failure to recover. If only some functions fail, the signature names them, so that a known
-    /// bug for one function does not also match the failure of another.
+    /// bug for one function does not also match the failure of another. It also says if other functions fail on some
+    /// keys.
     pub(super) fn signature(&self, load_end: Nanos) -> Signature {
         let (log, requests) = (fault_log(self.history), requests(self.history));
         let faults = Vec::from_iter(log.intervals().iter().filter(|it| it.record.applied));
         let evidence = replay(requests.iter().map(|(request, _)| *request), &faults, load_end);
         let missing = evidence.missing(Nanos(u64::MAX));
-        let is_stuck = |it: &&Missing<'_>| {
-            it.failures >= FEWEST_FAILURES
-                && 2 * self.counted_ms(it.since, it.last.0) >= self.measured.recovery_limit_ms
-        };
+        let is_stuck = |it: &&Missing<'_>| self.is_lasting(it);
         let (keys, functions): (Vec<&Missing<'_>>, Vec<_>) = missing
             .iter()
             .filter(is_stuck)
@@ -151,13 +162,15 @@ impl Healed<'_> {
         let is_overdue =
             |it: &&Missing<'_>| self.counted_ms(it.since, it.last.0) >= self.measured.recovery_limit_ms;
         if !keys.is_empty() && !functions.iter().any(is_overdue) {
-            return Signature::new(IncidentKind::NoRecovery.name()).at("some-keys");
+            return Signature::new(IncidentKind::NoRecovery.name()).at(SOME_KEYS);
         }
         let stuck = BTreeSet::from_iter(functions.iter().map(|it| it.function.name));
         let is_partial = missing.iter().filter(is_stuck).all(|it| it.scope != Scope::Node)
             && (requests.iter())
                 .any(|(it, _)| it.reply == Reply::Success && !stuck.contains(it.function.name));
-        let names = Vec::from_iter(stuck.into_iter().filter(|_| is_partial));
+        let has_keys = keys.iter().any(|it| !stuck.contains(it.function.name));
+        let names = stuck.into_iter().chain(has_keys.then_some(SOME_KEYS));
+        let names = Vec::from_iter(names.filter(|_| is_partial));
         Signature::new(IncidentKind::NoRecovery.name()).at(&names.join("."))
     }
 
@@ -218,8 +231,12 @@ impl Healed<'_> {
             it.failures >= FEWEST_FAILURES
                 && self.counted_ms(it.since, it.last.0) >= self.measured.recovery_limit_ms
                 && match it.scope {
-                    Scope::Keys => was_tried_everywhere(it, requests),
-                    Scope::KeysAtNode => is_complete,
+                    // Where the nodes redirect the keys that they do not own, a node that fails a key is its owner.
+                    Scope::Keys => {
+                        was_tried_everywhere(it, requests)
+                            || is_complete && evidence.is_uniform(it.function.writes)
+                    }
+                    Scope::KeysAtNode | Scope::KeysAtPresumedOwner => is_complete,
                     _ => true,
                 }
         });
@@ -228,8 +245,21 @@ impl Healed<'_> {
 
     /// Why the store may be right to refuse the requests of `missing`.
     fn reason_for(&self, missing: &Missing<'_>, requests: &[(Request<'_>, Operation<'_>)]) -> Option<String> {
+        let last = last_of(missing, requests)?;
+        if missing.scope == Scope::KeysAtPresumedOwner {
+            let node = node_of(last);
+            return Some(format!(
+                "every {} of {} at {node} has failed for {}, with every fault healed: {}. {node} seems to be stuck on \
+                 that key, but the run cannot prove that {node} owns it. If nodes refuse the keys that they do not own, \
+                 give that response the outcome `elsewhere`",
+                last.f(),
+                last.key().unwrap_or_default(),
+                seconds(self.counted_ms(missing.since, missing.last.0)),
+                last.error().unwrap_or("no response"),
+            ));
+        }
         let is_of_node = matches!(missing.scope, Scope::Node | Scope::FunctionAtNode);
-        self.reason_to_refuse(last_of(missing, requests)?, missing.since, is_of_node)
+        self.reason_to_refuse(last, missing.since, is_of_node)
     }
 
     /// Why the run is inconclusive, if a function has kept failing with a refusal that may be correct.
@@ -323,7 +353,12 @@ impl Healed<'_> {
             (last.to, outage),
         ]);
         let others = stuck.iter().filter(|it| !is_alike(it));
-        let others = BTreeSet::from_iter(others.map(|it| format!("{} at {}", it.function, name(it.node))));
+        let mut others =
+            BTreeSet::from_iter(others.map(|it| format!("{} at {}", it.function, name(it.node))));
+        let evidence = replay(requests.iter().map(|(request, _)| *request), &faults, load_end);
+        let keys = evidence.missing_keys(Nanos(u64::MAX));
+        let keys = keys.filter(|it| self.is_lasting(it) && !functions.contains(&it.function));
+        others.extend(keys.map(|it| it.requests()));
         if !others.is_empty() {
             facts.push((
                 last.to,

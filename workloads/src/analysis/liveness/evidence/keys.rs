@@ -20,6 +20,11 @@ const REPLACED_AFTER: u32 = 100;
 /// Keys must have succeeded at every node at least this many times to show that a flaky store is not sharded.
 const SHARED_KEYS: usize = 3;
 
+/// The functions of the key-value workloads, which can retry a failing key.
+pub(crate) const BASIC: [&str; 5] = ["get", "set", "cas", "append", "delete"];
+/// The functions of sets, counters, queues and logs that do not wait for another client.
+pub(crate) const OF_COLLECTIONS: [&str; 6] = ["add", "inc", "read", "enqueue", "publish", "send"];
+
 /// Whether `error` has a status that blames the key's value (one that is too large, for example). Such an error does not
 /// indicate an outage.
 pub(crate) fn blames_value(error: &str) -> bool {
@@ -34,9 +39,9 @@ pub(crate) fn may_be_quota(error: &str) -> bool {
 /// Returns a hash of `key`, or `None` if the outcome of this request does not show whether the key is available.
 /// `is_own` is true if `f` is a function of a user's own workload, and `is_definite` if the request's outcome is known.
 ///
-/// A request shows nothing if it may block by design or be refused because of the key's state. That excludes all
-/// built-in functions except the basic key-value ones, and the refusals of a user's own functions. A refusal with status
-/// 400, or without a status, does not count for `append`, because the value may have grown too large.
+/// A request shows nothing if it may block by design or be refused because of the key's state. That excludes the
+/// built-in functions other than [`BASIC`] and [`OF_COLLECTIONS`], and the refusals of a user's own functions. A refusal
+/// with status 400, or without a status, does not count for a value that may have grown too large.
 pub(crate) fn tracked_key(
     f: &str,
     is_own: bool,
@@ -44,7 +49,7 @@ pub(crate) fn tracked_key(
     error: Option<&str>,
     is_definite: bool,
 ) -> Option<u64> {
-    let works_in_any_state = !is_own && f != "append";
+    let works_in_any_state = !is_own && f != "append" && BASIC.contains(&f);
     let is_outage = error.is_none_or(|error| match reply_status(error) {
         _ if is_elsewhere(error) => true,
         _ if may_be_quota(error) => false,
@@ -53,10 +58,11 @@ pub(crate) fn tracked_key(
         Some(_) => !blames_value(error),
         None => !is_definite || works_in_any_state,
     });
-    (is_outage && (is_own || matches!(f, "get" | "set" | "cas" | "append" | "delete"))).then(|| hash(key))
+    let is_tracked = is_own || BASIC.contains(&f) || OF_COLLECTIONS.contains(&f) && !key.is_empty();
+    (is_outage && is_tracked).then(|| hash(key))
 }
 
-fn hash(value: impl Hash) -> u64 {
+pub(super) fn hash(value: impl Hash) -> u64 {
     let mut hasher = DefaultHasher::new();
     value.hash(&mut hasher);
     hasher.finish()
@@ -244,8 +250,8 @@ struct Failing<'a> {
 }
 
 impl<'a> Keys<'a> {
-    /// Records a request. Its failure counts only if `node_works`, which means that the node has served the request's
-    /// function since the last heal.
+    /// Records a request. Its failure counts only if `node_works`, which means that the node has been seen to work
+    /// since the last heal.
     fn add(&mut self, scope: Scope, key: u64, request: &Request<'a>, node_works: bool) {
         self.requests += 1;
         let number = self.requests;

@@ -5,21 +5,24 @@
 //! 2. Each node that ever served a read or redirected a client must respond again.
 //! 3. A function that every node serves must succeed at each node again. A redirect suffices if (1) holds. The same goes
 //!    for several nodes that served a function side by side before the first fault, while the others refuse it.
-//! 4. No function may keep failing on some keys, while requests succeed on others. If every node served or
-//!    redirected every key before the first fault, this also holds for each node by itself.
+//! 4. No function may keep failing on some keys, while requests succeed on others. This also holds for each node by
+//!    itself, except for the keys that the node redirects or does not seem to own.
 //!
 //! The runner updates this evidence during the load to decide what to wait for. The analysis rebuilds it from the
 //! history.
 
 mod keys;
+mod ownership;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use checker::history::{Nanos, Value};
 
 use crate::system::{ErrorCode, is_unconfirmed_ack, reply_status};
+pub(crate) use keys::{BASIC, OF_COLLECTIONS, blames_value, may_be_quota, tracked_key};
 use keys::{FirstFailures, KeyViews, Redirects};
-pub(crate) use keys::{blames_value, may_be_quota, tracked_key};
+use ownership::Ownership;
+pub(crate) use ownership::error_kind;
 
 /// How many correct responses without an effect (`Reply::Answer`) count as one success, if no request has failed. Some
 /// functions legitimately never succeed again.
@@ -112,6 +115,8 @@ pub(crate) struct Request<'a> {
     pub(crate) from: Nanos,
     pub(crate) to: Nanos,
     pub(crate) reply: Reply,
+    /// The [`error_kind`] of the request's error.
+    pub(crate) error: Option<u64>,
 }
 
 /// Tracks whether one function is working or failing at one node since the last heal.
@@ -168,6 +173,8 @@ struct Pair {
     period: Option<usize>,
     has_succeeded: bool,
     has_redirected: bool,
+    /// The last fault-free period in which the node refused a key that it does not seem to own.
+    refused_in: Option<usize>,
     /// When the function first succeeded at this node in `period`. Set only if it had been failing repeatedly until
     /// then.
     resumed: Option<Nanos>,
@@ -193,11 +200,13 @@ pub(crate) enum Scope {
     FunctionAtNode,
     Keys,
     KeysAtNode,
+    /// Like `KeysAtNode`, where it is only inferred that the node owns the keys. This never makes a run invalid.
+    KeysAtPresumedOwner,
 }
 
 impl Scope {
     pub(crate) fn is_of_keys(self) -> bool {
-        matches!(self, Self::Keys | Self::KeysAtNode)
+        matches!(self, Self::Keys | Self::KeysAtNode | Self::KeysAtPresumedOwner)
     }
 }
 
@@ -258,8 +267,9 @@ pub(crate) struct Evidence<'a> {
     /// Like `keys`, but separately for each node.
     node_keys: BTreeMap<usize, KeyViews<'a>>,
     /// The failures of reads (index 0) and writes (index 1) before the first fault. If they suggest that each node owns
-    /// only some keys, `node_keys` does not track that kind of request.
+    /// only some keys, `node_keys` ignores the refusals that `ownership` explains.
     first_failures: [FirstFailures; 2],
+    ownership: Ownership<'a>,
     redirects: Redirects,
     /// The (node, function, key) triples whose last request failed since the last heal, before the node had served that
     /// function again. Such a failure does not show whether the node or the key was at fault.
@@ -323,6 +333,8 @@ impl<'a> Evidence<'a> {
 
     pub(crate) fn add(&mut self, request: &Request<'a>) {
         let reply = self.weigh(request);
+        let serves_any = (self.pairs.iter())
+            .any(|((_, node), it)| *node == request.node && it.period == Some(self.period));
         let pair = self.pairs.entry((request.function, request.node)).or_default();
         pair.has_succeeded |= reply == Reply::Success;
         pair.has_redirected |= reply == Reply::Redirect;
@@ -350,22 +362,31 @@ impl<'a> Evidence<'a> {
             reply: self.redirects.weigh(request),
             ..*request
         };
-        self.keys.add(Scope::Keys, &anywhere, node_works);
+        // A node whose only shard is stuck never serves the function again, so its other functions must show that it
+        // is up.
+        let is_uniform = self.first_failures[kind].is_uniform();
+        self.keys
+            .add(Scope::Keys, &anywhere, node_works || is_uniform && serves_any);
         pair.service.add(request, reply);
         let as_response = |reply| match reply {
             Reply::Redirect => Reply::Success,
             reply => reply,
         };
         pair.response.add(request, as_response(reply));
-        if self.first_failures[kind].is_uniform() {
-            let response = Request {
-                reply: as_response(request.reply),
-                ..*request
-            };
-            let node_responds = node_works || pair.has_redirected && pair.response.worked.is_some();
-            let keys = self.node_keys.entry(request.node).or_default();
-            keys.add(Scope::KeysAtNode, &response, node_responds);
-        }
+        let is_not_owner = self.ownership.add(request, self.period);
+        let (scope, reply) = match is_uniform {
+            true => (Scope::KeysAtNode, as_response(request.reply)),
+            false if is_not_owner => {
+                pair.refused_in = Some(self.period);
+                (Scope::KeysAtPresumedOwner, Reply::Success)
+            }
+            false => (Scope::KeysAtPresumedOwner, as_response(request.reply)),
+        };
+        let node_responds = node_works
+            || pair.has_redirected && pair.response.worked.is_some()
+            || pair.has_succeeded && pair.refused_in == Some(self.period);
+        let keys = self.node_keys.entry(request.node).or_default();
+        keys.add(scope, &Request { reply, ..*request }, node_responds);
     }
 
     /// Whether every node serves or redirects every key, for writes or else for reads.
@@ -510,8 +531,8 @@ mod tests {
     use super::*;
 
     /// Replays `story`, a list of events: `kill` starts a fault, `heal` ends it, and `0set+` is a set at node 0 that
-    /// succeeds. In place of `+`, `-` is a failure, `=` a mismatch, `!` a decline and `>` a redirect. A letter after
-    /// the symbol is a key.
+    /// succeeds. In place of `+`, `-` is a failure, `*` a failure with another error, `=` a mismatch, `!` a decline
+    /// and `>` a redirect. A letter after the symbol is a key.
     fn replay(story: &str) -> Evidence<'_> {
         let mut evidence = Evidence::default();
         for (at, word) in (0..).map(Nanos).zip(story.split_whitespace()) {
@@ -527,6 +548,7 @@ mod tests {
                     key: word.as_bytes().get(5).copied().map(u64::from),
                     from: at,
                     to: at,
+                    error: Some(word.as_bytes()[4].into()),
                     reply: match &word[4..5] {
                         "+" => Reply::Success,
                         "=" => Reply::Answer,
@@ -635,6 +657,36 @@ mod tests {
         assert_eq!(after("0set+c 1set-e 0set-e"), "0set", "c works at its owner");
     }
 
+    /// The unmet conditions after a fault in a store whose key `a` is on nodes 0 and 1, and `b` on nodes 1 and 2.
+    fn in_sharded_store(rest: &str) -> Vec<(usize, Scope)> {
+        let calm = "2set-a 0set+a 1set+a 0set-b 1set+b 2set+b ".repeat(3);
+        let story = format!("{calm} kill heal 0set+a 1set+b 2set+b {rest} 0set+a 1set+b");
+        let missing = replay(&story).missing(Nanos(u64::MAX));
+        let mut conditions = Vec::from_iter(missing.iter().map(|it| (it.node, it.scope)));
+        conditions.dedup();
+        conditions
+    }
+
+    #[test]
+    fn key_that_gets_a_new_error_at_one_node_of_a_sharded_store_is_due() {
+        assert_eq!(in_sharded_store("1set*a"), [(1, Scope::KeysAtPresumedOwner)]);
+        assert_eq!(in_sharded_store("1set*a 1set+a"), []);
+        assert_eq!(in_sharded_store("0set*b 0set-b"), [], "it refuses as usual");
+    }
+
+    #[test]
+    fn key_that_a_replica_refuses_is_due_until_another_node_takes_over() {
+        assert_eq!(in_sharded_store("1set-a"), [(1, Scope::KeysAtPresumedOwner)]);
+        assert_eq!(in_sharded_store("1set-a 2set+a 1set-a"), []);
+    }
+
+    #[test]
+    fn keys_of_collections_are_tracked_unless_the_function_may_block() {
+        let is_tracked = |f, key| tracked_key(f, false, key, Some("timeout"), false).is_some();
+        assert!(is_tracked("add", "k") && is_tracked("read", "k"));
+        assert!(!is_tracked("acquire", "k") && !is_tracked("read", ""));
+    }
+
     #[test]
     fn function_is_due_on_a_key_that_another_function_still_writes() {
         let after =
@@ -734,6 +786,12 @@ mod tests {
         };
         assert_eq!(after("1set-b 0set+b"), "1set");
         assert_eq!(after("1set-b 0set+b 1set>b"), "");
+    }
+
+    #[test]
+    fn key_is_due_at_an_owner_that_now_serves_only_other_functions() {
+        let story = "0set+a 1set>a 1get+b kill heal 1get+b 1set-b 0set+a";
+        assert_eq!(missing(story), "1set");
     }
 
     #[test]
