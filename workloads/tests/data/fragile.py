@@ -266,6 +266,12 @@ def shard(request, since):
 
 
 @effect()
+def corrupt(request, since):
+    """Fails on half of the keys, with an error that no other effect returns."""
+    return (500, "checksum mismatch") if sum(request[1].encode()) % 2 else None
+
+
+@effect()
 def reject(request, since):
     """Refuses half of the keys with a status that may also mean a wrong request."""
     return (400, "the table is missing") if sum(request[1].encode()) % 2 else None
@@ -360,6 +366,12 @@ def shard_owner(key: str) -> str:
 def owned(request, since):
     """Refuses the keys of the other nodes' shards."""
     return (503, "not the owner") if shard_owner(request[1]) != NODE else None
+
+
+@effect()
+def paired(request, since):
+    """Refuses a third of the keys, with the same error as `shard`. Each key has two replicas."""
+    return (503, "the shard is down") if shard_owner(request[1]) == NODE else None
 
 
 @effect()
