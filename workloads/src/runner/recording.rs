@@ -47,7 +47,8 @@ impl Recording {
             .or_else(|| self.node_failure())
     }
 
-    /// Records how the run ended: with the note of the final phase, or else by a signal.
+    /// Records how the run ended. `over` is the final phase's note. If it is `None`, records that a signal cut the run
+    /// short.
     pub(super) fn record_end(&self, over: Option<Note>, signals: &Signals) {
         self.assertions.finish();
         self.logs.abort();

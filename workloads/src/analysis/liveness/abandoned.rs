@@ -76,12 +76,13 @@ fn transient_errors(attempts: &[Attempt], recovered: &[Series]) -> BTreeSet<(Opt
     last.into_keys().collect()
 }
 
-/// Returns the indices of the failed `attempts` on keys that never worked again, or only after the next fault. A usual
-/// error may come from a node that does not own the key, so it counts only if the key failed at all `nodes`.
+/// Returns the indices of the failed `attempts` on keys that never worked again, or only after the next fault. An error
+/// that also occurred before the first fault may come from a node that does not own the key, so it counts only if the
+/// key failed at all `nodes`.
 ///
 /// A series of failures counts only if it is more than twice as long as any series that recovered by itself. A flaky or
-/// slowly recovering store has many of those. Nothing counts if such a key failed before the first fault and never
-/// worked.
+/// slowly recovering store has many of those. Returns nothing if one of the stuck keys failed before the first fault
+/// and never worked, because the store may reject keys by design.
 fn unrecovered(attempts: &[Attempt], nodes: usize) -> Vec<usize> {
     let (recovered, mut stuck) = split_series(attempts);
     let usual = BTreeSet::from_iter(attempts.iter().filter(|it| it.period == 0).map(|it| it.error));
@@ -176,8 +177,9 @@ impl Healed<'_> {
     }
 }
 
-/// With `is_per_node`, a key recovers only at the node where it succeeds. The nodes of a sharded store rightly refuse
-/// some keys, so that view ignores the errors that occurred before the first fault.
+/// Returns why the run is inconclusive, if some keys did not recover. With `is_per_node`, a key recovers only at the
+/// node where it succeeds. The nodes of a sharded store rightly refuse some keys, so that view ignores the errors that
+/// occurred before the first fault.
 fn suspicious_keys<'a>(
     requests: &[(Request<'a>, Operation<'_>)],
     calm: &Calm<'a>,

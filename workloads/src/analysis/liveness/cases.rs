@@ -47,8 +47,8 @@ struct Gap {
 ///
 /// The failures must be more than twice as many as in the longest series in the other cases, so that a flaky store is
 /// not suspected. If `is_guessed`, a failure may belong to any case. The case must then also have been absent for
-/// `OVERDUE` times as long as usual. Otherwise a few failures suffice, if the case never works again and no other case
-/// ever fails.
+/// `OVERDUE` times as long as usual. Without `is_guessed`, `FEWEST_FAILURES` failures suffice, if the case never works
+/// again and no other case ever fails.
 fn lost_case(signs: &[(Sign, usize)], is_guessed: bool) -> Option<usize> {
     let others = signs.split(|(sign, _)| *sign == Sign::OtherWorks);
     let series = others.map(|it| it.iter().filter(|(sign, _)| *sign == Sign::OtherFails).count());

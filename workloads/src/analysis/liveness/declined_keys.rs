@@ -63,7 +63,8 @@ fn suspicious(attempts: &[Attempt], nodes: usize) -> Option<usize> {
         }
     }
     declines.retain(|(_, error, worked), all| {
-        // A usual error that never changes at one node may mean "not the owner". Some node must own the key.
+        // An error that predates the faults, or that only some nodes return, may mean "not the owner". It is suspicious
+        // only if the key once worked and every node now returns it.
         let is_ownerless =
             BTreeSet::from_iter(all.iter().map(|index| attempts[*index].node)).len() == nodes.max(2);
         !of_data.contains(error)

@@ -451,8 +451,8 @@ mod tests {
     use super::*;
     use crate::analysis::made_up::{history, nemesis, operation};
 
-    /// Second, node, function, and the error unless it succeeded. The key follows the function, or else is the node's
-    /// name. `own` is a write of a user's own workload.
+    /// Second, node, function, and the error unless it succeeded. The function may include a key, as in "get other".
+    /// The default key is the node's name. `own` is a write of a user's own workload.
     type Did = (u64, &'static str, &'static str, Option<&'static str>);
 
     const SERVED: [Did; 4] = [
@@ -493,7 +493,8 @@ mod tests {
         history(&json!({}), events)
     }
 
-    /// Analyzes such a run. Returns the finding's headline, "doubt" if the run is inconclusive, or else "".
+    /// Analyzes the run that [`history_of`] builds. Returns the finding's headline, "doubt" if the run is inconclusive,
+    /// or else "".
     fn check(fault: &Value, notes: &[(u64, Value)], operations: &[Did]) -> String {
         let history = history_of(fault, notes, operations);
         match Liveness::of(&history, &Conduct::of(&history), &Coverage::of(&history)) {

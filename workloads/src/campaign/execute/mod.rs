@@ -98,8 +98,9 @@ impl Executor<'_> {
                 pool.cancel(&Vec::from_iter(running.drain(..).map(|(ticket, ..)| ticket)));
                 suspects.drain(..).for_each(|(_, run, ..)| run.discard());
             }
-            // A cluster may have failed to start by chance. Retry it once beside an overdue run, because the strategy
-            // may need its result to choose any other run.
+            // A cluster may have failed to start by chance. Such a run is normally repeated alone. If another run is
+            // overdue, retry it once without waiting, because the strategy may need the retry's result to choose the
+            // next run.
             while pool.has_overdue_run()
                 && pool.has_room()
                 && !self.attempts.interrupted()

@@ -103,7 +103,7 @@ impl Tracer {
         calling_thread().and_then(|thread| self.sample(thread));
     }
 
-    /// Like [`Self::before_call`], but skips syncs, which no power failure can lose.
+    /// Like [`Self::before_call`], but skips syncs. A sync changes no data, so a power failure has nothing to undo.
     pub(in crate::crash) fn before_change(&self, call: CallKind) {
         if call != CallKind::Sync {
             self.before_call();

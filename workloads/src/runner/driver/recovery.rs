@@ -26,7 +26,7 @@ const BACKOFF: Duration = Duration::from_millis(1250);
 /// Used instead of [`BACKOFF`] at the end of the load for a function that keeps failing, because giving up on it then
 /// would make the run inconclusive.
 const LAST_BACKOFF: Duration = Duration::from_secs(10);
-/// A function counts as rare if its share of the load is below this fraction.
+/// A function counts as rare if its expected successes are below this fraction of the load.
 const RARE: f64 = 0.025;
 /// A progress message is printed once a wait has lasted this long.
 const SILENCE: Duration = Duration::from_secs(3);

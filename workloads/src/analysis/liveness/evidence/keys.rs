@@ -40,8 +40,9 @@ pub(crate) fn may_be_quota(error: &str) -> bool {
 /// `is_own` is true if `f` is a function of a user's own workload, and `is_definite` if the request's outcome is known.
 ///
 /// A request shows nothing if it may block by design or be refused because of the key's state. That excludes the
-/// built-in functions other than [`BASIC`] and [`OF_COLLECTIONS`], and the refusals of a user's own functions. A refusal
-/// with status 400, or without a status, does not count for a value that may have grown too large.
+/// built-in functions other than [`BASIC`] and [`OF_COLLECTIONS`], and the refusals of a user's own functions. For
+/// `append` and [`OF_COLLECTIONS`], a refusal with status 400 or without a status does not count either, because the
+/// value may have grown too large.
 pub(crate) fn tracked_key(
     f: &str,
     is_own: bool,

@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use super::keys::hash;
 use super::{Function, Reply, Request};
 
-/// A number of replicas counts as usual if it makes up one in this many observations, and at least two. While a shard
-/// moves, it may briefly have one replica more.
+/// A replica count is usual if it was observed at least twice, and in at least one of every `USUAL_SHARE` observations.
+/// While a shard moves, it may briefly have one replica more.
 const USUAL_SHARE: u32 = 10;
 
 /// A hash of `error` without the words that contain a digit, which may name a key, a node or a request. The status is
@@ -35,7 +35,7 @@ pub(super) struct Ownership<'a> {
 #[derive(Debug, Default)]
 struct Placements {
     keys: HashMap<u64, Placement>,
-    /// For each number of nodes, how often that many were seen to serve a key side by side.
+    /// A histogram of replica counts: `widths[n]` is how often `n` nodes were seen to serve one key side by side.
     widths: BTreeMap<usize, u32>,
 }
 
