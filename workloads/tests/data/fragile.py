@@ -27,6 +27,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from urllib.parse import unquote
 
 Reply = tuple[int, str]
 
@@ -151,7 +152,7 @@ def apply(function: str, key: str, *values: str) -> Reply:
         if function == "get":
             found = "987654" if applies("garble") else previous.pop(key, read(key))
             return (404, "no such key") if found is None else (200, found)
-        if function == "cas" and read(key) != values[0]:
+        if function == "cas" and read(key) != (None if values[0] == "absent" else values[0]):
             return 409, "another value"
         if not applies("drop"):
             write(key, values[-1])
@@ -452,7 +453,7 @@ def answer(path: str) -> Reply:
         return 410, "no such table"
     if RESTARTED and (applies("wedged") or applies("late") and time.monotonic() < STARTED + 2):
         return 503, "recovering"
-    _, *request = path.split("/")
+    _, *request = map(unquote, path.split("/"))
     if request[0] not in ("counted", "cas", "dump"):
         request.insert(0, "set" if request[1:] else "get")
     if request[2:] and RESTARTED and applies("read-only"):

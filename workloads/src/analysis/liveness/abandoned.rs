@@ -209,16 +209,16 @@ fn suspicious_keys<'a>(
         let has_worked = match request.reply {
             // An empty queue can be read even if no element can be taken from it.
             Reply::Success => is_own || operation.f() != "dequeue" || !operation.output().is_nil(),
-            // A transaction may abort before it reaches the key.
-            Reply::Answer | Reply::Decline => !is_transaction(*operation),
+            // A transaction may abort, or a lock be found held, before anything is written to the key.
+            Reply::Answer | Reply::Decline => is_own || can_retry,
             Reply::Redirect => is_per_node,
             Reply::Failure => false,
         };
         let node = is_per_node.then_some(request.node);
         let may_burst = !is_own && !can_retry;
         if has_worked {
-            bursts.remove(&(request.function, node));
-        } else if !has_failed || may_burst && !bursts.insert((request.function, node)) {
+            bursts.remove(&request.function);
+        } else if !has_failed || may_burst && !bursts.insert(request.function) {
             continue;
         }
         for key in keys_of(*operation) {
