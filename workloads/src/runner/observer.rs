@@ -58,6 +58,8 @@ struct Open {
     /// Whether the client may resend the request to another node after any failure. If so, a response from another node
     /// does not count as a redirect.
     repeats: bool,
+    /// Whether the client discards the first response on purpose, and may wait for seconds before it asks again.
+    is_delayed: bool,
 }
 
 /// What a node reports about itself.
@@ -126,13 +128,13 @@ impl Observer {
             since: Duration::from_nanos(at.0),
             is_own: writes.is_some(),
             repeats: invocation.repeat.is_some(),
+            is_delayed: (invocation.repeat.as_ref()).is_some_and(|repeat| repeat.lost.is_some()),
         };
         let state = &mut *self.state.lock();
         if open.function.writes {
-            let delayed = (invocation.repeat.as_ref()).is_some_and(|repeat| repeat.lost.is_some());
             state
                 .open
-                .insert(worker, (node, (!delayed).then_some(open.since)));
+                .insert(worker, (node, (!open.is_delayed).then_some(open.since)));
         }
         state.requests.insert(worker, open);
     }
@@ -180,7 +182,8 @@ impl Observer {
     /// Whether a request that began in `period` is still in flight, and its outcome may show whether its key works.
     pub(super) fn has_open_key_request(&self, period: std::ops::Range<Duration>) -> bool {
         let is_tracked = |it: &Open| tracked_key(it.function.name, it.is_own, &it.key, None, true).is_some();
-        (self.state.lock().requests.values()).any(|it| period.contains(&it.since) && is_tracked(it))
+        (self.state.lock().requests.values())
+            .any(|it| period.contains(&it.since) && !it.is_delayed && is_tracked(it))
     }
 
     /// Whether `node` has a request for `function` in flight, or any request that started before `slow`.
@@ -407,5 +410,8 @@ mod tests {
         });
         observer.invoked(0, 0, &append, Nanos(0));
         assert!(!observer.writes_hang(&Nodes::from([0]), at(0), at(2)));
+        assert!(!observer.has_open_key_request(at(0)..at(2)));
+        observer.invoked(1, 0, &invocation("append"), Nanos(0));
+        assert!(observer.has_open_key_request(at(0)..at(2)));
     }
 }
