@@ -49,6 +49,8 @@ pub use released::{RunConfig, unspeakable};
 
 /// The longest that a run without `--time-limit` extends its load to, unless `--extend-to` is given.
 const LONGEST_LOAD: Duration = Duration::from_secs(300);
+/// The minimum time that a system gets to recover after a heal, unless `--recovery` overrides it.
+const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
 
 /// All settings of a run: its flags, with defaults from the system file. Written to `test.toml`.
 #[derive(Debug, Clone)]
@@ -147,6 +149,12 @@ impl Settings {
     pub(crate) fn slowest_rate(&self) -> f64 {
         let rates = self.phases.iter().map(|phase| phase.rate);
         rates.reduce(f64::min).unwrap_or(self.rate)
+    }
+
+    /// The recovery limit at the start of a run. The run raises it if the system turns out to be slow.
+    pub(crate) fn least_recovery_limit(&self) -> Duration {
+        let given = self.recovery.and_then(|range| range.max);
+        given.unwrap_or(RECOVERY_LIMIT.max(self.system.ready_within()))
     }
 
     /// The provisioner that starts the cluster.

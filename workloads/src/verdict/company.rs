@@ -1,5 +1,7 @@
 //! Decides whether a run's result can be trusted if other runs shared its machine.
 
+use std::time::Duration;
+
 use super::{Assessment, DoubtKind, Grade};
 use crate::finding::{Finding, IncidentKind};
 
@@ -12,6 +14,8 @@ pub(crate) struct Company {
     pub(crate) is_starved: bool,
     /// Whether the clusters of the overlapping runs may have shared a file or a server.
     pub(crate) may_collide: bool,
+    /// How long after this run's start the last other run ended. `None` if another run outlasted this one.
+    pub(crate) alone_after: Option<Duration>,
 }
 
 /// Whether a run's result is accepted as it is, or the run must first be repeated with no other runs in progress.
@@ -32,6 +36,9 @@ pub(crate) struct Demands {
     pub(crate) has_deadlines: bool,
     /// Whether every inconclusive run prevents a pass.
     pub(crate) must_pass: bool,
+    /// A stall needs no repetition if it lasted for this long after all other runs had ended. `None` if every stall
+    /// needs one.
+    pub(crate) recovery_limit: Option<Duration>,
 }
 
 impl Company {
@@ -74,6 +81,7 @@ impl Company {
                 Demands {
                     has_deadlines,
                     must_pass: true,
+                    recovery_limit: None,
                 },
             )
         } else if self.has_others && (self.is_starved || self.may_collide && run.is_none()) {
@@ -93,7 +101,22 @@ impl Company {
             IncidentKind::Divergence,
         ];
         let is_timed = demands.has_deadlines || timed.iter().any(|it| it.name() == finding.signature.what);
-        self.may_collide || finding.signature.is_stall() || self.is_starved && is_timed
+        let is_doubtful_stall = finding.signature.is_stall() && !self.has_stalled_alone(finding, demands);
+        self.may_collide || is_doubtful_stall || self.is_starved && is_timed
+    }
+
+    /// Whether the run was not starved, and `stall` continued for a whole recovery limit after the other runs had ended.
+    fn has_stalled_alone(self, stall: &Finding, demands: Demands) -> bool {
+        let (Some(alone_after), Some(limit), Some((_, end_s))) = (
+            self.alone_after,
+            demands.recovery_limit,
+            stall.circumstances.between_s,
+        ) else {
+            return false;
+        };
+        // `end_s` is on the run's clock, which starts later than the run's process. The difference therefore never
+        // overstates the time alone.
+        !self.is_starved && end_s - alone_after.as_secs_f64() >= limit.as_secs_f64()
     }
 }
 
@@ -117,6 +140,7 @@ mod tests {
                 has_others,
                 is_starved,
                 may_collide,
+                alone_after: None,
             }
             .review(run, demands)
         })
@@ -140,8 +164,40 @@ mod tests {
             let demands = Demands {
                 has_deadlines,
                 must_pass: true,
+                recovery_limit: None,
             };
             assert_eq!(reviews(Some(&run), demands), expected, "{anomalies:?}");
+        }
+    }
+
+    #[test]
+    fn stall_that_lasted_a_whole_limit_alone_is_not_repeated() {
+        let mut stall = Finding::from(Signature::new("no-recovery"));
+        stall.circumstances.between_s = Some((10.0, 100.0));
+        let run = Assessment::new(vec![stall], []);
+        for (alone_after, limit, is_starved, may_collide, expected) in [
+            (Some(40), Some(60), false, false, Accept),
+            (Some(41), Some(60), false, false, Confirm),
+            (None, Some(60), false, false, Confirm),
+            (Some(40), None, false, false, Confirm),
+            (Some(40), Some(60), true, false, Confirm),
+            (Some(40), Some(60), false, true, Confirm),
+        ] {
+            let company = Company {
+                has_others: true,
+                is_starved,
+                may_collide,
+                alone_after: alone_after.map(Duration::from_secs),
+            };
+            let demands = Demands {
+                recovery_limit: limit.map(Duration::from_secs),
+                ..Demands::default()
+            };
+            assert_eq!(
+                company.review(Some(&run), demands),
+                expected,
+                "{company:?}, {demands:?}"
+            );
         }
     }
 
@@ -150,7 +206,7 @@ mod tests {
         let starved = Company {
             has_others: true,
             is_starved: true,
-            may_collide: false,
+            ..Company::default()
         };
         for (anomaly, is_verdict, expected) in [
             (None, true, [Repeat, Accept]),

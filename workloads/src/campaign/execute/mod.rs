@@ -222,6 +222,8 @@ impl Finished {
         let demands = Demands {
             has_deadlines: has_deadlines(config),
             must_pass,
+            // The clock of a simulated run does not measure real time.
+            recovery_limit: config.simulation.is_none().then(|| config.least_recovery_limit()),
         };
         self.company.review(
             self.ran.results.as_ref().map(Results::assessment).as_ref(),

@@ -64,6 +64,8 @@ struct Running {
     /// Whether this run's resource usage is representative of the other runs. This is false for a job with its own
     /// results directory, such as a hunt's `crash` stage.
     is_typical: bool,
+    /// See [`Company::alone_after`].
+    alone_after: Option<Duration>,
 }
 
 /// A set of runs that execute in parallel, within a `Limit`. Dropping the pool kills and deletes every run whose result
@@ -150,6 +152,7 @@ impl<'a> Pool<'a> {
             meter: Meter::new(child.id()),
             patience: job.estimate.saturating_add(LEAST_OVERRUN.max(job.estimate / 2)),
             is_typical: job.store.is_none(),
+            alone_after: None,
             last_line: Arc::default(),
             kill: child.kill.clone(),
             links,
@@ -175,7 +178,16 @@ impl<'a> Pool<'a> {
         for run in self.running.values_mut() {
             run.meter.usage.clusters = run.meter.usage.clusters.max(clusters);
         }
+        self.update_time_alone();
         Ok(ticket)
+    }
+
+    /// Records whether a run now has the machine to itself. Call this whenever a run has started or ended.
+    fn update_time_alone(&mut self) {
+        let is_alone = self.running.len() == 1;
+        for run in self.running.values_mut() {
+            run.alone_after = is_alone.then(|| run.meter.started.elapsed());
+        }
     }
 
     /// Blocks until a run ends, a run becomes overdue, or the number of clusters that may run increases. Displays
@@ -217,6 +229,7 @@ impl<'a> Pool<'a> {
 
     fn collect(&mut self, (ticket, exit): Ending) {
         let run = self.running.remove(&ticket).expect("a run ends once");
+        self.update_time_alone();
         let usage = run.meter.usage;
         tracing::debug!(?usage, width = self.width(), "{} has ended", run.label);
         let finished = exit.map(|exit| {
@@ -227,6 +240,7 @@ impl<'a> Pool<'a> {
                     has_others: usage.clusters > 1,
                     is_starved: usage.is_starved(),
                     may_collide: self.limit.may_collide,
+                    alone_after: run.alone_after,
                 },
                 at,
                 ticket,
@@ -295,6 +309,30 @@ mod tests {
     use super::*;
     use crate::campaign::child::tests::program;
     use crate::campaign::execute::limit::tests::exactly;
+
+    #[test]
+    fn run_is_alone_only_since_the_last_other_run_ended() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let executor = Executor {
+            attempts: &program(folder.path(), "exec sleep 100"),
+            store: &folder.path().join("runs"),
+            deadline: None,
+        };
+        let job = Job {
+            timeout: Duration::from_secs(100),
+            ..Job::default()
+        };
+        let mut pool = Pool::new(executor, exactly(3));
+        let first = pool.start(&job).expect("started");
+        for _ in 0..2 {
+            let others = [(); 2].map(|()| pool.start(&job).expect("started"));
+            pool.cancel(&others[..1]);
+            assert_eq!(pool.running[&first].alone_after, None);
+            let shared = pool.running[&first].meter.started.elapsed();
+            pool.cancel(&others[1..]);
+            assert!(pool.running[&first].alone_after >= Some(shared));
+        }
+    }
 
     #[test]
     fn stage_with_its_own_directory_leaves_room_for_one_run() {

@@ -158,6 +158,7 @@ impl CrashStage {
                 .doubts()
                 .iter()
                 .any(|it| it.kind != DoubtKind::OutOfTime),
+            recovery_limit: None,
         };
         match run.company.review(Some(&assessment), demands) {
             Review::Accept => Review::Accept,

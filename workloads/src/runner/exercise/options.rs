@@ -7,7 +7,6 @@ use nemesis::{FaultKind, FaultSpec, Target};
 use crate::config::{Settings, promises_recovery};
 use crate::exercise::as_kill;
 use crate::finding::KnownBug;
-use crate::runner::pacing::RECOVERY_LIMIT;
 use crate::system::ExerciseTable;
 
 /// The default number of sequences in a round.
@@ -74,8 +73,7 @@ impl Options {
             settle: table.settle.map_or(usual_settle, |it| it.0),
             has_settle: table.settle.is_some(),
             catch_up: system.ready_within().max(CATCH_UP),
-            recovery_limit: (config.recovery.and_then(|it| it.max))
-                .unwrap_or(system.ready_within().max(RECOVERY_LIMIT)),
+            recovery_limit: config.least_recovery_limit(),
         }
     }
 }

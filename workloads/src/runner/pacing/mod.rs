@@ -35,9 +35,7 @@ const QUICK: Duration = Duration::from_secs(1);
 pub(super) const JUST_NOW: Duration = Duration::from_millis(500);
 /// The expected time to apply and undo a fault.
 const OVERHEAD: Duration = Duration::from_secs(1);
-/// The minimum time that a system gets to recover after a heal, unless `--recovery` overrides it.
-pub(super) const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
-/// A system also gets at least this multiple of its slowest start, failover or recovery.
+/// The recovery limit is at least this multiple of the system's slowest start, failover or recovery.
 const RECOVERY_FACTOR: u32 = 5;
 /// How long the faults wait for a node that is not ready while the others serve, as a multiple of the startup time.
 const STRAGGLER_FACTOR: u32 = 3;
@@ -585,8 +583,7 @@ impl<'a> Pacing<'a> {
 
     /// How long after a heal the system may fail requests.
     pub(super) fn recovery_limit(&self) -> Duration {
-        let given = self.config.recovery.and_then(|range| range.max);
-        let least = given.unwrap_or(RECOVERY_LIMIT.max(self.config.system.ready_within()));
+        let least = self.config.least_recovery_limit();
         let slowest = self.slowest().max(self.recovery.slowest_part.unwrap_or_default());
         least.max(slowest.max(self.cluster.startup) * RECOVERY_FACTOR)
     }

@@ -133,7 +133,7 @@ fn the_leader_stays_isolated_until_the_others_have_served_and_then_returns_early
     );
     assert_eq!(run.after(config.timeout), Action::End(0));
     assert_eq!(run.pacing.end(0, run.now).slow_failover, Some(ms(12_000)));
-    assert_eq!(run.pacing.recovery_limit(), RECOVERY_LIMIT);
+    assert_eq!(run.pacing.recovery_limit(), Duration::from_secs(60));
 
     let turn = run.start();
     assert_eq!((turn.lasting, turn.may_hold), (ms(6_000), false));
