@@ -41,8 +41,9 @@ class Score:
         self.control = [it for it in searches if (it.side, it.subject) == ("control", row.control)]
         firsts = [it.first_of(row) for it in self.affected]
         self.findings = list(filter(None, firsts))
-        # Infinite unless most searches found the bug.
-        self.seconds = median([it.seconds if it else inf for it in firsts] or [inf])
+        times = [it.seconds if it else inf for it in firsts] or [inf]
+        # Infinite unless most searches found the bug. With `--retry`, either of the two searches is enough.
+        self.seconds = min(times) if any(it.args.retry for it in self.affected) else median(times)
         self.causes = [] if row.causes is None else self.findings
         self.wrong = [it for it in self.causes if it.cause not in (CANNOT_TELL, *(row.causes or ()))]
 

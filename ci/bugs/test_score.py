@@ -79,6 +79,14 @@ class RealBugs(unittest.TestCase):
         self.assertRegex(output, r"may be other bugs:\n- .*seed 3: crash")
         self.assertEqual(self.run_with({})[::2], (0, []))
 
+    def test_retry_gives_only_a_missed_bug_a_second_seed(self):
+        for seed, wanted, cells in [(1, (0, 2), "1 of 1 | 10 s"), (2, (0, 3), "1 of 2 | 20 s"), (3, (1, 3), "0 of 2")]:
+            script = {f"nats {seed}": ["non-atomic-cas"]}
+            code, output, calls = self.run_with(script, "--seeds", "1", "--retry", "--fresh")
+            self.assertEqual((code, len(calls)), wanted, output)
+            self.assertIn(f"| {cells} |", output)
+        self.assertEqual(self.run_with({}, "--retry")[::2], (254, []))
+
     def test_a_baseline_hunts_in_the_controls_and_its_faults_are_compared(self):
         output = self.run_with(FOUND)[1]
         self.assertIn("| nats 2, `nats:safe` | 3 | 30 | 6 | 3 | 10 (2) | - | - |", output)
@@ -205,7 +213,7 @@ class RealBugs(unittest.TestCase):
         self.run_with(FOUND)
         (self.folder / "checker").touch(0o755)
         page = self.folder / "page.md"
-        page.write_text(SCRIPT.parents[1].joinpath("docs/evidence.md").read_text().replace("not run |", "stale |"))
+        page.write_text(SCRIPT.parents[1].joinpath("docs/evidence.md").read_text().replace("tuning |", "stale |"))
         paths = ["--workloads", self.folder / "workloads", "--out", self.folder / "out"]
         done = subprocess.run([SCRIPT, "--report", "--publish", page, *paths], capture_output=True, text=True)
         text = page.read_text()
