@@ -18,15 +18,19 @@ pub(crate) enum ErrorCode {
     InVain,
     /// A watch asked for changes that the node no longer keeps.
     Compacted,
+    /// A cas of several requests read a value other than the expected one. The system file does not call that a
+    /// mismatch, because the read may be stale.
+    OtherValue,
 }
 
 impl ErrorCode {
-    const ALL: [Self; 5] = [
+    const ALL: [Self; 6] = [
         Self::Elsewhere,
         Self::Lost,
         Self::Unmatched,
         Self::InVain,
         Self::Compacted,
+        Self::OtherValue,
     ];
 
     const fn prefix(self) -> &'static str {
@@ -36,6 +40,7 @@ impl ErrorCode {
             Self::Unmatched => "no rule matches: ",
             Self::InVain => "in vain: ",
             Self::Compacted => "the node has compacted these changes",
+            Self::OtherValue => "read another value: ",
         }
     }
 
@@ -105,6 +110,7 @@ mod tests {
             ("data lost: 404 stream not found", ErrorCode::Lost),
             ("no rule matches: 500", ErrorCode::Unmatched),
             ("in vain: aborted", ErrorCode::InVain),
+            ("read another value: 200 7", ErrorCode::OtherValue),
         ] {
             assert_eq!(ErrorCode::of(stored), Some(code));
             assert_eq!(ErrorCode::of(&ErrorCode::none(stored.to_owned())), None);

@@ -485,6 +485,21 @@ impl Rule {
         };
         Some(Ruling::Done(outcome))
     }
+
+    /// Whether this is a `next` rule that would match the successful `answer`, if its value were `{old}`.
+    fn expects_other_value(&self, answer: &Answer, encoding: Encoding, bindings: &Bindings<'_>) -> bool {
+        if self.outcome != OutcomeKind::Next || answer.broken || !(200..300).contains(&answer.status) {
+            return false;
+        }
+        let mut relaxed = self.clone();
+        relaxed.json.retain(|pointer, expected| {
+            let is_other =
+                |found: Json| !found.is_null() && !alike(&found, &expected.fill(bindings), encoding);
+            let is_old = expected.templates().iter().any(|it| it.names("old"));
+            !(is_old && answer.at(&pointer.fill(bindings)).is_some_and(is_other))
+        });
+        relaxed.json.len() < self.json.len() && relaxed.apply(answer, encoding, bindings, true).is_some()
+    }
 }
 
 fn can_mismatch(operation: &str) -> bool {
@@ -548,7 +563,17 @@ pub(crate) fn classify<'a>(
             let asked = rule.status.is_none_or(|pattern| pattern.matches(answer.status));
             !(answer.broken && asked && rule.reads_body())
         })
-        .find_map(|rule| rule.apply(answer, encoding, bindings, may_go_on))
+        .find_map(|rule| {
+            let ruling = rule.apply(answer, encoding, bindings, may_go_on)?;
+            let has_other_value = rule.outcome == OutcomeKind::Fail
+                && rules
+                    .iter()
+                    .any(|it| it.expects_other_value(answer, encoding, bindings));
+            Some(match has_other_value {
+                true => Ruling::Done(Outcome::fail(ErrorCode::OtherValue.with(answer))),
+                false => ruling,
+            })
+        })
 }
 
 /// A response from the system.
@@ -791,6 +816,27 @@ rev = "header:x-index|int""#;
                 Some(Outcome::Mismatch { current }),
                 "the store itself says so"
             );
+        }
+    }
+
+    #[test]
+    fn failed_cas_says_whether_it_read_another_value() {
+        let reads = rules(
+            r#"rules = [
+                { outcome = "next", json = { "/value" = "{old}" }, capture = { version = "/version" } },
+                { outcome = "fail", status = "*" },
+            ]"#,
+        );
+        let asked = Bindings::new().value("old", &Value::from("7"), Encoding::String);
+        for (status, body, prefix) in [
+            (200, r#"{"value": "8", "version": 1}"#, "read another value: "),
+            (500, r#"{"value": "8", "version": 1}"#, ""),
+            (200, r#"{"value": "8"}"#, ""),
+            (200, r#"{"value": "7"}"#, ""),
+            (200, r#"{"error": "no shard", "version": 1}"#, ""),
+        ] {
+            let outcome = ruled(&reads, &Answer::new(status, body.as_bytes()), &asked);
+            assert_eq!(outcome, Some(Outcome::fail(format!("{prefix}{status} {body}"))));
         }
     }
 

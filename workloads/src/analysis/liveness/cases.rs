@@ -95,7 +95,9 @@ fn absences(requests: &[(Request<'_>, Operation<'_>)]) -> Vec<bool> {
             let is_deleted = is_alone && operation.f() == "delete" && operation.outcome() == Outcome::Ok;
             let end = before.map_or(request.to, |(end, _)| end.max(request.to));
             // An error status probably means that the write had no effect.
-            if request.reply != Reply::Failure || !operation.error().is_some_and(is_reply) {
+            if !matches!(request.reply, Reply::Failure | Reply::OtherValue)
+                || !operation.error().is_some_and(is_reply)
+            {
                 written.insert(request.key, (end, is_deleted));
             }
         }
@@ -121,7 +123,9 @@ impl Healed<'_> {
         // A cas that consists of a read and a write may fail after a successful read, instead of mismatching.
         let hides_mismatches = requests.iter().any(|(it, operation)| {
             let status = operation.error().and_then(reply_status);
-            it.function.name == "cas" && it.reply == Reply::Failure && matches!(status, Some((..300, _)))
+            it.function.name == "cas"
+                && matches!(it.reply, Reply::Failure | Reply::OtherValue)
+                && matches!(status, Some((..300, _)))
         });
         // The signs and operations of each function and case, at all nodes together and at each one.
         let mut cases = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();

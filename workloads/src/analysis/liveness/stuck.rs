@@ -303,7 +303,10 @@ impl Healed<'_> {
         let later = concerned.filter(|(request, _)| request.from > worked_at.max(first.since));
         let (last, failed) = *later.clone().rfind(|(request, _)| {
             request.node == first.node
-                && matches!(request.reply, Reply::Failure | Reply::Redirect | Reply::Decline)
+                && matches!(
+                    request.reply,
+                    Reply::Failure | Reply::Redirect | Reply::Decline | Reply::OtherValue
+                )
         })?;
         let error = failed.error().unwrap_or("no response");
         let is_refusal = (failed.outcome() == Outcome::Fail || is_reply(error))

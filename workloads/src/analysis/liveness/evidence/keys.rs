@@ -179,7 +179,9 @@ impl Redirects {
                 }
             }
             Reply::Failure => {}
-            Reply::Success | Reply::Answer | Reply::Decline => _ = self.by_key.remove(&key),
+            Reply::Success | Reply::Answer | Reply::Decline | Reply::OtherValue => {
+                _ = self.by_key.remove(&key)
+            }
         }
         request.reply
     }

@@ -50,6 +50,9 @@ pub(crate) enum Reply {
     Answer,
     /// A refusal of a user's own function that may be correct, as when a show is sold out.
     Decline,
+    /// See [`ErrorCode::OtherValue`]. Many correct requests end like this, so it does not count against their key. It
+    /// does count against the function, because no check would notice a node whose reads stay stale for ever.
+    OtherValue,
     Redirect,
     Failure,
 }
@@ -61,6 +64,7 @@ impl Reply {
         match ErrorCode::of(error) {
             Some(ErrorCode::Elsewhere) => Self::Redirect,
             Some(ErrorCode::InVain | ErrorCode::Compacted) => Self::Answer,
+            Some(ErrorCode::OtherValue) => Self::OtherValue,
             Some(ErrorCode::Lost | ErrorCode::Unmatched) => Self::Failure,
             None if is_unconfirmed_ack(f, error) => Self::Success,
             None if error == "mismatch" => Self::Answer,
@@ -138,7 +142,7 @@ impl Streak {
             return;
         }
         match reply {
-            Reply::Failure | Reply::Redirect => {
+            Reply::Failure | Reply::Redirect | Reply::OtherValue => {
                 if self.failures == 0 {
                     self.first_failed = request.to;
                 }
@@ -531,8 +535,8 @@ mod tests {
     use super::*;
 
     /// Replays `story`, a list of events: `kill` starts a fault, `heal` ends it, and `0set+` is a set at node 0 that
-    /// succeeds. In place of `+`, `-` is a failure, `*` a failure with another error, `=` a mismatch, `!` a decline
-    /// and `>` a redirect. A letter after the symbol is a key.
+    /// succeeds. In place of `+`, `-` is a failure, `*` a failure with another error, `=` a mismatch, `!` a decline,
+    /// `~` a cas that read another value, and `>` a redirect. A letter after the symbol is a key.
     fn replay(story: &str) -> Evidence<'_> {
         let mut evidence = Evidence::default();
         for (at, word) in (0..).map(Nanos).zip(story.split_whitespace()) {
@@ -553,6 +557,7 @@ mod tests {
                         "+" => Reply::Success,
                         "=" => Reply::Answer,
                         "!" => Reply::Decline,
+                        "~" => Reply::OtherValue,
                         ">" => Reply::Redirect,
                         _ => Reply::Failure,
                     },
@@ -685,6 +690,14 @@ mod tests {
         let is_tracked = |f, key| tracked_key(f, false, key, Some("timeout"), false).is_some();
         assert!(is_tracked("add", "k") && is_tracked("read", "k"));
         assert!(!is_tracked("acquire", "k") && !is_tracked("read", ""));
+    }
+
+    #[test]
+    fn cas_that_reads_another_value_counts_against_its_function_but_not_its_key() {
+        let after = |rest: &str| missing(&format!("0cas+a kill heal {rest}"));
+        assert_eq!(after("0cas+a 0cas-b 0cas-b 0cas+a"), "0cas");
+        assert_eq!(after("0cas+a 0cas~b 0cas~b 0cas+a"), "");
+        assert_eq!(after(&"0cas~a ".repeat(30)), "0cas");
     }
 
     #[test]
