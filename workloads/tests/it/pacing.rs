@@ -258,3 +258,22 @@ fn load_outlasts_its_time_limit_until_the_store_has_recovered_or_is_overdue() {
         );
     });
 }
+
+#[test]
+fn wait_for_a_node_that_never_returns_does_not_count_as_a_recovery() {
+    let dir = folder();
+    // The readiness probe is a write, which n3 refuses after a restart. The other nodes keep serving.
+    let text = include_str!("../data/mutant.toml")
+        .replace("{here}", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data"))
+        .replace("\"durable\"", "\"durable restart/n3/any/refuse\"")
+        .replace(
+            "ready.path = \"/ready\"",
+            "ready = { path = \"/probe/1\", within_s = 10 }",
+        );
+    let path = dir.path().join("system.toml");
+    fs::write(&path, text).expect("written");
+    let flags = "--workload register --nemesis kill-n3 --recovery 1s..15s --seed 1";
+    let stuck = run(dir.path(), &format!("--system {} {flags}", path.display()), 1);
+    let recovery_ms = stuck.results["coverage"]["recovery_ms"].as_u64();
+    assert!(recovery_ms.expect("measured") < 10_000, "{}", stuck.out);
+}

@@ -569,12 +569,16 @@ impl<'a> Driver<'a> {
     async fn recover(&mut self, ready: impl Future<Output = bool>) {
         let healed = self.observe();
         self.pacing.recovery.since = Some(healed);
+        let mut first_write = None;
         let interruption = async {
             while !self.stopped()
                 && self.due_trigger(self.now()).is_none()
                 && !self.pacing.is_trigger_next(self.now())
                 && !self.pacing.is_straggling(healed, self.now())
             {
+                if first_write.is_none() && !self.run.observer.writers(healed).is_empty() {
+                    first_write = Some(self.now());
+                }
                 self.tick(self.now()).await;
             }
         };
@@ -582,6 +586,10 @@ impl<'a> Driver<'a> {
             is_ready = ready => Some(is_ready),
             () = interruption => None,
         };
+        // A wait that timed out is not a recovery. If it counted as one, a stuck node would raise its own limit.
+        if let (Some(false), Some(at)) = (is_ready, first_write) {
+            self.pacing.observe(at);
+        }
         self.pacing.recovery.is_owed = is_ready.is_none() && !self.pacing.is_straggling(healed, self.now());
         if let Some(is_ready) = is_ready {
             self.pacing.recovery.has_timed_out = !is_ready;
