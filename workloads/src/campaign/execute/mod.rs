@@ -88,20 +88,38 @@ impl Executor<'_> {
         let mut running: Vec<(Ticket, Job, S::Pending)> = Vec::new();
         // Finished runs that must be repeated alone. No new run starts while this queue is not empty, so that the runs
         // in progress finish and leave the machine free. The exception is while a run is overdue: the machine
-        // will not be free until that run ends, so other runs may use it meanwhile.
+        // will not be free until that run ends, so other runs may use it meanwhile. A new finding does not wait like that.
         let mut suspects: VecDeque<(Review, Finished, Job, S::Pending)> = VecDeque::new();
         // The runs that replace one without a verdict, and the signatures that a repetition alone has confirmed.
         let (mut retries, mut confirmed) = (Vec::new(), Vec::new());
+        // Overdue runs that were cancelled to free the machine for a confirmation. They start again before new runs.
+        let mut displaced: VecDeque<(Job, S::Pending)> = VecDeque::new();
         loop {
-            if !(running.is_empty() && suspects.is_empty()) && strategy.is_decided() {
-                left_out += running.len() + suspects.len();
+            let unrecorded = running.len() + suspects.len() + displaced.len();
+            if unrecorded > 0 && strategy.is_decided() {
+                left_out += unrecorded;
+                displaced.clear();
                 pool.cancel(&Vec::from_iter(running.drain(..).map(|(ticket, ..)| ticket)));
                 suspects.drain(..).for_each(|(_, run, ..)| run.discard());
             }
+            // If a store gets stuck often, some run is always overdue. A new finding would then wait for its
+            // confirmation until the budget ends, so overdue runs must give way to it.
+            let new_finding = suspects
+                .iter()
+                .position(|(review, run, ..)| *review == Review::Confirm && !is_among(&run.ran, &confirmed));
+            if new_finding.is_some()
+                && pool.overdue_runs() == running.len()
+                && running.iter().all(|(_, job, _)| self.has_time_for(job))
+                && !self.attempts.interrupted()
+            {
+                pool.cancel(&Vec::from_iter(running.iter().map(|(ticket, ..)| *ticket)));
+                displaced.extend(running.drain(..).map(|(_, job, pending)| (job, pending)));
+            }
+            let may_overtake = new_finding.is_none() && pool.has_overdue_run();
             // A cluster may have failed to start by chance. Such a run is normally repeated alone. If another run is
             // overdue, retry it once without waiting, because the strategy may need the retry's result to choose the
             // next run.
-            while pool.has_overdue_run()
+            while may_overtake
                 && pool.has_room()
                 && !self.attempts.interrupted()
                 && let Some(place) = suspects.iter().position(|(_, run, job, _)| {
@@ -116,20 +134,25 @@ impl Executor<'_> {
                 retries.push(ticket);
                 running.push((ticket, job, pending));
             }
-            while (suspects.is_empty() || pool.has_overdue_run())
-                && pool.has_room()
-                && !self.attempts.interrupted()
-                && let unrecorded =
-                    (running.iter().map(|(.., it)| it)).chain(suspects.iter().map(|(.., it)| it))
-                && let Some((job, pending)) = strategy.next(&Vec::from_iter(unrecorded), pool.width())?
-            {
+            while (suspects.is_empty() || may_overtake) && pool.has_room() && !self.attempts.interrupted() {
+                let unrecorded =
+                    (running.iter().map(|(.., it)| it)).chain(suspects.iter().map(|(.., it)| it));
+                let next = match displaced.pop_front() {
+                    Some((job, _)) if !self.has_time_for(&job) => {
+                        left_out += 1;
+                        continue;
+                    }
+                    Some(run) => Some(run),
+                    None => strategy.next(&Vec::from_iter(unrecorded), pool.width())?,
+                };
+                let Some((job, pending)) = next else { break };
                 match fits(job.estimate, self.deadline) {
                     true => running.push((pool.start(&job)?, job, pending)),
                     false => left_out += 1,
                 }
             }
             if running.is_empty() {
-                let Some((review, first, job, pending)) = suspects.pop_front() else {
+                let Some((review, first, job, pending)) = suspects.remove(new_finding.unwrap_or(0)) else {
                     let interrupted = self.attempts.interrupted();
                     return Ok(Ending {
                         left_out,
@@ -171,11 +194,7 @@ impl Executor<'_> {
         job: Job,
         confirmed: &mut Vec<Signature>,
     ) -> Result<Ran> {
-        let signatures = |ran: &Ran| {
-            let findings = ran.results.iter().flat_map(Results::findings);
-            Vec::from_iter(findings.map(|it| it.signature))
-        };
-        if !self.has_time_for(&job) && signatures(&first.ran).iter().all(|it| confirmed.contains(it)) {
+        if !self.has_time_for(&job) && is_among(&first.ran, confirmed) {
             return Ok(unconfirmed(first.ran));
         }
         let job = Job { stop: None, ..job };
@@ -251,6 +270,16 @@ pub(crate) fn has_deadlines(config: &Settings) -> bool {
 pub(crate) fn announce_repetition(label: &str, what: &str) {
     let label = Vec::from_iter(label.split_whitespace()).join(" ");
     nemesis::say!("{:11}{label}: {what} other runs; repeating it alone", "");
+}
+
+fn signatures(ran: &Ran) -> Vec<Signature> {
+    let findings = ran.results.iter().flat_map(Results::findings);
+    findings.map(|it| it.signature).collect()
+}
+
+/// Whether every finding of `ran` has one of the `confirmed` signatures.
+fn is_among(ran: &Ran, confirmed: &[Signature]) -> bool {
+    signatures(ran).iter().all(|it| confirmed.contains(it))
 }
 
 /// Removes the findings of `ran`, and changes its verdict to unknown.

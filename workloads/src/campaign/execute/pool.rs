@@ -23,8 +23,11 @@ use crate::verdict::company::Company;
 
 /// How often the runs are measured.
 const SAMPLE: Duration = Duration::from_secs(1);
-/// How long, in seconds, a run in progress must have lasted before its resource usage is taken as representative.
+/// How long, in seconds, the load of a run in progress must have lasted before the run's resource usage is taken as
+/// representative. A cluster that is still starting may use far less than it will under load.
 const TELLING_S: f64 = 10.0;
+/// A run's load is assumed to have begun after this many seconds, even if its history cannot be seen.
+const LONGEST_START_S: f64 = 60.0;
 /// The minimum time between the starts of two runs. A cluster's load peaks while it starts, so this spreads the peaks.
 const STAGGER: Duration = Duration::from_millis(250);
 /// A run is overdue once it has exceeded its estimate by half, and by at least this long.
@@ -64,6 +67,8 @@ struct Running {
     /// Whether this run's resource usage is representative of the other runs. This is false for a job with its own
     /// results directory, such as a hunt's `crash` stage.
     is_typical: bool,
+    /// How many seconds after the run's start its load was first seen.
+    load_began_s: Option<f64>,
     /// See [`Company::alone_after`].
     alone_after: Option<Duration>,
 }
@@ -119,7 +124,13 @@ impl<'a> Pool<'a> {
 
     /// Whether some run has lasted much longer than its estimate, so that its end cannot be predicted.
     pub(crate) fn has_overdue_run(&self) -> bool {
-        (self.running.values()).any(|it| it.meter.started.elapsed() > it.patience)
+        self.overdue_runs() > 0
+    }
+
+    /// How many of the runs in progress are overdue.
+    pub(super) fn overdue_runs(&self) -> usize {
+        let is_overdue = |it: &&Running| it.meter.started.elapsed() > it.patience;
+        self.running.values().filter(is_overdue).count()
     }
 
     pub(crate) fn is_running(&self, ticket: Ticket) -> bool {
@@ -152,6 +163,7 @@ impl<'a> Pool<'a> {
             meter: Meter::new(child.id()),
             patience: job.estimate.saturating_add(LEAST_OVERRUN.max(job.estimate / 2)),
             is_typical: job.store.is_none(),
+            load_began_s: None,
             alone_after: None,
             last_line: Arc::default(),
             kill: child.kill.clone(),
@@ -194,7 +206,7 @@ impl<'a> Pool<'a> {
     /// progress while it waits.
     pub(crate) fn wait(&mut self) {
         let (width, has_heartbeat) = (self.width(), self.executor.attempts.has_heartbeat);
-        let was_overdue = self.has_overdue_run();
+        let overdue = self.overdue_runs();
         let mut progress = Progress::new(
             self.running.values().map(|it| (&*it.label, it.meter.started)),
             has_heartbeat,
@@ -207,7 +219,7 @@ impl<'a> Pool<'a> {
             }
             if self.limit.is_parallel() && self.sampled.elapsed() >= SAMPLE {
                 self.sample();
-                if self.width() > width || !was_overdue && self.has_overdue_run() {
+                if self.width() > width || self.overdue_runs() > overdue {
                     return;
                 }
             }
@@ -218,9 +230,14 @@ impl<'a> Pool<'a> {
         let processes = Process::all();
         for run in self.running.values_mut() {
             run.meter.sample(&processes);
+            let wall_s = run.meter.usage.wall_s;
+            if run.load_began_s.is_none() && run.links.path("current").join("history.jsonl").exists() {
+                run.load_began_s = Some(wall_s);
+            }
+            let load_s = wall_s - run.load_began_s.unwrap_or(LONGEST_START_S);
             // Without `--jobs`, no second run starts until there is a measurement. The first run may be long, so record
             // its usage before it ends.
-            if self.used.is_empty() && run.is_typical && run.meter.usage.wall_s >= TELLING_S {
+            if self.used.is_empty() && run.is_typical && load_s >= TELLING_S {
                 self.used.push(run.meter.usage);
             }
         }
@@ -332,6 +349,33 @@ mod tests {
             pool.cancel(&others[1..]);
             assert!(pool.running[&first].alone_after >= Some(shared));
         }
+    }
+
+    #[test]
+    fn run_is_measured_only_after_its_load_has_lasted_a_while() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let executor = Executor {
+            attempts: &program(folder.path(), "exec sleep 100"),
+            store: &folder.path().join("runs"),
+            deadline: None,
+        };
+        let job = Job {
+            timeout: Duration::from_secs(100),
+            ..Job::default()
+        };
+        let mut pool = Pool::new(executor, exactly(2));
+        let ticket = pool.start(&job).expect("started");
+        let current = pool.running[&ticket].links.path("current");
+        let mut is_measured_after = |seconds| {
+            pool.running.get_mut(&ticket).expect("running").meter.started -= Duration::from_secs(seconds);
+            pool.sample();
+            !pool.used.is_empty()
+        };
+        assert!(!is_measured_after(15), "its cluster is still starting");
+        fs::create_dir(&current).expect("made");
+        fs::write(current.join("history.jsonl"), "").expect("written");
+        assert!(!is_measured_after(0));
+        assert!(is_measured_after(11));
     }
 
     #[test]

@@ -164,13 +164,32 @@ fn output_of_a_run_goes_to_its_log() {
 fn runs_keep_starting_while_a_repetition_waits_for_an_overdue_run() {
     let runs = [
         ("overdue", "await began-third", 0),
-        ("stalled", "code=1; finding=no-recovery", 0),
+        ("broken", "code=255", 0),
         ("third", "", 0),
     ];
     assert_eq!(
         execute(2, &runs).0,
-        [("overdue", 0), ("stalled", 1), ("third", 0)]
+        [("broken", 255), ("overdue", 0), ("third", 0)]
     );
+}
+
+#[test]
+fn new_finding_is_confirmed_without_waiting_for_an_overdue_run() {
+    let runs = [
+        ("overdue", "await began-third", 0),
+        ("stalled", "code=1; finding=no-recovery", 0),
+        ("third", "", 0),
+    ];
+    assert_eq!(execute(2, &runs), (vec![("stalled", 1)], 1));
+}
+
+#[test]
+fn run_that_gave_way_to_a_confirmation_starts_again() {
+    let runs = [
+        ("overdue", "mkdir $store/first && await never", 0),
+        ("stalled", "mkdir $store/once && code=1 finding=no-recovery", 0),
+    ];
+    assert_eq!(execute(2, &runs), (vec![("overdue", 0), ("stalled", 2)], 0));
 }
 
 #[test]
