@@ -55,6 +55,7 @@ struct Open {
     since: Duration,
     /// Whether `function` is defined by a user's workload, as opposed to a built-in one.
     is_own: bool,
+    is_create: bool,
     /// Whether the client may resend the request to another node after any failure. If so, a response from another node
     /// does not count as a redirect.
     repeats: bool,
@@ -127,6 +128,7 @@ impl Observer {
             key: invocation.key.clone(),
             since: Duration::from_nanos(at.0),
             is_own: writes.is_some(),
+            is_create: Request::is_create(invocation.f, &invocation.value),
             repeats: invocation.repeat.is_some(),
             is_delayed: (invocation.repeat.as_ref()).is_some_and(|repeat| repeat.lost.is_some()),
         };
@@ -223,6 +225,9 @@ impl Observer {
                 to,
                 reply,
                 error: error.map(error_kind),
+                is_create: open.is_create,
+                may_be_conflict: is_definite
+                    && error.is_some_and(|it| Reply::may_be_conflict(function.name, it)),
             });
         }
     }

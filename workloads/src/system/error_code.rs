@@ -18,9 +18,9 @@ pub(crate) enum ErrorCode {
     InVain,
     /// A watch asked for changes that the node no longer keeps.
     Compacted,
-    /// A cas of several requests read a value other than the expected one. The system file does not call that a
-    /// mismatch, because the read may be stale.
-    OtherValue,
+    /// A cas of several requests stopped after its read, which found another value or a key that it cannot create. The
+    /// system file does not call that a mismatch, because the read may be stale.
+    GaveUp,
 }
 
 impl ErrorCode {
@@ -30,7 +30,7 @@ impl ErrorCode {
         Self::Unmatched,
         Self::InVain,
         Self::Compacted,
-        Self::OtherValue,
+        Self::GaveUp,
     ];
 
     const fn prefix(self) -> &'static str {
@@ -40,7 +40,7 @@ impl ErrorCode {
             Self::Unmatched => "no rule matches: ",
             Self::InVain => "in vain: ",
             Self::Compacted => "the node has compacted these changes",
-            Self::OtherValue => "read another value: ",
+            Self::GaveUp => "gave up after its read: ",
         }
     }
 
@@ -110,7 +110,7 @@ mod tests {
             ("data lost: 404 stream not found", ErrorCode::Lost),
             ("no rule matches: 500", ErrorCode::Unmatched),
             ("in vain: aborted", ErrorCode::InVain),
-            ("read another value: 200 7", ErrorCode::OtherValue),
+            ("gave up after its read: 200 7", ErrorCode::GaveUp),
         ] {
             assert_eq!(ErrorCode::of(stored), Some(code));
             assert_eq!(ErrorCode::of(&ErrorCode::none(stored.to_owned())), None);

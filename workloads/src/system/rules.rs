@@ -486,8 +486,12 @@ impl Rule {
         Some(Ruling::Done(outcome))
     }
 
-    /// Whether this is a `next` rule that would match the successful `answer`, if its value were `{old}`.
-    fn expects_other_value(&self, answer: &Answer, encoding: Encoding, bindings: &Bindings<'_>) -> bool {
+    /// Whether this is a `next` rule of a cas that does not match `answer` only because of the key's state. Either the
+    /// value is not `{old}`, or the key is missing as expected, and the rule cannot continue without it.
+    fn gives_up_on(&self, answer: &Answer, encoding: Encoding, bindings: &Bindings<'_>) -> bool {
+        if self.outcome == OutcomeKind::Next && answer.status == 404 {
+            return bindings.get("old").is_some_and(Json::is_null);
+        }
         if self.outcome != OutcomeKind::Next || answer.broken || !(200..300).contains(&answer.status) {
             return false;
         }
@@ -565,12 +569,10 @@ pub(crate) fn classify<'a>(
         })
         .find_map(|rule| {
             let ruling = rule.apply(answer, encoding, bindings, may_go_on)?;
-            let has_other_value = rule.outcome == OutcomeKind::Fail
-                && rules
-                    .iter()
-                    .any(|it| it.expects_other_value(answer, encoding, bindings));
-            Some(match has_other_value {
-                true => Ruling::Done(Outcome::fail(ErrorCode::OtherValue.with(answer))),
+            let has_given_up = rule.outcome == OutcomeKind::Fail
+                && rules.iter().any(|it| it.gives_up_on(answer, encoding, bindings));
+            Some(match has_given_up {
+                true => Ruling::Done(Outcome::fail(ErrorCode::GaveUp.with(answer))),
                 false => ruling,
             })
         })
@@ -829,15 +831,19 @@ rev = "header:x-index|int""#;
         );
         let asked = Bindings::new().value("old", &Value::from("7"), Encoding::String);
         for (status, body, prefix) in [
-            (200, r#"{"value": "8", "version": 1}"#, "read another value: "),
+            (200, r#"{"value": "8", "version": 1}"#, "gave up after its read: "),
             (500, r#"{"value": "8", "version": 1}"#, ""),
             (200, r#"{"value": "8"}"#, ""),
             (200, r#"{"value": "7"}"#, ""),
+            (404, "gone", ""),
             (200, r#"{"error": "no shard", "version": 1}"#, ""),
         ] {
             let outcome = ruled(&reads, &Answer::new(status, body.as_bytes()), &asked);
             assert_eq!(outcome, Some(Outcome::fail(format!("{prefix}{status} {body}"))));
         }
+        let creating = Bindings::new().value("old", &Value::Nil, Encoding::String);
+        let outcome = ruled(&reads, &Answer::new(404, b"none"), &creating);
+        assert_eq!(outcome, Some(Outcome::fail("gave up after its read: 404 none")));
     }
 
     /// Some systems omit a version of zero, so a `next` rule that captures it does not match.

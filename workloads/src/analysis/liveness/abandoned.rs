@@ -212,7 +212,7 @@ fn suspicious_keys<'a>(
             // A transaction may abort, or a lock be found held, before anything is written to the key.
             Reply::Answer | Reply::Decline => is_own || can_retry,
             Reply::Redirect => is_per_node,
-            Reply::Failure | Reply::OtherValue => false,
+            Reply::Failure | Reply::GaveUp => false,
         };
         let node = is_per_node.then_some(request.node);
         let may_burst = !is_own && !can_retry;

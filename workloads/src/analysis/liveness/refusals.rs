@@ -6,7 +6,7 @@ use super::Healed;
 use super::evidence::{Reply, error_kind, is_unavailable, may_be_quota};
 use super::stuck::{fault_log, replay, requests};
 use crate::analysis::incident::{is_write, node_of};
-use crate::system::is_reply;
+use crate::system::{ErrorCode, is_reply};
 
 /// The [`error_kind`] of the operation. `None` unless the node itself refused the request.
 pub(super) fn refusal(operation: Operation<'_>) -> Option<u64> {
@@ -43,7 +43,10 @@ impl Healed<'_> {
     /// Whether `last` got the error that the store regularly gave before the first fault, at another node that now
     /// serves such requests. That node may have taken over.
     fn is_refusal_of_non_owner(&self, last: Operation<'_>) -> bool {
-        let Some(error) = refusal(last) else { return false };
+        let has_given_up = last.error().and_then(ErrorCode::of) == Some(ErrorCode::GaveUp);
+        let Some(error) = refusal(last).filter(|_| !has_given_up) else {
+            return false;
+        };
         let (log, mut requests) = (fault_log(self.history), requests(self.history));
         let faults = Vec::from_iter(log.intervals().iter().filter(|it| it.record.applied));
         let evidence = replay(requests.iter().map(|(it, _)| *it), &faults, Nanos(u64::MAX));

@@ -46,6 +46,8 @@ pub(super) fn requests(history: &History) -> Vec<(Request<'_>, Operation<'_>)> {
                 writes: is_write(operation),
             },
             error: error.map(error_kind),
+            is_create: Request::is_create(operation.f(), &operation.input()),
+            may_be_conflict: is_definite && error.is_some_and(|it| Reply::may_be_conflict(operation.f(), it)),
             from: operation.invoked_at(),
             to: operation.completed_at()?,
             reply: match (operation.outcome(), operation.error()) {
@@ -97,6 +99,19 @@ fn last_of<'a>(missing: &Missing<'_>, requests: &[(Request<'_>, Operation<'a>)])
         .iter()
         .rfind(|(it, _)| it.node == missing.node && (it.from, it.to) == missing.last);
     last.map(|(_, operation)| *operation)
+}
+
+/// Whether contention alone could explain `missing`: in the second half of its time, a cas of several requests only
+/// gave up or met conflicts at its node.
+fn has_only_lost_races(missing: &Missing<'_>, requests: &[(Request<'_>, Operation<'_>)]) -> bool {
+    let late = requests.iter().map(|(it, _)| it).filter(|it| {
+        (it.node, it.function) == (missing.node, missing.function)
+            && it.from.0 >= missing.since.0.midpoint(missing.last.0.0)
+    });
+    late.clone().any(|it| it.reply == Reply::GaveUp)
+        && late
+            .filter(|it| it.reply == Reply::Failure)
+            .all(|it| it.may_be_conflict)
 }
 
 /// Whether some key has failed, since its last success, at every node that serves the function of `stuck`. Otherwise a
@@ -246,6 +261,15 @@ impl Healed<'_> {
     /// Why the store may be right to refuse the requests of `missing`.
     fn reason_for(&self, missing: &Missing<'_>, requests: &[(Request<'_>, Operation<'_>)]) -> Option<String> {
         let last = last_of(missing, requests)?;
+        if has_only_lost_races(missing, requests) {
+            return Some(format!(
+                "no {} has succeeded at {} for {}, with every fault healed; each read another value, or its write met a \
+                 conflict. The node may be stuck, or other clients may always have been faster. Use more --keys to find out",
+                missing.requests(),
+                node_of(last),
+                seconds(self.counted_ms(missing.since, missing.last.0)),
+            ));
+        }
         if missing.scope == Scope::KeysAtPresumedOwner {
             let node = node_of(last);
             return Some(format!(
@@ -303,10 +327,7 @@ impl Healed<'_> {
         let later = concerned.filter(|(request, _)| request.from > worked_at.max(first.since));
         let (last, failed) = *later.clone().rfind(|(request, _)| {
             request.node == first.node
-                && matches!(
-                    request.reply,
-                    Reply::Failure | Reply::Redirect | Reply::Decline | Reply::OtherValue
-                )
+                && matches!(request.reply, Reply::Failure | Reply::Redirect | Reply::Decline)
         })?;
         let error = failed.error().unwrap_or("no response");
         let is_refusal = (failed.outcome() == Outcome::Fail || is_reply(error))

@@ -176,9 +176,8 @@ fn runs_keep_starting_while_a_repetition_waits_for_an_overdue_run() {
 #[test]
 fn new_finding_is_confirmed_without_waiting_for_an_overdue_run() {
     let runs = [
-        ("overdue", "await began-third", 0),
+        ("overdue", "await never", 0),
         ("stalled", "code=1; finding=no-recovery", 0),
-        ("third", "", 0),
     ];
     assert_eq!(execute(2, &runs), (vec![("stalled", 1)], 1));
 }

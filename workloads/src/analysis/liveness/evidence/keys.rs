@@ -179,9 +179,7 @@ impl Redirects {
                 }
             }
             Reply::Failure => {}
-            Reply::Success | Reply::Answer | Reply::Decline | Reply::OtherValue => {
-                _ = self.by_key.remove(&key)
-            }
+            Reply::Success | Reply::Answer | Reply::Decline | Reply::GaveUp => _ = self.by_key.remove(&key),
         }
         request.reply
     }
@@ -286,7 +284,8 @@ impl<'a> Keys<'a> {
             Reply::Failure if node_works && self.must_work(key) => {
                 self.failing
                     .insert(key, extended(self.failing.get(&key).copied(), 1));
-                if !self.served.contains(&key) {
+                // Clients lose races on many short-lived keys, so conflicts count only if they persist on one key.
+                if !self.served.contains(&key) && !request.may_be_conflict {
                     let failures = self.failures.entry(key).or_default();
                     *failures += 1;
                     if *failures >= FAILURES {

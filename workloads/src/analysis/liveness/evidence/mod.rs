@@ -31,6 +31,10 @@ const FEW_ANSWERS: u32 = 3;
 /// `FEW_ANSWERS` because a node that cannot write may still report mismatches. For the same reason, each failure
 /// subtracts two from the count of such responses.
 const MANY_ANSWERS: u32 = 20;
+/// Replaces [`MANY_ANSWERS`] for a cas that has failed at a node while it kept succeeding at the others. These answers
+/// must be consecutive. Most requests may mismatch before they reach the broken write, so a smaller number of answers
+/// would occur by chance.
+const ANSWERS_IF_OUTPACED: u32 = 100;
 /// A node that fails a function this many times before the first fault, and never succeeds, is assumed not to serve it.
 const REFUSALS: u32 = 5;
 
@@ -50,9 +54,9 @@ pub(crate) enum Reply {
     Answer,
     /// A refusal of a user's own function that may be correct, as when a show is sold out.
     Decline,
-    /// See [`ErrorCode::OtherValue`]. Many correct requests end like this, so it does not count against their key. It
+    /// See [`ErrorCode::GaveUp`]. Many correct requests end like this, so it does not count against their key. It
     /// does count against the function, because no check would notice a node whose reads stay stale for ever.
-    OtherValue,
+    GaveUp,
     Redirect,
     Failure,
 }
@@ -64,7 +68,7 @@ impl Reply {
         match ErrorCode::of(error) {
             Some(ErrorCode::Elsewhere) => Self::Redirect,
             Some(ErrorCode::InVain | ErrorCode::Compacted) => Self::Answer,
-            Some(ErrorCode::OtherValue) => Self::OtherValue,
+            Some(ErrorCode::GaveUp) => Self::GaveUp,
             Some(ErrorCode::Lost | ErrorCode::Unmatched) => Self::Failure,
             None if is_unconfirmed_ack(f, error) => Self::Success,
             None if error == "mismatch" => Self::Answer,
@@ -73,12 +77,18 @@ impl Reply {
         }
     }
 
+    /// Whether a request that definitely failed with `error` may be a cas that lost a race with another client.
+    pub(crate) fn may_be_conflict(f: &str, error: &str) -> bool {
+        f == "cas" && matches!(reply_status(error), Some((200..300 | 409 | 412, _)))
+    }
+
     /// Whether a definite failure with `error` may have come from the client without a request being sent, and so shows
     /// nothing about the node. This happens to a cas that expects its key to be absent: the client rejects it if the
     /// system has no way to create a key conditionally.
     pub(crate) fn may_be_unsent(f: &str, input: &Value, error: &str) -> bool {
-        let expects_none = f == "cas" && matches!(input.as_list(), Some([Value::Nil, _]));
-        expects_none && reply_status(error).is_none() && Self::of_error(f, error, false) == Self::Failure
+        Request::is_create(f, input)
+            && reply_status(error).is_none()
+            && Self::of_error(f, error, false) == Self::Failure
     }
 }
 
@@ -121,6 +131,17 @@ pub(crate) struct Request<'a> {
     pub(crate) reply: Reply,
     /// The [`error_kind`] of the request's error.
     pub(crate) error: Option<u64>,
+    /// See [`Reply::may_be_conflict`].
+    pub(crate) may_be_conflict: bool,
+    /// See [`Request::is_create`].
+    pub(crate) is_create: bool,
+}
+
+impl Request<'_> {
+    /// Whether a request is a cas that expects its key to be absent. Many stores have a separate operation for that.
+    pub(crate) fn is_create(f: &str, input: &Value) -> bool {
+        f == "cas" && matches!(input.as_list(), Some([Value::Nil, _]))
+    }
 }
 
 /// Tracks whether one function is working or failing at one node since the last heal.
@@ -131,6 +152,11 @@ struct Streak {
     answers: u32,
     /// The number of failures since `worked`.
     failures: u32,
+    /// Those of the `failures` that are not [`Reply::GaveUp`]. Only they suggest that the node does not serve the
+    /// function.
+    refusals: u32,
+    /// See [`ANSWERS_IF_OUTPACED`].
+    is_outpaced: bool,
     first_failed: Nanos,
     /// The start and end of the last failure.
     last: (Nanos, Nanos),
@@ -142,17 +168,16 @@ impl Streak {
             return;
         }
         match reply {
-            Reply::Failure | Reply::Redirect | Reply::OtherValue => {
+            Reply::Failure | Reply::Redirect | Reply::GaveUp => {
                 if self.failures == 0 {
                     self.first_failed = request.to;
                 }
                 self.failures += 1;
+                self.refusals += u32::from(reply != Reply::GaveUp);
                 self.answers = self.answers.saturating_sub(2);
                 self.last = (request.from.max(self.last.0), request.to);
             }
-            Reply::Answer | Reply::Decline
-                if self.answers + 1 < [FEW_ANSWERS, MANY_ANSWERS][usize::from(self.failures > 0)] =>
-            {
+            Reply::Answer | Reply::Decline if self.answers + 1 < self.answers_needed() => {
                 self.answers += 1;
             }
             Reply::Answer | Reply::Decline | Reply::Success => {
@@ -161,6 +186,15 @@ impl Streak {
                     ..Self::default()
                 };
             }
+        }
+    }
+
+    /// How many responses without an effect count as one success.
+    fn answers_needed(&self) -> u32 {
+        match self.failures {
+            0 => FEW_ANSWERS,
+            _ if self.is_outpaced => ANSWERS_IF_OUTPACED,
+            _ => MANY_ANSWERS,
         }
     }
 
@@ -186,8 +220,8 @@ struct Pair {
     /// redirected in that time.
     first_successes: u32,
     has_failed_first: bool,
-    /// The number of declines since the last success. `successes_elsewhere` counts the successes at other nodes since
-    /// the first of those declines.
+    /// The number of declines, or of unsuccessful cas requests, since the last success. `successes_elsewhere` counts the
+    /// successes at other nodes since the first of them.
     declines: usize,
     successes_elsewhere: usize,
     /// Tracks whether the node itself serves the function: a redirect counts as a failure.
@@ -278,6 +312,10 @@ pub(crate) struct Evidence<'a> {
     /// The (node, function, key) triples whose last request failed since the last heal, before the node had served that
     /// function again. Such a failure does not show whether the node or the key was at fault.
     untested: BTreeSet<(usize, Function<'a>, u64)>,
+    /// The keys on which a write has succeeded.
+    written: BTreeSet<u64>,
+    /// Whether any cas has replaced an existing value.
+    has_swapped: bool,
 }
 
 impl<'a> Evidence<'a> {
@@ -295,7 +333,7 @@ impl<'a> Evidence<'a> {
         for (key @ (function, _), pair) in &mut self.pairs {
             if pair.period == Some(self.period) {
                 *counts.entry(*function).or_default() += usize::from(!replaced.contains(key));
-            } else if self.period == 0 && pair.service.failures > 0 {
+            } else if self.period == 0 && pair.service.refusals > 0 {
                 self.restricted.insert(*function);
             }
             (pair.service, pair.response) = Default::default();
@@ -318,7 +356,7 @@ impl<'a> Evidence<'a> {
         };
         let replaced = current().filter(|((function, node), pair)| {
             let mut others = current().filter(|(key, _)| key.0 == *function && key.1 != *node);
-            pair.service.failures >= STEADY || others.any(|(_, other)| other.resumed > pair.service.worked)
+            pair.service.refusals >= STEADY || others.any(|(_, other)| other.resumed > pair.service.worked)
         });
         replaced.map(|(key, _)| *key).collect()
     }
@@ -336,6 +374,20 @@ impl<'a> Evidence<'a> {
     }
 
     pub(crate) fn add(&mut self, request: &Request<'a>) {
+        // Failures before the first fault show which nodes and keys the store does not serve. A lost race shows neither.
+        // At any time, a store is right to refuse to create a key that exists.
+        let exists = request.is_create && request.key.is_some_and(|key| self.written.contains(&key));
+        if (self.period == 0 || exists) && request.reply == Reply::Failure && request.may_be_conflict {
+            return self.add(&Request {
+                reply: Reply::GaveUp,
+                ..*request
+            });
+        }
+        if request.reply == Reply::Success && request.function.writes {
+            self.written.extend(request.key);
+            self.has_swapped |= request.function.name == "cas" && !request.is_create;
+        }
+        let is_mere_create = self.is_mere_create(request);
         let reply = self.weigh(request);
         let serves_any = (self.pairs.iter())
             .any(|((_, node), it)| *node == request.node && it.period == Some(self.period));
@@ -346,7 +398,7 @@ impl<'a> Evidence<'a> {
             return;
         }
         if reply == Reply::Success && pair.period.replace(self.period) != Some(self.period) {
-            pair.resumed = (pair.service.failures >= STEADY).then_some(request.to);
+            pair.resumed = (pair.service.refusals >= STEADY).then_some(request.to);
         }
         let kind = usize::from(request.function.writes);
         if self.period == 0 {
@@ -376,7 +428,14 @@ impl<'a> Evidence<'a> {
             Reply::Redirect => Reply::Success,
             reply => reply,
         };
-        pair.response.add(request, as_response(reply));
+        pair.response.add(
+            request,
+            if is_mere_create {
+                Reply::Answer
+            } else {
+                as_response(reply)
+            },
+        );
         let is_not_owner = self.ownership.add(request, self.period);
         let (scope, reply) = match is_uniform {
             true => (Scope::KeysAtNode, as_response(request.reply)),
@@ -398,6 +457,12 @@ impl<'a> Evidence<'a> {
         self.first_failures[usize::from(writes)].is_uniform()
     }
 
+    /// Whether `request` has created a key, in a load whose cas also replaces values. That does not show that the node
+    /// can replace a value.
+    fn is_mere_create(&self, request: &Request<'_>) -> bool {
+        request.reply == Reply::Success && request.is_create && self.has_swapped
+    }
+
     /// Returns the request's reply. A decline becomes a failure if this node has declined many times while other nodes
     /// succeeded.
     fn weigh(&mut self, request: &Request<'a>) -> Reply {
@@ -407,6 +472,7 @@ impl<'a> Evidence<'a> {
             reply,
             ..
         } = *request;
+        let is_mere_create = self.is_mere_create(request);
         let (mut others, is_calm) = (0, !self.is_disturbed);
         for (_, pair) in
             (self.pairs.range_mut((function, 0)..=(function, usize::MAX))).filter(|((_, at), _)| *at != node)
@@ -416,12 +482,15 @@ impl<'a> Evidence<'a> {
         }
         let pair = self.pairs.entry((function, node)).or_default();
         match reply {
-            Reply::Success => (pair.declines, pair.successes_elsewhere) = (0, 0),
+            Reply::Success if !is_mere_create => (pair.declines, pair.successes_elsewhere) = (0, 0),
             Reply::Decline => pair.declines += usize::from(is_calm),
-            _ => {}
+            _ => pair.declines += usize::from(is_calm && function.name == "cas"),
         }
         let is_alone =
             pair.declines >= MANY_DECLINES && pair.successes_elsewhere >= MANY_DECLINES * others.max(1);
+        if reply == Reply::Failure && is_alone && function.name == "cas" {
+            (pair.response.is_outpaced, pair.response.answers) = (true, 0);
+        }
         if reply == Reply::Decline && is_alone {
             Reply::Failure
         } else {
@@ -438,7 +507,7 @@ impl<'a> Evidence<'a> {
                 .filter(|((function, _), _)| function.name == name)
         };
         let is_refused =
-            |pair: &Pair| pair.has_redirected || !pair.has_succeeded && pair.service.failures >= REFUSALS;
+            |pair: &Pair| pair.has_redirected || !pair.has_succeeded && pair.service.refusals >= REFUSALS;
         let mut here = pairs().filter(|((_, at), _)| *at == node).peekable();
         let has_refusal = pairs().any(|(_, pair)| is_refused(pair));
         let is_open = |pair: &Pair| match has_refusal {
@@ -536,7 +605,8 @@ mod tests {
 
     /// Replays `story`, a list of events: `kill` starts a fault, `heal` ends it, and `0set+` is a set at node 0 that
     /// succeeds. In place of `+`, `-` is a failure, `*` a failure with another error, `=` a mismatch, `!` a decline,
-    /// `~` a cas that read another value, and `>` a redirect. A letter after the symbol is a key.
+    /// `~` a cas that gave up, `#` one that lost a race, and `>` a redirect. A letter after the symbol is a key.
+    /// A final `0` makes the request a create.
     fn replay(story: &str) -> Evidence<'_> {
         let mut evidence = Evidence::default();
         for (at, word) in (0..).map(Nanos).zip(story.split_whitespace()) {
@@ -553,11 +623,13 @@ mod tests {
                     from: at,
                     to: at,
                     error: Some(word.as_bytes()[4].into()),
+                    may_be_conflict: &word[4..5] == "#",
+                    is_create: word.ends_with('0'),
                     reply: match &word[4..5] {
                         "+" => Reply::Success,
                         "=" => Reply::Answer,
                         "!" => Reply::Decline,
-                        "~" => Reply::OtherValue,
+                        "~" => Reply::GaveUp,
                         ">" => Reply::Redirect,
                         _ => Reply::Failure,
                     },
@@ -698,6 +770,46 @@ mod tests {
         assert_eq!(after("0cas+a 0cas-b 0cas-b 0cas+a"), "0cas");
         assert_eq!(after("0cas+a 0cas~b 0cas~b 0cas+a"), "");
         assert_eq!(after(&"0cas~a ".repeat(30)), "0cas");
+    }
+
+    #[test]
+    fn lost_races_before_the_first_fault_do_not_excuse_a_node() {
+        for lost in ["1cas~a ", "1cas#a "] {
+            let story = format!("0cas+a 1cas+a {} kill heal 0cas+a 1cas-a", lost.repeat(5));
+            assert_eq!(missing(&story), "1cas", "{story}");
+            assert!(replay(&story).is_uniform(true), "{story}");
+        }
+    }
+
+    #[test]
+    fn mismatches_do_not_hide_a_cas_that_succeeds_only_at_other_nodes() {
+        let round = format!("{}1cas- {}", "0cas+ ".repeat(12), "1cas= ".repeat(12));
+        let story = format!("0cas+ 1cas+ kill heal {}", round.repeat(2));
+        assert_eq!(missing(&story), "1cas");
+        assert_eq!(missing(&(story + &"1cas= ".repeat(100))), "");
+    }
+
+    #[test]
+    fn lost_races_on_different_keys_are_not_one_outage() {
+        let most_failures = |symbol: &str| {
+            let story = "0cas+a kill heal 0cas+a 0cas-b 0cas-b 0cas-c 0cas-c 0cas+a".replace('-', symbol);
+            let evidence = replay(&story);
+            evidence.missing_keys(Nanos(u64::MAX)).map(|it| it.failures).max()
+        };
+        assert_eq!(["-", "#"].map(most_failures), [Some(3), Some(2)]);
+    }
+
+    #[test]
+    fn create_may_be_refused_only_on_a_key_that_was_written() {
+        let after = |rest: &str| missing(&format!("0cas+a 0cas+b kill heal 0cas+a {rest} 0cas+a"));
+        assert_eq!(after("0cas#b0 0cas#b0"), "");
+        assert_eq!(after("0cas#c0 0cas#c0"), "0cas");
+    }
+
+    #[test]
+    fn create_does_not_show_that_a_node_can_replace_a_value() {
+        assert_eq!(missing("0cas+a 1cas+a kill heal 0cas+a 1cas-a 1cas+b0"), "1cas");
+        assert_eq!(missing("0cas+a0 1cas+b0 kill heal 0cas+c0 1cas-d0 1cas+e0"), "");
     }
 
     #[test]
