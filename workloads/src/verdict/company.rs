@@ -105,7 +105,7 @@ impl Company {
         self.may_collide || is_doubtful_stall || self.is_starved && is_timed
     }
 
-    /// Whether the run was not starved, and `stall` continued for a whole recovery limit after the other runs had ended.
+    /// Whether the run was not starved, and `stall` lasted for a whole recovery limit after the other runs had ended.
     fn has_stalled_alone(self, stall: &Finding, demands: Demands) -> bool {
         let (Some(alone_after), Some(limit), Some((_, end_s))) = (
             self.alone_after,

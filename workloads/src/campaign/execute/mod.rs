@@ -88,7 +88,8 @@ impl Executor<'_> {
         let mut running: Vec<(Ticket, Job, S::Pending)> = Vec::new();
         // Finished runs that must be repeated alone. No new run starts while this queue is not empty, so that the runs
         // in progress finish and leave the machine free. The exception is while a run is overdue: the machine
-        // will not be free until that run ends, so other runs may use it meanwhile. A new finding does not wait like that.
+        // will not be free until that run ends, so other runs may use it meanwhile. That exception does not apply if
+        // the queue has a new finding.
         let mut suspects: VecDeque<(Review, Finished, Job, S::Pending)> = VecDeque::new();
         // The runs that replace one without a verdict, and the signatures that a repetition alone has confirmed.
         let (mut retries, mut confirmed) = (Vec::new(), Vec::new());

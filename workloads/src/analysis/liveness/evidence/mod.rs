@@ -220,8 +220,8 @@ struct Pair {
     /// redirected in that time.
     first_successes: u32,
     has_failed_first: bool,
-    /// The number of declines, or of unsuccessful cas requests, since the last success. `successes_elsewhere` counts the
-    /// successes at other nodes since the first of them.
+    /// The number of declines, or of unsuccessful cas requests, since the last success. `successes_elsewhere` counts
+    /// the successes at other nodes since the first of them.
     declines: usize,
     successes_elsewhere: usize,
     /// Tracks whether the node itself serves the function: a redirect counts as a failure.
@@ -374,8 +374,8 @@ impl<'a> Evidence<'a> {
     }
 
     pub(crate) fn add(&mut self, request: &Request<'a>) {
-        // Failures before the first fault show which nodes and keys the store does not serve. A lost race shows neither.
-        // At any time, a store is right to refuse to create a key that exists.
+        // Failures before the first fault show which nodes and keys the store does not serve. A lost race shows
+        // neither. At any time, a store is right to refuse to create a key that exists.
         let exists = request.is_create && request.key.is_some_and(|key| self.written.contains(&key));
         if (self.period == 0 || exists) && request.reply == Reply::Failure && request.may_be_conflict {
             return self.add(&Request {
