@@ -44,7 +44,7 @@ class Search:
     side: str
     subject: Subject
     seed: int
-    # A hunt ends early when all of these are found.
+    # The bugs that the subject has. A hunt ends early when all of these are found, unless it is also a control.
     rows: list[Row]
     flags: list[str]
 
@@ -86,7 +86,7 @@ class Search:
         return next((it for it in in_time if self.matches(row, it)), None)
 
     def has_found_all(self) -> bool:
-        return bool(self.rows) and all(map(self.first_of, self.rows))
+        return self.side == "affected" and bool(self.rows) and all(map(self.first_of, self.rows))
 
     def is_done(self) -> bool:
         return self.result().is_finished or self.has_found_all()

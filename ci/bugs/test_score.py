@@ -87,6 +87,15 @@ class RealBugs(unittest.TestCase):
             self.assertIn(f"| {cells} |", output)
         self.assertEqual(self.run_with({}, "--retry")[::2], (254, []))
 
+    def test_the_control_of_one_row_also_serves_the_row_that_it_is_affected_by(self):
+        (self.folder / "debian12-mariadb-server-core").mkdir()
+        (self.folder / "debian12-mariadb-server-core/versions.txt").write_text("mariadb")
+        flags = ["--bugs", "galera-lost-commits", "--seeds", "1"]
+        _, output, calls = self.run_with({"galera 1": ["lost-update"]}, *flags, row="galera-lost-update")
+        self.assertEqual(len(calls), 2, output)
+        self.assertIn("| mariadb, `galera` | 1 of 1 | 10 s |", output)
+        self.assertIn("| mariadb, `galera` | 1 invalid |", output)
+
     def test_a_baseline_hunts_in_the_controls_and_its_faults_are_compared(self):
         output = self.run_with(FOUND)[1]
         self.assertIn("| nats 2, `nats:safe` | 3 | 30 | 6 | 3 | 10 (2) | - | - |", output)
