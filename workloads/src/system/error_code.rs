@@ -99,6 +99,23 @@ pub(crate) fn is_reply(error: &str) -> bool {
     reply_status(error).is_some()
 }
 
+/// Whether an error means that the node was unavailable: HTTP status 408, 429 or 500 and above, or a connection error.
+pub(crate) fn is_unavailable(error: &str) -> bool {
+    match reply_status(error) {
+        Some((status, _)) => matches!(status, 408 | 429 | 500..),
+        None => ["connection", "os error", "errno", "not running"]
+            .iter()
+            .any(|it| error.to_lowercase().contains(it)),
+    }
+}
+
+/// Whether a request that definitely failed with `error` was rejected by a node that was available, as in a conflict.
+pub(crate) fn is_rejection(error: &str) -> bool {
+    matches!(ErrorCode::of(error), None | Some(ErrorCode::GaveUp))
+        && error != "mismatch"
+        && !is_unavailable(error)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,7 +8,7 @@ use rand::rngs::ChaCha12Rng;
 
 use super::{Load, LoadOptions, Say, Workload, get, in_vain, nothing_done};
 use crate::generator::{Context, Generator, Invocation, Next, Window, at_once, soon};
-use crate::system::Outcome;
+use crate::system::{Outcome, is_rejection};
 
 /// `acquire` and `release`, sent as `get` and `cas`.
 pub(super) static LOCK: Workload = Workload {
@@ -28,6 +28,8 @@ pub(super) static LOCK: Workload = Workload {
 const FREE: &str = "free";
 /// Operations on a lock before it is retired. A lock whose owner got no response would otherwise stay stuck.
 const OPERATIONS_PER_LOCK: u32 = 40;
+/// How often an owner repeats a release that is rejected. One failure cannot show whether the lock is stuck.
+const RELEASE_RETRIES: u32 = 3;
 
 /// A lock's value without surrounding whitespace. Some systems end a value with a newline.
 fn held(read: &Value) -> Value {
@@ -74,6 +76,8 @@ struct Hold {
     window: Window<()>,
     /// The locks that each worker holds, with their owner names. A worker that only acquires can hold several.
     held: BTreeMap<usize, Vec<(String, Value)>>,
+    /// How often each owner's release has been rejected.
+    rejections: BTreeMap<Value, u32>,
     turns: u64,
     life: u32,
 }
@@ -86,6 +90,7 @@ impl Hold {
             rng: ChaCha12Rng::seed_from_u64(options.seed),
             window: Window::new(options.keys, options.choice, || ((), life)),
             held: BTreeMap::new(),
+            rejections: BTreeMap::new(),
             turns: 0,
         }
     }
@@ -126,7 +131,16 @@ impl Generator for Hold {
     }
 
     fn update(&mut self, context: Context, invocation: &Invocation, outcome: &Outcome) {
-        if invocation.f == "acquire" && matches!(outcome, Outcome::Ok { .. }) {
+        let must_release = match (invocation.f, outcome) {
+            ("acquire", Outcome::Ok { .. }) => true,
+            ("release", Outcome::Fail { error }) if is_rejection(error) => {
+                let rejections = self.rejections.entry(invocation.value.clone()).or_default();
+                *rejections += 1;
+                *rejections <= RELEASE_RETRIES
+            }
+            _ => false,
+        };
+        if must_release {
             let held = self.held.entry(context.worker).or_default();
             held.push((invocation.key.clone(), invocation.value.clone()));
         }

@@ -10,6 +10,7 @@ A switch can also be a mutation, TRIGGER/PLACE/FUNCTION/EFFECT, which acts on th
 one does, the node adds a line to STRIKES. `ci/mutants` thus tells a wrong pass from a run that never met the bug.
 
 `/counted/KEY/VALUE` is a write that returns the number of writes since the start, and `/state` returns the data folder.
+`/peek/KEY` is the read step of a cas. It is a function of its own, so that a mutation can leave `get` intact.
 """
 
 import fcntl
@@ -149,7 +150,7 @@ def apply(function: str, key: str, *values: str) -> Reply:
         time.sleep(3600 if RESTARTED and applies("hung") and writes else 0 if MEMBERS else 0.01)
         if function == "dump":
             return 200, json.dumps({file.name: read(file.name) for file in DATA.glob(f"{key}*")})
-        if function == "get":
+        if function in ("get", "peek"):
             found = "987654" if applies("garble") else previous.pop(key, read(key))
             return (404, "no such key") if found is None else (200, found)
         if function == "cas" and read(key) != (None if values[0] == "absent" else values[0]):
@@ -309,6 +310,20 @@ def conflict(request, since):
     return (500, "unhandled conflict") if reply[0] == 409 else reply
 
 
+@effect()
+def outrun(request, since):
+    """Reports a lost race for every cas of an existing key."""
+    return None if request[2] == "absent" else (409, "another value")
+
+
+@effect()
+def frozen(request, since):
+    """Keeps returning the first value that it read, for half of the keys."""
+    if sum(request[1].encode()) % 2 and (reply := execute(request))[0] == 200:
+        return first_reads.setdefault(request[1], reply)
+    return None
+
+
 # These give wrong answers.
 
 
@@ -454,7 +469,7 @@ def answer(path: str) -> Reply:
     if RESTARTED and (applies("wedged") or applies("late") and time.monotonic() < STARTED + 2):
         return 503, "recovering"
     _, *request = map(unquote, path.split("/"))
-    if request[0] not in ("counted", "cas", "dump"):
+    if request[0] not in ("counted", "cas", "dump", "peek"):
         request.insert(0, "set" if request[1:] else "get")
     if request[2:] and RESTARTED and applies("read-only"):
         return 503, "read-only"

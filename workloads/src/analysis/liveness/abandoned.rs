@@ -24,23 +24,23 @@ const CEASED_AFTER: usize = 100;
 
 /// A request to one key. Failures are included only if no fault was active.
 #[derive(Clone, Copy)]
-struct Attempt {
+pub(super) struct Attempt {
     /// Identifies the request. A transaction makes one attempt for each of its keys.
-    request: usize,
+    pub(super) request: usize,
     /// Identifies the function and the key, and possibly the node.
-    target: usize,
+    pub(super) target: usize,
     /// The number of faults that had begun when the request ended.
-    period: usize,
-    node: usize,
+    pub(super) period: usize,
+    pub(super) node: usize,
     /// The kind of the error, if the request failed.
-    error: Option<u64>,
+    pub(super) error: Option<u64>,
 }
 
 /// Consecutive failures on one key, as indices of attempts.
 type Series = Vec<usize>;
 
 /// Splits the failures into the series that recovered by themselves, and those that lasted until a fault or the end.
-fn split_series(attempts: &[Attempt]) -> (Vec<Series>, Vec<Series>) {
+pub(super) fn split_series(attempts: &[Attempt]) -> (Vec<Series>, Vec<Series>) {
     let (mut open, mut recovered, mut stuck) = (BTreeMap::<usize, Series>::new(), Vec::new(), Vec::new());
     for (index, attempt) in attempts.iter().enumerate() {
         if attempt.error.is_some() {
@@ -83,7 +83,7 @@ fn transient_errors(attempts: &[Attempt], recovered: &[Series]) -> BTreeSet<(Opt
 /// A series of failures counts only if it is more than twice as long as any series that recovered by itself. A flaky or
 /// slowly recovering store has many of those. Returns nothing if one of the stuck keys failed before the first fault
 /// and never worked, because the store may reject keys by design.
-fn unrecovered(attempts: &[Attempt], nodes: usize) -> Vec<usize> {
+pub(super) fn unrecovered(attempts: &[Attempt], nodes: usize) -> Vec<usize> {
     let (recovered, mut stuck) = split_series(attempts);
     let usual = BTreeSet::from_iter(attempts.iter().filter(|it| it.period == 0).map(|it| it.error));
     let transient = transient_errors(attempts, &recovered);
@@ -143,12 +143,12 @@ fn is_undecided(request: &Request<'_>, operation: Operation<'_>) -> bool {
         }
 }
 
-fn is_transaction(operation: Operation<'_>) -> bool {
+pub(super) fn is_transaction(operation: Operation<'_>) -> bool {
     matches!(operation.f(), "txn" | "transfer") && operation.said(IS_WRITE).is_none()
 }
 
 /// The keys that the operation writes, or else those that it reads.
-fn keys_of(operation: Operation<'_>) -> BTreeSet<Value> {
+pub(super) fn keys_of(operation: Operation<'_>) -> BTreeSet<Value> {
     if !is_transaction(operation) {
         return operation.key().into_iter().collect();
     }
@@ -212,7 +212,7 @@ fn suspicious_keys<'a>(
             // A transaction may abort, or a lock be found held, before anything is written to the key.
             Reply::Answer | Reply::Decline => is_own || can_retry,
             Reply::Redirect => is_per_node,
-            Reply::Failure | Reply::GaveUp => false,
+            Reply::Failure | Reply::Contended => false,
         };
         let node = is_per_node.then_some(request.node);
         let may_burst = !is_own && !can_retry;

@@ -46,7 +46,7 @@ impl<'a> Calm<'a> {
     }
 
     /// The fault-free period of a request, unless it overlaps a fault.
-    fn period_of(&self, request: &Request<'_>) -> Option<usize> {
+    pub(super) fn period_of(&self, request: &Request<'_>) -> Option<usize> {
         let is_calm = (self.faults.iter()).all(|(from, to)| request.to.0 < *from || *to <= request.from.0);
         is_calm.then(|| self.faults_begun(request.to))
     }
@@ -56,6 +56,11 @@ impl<'a> Calm<'a> {
         let served = |period| self.served.get(&(period, request.node, request.function));
         (self.period_of(request).and_then(served))
             .is_some_and(|(first, last)| *first <= request.to && request.from <= *last)
+    }
+
+    /// Whether every node served `function` before the first fault.
+    pub(super) fn was_first_served_everywhere(&self, function: Function<'a>) -> bool {
+        (0..self.nodes).all(|node| self.served.contains_key(&(0, node, function)))
     }
 
     /// Like [`Self::was_served_around`], but any node may have served the function.

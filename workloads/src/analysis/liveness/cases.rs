@@ -95,7 +95,7 @@ fn absences(requests: &[(Request<'_>, Operation<'_>)]) -> Vec<bool> {
             let is_deleted = is_alone && operation.f() == "delete" && operation.outcome() == Outcome::Ok;
             let end = before.map_or(request.to, |(end, _)| end.max(request.to));
             // An error status probably means that the write had no effect.
-            if !matches!(request.reply, Reply::Failure | Reply::GaveUp)
+            if !matches!(request.reply, Reply::Failure | Reply::Contended)
                 || !operation.error().is_some_and(is_reply)
             {
                 written.insert(request.key, (end, is_deleted));
@@ -124,7 +124,7 @@ impl Healed<'_> {
         let hides_mismatches = requests.iter().any(|(it, operation)| {
             let status = operation.error().and_then(reply_status);
             it.function.name == "cas"
-                && matches!(it.reply, Reply::Failure | Reply::GaveUp)
+                && matches!(it.reply, Reply::Failure | Reply::Contended)
                 && matches!(status, Some((..300, _)))
         });
         // The signs and operations of each function and case, at all nodes together and at each one.

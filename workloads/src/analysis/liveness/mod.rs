@@ -11,6 +11,7 @@ mod declined_keys;
 mod evidence;
 mod refusals;
 mod stuck;
+mod uncontested;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -128,6 +129,7 @@ impl Liveness {
                 .or_else(|| run.failing_case().filter(|_| excuse.is_none()))
                 .or_else(|| run.stalled_shard(true))
                 .or_else(|| run.stalled_shard(false))
+                .or_else(|| run.refused_swaps().filter(|_| excuse.is_none()))
                 .map_or(Self::Unremarkable, |why| Self::Doubtful {
                     why,
                     is_excused: excuse.is_some(),
@@ -452,7 +454,8 @@ mod tests {
     use crate::analysis::made_up::{history, nemesis, operation};
 
     /// Second, node, function, and the error unless it succeeded. The function may include a key, as in "get other".
-    /// The default key is the node's name. `own` is a write of a user's own workload.
+    /// The default key is the node's name. `own` is a write of a user's own workload. Every write stores 1. `swap` is a
+    /// cas that expects 1, `guess` one that expects 2, and `create` one that expects no value.
     type Did = (u64, &'static str, &'static str, Option<&'static str>);
 
     const SERVED: [Did; 4] = [
@@ -480,6 +483,10 @@ mod tests {
         for (process, &(at, node, f, error)) in operations.iter().enumerate() {
             let (f, key) = f.split_once(' ').unwrap_or((f, node));
             let mut fields = json!({"process": process, "f": f, "key": key, "value": 1, "node": node});
+            if matches!(f, "swap" | "guess" | "create") {
+                fields["f"] = "cas".into();
+                fields["value"] = json!([(f != "create").then_some(1 + u8::from(f == "guess")), 1]);
+            }
             if f == "own" {
                 fields[crate::record::notation::IS_WRITE] = true.into();
             }
@@ -702,5 +709,120 @@ mod tests {
             (80, "n2", "get", Some("no rule matches: 404")),
         ];
         assert_eq!(after_kill(&over, &one_bad_key), "");
+    }
+
+    const GAVE_UP: Option<&str> = Some("gave up after its read: 200 7");
+
+    /// Repeats `round` every three seconds after a kill, while both nodes keep swapping another key. The times in `round`
+    /// are relative to its start.
+    fn after_rounds(first: &[Did], round: &[Did], last: &[Did]) -> String {
+        let swaps = |at| [(at, "n1", "swap", None), (at, "n2", "swap", None)];
+        let mut operations = [first, &swaps(1), &swaps(4)].concat();
+        for start in (5..50).step_by(3) {
+            operations.extend(round.iter().map(|it| (start + it.0, it.1, it.2, it.3)));
+            operations.extend(swaps(start + 2));
+        }
+        after_kill(&[], &[&operations, last].concat())
+    }
+
+    #[test]
+    fn cas_that_keeps_giving_up_on_the_right_value_is_doubtful() {
+        let (set, refused) = ((0, "n1", "set k", None), (1, "n1", "swap k", GAVE_UP));
+        assert_eq!(after_rounds(&[], &[set, refused], &[]), "doubt");
+        let elsewhere = (2, "n2", "swap k", None);
+        assert_eq!(after_rounds(&[], &[set, refused, elsewhere], &[]), "doubt");
+        let (recovery, rival) = ((51, "n1", "swap k", None), (1, "n2", "set k", None));
+        assert_eq!(after_rounds(&[], &[set, refused], &[recovery]), "");
+        assert_eq!(after_rounds(&[], &[set, refused, rival], &[]), "");
+        assert_eq!(after_rounds(&[], &[set, (1, "n1", "guess k", GAVE_UP)], &[]), "");
+    }
+
+    #[test]
+    fn conflict_without_a_competitor_is_doubtful_whatever_its_status() {
+        for error in [Some("500 BadVersion"), Some("lost the race")] {
+            let race = [(1, "n2", "set j", None), (1, "n1", "swap j", error)];
+            let after = |owner| {
+                after_rounds(
+                    &race,
+                    &[(0, owner, "set k", None), (1, "n1", "swap k", error)],
+                    &[],
+                )
+            };
+            assert_eq!(after("n1"), "doubt");
+            assert_eq!(after("n2"), "", "n1 may not own the key");
+        }
+    }
+
+    #[test]
+    fn read_step_that_lagged_before_the_first_fault_may_keep_lagging() {
+        let (set, refused) = ((0, "n1", "set k", None), (1, "n1", "swap k", GAVE_UP));
+        let stale = (1, "n1", "swap j", GAVE_UP);
+        let first = [(0, "n1", "set j", None), stale, stale];
+        assert_eq!(after_rounds(&first, &[set, refused], &[]), "");
+        assert_eq!(after_rounds(&first[..2], &[set, refused], &[]), "doubt");
+    }
+
+    #[test]
+    fn create_that_has_worked_must_not_keep_failing_on_absent_keys() {
+        let (created, refused) = (
+            (1, "n1", "create j", None),
+            (1, "n1", "create k", Some("409 exists")),
+        );
+        let round = [(0, "n1", "delete k", None), refused, (2, "n1", "set k", None)];
+        assert_eq!(after_rounds(&[created], &round, &[]), "doubt");
+        assert_eq!(after_rounds(&[created], &round[1..], &[]), "", "the key exists");
+        assert_eq!(after_rounds(&[], &round, &[]), "", "it never worked");
+    }
+
+    #[test]
+    fn lock_whose_release_keeps_meeting_conflicts_is_doubtful() {
+        let round = [
+            (0, "n1", "release j", None),
+            (1, "n1", "release k", Some("409 conflict")),
+        ];
+        assert_eq!(after_rounds(&[], &round, &[]), "doubt");
+        assert_eq!(after_rounds(&[], &round, &[(51, "n1", "release k", None)]), "");
+    }
+
+    #[test]
+    fn free_lock_that_cannot_be_acquired_is_doubtful() {
+        let (other, refused) = (
+            (0, "n1", "acquire j", None),
+            (1, "n1", "acquire k", Some("409 exists")),
+        );
+        assert_eq!(after_rounds(&[], &[other, refused], &[]), "doubt");
+        assert_eq!(
+            after_rounds(&[], &[other, refused, (1, "n2", "acquire k", None)], &[]),
+            ""
+        );
+    }
+
+    #[test]
+    fn cas_error_of_a_program_proves_nothing_if_other_keys_recover_from_it() {
+        let after = |error| {
+            let mut operations = vec![(1, "n1", "swap", None)];
+            for at in (5..90).step_by(3) {
+                operations.extend([(at, "n1", "guess", Some("read 7")), (at + 1, "n1", "swap", None)]);
+                operations.push((at, "n1", "swap k", Some(error)));
+                operations.extend(SERVED.map(|it| (at + 2, it.1, it.2, it.3)));
+            }
+            after_kill(&[], &operations)
+        };
+        assert_eq!(after("read 8"), "doubt");
+        assert!(after("the shard is offline").contains("cas of some keys"));
+    }
+
+    #[test]
+    fn cas_that_only_loses_races_until_the_limit_is_doubtful_but_not_invalid() {
+        let after = |error| {
+            let mut operations = vec![(1, "n1", "swap", None)];
+            for at in (5..90).step_by(3) {
+                operations.extend([(at, "n1", "guess", GAVE_UP), (at + 1, "n1", "guess", Some(error))]);
+                operations.extend(SERVED.map(|it| (at + 2, it.1, it.2, it.3)));
+            }
+            after_kill(&[], &operations)
+        };
+        assert_eq!(after("409 conflict"), "doubt");
+        assert!(after("503 read-only").contains("cas since"));
     }
 }

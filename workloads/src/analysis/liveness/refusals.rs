@@ -3,10 +3,10 @@
 use checker::history::{Nanos, Operation, Outcome};
 
 use super::Healed;
-use super::evidence::{Reply, error_kind, is_unavailable, may_be_quota};
+use super::evidence::{Reply, error_kind, may_be_quota};
 use super::stuck::{fault_log, replay, requests};
 use crate::analysis::incident::{is_write, node_of};
-use crate::system::{ErrorCode, is_reply};
+use crate::system::{ErrorCode, is_reply, is_unavailable};
 
 /// The [`error_kind`] of the operation. `None` unless the node itself refused the request.
 pub(super) fn refusal(operation: Operation<'_>) -> Option<u64> {

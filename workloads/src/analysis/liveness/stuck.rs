@@ -5,7 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use checker::history::{History, Nanos, Operation, Outcome};
 use nemesis::effect::ProcessChange;
 
+use super::calm::Calm;
 use super::evidence::{Evidence, Function, Missing, Reply, Request, Scope};
+use super::refusals::refusal;
+use super::uncontested::is_swap;
 use super::{FEWEST_FAILURES, Healed, error_kind, notes, tracked_key};
 use crate::analysis::events::{Entry, Note};
 use crate::analysis::faults::{FaultLog, Interval};
@@ -13,7 +16,7 @@ use crate::analysis::incident::{Incident, is_write, node_of};
 use crate::analysis::numbers::seconds;
 use crate::finding::{IncidentKind, Signature};
 use crate::record::notation::IS_WRITE;
-use crate::system::is_reply;
+use crate::system::{is_rejection, is_reply};
 
 /// The place in the signature of a failure that affects only some keys.
 const SOME_KEYS: &str = "some-keys";
@@ -104,14 +107,55 @@ fn last_of<'a>(missing: &Missing<'_>, requests: &[(Request<'_>, Operation<'a>)])
 /// Whether contention alone could explain `missing`: in the second half of its time, a cas of several requests only
 /// gave up or met conflicts at its node.
 fn has_only_lost_races(missing: &Missing<'_>, requests: &[(Request<'_>, Operation<'_>)]) -> bool {
-    let late = requests.iter().map(|(it, _)| it).filter(|it| {
-        (it.node, it.function) == (missing.node, missing.function)
-            && it.from.0 >= missing.since.0.midpoint(missing.last.0.0)
-    });
-    late.clone().any(|it| it.reply == Reply::GaveUp)
+    let late = requests
+        .iter()
+        .map(|(it, _)| it)
+        .filter(|it| is_late(it, missing));
+    late.clone().any(|it| it.reply == Reply::Contended)
         && late
             .filter(|it| it.reply == Reply::Failure)
             .all(|it| it.may_be_conflict)
+}
+
+/// Like [`has_only_lost_races`], for a cas whose errors do not have the status of a conflict. A rejection is taken for a
+/// lost race if keys have repeatedly recovered from it, with no fault in between.
+fn has_mostly_transient_errors<'a>(
+    missing: &Missing<'_>,
+    requests: &[(Request<'a>, Operation<'_>)],
+    calm: &Calm<'a>,
+) -> bool {
+    let (mut last_errors, mut recoveries, mut late) =
+        (BTreeMap::new(), BTreeMap::<_, u32>::new(), Vec::new());
+    for (it, operation) in requests.iter().filter(|(it, _)| it.function.name == "cas") {
+        let error = refusal(*operation).filter(|_| {
+            it.reply == Reply::Failure
+                && operation.outcome() == Outcome::Fail
+                && operation.error().is_some_and(is_rejection)
+        });
+        let before = last_errors
+            .insert((calm.phase(it.to), it.node, it.key), error)
+            .flatten();
+        if is_swap(it) && before.is_some() && calm.was_served_around(it) {
+            *recoveries.entry(before).or_default() += 1;
+        }
+        if it.reply == Reply::Failure
+            && is_late(it, missing)
+            && missing.key.is_none_or(|key| it.key == Some(key))
+        {
+            late.push(error);
+        }
+    }
+    // Such a cas has several errors, and no key may yet have recovered from the rarer ones.
+    let transient = late
+        .iter()
+        .filter(|error| recoveries.get(*error) >= Some(&FEWEST_FAILURES));
+    4 * transient.count() > 3 * late.len()
+}
+
+/// Whether `request` has the node and function of `missing`, and began in the second half of its time.
+fn is_late(request: &Request<'_>, missing: &Missing<'_>) -> bool {
+    (request.node, request.function) == (missing.node, missing.function)
+        && request.from.0 >= missing.since.0.midpoint(missing.last.0.0)
 }
 
 /// Whether some key has failed, since its last success, at every node that serves the function of `stuck`. Otherwise a
@@ -211,10 +255,16 @@ impl Healed<'_> {
             Scope::KeysAtNode => format!(" at {node}"),
             _ => String::new(),
         };
-        let headline = format!(
-            "Every {kind} of some keys{place} has failed since {}, while other keys work",
-            seconds(stuck.since.0 / 1_000_000)
-        );
+        let since = seconds(stuck.since.0 / 1_000_000);
+        let has_swapped = requests.iter().any(|(it, _)| {
+            is_swap(it) && it.to > stuck.since && (place.is_empty() || it.node == failed.node)
+        });
+        let headline = match kind == "cas" && !has_swapped {
+            true => format!("Every cas of an existing key{place} has failed since {since}"),
+            false => {
+                format!("Every {kind} of some keys{place} has failed since {since}, while other keys work")
+            }
+        };
         let error = last.error().unwrap_or("no response");
         let failure = format!(
             "the last {} of {} at {node} failed: {error}",
@@ -261,10 +311,13 @@ impl Healed<'_> {
     /// Why the store may be right to refuse the requests of `missing`.
     fn reason_for(&self, missing: &Missing<'_>, requests: &[(Request<'_>, Operation<'_>)]) -> Option<String> {
         let last = last_of(missing, requests)?;
-        if has_only_lost_races(missing, requests) {
+        if has_only_lost_races(missing, requests)
+            || has_mostly_transient_errors(missing, requests, &Calm::new(self.history, requests))
+        {
             return Some(format!(
-                "no {} has succeeded at {} for {}, with every fault healed; each read another value, or its write met a \
-                 conflict. The node may be stuck, or other clients may always have been faster. Use more --keys to find out",
+                "no {} has succeeded at {} for {}, with every fault healed; each seems to have read another value or met \
+                 a conflict. The node may be stuck, its reads may lag, or other clients may always have been faster. Use \
+                 more --keys to find out. If a conflict means that another node owns the key, give it the outcome `elsewhere`",
                 missing.requests(),
                 node_of(last),
                 seconds(self.counted_ms(missing.since, missing.last.0)),

@@ -179,7 +179,9 @@ impl Redirects {
                 }
             }
             Reply::Failure => {}
-            Reply::Success | Reply::Answer | Reply::Decline | Reply::GaveUp => _ = self.by_key.remove(&key),
+            Reply::Success | Reply::Answer | Reply::Decline | Reply::Contended => {
+                self.by_key.remove(&key);
+            }
         }
         request.reply
     }

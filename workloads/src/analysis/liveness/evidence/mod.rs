@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use checker::history::{Nanos, Value};
 
-use crate::system::{ErrorCode, is_unconfirmed_ack, reply_status};
+use crate::system::{ErrorCode, is_unavailable, is_unconfirmed_ack, reply_status};
 pub(crate) use keys::{BASIC, OF_COLLECTIONS, blames_value, may_be_quota, tracked_key};
 use keys::{FirstFailures, KeyViews, Redirects};
 use ownership::Ownership;
@@ -54,9 +54,10 @@ pub(crate) enum Reply {
     Answer,
     /// A refusal of a user's own function that may be correct, as when a show is sold out.
     Decline,
-    /// See [`ErrorCode::GaveUp`]. Many correct requests end like this, so it does not count against their key. It
+    /// A cas failed in a way that other clients' writes can explain: it read another value ([`ErrorCode::GaveUp`]), or
+    /// it probably lost a race. Many correct requests end like this, so it does not count against their key. It
     /// does count against the function, because no check would notice a node whose reads stay stale for ever.
-    GaveUp,
+    Contended,
     Redirect,
     Failure,
 }
@@ -68,7 +69,7 @@ impl Reply {
         match ErrorCode::of(error) {
             Some(ErrorCode::Elsewhere) => Self::Redirect,
             Some(ErrorCode::InVain | ErrorCode::Compacted) => Self::Answer,
-            Some(ErrorCode::GaveUp) => Self::GaveUp,
+            Some(ErrorCode::GaveUp) => Self::Contended,
             Some(ErrorCode::Lost | ErrorCode::Unmatched) => Self::Failure,
             None if is_unconfirmed_ack(f, error) => Self::Success,
             None if error == "mismatch" => Self::Answer,
@@ -89,16 +90,6 @@ impl Reply {
         Request::is_create(f, input)
             && reply_status(error).is_none()
             && Self::of_error(f, error, false) == Self::Failure
-    }
-}
-
-/// Whether an error means that the node was unavailable: HTTP status 408, 429 or 500 and above, or a connection error.
-pub(super) fn is_unavailable(error: &str) -> bool {
-    match reply_status(error) {
-        Some((status, _)) => matches!(status, 408 | 429 | 500..),
-        None => ["connection", "os error", "errno", "not running"]
-            .iter()
-            .any(|it| error.to_lowercase().contains(it)),
     }
 }
 
@@ -152,7 +143,7 @@ struct Streak {
     answers: u32,
     /// The number of failures since `worked`.
     failures: u32,
-    /// Those of the `failures` that are not [`Reply::GaveUp`]. Only they suggest that the node does not serve the
+    /// Those of the `failures` that are not [`Reply::Contended`]. Only they suggest that the node does not serve the
     /// function.
     refusals: u32,
     /// See [`ANSWERS_IF_OUTPACED`].
@@ -168,12 +159,12 @@ impl Streak {
             return;
         }
         match reply {
-            Reply::Failure | Reply::Redirect | Reply::GaveUp => {
+            Reply::Failure | Reply::Redirect | Reply::Contended => {
                 if self.failures == 0 {
                     self.first_failed = request.to;
                 }
                 self.failures += 1;
-                self.refusals += u32::from(reply != Reply::GaveUp);
+                self.refusals += u32::from(reply != Reply::Contended);
                 self.answers = self.answers.saturating_sub(2);
                 self.last = (request.from.max(self.last.0), request.to);
             }
@@ -379,7 +370,7 @@ impl<'a> Evidence<'a> {
         let exists = request.is_create && request.key.is_some_and(|key| self.written.contains(&key));
         if (self.period == 0 || exists) && request.reply == Reply::Failure && request.may_be_conflict {
             return self.add(&Request {
-                reply: Reply::GaveUp,
+                reply: Reply::Contended,
                 ..*request
             });
         }
@@ -629,7 +620,7 @@ mod tests {
                         "+" => Reply::Success,
                         "=" => Reply::Answer,
                         "!" => Reply::Decline,
-                        "~" => Reply::GaveUp,
+                        "~" => Reply::Contended,
                         ">" => Reply::Redirect,
                         _ => Reply::Failure,
                     },
