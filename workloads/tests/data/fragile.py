@@ -320,7 +320,8 @@ def outrun(request, since):
 def frozen(request, since):
     """Keeps returning the first value that it read, for half of the keys."""
     if sum(request[1].encode()) % 2 and (reply := execute(request))[0] == 200:
-        return first_reads.setdefault(request[1], reply)
+        first = first_reads.setdefault(request[1], reply)
+        return None if first == reply else first
     return None
 
 

@@ -58,6 +58,15 @@ impl<'a> Calm<'a> {
             .is_some_and(|(first, last)| *first <= request.to && request.from <= *last)
     }
 
+    /// Whether the request's node served its function at any time in the same fault-free period.
+    pub(super) fn was_served_in_period(&self, request: &Request<'a>) -> bool {
+        let is_served = |period| {
+            self.served
+                .contains_key(&(period, request.node, request.function))
+        };
+        self.period_of(request).is_some_and(is_served)
+    }
+
     /// Whether every node served `function` before the first fault.
     pub(super) fn was_first_served_everywhere(&self, function: Function<'a>) -> bool {
         (0..self.nodes).all(|node| self.served.contains_key(&(0, node, function)))

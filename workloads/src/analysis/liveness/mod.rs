@@ -9,6 +9,7 @@ mod cases;
 mod declined;
 mod declined_keys;
 mod evidence;
+mod frozen;
 mod refusals;
 mod stuck;
 mod uncontested;
@@ -250,8 +251,8 @@ impl<'a> Healed<'a> {
         self.stall(&writes, |write| write.outcome() == Outcome::Ok)
     }
 
-    /// Whether `stall` has lasted for the whole recovery limit, and its refusals cannot be correct. `is_partial` is true
-    /// if other nodes still serve requests.
+    /// Whether `stall` has lasted for the whole recovery limit, and its refusals cannot be correct. `is_partial` is
+    /// true if other nodes still serve requests.
     fn is_stuck(&self, stall: &Stall<'_>, is_partial: bool) -> bool {
         stall.counted_ms >= self.measured.recovery_limit_ms
             && self
@@ -353,8 +354,8 @@ impl<'a> Healed<'a> {
             .min(self.measured.recovery_limit_ms)
     }
 
-    /// The doubt, if no node serves the `writes`, or else the reads, of some keys. Other shards hide that from the rules
-    /// for the cluster, and redirects from those for a node.
+    /// The doubt, if no node serves the `writes`, or else the reads, of some keys. Other shards hide that from the
+    /// rules for the cluster, and redirects from those for a node.
     fn stalled_shard(&self, writes: bool) -> Option<String> {
         let history = Some(self.history).filter(|it| is_sharded(it))?;
         let is_wanted = |it: &Operation<'a>| is_write(*it) == writes && it.invoked_at() > self.at;
@@ -713,8 +714,8 @@ mod tests {
 
     const GAVE_UP: Option<&str> = Some("gave up after its read: 200 7");
 
-    /// Repeats `round` every three seconds after a kill, while both nodes keep swapping another key. The times in `round`
-    /// are relative to its start.
+    /// Repeats `round` every three seconds after a kill, while both nodes keep swapping another key. The times in
+    /// `round` are relative to its start.
     fn after_rounds(first: &[Did], round: &[Did], last: &[Did]) -> String {
         let swaps = |at| [(at, "n1", "swap", None), (at, "n2", "swap", None)];
         let mut operations = [first, &swaps(1), &swaps(4)].concat();
@@ -725,16 +726,42 @@ mod tests {
         after_kill(&[], &[&operations, last].concat())
     }
 
+    /// A round in which `k` is set, and then `cas` gives up twice. It reads a different value each time, so it is not
+    /// frozen.
+    fn giving_up(cas: &'static str) -> Vec<Did> {
+        let other = Some("gave up after its read: 200 8");
+        vec![
+            (0, "n1", "set k", None),
+            (1, "n1", cas, GAVE_UP),
+            (1, "n1", cas, other),
+        ]
+    }
+
     #[test]
     fn cas_that_keeps_giving_up_on_the_right_value_is_doubtful() {
-        let (set, refused) = ((0, "n1", "set k", None), (1, "n1", "swap k", GAVE_UP));
-        assert_eq!(after_rounds(&[], &[set, refused], &[]), "doubt");
-        let elsewhere = (2, "n2", "swap k", None);
-        assert_eq!(after_rounds(&[], &[set, refused, elsewhere], &[]), "doubt");
-        let (recovery, rival) = ((51, "n1", "swap k", None), (1, "n2", "set k", None));
-        assert_eq!(after_rounds(&[], &[set, refused], &[recovery]), "");
-        assert_eq!(after_rounds(&[], &[set, refused, rival], &[]), "");
-        assert_eq!(after_rounds(&[], &[set, (1, "n1", "guess k", GAVE_UP)], &[]), "");
+        let after =
+            |more: &[Did], last: &[Did]| after_rounds(&[], &[&giving_up("swap k"), more].concat(), last);
+        assert_eq!(after(&[], &[]), "doubt");
+        assert_eq!(
+            after(&[(2, "n2", "swap k", None)], &[]),
+            "doubt",
+            "it is stuck at n1"
+        );
+        assert_eq!(after(&[], &[(51, "n1", "swap k", None)]), "", "it recovered");
+        assert_eq!(after(&[(1, "n2", "set k", None)], &[]), "", "it had a competitor");
+        assert_eq!(after_rounds(&[], &giving_up("guess k"), &[]), "");
+    }
+
+    #[test]
+    fn read_step_that_keeps_repeating_an_overwritten_value_is_doubtful() {
+        let round = &giving_up("guess k")[..2];
+        assert_eq!(after_rounds(&[], round, &[]), "doubt");
+        assert_eq!(after_rounds(&[], &round[1..], &[]), "", "the key has not changed");
+        assert_eq!(
+            after_rounds(&[], round, &[(51, "n1", "swap k", None)]),
+            "",
+            "it caught up"
+        );
     }
 
     #[test]
@@ -755,11 +782,10 @@ mod tests {
 
     #[test]
     fn read_step_that_lagged_before_the_first_fault_may_keep_lagging() {
-        let (set, refused) = ((0, "n1", "set k", None), (1, "n1", "swap k", GAVE_UP));
         let stale = (1, "n1", "swap j", GAVE_UP);
         let first = [(0, "n1", "set j", None), stale, stale];
-        assert_eq!(after_rounds(&first, &[set, refused], &[]), "");
-        assert_eq!(after_rounds(&first[..2], &[set, refused], &[]), "doubt");
+        assert_eq!(after_rounds(&first, &giving_up("swap k"), &[]), "");
+        assert_eq!(after_rounds(&first[..2], &giving_up("swap k"), &[]), "doubt");
     }
 
     #[test]
@@ -772,6 +798,9 @@ mod tests {
         assert_eq!(after_rounds(&[created], &round, &[]), "doubt");
         assert_eq!(after_rounds(&[created], &round[1..], &[]), "", "the key exists");
         assert_eq!(after_rounds(&[], &round, &[]), "", "it never worked");
+        let of_program = round.map(|it| (it.0, it.1, it.2, it.3.and(Some("exists"))));
+        assert_eq!(after_rounds(&[created], &of_program, &[]), "doubt");
+        assert_eq!(after_rounds(&[], &of_program, &[]), "");
     }
 
     #[test]

@@ -31,12 +31,18 @@ pub(super) fn fault_log(history: &History) -> FaultLog {
 
 /// The completed operations, in the order in which they ended.
 pub(super) fn requests(history: &History) -> Vec<(Request<'_>, Operation<'_>)> {
+    let mut requests = requests_with_unsent(history);
+    requests.retain(|(_, operation)| {
+        let is_unsent = |error| Reply::may_be_unsent(operation.f(), &operation.input(), error);
+        operation.outcome() != Outcome::Fail || !operation.error().is_some_and(is_unsent)
+    });
+    requests
+}
+
+/// Like [`requests`], but includes those that the client may have rejected itself. See [`Reply::may_be_unsent`].
+pub(super) fn requests_with_unsent(history: &History) -> Vec<(Request<'_>, Operation<'_>)> {
     let nodes = &history.header().nodes;
     let requests = history.operations().filter_map(|operation| {
-        let is_unsent = |error| Reply::may_be_unsent(operation.f(), &operation.input(), error);
-        if operation.outcome() == Outcome::Fail && operation.error().is_some_and(is_unsent) {
-            return None;
-        }
         let may_decline = operation.outcome() == Outcome::Fail && operation.said(IS_WRITE).is_some();
         let (key, is_own) = (operation.key(), operation.said(IS_WRITE).is_some());
         let error = operation.error().filter(|it| *it != "mismatch");
@@ -117,8 +123,8 @@ fn has_only_lost_races(missing: &Missing<'_>, requests: &[(Request<'_>, Operatio
             .all(|it| it.may_be_conflict)
 }
 
-/// Like [`has_only_lost_races`], for a cas whose errors do not have the status of a conflict. A rejection is taken for a
-/// lost race if keys have repeatedly recovered from it, with no fault in between.
+/// Like [`has_only_lost_races`], for a cas whose errors do not have the status of a conflict. A rejection is taken for
+/// a lost race if keys have repeatedly recovered from it, with no fault in between.
 fn has_mostly_transient_errors<'a>(
     missing: &Missing<'_>,
     requests: &[(Request<'a>, Operation<'_>)],
@@ -315,9 +321,10 @@ impl Healed<'_> {
             || has_mostly_transient_errors(missing, requests, &Calm::new(self.history, requests))
         {
             return Some(format!(
-                "no {} has succeeded at {} for {}, with every fault healed; each seems to have read another value or met \
-                 a conflict. The node may be stuck, its reads may lag, or other clients may always have been faster. Use \
-                 more --keys to find out. If a conflict means that another node owns the key, give it the outcome `elsewhere`",
+                "no {} has succeeded at {} for {}, with every fault healed; each seems to have read \
+                 another value or met a conflict. The node may be stuck, its reads may lag, or other \
+                 clients may always have been faster. Use more --keys to find out. If a conflict means that \
+                 another node owns the key, give it the outcome `elsewhere`",
                 missing.requests(),
                 node_of(last),
                 seconds(self.counted_ms(missing.since, missing.last.0)),

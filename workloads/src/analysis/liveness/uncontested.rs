@@ -10,11 +10,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use checker::history::{Nanos, Operation, Outcome, Value};
 
 use super::Healed;
-use super::abandoned::{Attempt, MANY_FAILURES, is_transaction, keys_of, split_series, unrecovered};
+use super::abandoned::{Attempt, is_transaction, keys_of, split_series, unrecovered};
 use super::calm::Calm;
 use super::evidence::{Reply, Request, blames_value};
+use super::frozen::frozen_reads;
 use super::refusals::refusal;
-use super::stuck::requests;
+use super::stuck::requests_with_unsent;
 use crate::analysis::incident::node_of;
 use crate::record::notation::IS_WRITE;
 use crate::system::{is_rejection, reply_status};
@@ -60,8 +61,8 @@ impl Changes {
         Self(by_key)
     }
 
-    /// Whether a failed request should have succeeded: its key was in the state that the request needs, and did not change
-    /// until the request ended.
+    /// Whether a failed request should have succeeded: its key was in the state that the request needs, and did not
+    /// change until the request ended.
     ///
     /// The history does not show which transactions share a stored value, so this is true of every transaction. The
     /// failures that contention explains form short series, from which their keys recover.
@@ -155,7 +156,8 @@ impl Baseline {
     }
 }
 
-/// Returns the indices of the requests that were refused with no fault active, and for no reason that the history shows.
+/// Returns the indices of the requests that were refused with no fault active, and for no reason that the history
+/// shows.
 fn unexplained<'a>(requests: &[(Request<'a>, Operation<'_>)], calm: &Calm<'a>) -> BTreeSet<usize> {
     let changes = Changes::of(requests);
     let baseline = Baseline::of(requests, calm, &changes);
@@ -213,22 +215,46 @@ fn forget_refusals_of_non_owners(attempts: &mut Vec<Attempt>) {
     attempts.retain(|it| it.error.is_none_or(|error| !errors.contains(&error)));
 }
 
-/// Returns the indices of the `attempts` that read a stale value, if there are many, all of them follow a fault, and no
-/// key ever recovered by itself. A slow load may not try any one key often enough for [`unrecovered`].
-fn lasting_stale_reads(attempts: &[Attempt], is_stale: impl Fn(&Attempt) -> bool) -> Vec<usize> {
-    let stale = Vec::from_iter((0..attempts.len()).filter(|index| is_stale(&attempts[*index])));
-    let (recovered, stuck) = split_series(attempts);
-    let is_lasting = stale.len() >= MANY_FAILURES
-        && attempts[stale[0]].period > 0
-        && recovered.is_empty()
-        && stuck.iter().any(|series| series.len() > 1);
-    if is_lasting { stale } else { Vec::new() }
+/// Returns the `refused` requests and the successful conditional writes, as attempts on their keys. With `is_per_node`,
+/// a key recovers only at the node where it succeeds. With `joins_creates`, the creates of all keys form one series,
+/// because in most loads a key is absent only briefly.
+fn attempts(
+    requests: &[(Request<'_>, Operation<'_>)],
+    refused: &BTreeSet<usize>,
+    calm: &Calm<'_>,
+    (is_per_node, joins_creates): (bool, bool),
+) -> Vec<Attempt> {
+    let (mut targets, mut attempts) = (BTreeMap::new(), Vec::new());
+    for (index, (it, operation)) in requests.iter().enumerate() {
+        let is_conditional = it.function.name == "cas" || COMPOSITE.contains(&it.function.name);
+        let has_worked = it.reply == Reply::Success && it.function.writes && is_conditional;
+        if !has_worked && !refused.contains(&index) {
+            continue;
+        }
+        for key in keys_of(*operation) {
+            let key = (!(it.is_create && joins_creates)).then_some(key);
+            let next = targets.len();
+            attempts.push(Attempt {
+                request: index,
+                target: *targets
+                    .entry((key, is_per_node.then_some(it.node)))
+                    .or_insert(next),
+                period: calm.faults_begun(it.to),
+                node: it.node,
+                error: it.error,
+            });
+        }
+    }
+    if is_per_node {
+        forget_refusals_of_non_owners(&mut attempts);
+    }
+    attempts
 }
 
 impl Healed<'_> {
-    /// Why the run is inconclusive, if uncontested cas requests kept failing on some keys, at one node or at all.
+    /// Why the run is inconclusive, if a conditional write kept failing on some keys, at one node or at all.
     pub(super) fn refused_swaps(&self) -> Option<String> {
-        let mut requests = requests(self.history);
+        let mut requests = requests_with_unsent(self.history);
         requests.retain(|(_, operation)| operation.said(IS_WRITE).is_none());
         if !requests
             .iter()
@@ -238,41 +264,22 @@ impl Healed<'_> {
         }
         let calm = Calm::new(self.history, &requests);
         let refused = unexplained(&requests, &calm);
-        // In most loads a key is absent only briefly, so two of the views join the creates of all keys into one series.
         let views = [(false, false), (true, false), (false, true), (true, true)];
-        views.into_iter().find_map(|(is_per_node, joins_creates)| {
-            let (mut targets, mut attempts) = (BTreeMap::new(), Vec::new());
-            for (index, (it, operation)) in requests.iter().enumerate() {
-                let is_conditional = it.function.name == "cas" || COMPOSITE.contains(&it.function.name);
-let has_worked = it.reply == Reply::Success && it.function.writes && is_conditional;
-if !has_worked && !refused.contains(&index) { continue; }
-for key in keys_of(*operation) {
-let key = (!(it.is_create && joins_creates)).then_some(key);
-let next = targets.len();
-                    attempts.push(Attempt {
-                        request: index,
-                        target: *targets.entry((key, is_per_node.then_some(it.node))).or_insert(next),
-                        period: calm.faults_begun(it.to),
-                        node: it.node,
-                        error: it.error,
-                    });
-                }
-            }
-            if is_per_node { forget_refusals_of_non_owners(&mut attempts); }
-let mut failures = unrecovered(&attempts, 1);
-if failures.is_empty() {
-    failures = lasting_stale_reads(&attempts, |it| requests[it.request].0.reply == Reply::Contended);
-}
-let last = requests[attempts[*failures.last()?].request].1;
-            Some(format!(
-                "{f} kept failing with no fault active, in a way that other clients' writes do not seem to explain. The \
-                 last of {} such requests, for {} at {}, failed: {}. Check whether {f} is stuck, or reads outdated values",
-                BTreeSet::from_iter(failures.iter().map(|index| attempts[*index].request)).len(),
-                keys_of(last).first()?,
-                node_of(last),
-last.error()?,
-                f = last.f(),
-            ))
-        })
+        let failures = views.into_iter().find_map(|view| {
+            let attempts = attempts(&requests, &refused, &calm, view);
+            let failures =
+                BTreeSet::from_iter(unrecovered(&attempts, 1).iter().map(|it| attempts[*it].request));
+            Some((failures.len(), requests[*failures.last()?].1))
+        });
+        let Some((count, last)) = failures else {
+            return frozen_reads(&requests, &calm);
+        };
+        let (f, node, error) = (last.f(), node_of(last), last.error()?);
+        let key = keys_of(last).pop_first()?;
+        Some(format!(
+            "{f} kept failing with no fault active, in a way that other clients' writes do not seem to \
+             explain. The last of {count} such requests, for {key} at {node}, failed: {error}. Check \
+             whether {f} is stuck, or reads outdated values"
+        ))
     }
 }
