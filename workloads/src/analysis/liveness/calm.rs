@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use checker::history::{History, Nanos, Operation};
 
 use super::evidence::{Function, Reply, Request};
-use super::stuck::fault_log;
+use super::recorded::fault_log;
 
 /// The fault-free periods of a run, and when each node served each function in them.
 pub(super) struct Calm<'a> {

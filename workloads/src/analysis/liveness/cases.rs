@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use checker::history::{Nanos, Operation, Outcome, Value};
 
-use super::abandoned::MANY_FAILURES;
 use super::calm::Calm;
 use super::evidence::{BASIC, Reply, Request};
+use super::recorded::requests;
 use super::refusals::refusal;
-use super::stuck::requests;
+use super::series::MANY_FAILURES;
 use super::{FEWEST_FAILURES, Healed};
 use crate::analysis::incident::node_of;
 use crate::record::notation::IS_WRITE;

@@ -10,7 +10,7 @@ use checker::history::{Nanos, Value};
 
 use super::Healed;
 use super::evidence::{MANY_DECLINES, Reply};
-use super::stuck::{fault_log, requests};
+use super::recorded::{fault_log, requests};
 use crate::analysis::numbers::seconds;
 
 /// Correct declines begin at different times on different keys, as when shows sell out one by one. If requests for this

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Healed;
 use super::calm::Calm;
 use super::evidence::{MANY_DECLINES, Reply};
-use super::stuck::requests;
+use super::recorded::requests;
 use crate::analysis::incident::node_of;
 
 /// A request that succeeded or was declined.

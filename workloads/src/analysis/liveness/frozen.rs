@@ -8,10 +8,9 @@ use std::collections::BTreeMap;
 use checker::history::{Nanos, Operation};
 
 use super::FEWEST_FAILURES;
-use super::abandoned::{Attempt, MANY_FAILURES, split_series};
 use super::calm::Calm;
 use super::evidence::{Reply, Request};
-use super::uncontested::is_swap;
+use super::series::{Attempt, MANY_FAILURES, split_series};
 use crate::analysis::incident::node_of;
 
 /// Returns the read steps as attempts on a key at a node. An attempt fails if it repeats a response that an
@@ -27,7 +26,7 @@ fn read_steps<'a>(requests: &[(Request<'a>, Operation<'_>)], calm: &Calm<'a>) ->
             writes.entry(it.key).or_default().push((it.from, it.to));
         }
         let has_given_up = it.function.name == "cas" && it.reply == Reply::Contended && !it.is_create;
-        if !has_given_up && !is_swap(it) {
+        if !has_given_up && !it.is_swap() {
             continue;
         }
         let first = (responses.len(), None, it.to);

@@ -10,7 +10,9 @@ mod declined;
 mod declined_keys;
 mod evidence;
 mod frozen;
+mod recorded;
 mod refusals;
+mod series;
 mod stuck;
 mod uncontested;
 

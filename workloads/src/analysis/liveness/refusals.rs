@@ -4,7 +4,7 @@ use checker::history::{Nanos, Operation, Outcome};
 
 use super::Healed;
 use super::evidence::{Reply, error_kind, may_be_quota};
-use super::stuck::{fault_log, replay, requests};
+use super::recorded::{fault_log, replay, requests};
 use crate::analysis::incident::{is_write, node_of};
 use crate::system::{ErrorCode, is_reply, is_unavailable};
 

@@ -10,12 +10,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use checker::history::{Nanos, Operation, Outcome, Value};
 
 use super::Healed;
-use super::abandoned::{Attempt, is_transaction, keys_of, split_series, unrecovered};
+use super::abandoned::{is_transaction, keys_of};
 use super::calm::Calm;
 use super::evidence::{Reply, Request, blames_value};
 use super::frozen::frozen_reads;
+use super::recorded::requests_with_unsent;
 use super::refusals::refusal;
-use super::stuck::requests_with_unsent;
+use super::series::{Attempt, split_series, unrecovered};
 use crate::analysis::incident::node_of;
 use crate::record::notation::IS_WRITE;
 use crate::system::{is_rejection, reply_status};
@@ -81,11 +82,6 @@ impl Changes {
 
 fn argument(cas: Operation<'_>, index: usize) -> Option<Value> {
     cas.input().as_list()?.get(index).cloned()
-}
-
-/// Whether a cas has replaced an existing value.
-pub(super) fn is_swap(request: &Request<'_>) -> bool {
-    request.function.name == "cas" && request.reply == Reply::Success && !request.is_create
 }
 
 /// Whether a node responded to a cas with a definite failure other than a mismatch.
@@ -163,7 +159,7 @@ fn unexplained<'a>(requests: &[(Request<'a>, Operation<'_>)], calm: &Calm<'a>) -
     let baseline = Baseline::of(requests, calm, &changes);
     let (mut first_swaps, mut last_sets) = (BTreeMap::new(), BTreeMap::new());
     for (it, _) in requests.iter().filter(|(it, _)| it.reply == Reply::Success) {
-        if is_swap(it) {
+        if it.is_swap() {
             first_swaps.entry((calm.period_of(it), it.node)).or_insert(it.to);
         } else if it.function.name == "set" {
             last_sets.insert((calm.period_of(it), it.node, it.key), it.from);

@@ -133,6 +133,11 @@ impl Request<'_> {
     pub(crate) fn is_create(f: &str, input: &Value) -> bool {
         f == "cas" && matches!(input.as_list(), Some([Value::Nil, _]))
     }
+
+    /// Whether this is a cas that has replaced an existing value.
+    pub(super) fn is_swap(&self) -> bool {
+        self.function.name == "cas" && self.reply == Reply::Success && !self.is_create
+    }
 }
 
 /// Tracks whether one function is working or failing at one node since the last heal.
@@ -376,7 +381,7 @@ impl<'a> Evidence<'a> {
         }
         if request.reply == Reply::Success && request.function.writes {
             self.written.extend(request.key);
-            self.has_swapped |= request.function.name == "cas" && !request.is_create;
+            self.has_swapped |= request.is_swap();
         }
         let is_mere_create = self.is_mere_create(request);
         let reply = self.weigh(request);
