@@ -816,6 +816,19 @@ mod tests {
     }
 
     #[test]
+    fn increment_or_dequeue_that_keeps_giving_up_without_a_competitor_is_doubtful() {
+        for (other, stuck) in [("inc j", "inc k"), ("dequeue j", "dequeue k")] {
+            let round = [
+                (0, "n1", other, None),
+                (1, "n1", stuck, GAVE_UP),
+                (1, "n2", stuck, None),
+            ];
+            assert_eq!(after_rounds(&[], &round[..2], &[]), "doubt", "{stuck}");
+            assert_eq!(after_rounds(&[], &round, &[]), "", "{stuck} had a competitor");
+        }
+    }
+
+    #[test]
     fn free_lock_that_cannot_be_acquired_is_doubtful() {
         let (other, refused) = (
             (0, "n1", "acquire j", None),

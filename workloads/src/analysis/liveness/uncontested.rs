@@ -22,7 +22,12 @@ use crate::record::notation::IS_WRITE;
 use crate::system::{is_rejection, reply_status};
 
 /// The functions that a workload may build from `get` and `cas`.
-const COMPOSITE: [&str; 4] = ["acquire", "release", "txn", "transfer"];
+const COMPOSITE: [&str; 6] = ["acquire", "release", "inc", "dequeue", "txn", "transfer"];
+
+/// Whether a dequeue found its queue empty, and so wrote nothing.
+fn is_empty_dequeue(operation: Operation<'_>) -> bool {
+    operation.f() == "dequeue" && operation.outcome() == Outcome::Ok && operation.output().is_nil()
+}
 
 /// A time during which writes that may have taken effect were in progress on one key.
 struct Change {
@@ -251,7 +256,7 @@ impl Healed<'_> {
     /// Why the run is inconclusive, if a conditional write kept failing on some keys, at one node or at all.
     pub(super) fn refused_swaps(&self) -> Option<String> {
         let mut requests = requests_with_unsent(self.history);
-        requests.retain(|(_, operation)| operation.said(IS_WRITE).is_none());
+        requests.retain(|(_, operation)| operation.said(IS_WRITE).is_none() && !is_empty_dequeue(*operation));
         if !requests
             .iter()
             .any(|(it, operation)| is_refused(it, *operation) || is_rejected_composite(*operation))
