@@ -2,13 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use checker::history::{History, Nanos, Operation, Outcome};
+use checker::history::{History, Nanos, Operation, Outcome, Value};
 
 use super::faults::FaultRecord;
 use super::operations::{describe, mutates};
 use super::summary::Conduct;
 use super::timeline::{Harm, Timeline};
 use super::versions::keys;
+
+/// How long a node may take to apply a write after its client has hung up, in nanoseconds.
+const LATE_EFFECT_NS: u64 = 500_000_000;
 
 /// Describes a write that was never acknowledged, that a node returned, and that a read of the `proof` then found gone
 /// from that node for good. The read must miss no acknowledged write, or else it may simply be stale.
@@ -32,6 +35,53 @@ pub(super) fn rollback(history: &History, proof: &[Operation<'_>]) -> Option<Str
             })
         })
     })
+}
+
+/// Describes a write that `hang-up` may have cut short, if the last operation of the `proof` saw the beginning of its
+/// value. That beginning can equal the value of another write by chance, and the checker then blames the other write.
+pub(super) fn truncation(
+    history: &History,
+    timeline: &Timeline<'_>,
+    proof: &[Operation<'_>],
+) -> Option<String> {
+    let text = |value: Value| {
+        value
+            .as_str()
+            .map(str::to_owned)
+            .or(value.as_int().map(|it| it.to_string()))
+    };
+    let argument = |cas: Operation<'_>, index: usize| cas.input().as_list()?.get(index).cloned();
+    let definite = proof.iter().filter(|it| it.outcome() != Outcome::Info);
+    let read = *definite.max_by_key(|it| it.completed_at())?;
+    let seen = text(match (read.f(), read.outcome()) {
+        ("get" | "read", _) => read.output(),
+        ("cas", Outcome::Ok) => argument(read, 0)?,
+        _ => read.current()?,
+    })?;
+    let writes =
+        Vec::from_iter(history.operations().filter(|it| {
+            it.key() == read.key() && mutates(*it) && Some(it.invoked_at()) < read.completed_at()
+        }));
+    let overwritten_at = (writes.iter())
+        .rfind(|it| it.outcome() == Outcome::Ok && it.completed_at() < Some(read.invoked_at()))
+        .map(|it| it.invoked_at());
+    let write = writes.iter().rfind(|write| {
+        let (from, to) = (
+            write.invoked_at(),
+            write.completed_at().unwrap_or(Nanos(u64::MAX)),
+        );
+        let value = text(argument(**write, 1).unwrap_or_else(|| write.input()));
+        write.outcome() == Outcome::Info
+            && value.is_some_and(|it| it != seen && it.starts_with(&seen))
+            && overwritten_at < Some(Nanos(to.0.saturating_add(LATE_EFFECT_NS)))
+            && (timeline.faults.iter())
+                .any(|it| it.record.plain_family() == "hang-up" && it.overlaps(from, to))
+    })?;
+    Some(format!(
+        "{} saw {seen:?}, which is the beginning of the value of {}. That write got no response during `hang-up`",
+        describe(read),
+        describe(*write),
+    ))
 }
 
 /// The last restart of each node that served one of `operations`, however long before.

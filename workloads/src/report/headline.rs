@@ -121,10 +121,7 @@ impl Brief {
                 diagnosis.files.iter().map(|it| shortened(&it.sentence(), 600)),
             ),
         }
-        if diagnosis.signature.what == "failed-write-visible" {
-            let hint = "check whether a rule of the system file calls an unknown outcome `fail`";
-            self.add("Hint", [hint.to_owned()]);
-        }
+        self.add("Hint", diagnosis.hint.clone());
     }
 
     fn follow_up(&mut self, follow_up: &FollowUp) {

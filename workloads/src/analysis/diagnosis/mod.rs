@@ -63,6 +63,9 @@ pub(crate) struct Diagnosis {
     /// What to say instead of the checker's explanation.
     #[serde(skip)]
     pub(crate) explanation: Option<String>,
+    /// What the user should check first.
+    #[serde(skip)]
+    pub(crate) hint: Option<String>,
     /// What happened to the missed writes, one sentence per fate.
     #[serde(skip)]
     pub(crate) extent: Vec<String>,
@@ -296,6 +299,7 @@ impl<'a> Observations<'a> {
             symptom,
             headline: None,
             explanation: None,
+            hint: None,
             extent: Vec::new(),
             example,
             failure,
@@ -344,6 +348,7 @@ impl<'a> Observations<'a> {
             diagnosis.headline = Some("A read saw a write that was rolled back".to_owned());
             diagnosis.explanation.clone_from(&self.rollback);
         }
+        diagnosis.add_hint(clues::truncation(self.history, self.timeline, &self.proof));
         diagnosis
     }
 
@@ -533,6 +538,24 @@ impl Diagnosis {
     pub(crate) fn proof_of_cause(&self) -> Option<&str> {
         let stated = self.candidates.iter().find(|it| it.cause == self.cause)?;
         Some(&stated.fact)
+    }
+
+    /// `truncation` describes an interrupted write that may explain the wrong read. The signature does not depend on
+    /// it, so that known bugs keep matching.
+    fn add_hint(&mut self, truncation: Option<String>) {
+        let advice = "check whether the store accepts an incomplete request";
+        self.hint = match truncation {
+            Some(fact) if matches!(self.symptom, Symptom::FailedButApplied | Symptom::Garbage) => {
+                self.headline =
+                    Some("A read seems to have returned a part of an interrupted write".to_owned());
+                self.explanation = Some(fact);
+                Some(advice.to_owned())
+            }
+            Some(fact) => Some(format!("{advice}: {fact}")),
+            None => (self.signature.what == "failed-write-visible").then(|| {
+                "check whether a rule of the system file calls an unknown outcome `fail`".to_owned()
+            }),
+        };
     }
 
     fn describe_writes(&mut self, noun: &str) {

@@ -77,6 +77,35 @@ fn three_lost(nodes: usize) -> Run {
 }
 
 #[test]
+fn beginning_of_an_interrupted_write_is_not_blamed_on_another_write() {
+    let diagnose = |earlier: &str, interrupted: i64, fault: &str| {
+        let mut run = Run::new("kv", 1);
+        run.operation(10, "n1", ("set", "k"), json!(41), (earlier, json!(41)))
+            .set(20, "n1", "k", 7);
+        run.fault(
+            (100, 200),
+            json!({"fault": "clients", "clients": {"kind": fault}, "target": "all"}),
+            json!({}),
+        );
+        run.operation(
+            110,
+            "n1",
+            ("set", "k"),
+            json!(interrupted),
+            ("info", json!(interrupted)),
+        );
+        run.get(120, "n1", "k", 41).expect_open()
+    };
+    let hints_at = |it: &Diagnosis, words| it.hint.as_ref().is_some_and(|hint| hint.contains(words));
+    let truncated = diagnose("fail", 410, "hang-up");
+    assert!(hints_at(&truncated, "incomplete request"), "{truncated:?}");
+    assert!(truncated.explanation.is_some_and(|it| it.contains("the set 410")));
+    assert!(hints_at(&diagnose("ok", 410, "hang-up"), "the set 410"));
+    assert!(hints_at(&diagnose("fail", 510, "hang-up"), "`fail`"));
+    assert!(hints_at(&diagnose("fail", 410, "lost-reply"), "`fail`"));
+}
+
+#[test]
 fn cas_that_does_not_compare_is_no_lost_write() {
     let mut run = Run::new("kv", 1);
     for (key, at) in [("a", 100), ("b", 200), ("c", 300)] {
