@@ -158,3 +158,39 @@ impl Load for Hold {
         vec![("acquire", 0.2), ("release", 0.2)]
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::workload::tests::options;
+
+    /// How often an owner tries to release its lock, if each attempt has this outcome.
+    fn releases(outcome: &Outcome) -> usize {
+        let (mut load, context) = (Hold::new(&options(1)), Context::at(0, 0, 0));
+        load.update(
+            context,
+            &Invocation::new("acquire", "k", "owner".into()),
+            &Outcome::DONE,
+        );
+        let attempts = std::iter::from_fn(|| match load.next(context) {
+            Next::Invoke { invocation, .. } if invocation.f == "release" => {
+                load.update(context, &invocation, outcome);
+                Some(())
+            }
+            _ => None,
+        });
+        attempts.take(10).count()
+    }
+
+    #[test]
+    fn only_a_rejected_release_is_repeated() {
+        assert_eq!(releases(&Outcome::fail("409 conflict")), 4);
+        assert_eq!(releases(&Outcome::fail("503 no leader")), 1);
+        assert_eq!(
+            releases(&Outcome::Info {
+                error: "timeout".into()
+            }),
+            1
+        );
+    }
+}

@@ -337,7 +337,7 @@ mod tests {
     use crate::generator::Next;
     use std::collections::BTreeSet;
 
-    fn options(seed: u64) -> LoadOptions {
+    pub(super) fn options(seed: u64) -> LoadOptions {
         LoadOptions {
             seed,
             keys: 3,
