@@ -88,7 +88,10 @@ pub(super) fn wrong_balance<'a>(history: &'a History, reads: &[Operation<'a>]) -
     let earlier = |change: &&Change<'_>| {
         same_key(change.operation) && Some(change.operation.invoked_at()) < read.completed_at()
     };
-    let recent: Vec<&Change<'a>> = changes.iter().rev().filter(earlier).take(RECENT).collect();
+    // Many requests fail during an outage. They must not displace the changes that the outage may have lost.
+    let latest_first = || changes.iter().rev().filter(earlier);
+    let applied = latest_first().filter(|it| it.operation.outcome() != Outcome::Fail);
+    let recent = Vec::from_iter(latest_first().take(RECENT).chain(applied.take(RECENT)));
     let all_reads: Vec<Operation<'_>> = history
         .operations()
         .filter(|other| is_read(other) && same_key(*other))

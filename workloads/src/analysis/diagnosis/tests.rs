@@ -605,6 +605,29 @@ fn a_bank_is_diagnosed_in_transfers() {
 }
 
 #[test]
+fn lost_transfer_is_not_blamed_on_an_opposite_one_that_failed_during_the_outage() {
+    let mut run = Run::new("bank", 1);
+    let failed = (100..200).map(|at| (at, 1, 0, "fail"));
+    for (at, from, to, outcome) in failed.chain([(20, 0, 1, "ok"), (300, 1, 2, "ok")]) {
+        let transfer = json!({"from": from, "to": to, "amount": 3});
+        run.operation(at, "n1", ("transfer", ""), transfer.clone(), (outcome, transfer));
+    }
+    for (at, [a, b, c]) in [(10, [20, 20, 20]), (400, [20, 17, 23])] {
+        run.operation(
+            at,
+            "n1",
+            ("read", ""),
+            Value::Null,
+            ("ok", json!({"0": a, "1": b, "2": c})),
+        );
+    }
+    assert_eq!(
+        run.expect_open().headline.as_deref(),
+        Some("A read does not match the transfers")
+    );
+}
+
+#[test]
 fn increments_after_a_restart_do_not_hide_those_that_it_lost() {
     let mut run = Run::new("counter", 1);
     run.write(10, "n1", "add", "k", json!(1))
