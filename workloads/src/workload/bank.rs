@@ -8,7 +8,7 @@ use serde_json::json;
 use super::transactions::{Step, reads, results, transaction};
 use super::{Load, LoadOptions, Say, Workload, in_vain, nothing_done};
 use crate::generator::{Context, Generator, Invocation, Next, Places, at_once, is_to_be};
-use crate::system::Outcome;
+use crate::system::{OVERDRAFT, Outcome};
 
 /// `read` of all accounts and `transfer`, sent as `txn`.
 pub(super) static BANK: Workload = Workload {
@@ -89,7 +89,7 @@ fn transfer(asked: &serde_json::Value, answers: &[Outcome]) -> Say {
             let (there, here) = (&read[0], &read[1]);
             let amount = number("amount");
             match rest {
-                [] if balance(there) < amount => Say::Over(in_vain("not enough money")),
+                [] if balance(there) < amount => Say::Over(in_vain(OVERDRAFT)),
                 [] => {
                     let steps = [
                         Step::Set(from.clone(), Value::Int(balance(there) - amount)),

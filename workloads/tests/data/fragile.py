@@ -292,6 +292,12 @@ def deadlock(request, since):
 
 
 @effect()
+def blocked(request, since):
+    """Does not respond to requests for a quarter of the keys."""
+    return None if sum(request[1].encode()) % 4 else (0, "hang")
+
+
+@effect()
 def loop(request, since):
     """Redirects requests for one key, as a node with a stale shard map does."""
     return (307, "ask another node") if request[1].endswith("k9") else None

@@ -10,6 +10,7 @@ mod declined;
 mod declined_keys;
 mod evidence;
 mod frozen;
+mod progress;
 mod recorded;
 mod refusals;
 mod series;
@@ -133,6 +134,7 @@ impl Liveness {
                 .or_else(|| run.stalled_shard(true))
                 .or_else(|| run.stalled_shard(false))
                 .or_else(|| run.refused_swaps().filter(|_| excuse.is_none()))
+                .or_else(|| run.lack_of_progress().filter(|_| excuse.is_none()))
                 .map_or(Self::Unremarkable, |why| Self::Doubtful {
                     why,
                     is_excused: excuse.is_some(),
@@ -826,6 +828,60 @@ mod tests {
             assert_eq!(after_rounds(&[], &round[..2], &[]), "doubt", "{stuck}");
             assert_eq!(after_rounds(&[], &round, &[]), "", "{stuck} had a competitor");
         }
+    }
+
+    const ABORTED: Option<&str> = Some("in vain: another client was faster");
+
+    #[test]
+    fn key_on_which_no_client_wins_is_doubtful() {
+        for error in [ABORTED, Some("timeout")] {
+            let round = [(0, "n1", "dequeue j", None), (1, "n1", "dequeue k", error)];
+            assert_eq!(after_rounds(&[], &round, &[]), "doubt", "{error:?}");
+            assert_eq!(
+                after_rounds(&[], &round, &[(51, "n1", "dequeue k", None)]),
+                "",
+                "it recovered"
+            );
+        }
+    }
+
+    #[test]
+    fn lock_may_be_called_taken_only_if_it_may_have_an_owner() {
+        let round = [(0, "n1", "acquire j", None), (1, "n1", "acquire k", ABORTED)];
+        let (acquired, released) = ((0, "n1", "acquire k", None), (1, "n1", "release k", None));
+        assert_eq!(after_rounds(&[acquired, released], &round, &[]), "doubt");
+        assert_eq!(after_rounds(&[acquired], &round, &[]), "");
+    }
+
+    #[test]
+    fn node_that_aborts_without_a_competitor_is_doubtful() {
+        let first = [(0, "n1", "inc k", None), (1, "n2", "inc k", None)];
+        let after = |at| {
+            after_rounds(
+                &first,
+                &[(at, "n1", "inc k", None), (1, "n2", "inc k", ABORTED)],
+                &[],
+            )
+        };
+        assert_eq!(after(0), "doubt");
+        assert_eq!(after(1), "", "n1 was faster each time");
+    }
+
+    #[test]
+    fn increment_that_loses_races_in_a_flaky_store_is_doubtful_but_not_invalid() {
+        let after = |error| {
+            let mut operations = vec![(1, "n1", "inc", None)];
+            for at in (5..90).step_by(3) {
+                operations.extend([
+                    (at, "n1", "inc", Some("503 busy")),
+                    (at + 1, "n1", "inc", Some(error)),
+                ]);
+                operations.extend(SERVED.map(|it| (at + 2, it.1, it.2, it.3)));
+            }
+            after_kill(&[], &operations)
+        };
+        assert_eq!(after("412 conflict"), "doubt");
+        assert!(after("503 busy").contains("inc since"));
     }
 
     #[test]

@@ -58,6 +58,11 @@ pub(super) fn requests_with_unsent(history: &History) -> Vec<(Request<'_>, Opera
     requests
 }
 
+/// Whether a dequeue found its queue empty, and so wrote nothing.
+pub(super) fn is_empty_dequeue(operation: Operation<'_>) -> bool {
+    operation.f() == "dequeue" && operation.outcome() == Outcome::Ok && operation.output().is_nil()
+}
+
 /// Replays the requests and faults, and returns what they show about recovery. Failures after
 /// `load_end` are ignored: the final reads retry every request that fails, so a few failing requests would be counted
 /// many times.

@@ -28,20 +28,23 @@ fn last_of<'a>(missing: &Missing<'_>, requests: &[(Request<'_>, Operation<'a>)])
     last.map(|(_, operation)| *operation)
 }
 
-/// Whether contention alone could explain `missing`: in the second half of its time, a cas of several requests only
-/// gave up or met conflicts at its node.
-fn has_only_lost_races(missing: &Missing<'_>, requests: &[(Request<'_>, Operation<'_>)]) -> bool {
+/// Whether contention could explain `missing`: in the second half of its time, a write of several requests gave up or
+/// met conflicts at its node. A flaky store returns other errors too, so a quarter of the failures suffices.
+fn has_lost_races(missing: &Missing<'_>, requests: &[(Request<'_>, Operation<'_>)]) -> bool {
     let late = requests
         .iter()
         .map(|(it, _)| it)
         .filter(|it| is_late(it, missing));
-    late.clone().any(|it| it.reply == Reply::Contended)
-        && late
-            .filter(|it| it.reply == Reply::Failure)
-            .all(|it| it.may_be_conflict)
+    let failures = late
+        .clone()
+        .filter(|it| it.reply == Reply::Failure && !(it.is_create && it.may_be_conflict));
+    let conflicts = failures.clone().filter(|it| it.may_be_conflict).count();
+    let has_steps = late.clone().any(|it| it.reply == Reply::Contended)
+        || missing.function.name != "cas" && conflicts > 0;
+    has_steps && 4 * conflicts >= failures.count()
 }
 
-/// Like [`has_only_lost_races`], for a cas whose errors do not have the status of a conflict. A rejection is taken for
+/// Like [`has_lost_races`], for a cas whose errors do not have the status of a conflict. A rejection is taken for
 /// a lost race if keys have repeatedly recovered from it, with no fault in between.
 fn has_mostly_transient_errors<'a>(
     missing: &Missing<'_>,
@@ -235,11 +238,11 @@ impl Healed<'_> {
     /// Why the store may be right to refuse the requests of `missing`.
     fn reason_for(&self, missing: &Missing<'_>, requests: &[(Request<'_>, Operation<'_>)]) -> Option<String> {
         let last = last_of(missing, requests)?;
-        if has_only_lost_races(missing, requests)
+        if has_lost_races(missing, requests)
             || has_mostly_transient_errors(missing, requests, &Calm::new(self.history, requests))
         {
             return Some(format!(
-                "no {} has succeeded at {} for {}, with every fault healed; each seems to have read \
+                "no {} has succeeded at {} for {}, with every fault healed; many seem to have read \
                  another value or met a conflict. The node may be stuck, its reads may lag, or other \
                  clients may always have been faster. Use more --keys to find out. If a conflict means that \
                  another node owns the key, give it the outcome `elsewhere`",

@@ -12,22 +12,14 @@ use checker::history::{Nanos, Operation, Outcome, Value};
 use super::Healed;
 use super::abandoned::{is_transaction, keys_of};
 use super::calm::Calm;
-use super::evidence::{Reply, Request, blames_value};
+use super::evidence::{COMPOSITE, Reply, Request, blames_value};
 use super::frozen::frozen_reads;
-use super::recorded::requests_with_unsent;
+use super::recorded::{is_empty_dequeue, requests_with_unsent};
 use super::refusals::refusal;
 use super::series::{Attempt, split_series, unrecovered};
 use crate::analysis::incident::node_of;
 use crate::record::notation::IS_WRITE;
 use crate::system::{is_rejection, reply_status};
-
-/// The functions that a workload may build from `get` and `cas`.
-const COMPOSITE: [&str; 6] = ["acquire", "release", "inc", "dequeue", "txn", "transfer"];
-
-/// Whether a dequeue found its queue empty, and so wrote nothing.
-fn is_empty_dequeue(operation: Operation<'_>) -> bool {
-    operation.f() == "dequeue" && operation.outcome() == Outcome::Ok && operation.output().is_nil()
-}
 
 /// A time during which writes that may have taken effect were in progress on one key.
 struct Change {

@@ -24,6 +24,9 @@ use keys::{FirstFailures, KeyViews, Redirects};
 use ownership::Ownership;
 pub(crate) use ownership::error_kind;
 
+/// The functions that a workload may build from `get` and `cas`.
+pub(super) const COMPOSITE: [&str; 6] = ["acquire", "release", "inc", "dequeue", "txn", "transfer"];
+
 /// How many correct responses without an effect (`Reply::Answer`) count as one success, if no request has failed. Some
 /// functions legitimately never succeed again.
 const FEW_ANSWERS: u32 = 3;
@@ -78,9 +81,10 @@ impl Reply {
         }
     }
 
-    /// Whether a request that definitely failed with `error` may be a cas that lost a race with another client.
+    /// Whether a request that definitely failed with `error` may have lost a race with another client.
     pub(crate) fn may_be_conflict(f: &str, error: &str) -> bool {
-        f == "cas" && matches!(reply_status(error), Some((200..300 | 409 | 412, _)))
+        (f == "cas" || COMPOSITE.contains(&f))
+            && matches!(reply_status(error), Some((200..300 | 409 | 412, _)))
     }
 
     /// Whether a definite failure with `error` may have come from the client without a request being sent, and so shows
