@@ -69,8 +69,10 @@ impl Generator for CollectionLoad {
 
 impl Load for CollectionLoad {
     fn final_reads(&self, _node: usize) -> Vec<Invocation> {
-        let reads = |key| vec![Invocation::new(self.kind.read.0, key, Value::Nil); self.kind.final_reads];
-        self.window.used().into_iter().flat_map(reads).collect()
+        // Read in rounds, because two dequeues of one key would compete if they were sent together.
+        let keys = (0..self.kind.final_reads).flat_map(|_| self.window.used());
+        keys.map(|key| Invocation::new(self.kind.read.0, key, Value::Nil))
+            .collect()
     }
 
     fn shares(&self) -> Vec<(&'static str, f64)> {
