@@ -58,6 +58,12 @@ impl<'a> Calm<'a> {
             .is_some_and(|(first, last)| *first <= request.to && request.from <= *last)
     }
 
+    /// Whether the request's node served its function after the request began, in the same fault-free period.
+    pub(super) fn was_served_after(&self, request: &Request<'a>) -> bool {
+        let served = |period| self.served.get(&(period, request.node, request.function));
+        (self.period_of(request).and_then(served)).is_some_and(|(_, last)| request.from <= *last)
+    }
+
     /// Whether the request's node served its function at any time in the same fault-free period.
     pub(super) fn was_served_in_period(&self, request: &Request<'a>) -> bool {
         let is_served = |period| {

@@ -469,6 +469,8 @@ mod tests {
         (1, "n1", "get", None),
         (1, "n2", "get", None),
     ];
+    /// The only response that is not immediate. It takes two seconds.
+    const SLOW_CONFLICT: &str = "412 slow conflict";
     const NO_RECOVERY: &str = "No recovery after the faults were healed";
 
     /// A run with a fault from second 2 to 3 and a recovery limit of 60 s.
@@ -500,7 +502,8 @@ mod tests {
                 Some("timeout") => json!({"type": "info", "error": error}),
                 Some(_) => json!({"type": "fail", "error": error}),
             };
-            events.extend(operation(at, at, &fields, &end));
+            let takes = if error == Some(SLOW_CONFLICT) { 2 } else { 0 };
+            events.extend(operation(at, at + takes, &fields, &end));
         }
         history(&json!({}), events)
     }
@@ -873,14 +876,15 @@ mod tests {
             let mut operations = vec![(1, "n1", "inc", None)];
             for at in (5..90).step_by(3) {
                 operations.extend([
-                    (at, "n1", "inc", Some("503 busy")),
-                    (at + 1, "n1", "inc", Some(error)),
+                    (at, "n1", "inc", Some(error)),
+                    (at + 1, "n1", "inc", Some("503 busy")),
                 ]);
                 operations.extend(SERVED.map(|it| (at + 2, it.1, it.2, it.3)));
             }
             after_kill(&[], &operations)
         };
         assert_eq!(after("412 conflict"), "doubt");
+        assert_eq!(after(SLOW_CONFLICT), "doubt", "the failures end out of order");
         assert!(after("503 busy").contains("inc since"));
     }
 

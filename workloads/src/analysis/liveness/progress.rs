@@ -183,12 +183,16 @@ fn by_key<'a>(
     calm: &Calm<'a>,
 ) -> Vec<Attempt> {
     let (mut targets, mut attempts, mut just_failed) = (BTreeMap::new(), Vec::new(), BTreeSet::new());
+    let mut ready = BTreeSet::new();
     for (index, write) in writes.iter().enumerate() {
+        let place = (calm.period_of(&write.start), write.start.node);
+        let is_serving = ready.contains(&place) && calm.was_served_after(&write.start);
         let may_not_own =
             is_per_node && write.start.reply != Reply::Answer && refusal(write.operation).is_some();
         if write.ending == Ending::Success {
+            ready.insert(place);
             just_failed.clear();
-        } else if write.ending != kind || may_not_own || !calm.was_served_around(&write.start) {
+        } else if write.ending != kind || may_not_own || !is_serving {
             continue;
         }
         for key in keys(write.operation) {

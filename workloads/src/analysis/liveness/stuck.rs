@@ -22,9 +22,9 @@ const SOME_KEYS: &str = "some-keys";
 
 /// The last request that failed for `missing`.
 fn last_of<'a>(missing: &Missing<'_>, requests: &[(Request<'_>, Operation<'a>)]) -> Option<Operation<'a>> {
-    let last = requests
-        .iter()
-        .rfind(|(it, _)| it.node == missing.node && (it.from, it.to) == missing.last);
+    let last = requests.iter().rfind(|(it, _)| {
+        it.node == missing.node && (it.function, it.to) == (missing.function, missing.last.1)
+    });
     last.map(|(_, operation)| *operation)
 }
 

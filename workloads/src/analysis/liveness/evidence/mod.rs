@@ -158,7 +158,7 @@ struct Streak {
     /// See [`ANSWERS_IF_OUTPACED`].
     is_outpaced: bool,
     first_failed: Nanos,
-    /// The start and end of the last failure.
+    /// The latest start and the latest end of the failures. If requests overlap, these belong to different ones.
     last: (Nanos, Nanos),
 }
 
@@ -260,7 +260,7 @@ pub(crate) struct Missing<'a> {
     pub(crate) since: Nanos,
     /// The number of failures after `since`. Zero if the function has not been tried.
     pub(crate) failures: u32,
-    /// The start and end of the last failure.
+    /// The latest start and the latest end of the failures. If requests overlap, these belong to different ones.
     pub(crate) last: (Nanos, Nanos),
 }
 
