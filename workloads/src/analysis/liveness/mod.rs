@@ -857,6 +857,13 @@ mod tests {
     }
 
     #[test]
+    fn owners_that_cannot_release_their_locks_make_the_run_doubtful() {
+        let refused = ["release a", "release b", "release c"].map(|it| (10, "n1", it, ABORTED));
+        assert_eq!(after_rounds(&[], &[], &refused), "doubt");
+        assert_eq!(after_rounds(&[], &[], &refused[1..]), "");
+    }
+
+    #[test]
     fn node_that_aborts_without_a_competitor_is_doubtful() {
         let first = [(0, "n1", "inc k", None), (1, "n2", "inc k", None)];
         let after = |at| {

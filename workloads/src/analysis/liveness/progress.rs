@@ -23,6 +23,8 @@ use crate::system::{is_overdraft, is_rejection};
 
 /// An outage of some keys is over once this many successes have followed it before the next fault.
 const OVER_AFTER: usize = 2 * MANY_FAILURES;
+/// Failures are not put down to a flaky store if it would produce them with a lower probability than this.
+const UNLIKELY: f64 = 1e-3;
 
 /// How an attempt ended. The two kinds of failure are counted separately, so that frequent conflicts do not hide a few
 /// timeouts.
@@ -222,7 +224,14 @@ fn by_node<'a>(writes: &[Write<'a>], calm: &Calm<'a>) -> Vec<Attempt> {
             Ending::Conflict => {
                 is_due() && (it.reply == Reply::Answer || calm.was_served_anywhere_around(it))
             }
-            Ending::Outage => false,
+            // The node has served the function since the last fault, but has stopped while the others continue.
+            Ending::Outage => {
+                is_due()
+                    && calm.was_served_in_period(it)
+                    && !calm.was_served_after(it)
+                    && calm.was_served_anywhere_around(it)
+                    && refusal(write.operation).is_none()
+            }
         };
         if counts && !written.is_disjoint(&keys) {
             attempts.push(write.attempt(index, it.node, calm));
@@ -297,8 +306,33 @@ impl Stalls {
     }
 }
 
+/// Returns the requests that failed, if there are many and no key ever recovered from one. This finds stuck keys that
+/// the load replaces before they have a long series of failures.
+fn scattered(attempts: &[Attempt]) -> Option<BTreeSet<usize>> {
+    let (successes, failures): (Vec<&Attempt>, Vec<_>) = attempts.iter().partition(|it| it.error.is_none());
+    let requests = BTreeSet::from_iter(failures.iter().map(|it| it.request));
+    // In a flaky store, a failure is the last use of its key before a fault about as often as a success is.
+    let last_uses = BTreeSet::from_iter(successes.iter().map(|it| (it.target, it.period))).len();
+    let chance = (last_uses as f64 / successes.len() as f64).powf(requests.len() as f64);
+    let is_new = failures.iter().all(|it| it.period > 0);
+    (requests.len() >= MANY_FAILURES && is_new && chance < UNLIKELY && split_series(attempts).0.is_empty())
+        .then_some(requests)
+}
+
+/// Returns the indices of the releases that were told, after a fault, that their client does not own the lock. The load
+/// releases only the locks that it has acquired, and does not repeat such a release.
+fn disowned(writes: &[Write<'_>], calm: &Calm<'_>) -> Option<BTreeSet<usize>> {
+    let refused = BTreeSet::from_iter((0..writes.len()).filter(|index| {
+        let it = &writes[*index].start;
+        it.function.name == "release" && it.reply == Reply::Answer && calm.faults_begun(it.from) > 0
+    }));
+    (refused.len() >= FEWEST_FAILURES as usize).then_some(refused)
+}
+
 /// Returns the indices of the `writes` that show a lack of progress, and where, such as `on some keys`.
 fn stalled<'a>(writes: &[Write<'a>], calm: &Calm<'a>) -> Option<(BTreeSet<usize>, &'static str)> {
+    // One failure can leave a lock taken for ever, so `scattered` would suspect the locks of any flaky store.
+    let is_lock = matches!(writes.first()?.operation.f(), "acquire" | "release");
     let has_one_key = !is_transaction(writes.first()?.operation);
     for (kind, is_per_node) in [false, true]
         .into_iter()
@@ -309,18 +343,25 @@ fn stalled<'a>(writes: &[Write<'a>], calm: &Calm<'a>) -> Option<(BTreeSet<usize>
             .into_iter()
             .take(if has_one_key { 1 } else { 2 })
         {
-            let stalls = Stalls::of(&by_key(writes, kind, keys, is_per_node, calm));
-            let needed = match has_one_key && !is_per_node && stalls.usual == 0 {
+            let attempts = by_key(writes, kind, keys, is_per_node, calm);
+            let stalls = Stalls::of(&attempts);
+            let needed = match has_one_key && (!is_per_node || kind == Ending::Conflict) && stalls.usual == 0
+            {
                 true => FEWEST_FAILURES as usize,
                 false => MANY_FAILURES,
             };
             if stalls.requests.len() >= needed && !(kind == Ending::Outage && stalls.is_temporary) {
                 return Some((stalls.requests, "on some keys"));
             }
+            if let Some(requests) = scattered(&attempts).filter(|_| !is_lock) {
+                return Some((requests, "on some keys"));
+            }
         }
     }
     let requests = Stalls::of(&by_node(writes, calm)).requests;
-    (requests.len() >= MANY_FAILURES).then_some((requests, "at a node"))
+    (requests.len() >= MANY_FAILURES)
+        .then_some((requests, "at a node"))
+        .or_else(|| Some((disowned(writes, calm)?, "on some locks")))
 }
 
 impl Healed<'_> {
@@ -346,5 +387,44 @@ impl Healed<'_> {
                 last.error().unwrap_or("no response"),
             ))
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// In `story`, a lowercase letter is a success on that key, an uppercase letter is a failure, and `|` is a fault.
+    fn attempts(story: &str) -> Vec<Attempt> {
+        let letters = story
+            .split('|')
+            .enumerate()
+            .flat_map(|(period, part)| part.bytes().map(move |it| (period, it)));
+        let attempt = |(request, (period, letter)): (usize, (usize, u8))| Attempt {
+            request,
+            target: letter.to_ascii_lowercase().into(),
+            period,
+            node: 0,
+            error: letter.is_ascii_uppercase().then_some(1),
+        };
+        letters.enumerate().map(attempt).collect()
+    }
+
+    #[test]
+    fn single_failures_count_only_if_keys_are_reused_and_none_recovers() {
+        let is_suspicious = |story| scattered(&attempts(story)).is_some();
+        assert!(is_suspicious("zz|ABCDEFGHIJKLzzz"));
+        assert!(!is_suspicious("zz|ABCDEFGHIJKLzzza"));
+        assert!(!is_suspicious("vw|ABCDEFGHIJKLxyz"));
+    }
+
+    #[test]
+    fn stray_failure_after_the_next_fault_does_not_excuse_a_stuck_key() {
+        assert_eq!(Stalls::of(&attempts("a|AAAAA|Aa")).requests.len(), 5);
+        assert_eq!(
+            Stalls::of(&attempts("a|AAAAA|AAAa")).requests.len(),
+            0,
+            "it is slow to recover"
+        );
     }
 }
