@@ -30,7 +30,7 @@ use super::summary::Conduct;
 use crate::finding::IncidentKind;
 use crate::system::{is_elsewhere, is_reply};
 
-pub(crate) use evidence::{Evidence, Function, Missing, Reply, Request, error_kind, tracked_key};
+pub(crate) use evidence::{COMPOSITE, Evidence, Function, Missing, Reply, Request, error_kind, tracked_key};
 
 /// Families of faults after which a correct system may refuse to serve until it is repaired.
 pub(crate) const NEEDS_REPAIR: [&str; 5] = ["damage", "wipe", "bit-flip", "disk-full", "disk-error"];

@@ -2,8 +2,8 @@
 //!
 //! A correct store often aborts or delays such a request, so no single response shows an outage. When clients compete
 //! for a key, however, one of them wins. This rule therefore counts every attempt that should have succeeded, even if
-//! the store called it an abort or a mismatch. The run does not wait for these keys, so it is inconclusive rather than
-//! invalid.
+//! the store called it an abort or a mismatch. The load cannot retry these keys, so the run is inconclusive rather
+//! than invalid.
 
 use std::collections::{BTreeMap, BTreeSet};
 

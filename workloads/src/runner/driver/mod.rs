@@ -94,6 +94,8 @@ pub(super) struct Driver<'a> {
     background: Option<Background>,
     /// When all nodes were ready after the last heal.
     ready_since: Option<Duration>,
+    /// The time that [`Self::watch_composites`] has taken so far.
+    watched: Duration,
     pub(super) check: checks::Request,
 }
 
@@ -121,6 +123,7 @@ impl<'a> Driver<'a> {
             number: 0,
             announced: false,
             ready_since: None,
+            watched: Duration::ZERO,
             check: checks::Request::default(),
         }
     }

@@ -163,11 +163,12 @@ impl Driver<'_> {
         let Some(healed) = self.run.observer.evidence().healed() else {
             return;
         };
-        let may_wait =
-            |driver: &Self| !driver.stopped() && driver.must_recover() && !driver.has_active_fault();
+        if self.watch_composites(duration(healed)).await {
+            self.await_conditions(is_last).await;
+        }
         // Let the load retry the keys that failed together with their node, because they may still be failing.
         let end = self.now() + BACKOFF;
-        while self.run.observer.has_untested_key() && self.observe() < end && may_wait(self) {
+        while self.run.observer.has_untested_key() && self.observe() < end && self.may_wait() {
             self.sleep_until(self.now() + TICK).await;
         }
         // A request that hangs on one key fails only at its timeout. So let the requests in flight end, and then wait
@@ -175,11 +176,11 @@ impl Driver<'_> {
         let now = self.now();
         while self.run.observer.has_open_key_request(duration(healed)..now)
             && self.observe() < now + self.run.config.timeout + TICK
-            && may_wait(self)
+            && self.may_wait()
         {
             self.sleep_until(self.now() + TICK).await;
         }
-        if may_wait(self)
+        if self.may_wait()
             && self
                 .missing(self.now())
                 .iter()
@@ -187,6 +188,30 @@ impl Driver<'_> {
         {
             self.await_conditions(is_last).await;
         }
+    }
+
+    fn may_wait(&self) -> bool {
+        !self.stopped() && self.must_recover() && !self.has_active_fault()
+    }
+
+    /// Lets the load continue while some transactions or lock operations hang or fail. The load cannot retry their keys,
+    /// so the analysis needs many failures to tell a stuck key from a brief outage. Returns whether any have failed.
+    ///
+    /// A flaky store always has such failures, so all these waits together take at most a third of the time limit.
+    async fn watch_composites(&mut self, healed: Duration) -> bool {
+        let start = self.now();
+        let end = start + (self.run.config.time_limit / 3).saturating_sub(self.watched);
+        let mut quiet_at = start;
+        while self.observe() < end && self.may_wait() {
+            let relapse = self.run.observer.last_relapse().filter(|at| *at > healed);
+            quiet_at = relapse.map_or(start, |at| start.max(at + BACKOFF));
+            if self.now() >= quiet_at && !self.run.observer.has_open_composite(healed..quiet_at) {
+                break;
+            }
+            self.sleep_until(self.now() + TICK).await;
+        }
+        self.watched += self.now() - start;
+        quiet_at > start
     }
 
     /// One wait of [`Self::await_evidence`]. It ignores failures that begin during the wait.

@@ -25,7 +25,7 @@ use ownership::Ownership;
 pub(crate) use ownership::error_kind;
 
 /// The functions that a workload may build from `get` and `cas`.
-pub(super) const COMPOSITE: [&str; 6] = ["acquire", "release", "inc", "dequeue", "txn", "transfer"];
+pub(crate) const COMPOSITE: [&str; 6] = ["acquire", "release", "inc", "dequeue", "txn", "transfer"];
 
 /// How many correct responses without an effect (`Reply::Answer`) count as one success, if no request has failed. Some
 /// functions legitimately never succeed again.
