@@ -857,10 +857,10 @@ mod tests {
     }
 
     #[test]
-    fn owners_that_cannot_release_their_locks_make_the_run_doubtful() {
-        let refused = ["release a", "release b", "release c"].map(|it| (10, "n1", it, ABORTED));
-        assert_eq!(after_rounds(&[], &[], &refused), "doubt");
-        assert_eq!(after_rounds(&[], &[], &refused[1..]), "");
+    fn owner_whose_release_mismatches_makes_the_run_doubtful() {
+        let after = |error| after_rounds(&[], &[], &[(10, "n1", "release k", error)]);
+        assert_eq!(after(ABORTED), "doubt");
+        assert_eq!(after(Some("503 busy")), "");
     }
 
     #[test]

@@ -326,7 +326,7 @@ fn disowned(writes: &[Write<'_>], calm: &Calm<'_>) -> Option<BTreeSet<usize>> {
         let it = &writes[*index].start;
         it.function.name == "release" && it.reply == Reply::Answer && calm.faults_begun(it.from) > 0
     }));
-    (refused.len() >= FEWEST_FAILURES as usize).then_some(refused)
+    (!refused.is_empty()).then_some(refused)
 }
 
 /// Returns the indices of the `writes` that show a lack of progress, and where, such as `on some keys`.

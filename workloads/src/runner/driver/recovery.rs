@@ -197,12 +197,20 @@ impl Driver<'_> {
     /// Lets the load continue while some transactions or lock operations hang or fail. The load cannot retry their keys,
     /// so the analysis needs many failures to tell a stuck key from a brief outage. Returns whether any have failed.
     ///
-    /// A flaky store always has such failures, so all these waits together take at most a third of the time limit.
+    /// A flaky store always has such failures, so all these waits of a run share one budget.
     async fn watch_composites(&mut self, healed: Duration) -> bool {
         let start = self.now();
-        let end = start + (self.run.config.time_limit / 3).saturating_sub(self.watched);
+        let (mut budget, timeout) = (self.run.config.time_limit / 3, self.run.config.timeout);
         let mut quiet_at = start;
-        while self.observe() < end && self.may_wait() {
+        while self.observe() + self.watched < start + budget && self.may_wait() {
+            // A client whose requests hang records only one failure in each timeout, so a short run needs more time.
+            if self
+                .run
+                .observer
+                .has_open_composite(healed..self.now().saturating_sub(timeout / 2))
+            {
+                budget = budget.max(4 * timeout);
+            }
             let relapse = self.run.observer.last_relapse().filter(|at| *at > healed);
             quiet_at = relapse.map_or(start, |at| start.max(at + BACKOFF));
             if self.now() >= quiet_at && !self.run.observer.has_open_composite(healed..quiet_at) {
