@@ -43,6 +43,8 @@ struct Write<'a> {
     start: Request<'a>,
     operation: Operation<'a>,
     ending: Ending,
+    /// Whether it failed on a lock that may stay taken for ever. A flaky store leaves such locks too.
+    is_orphaned: bool,
 }
 
 /// The writes of each key that may have taken effect, in the order of their starts. Each comes with the time by which
@@ -155,6 +157,8 @@ fn writes_of<'a>(
             start: Request { to: it.from, ..it },
             operation,
             ending: ending(&it, operation)?,
+            is_orphaned: it.reply != Reply::Success
+                && (f == "release" || f == "acquire" && !effects.is_free(&it, operation)),
         })
     };
     requests.filter_map(write).collect()
@@ -175,8 +179,8 @@ impl Write<'_> {
 /// Returns the successes and the failures of one `kind`, as attempts on the `keys` of each write. With `is_per_node`, a
 /// key recovers only at the node where it succeeds.
 ///
-/// A failure counts only if another request has succeeded since the key's previous failure. An outage of the whole store
-/// thus counts once.
+/// A failure counts only if another request has succeeded since the key's previous failure. An outage of the whole
+/// store thus counts once.
 fn by_key<'a>(
     writes: &[Write<'a>],
     kind: Ending,
@@ -331,8 +335,6 @@ fn disowned(writes: &[Write<'_>], calm: &Calm<'_>) -> Option<BTreeSet<usize>> {
 
 /// Returns the indices of the `writes` that show a lack of progress, and where, such as `on some keys`.
 fn stalled<'a>(writes: &[Write<'a>], calm: &Calm<'a>) -> Option<(BTreeSet<usize>, &'static str)> {
-    // One failure can leave a lock taken for ever, so `scattered` would suspect the locks of any flaky store.
-    let is_lock = matches!(writes.first()?.operation.f(), "acquire" | "release");
     let has_one_key = !is_transaction(writes.first()?.operation);
     for (kind, is_per_node) in [false, true]
         .into_iter()
@@ -343,7 +345,7 @@ fn stalled<'a>(writes: &[Write<'a>], calm: &Calm<'a>) -> Option<(BTreeSet<usize>
             .into_iter()
             .take(if has_one_key { 1 } else { 2 })
         {
-            let attempts = by_key(writes, kind, keys, is_per_node, calm);
+            let mut attempts = by_key(writes, kind, keys, is_per_node, calm);
             let stalls = Stalls::of(&attempts);
             let needed = match has_one_key && (!is_per_node || kind == Ending::Conflict) && stalls.usual == 0
             {
@@ -353,7 +355,8 @@ fn stalled<'a>(writes: &[Write<'a>], calm: &Calm<'a>) -> Option<(BTreeSet<usize>
             if stalls.requests.len() >= needed && !(kind == Ending::Outage && stalls.is_temporary) {
                 return Some((stalls.requests, "on some keys"));
             }
-            if let Some(requests) = scattered(&attempts).filter(|_| !is_lock) {
+            attempts.retain(|it| !writes[it.request].is_orphaned);
+            if let Some(requests) = scattered(&attempts) {
                 return Some((requests, "on some keys"));
             }
         }
