@@ -268,7 +268,7 @@ impl Observer {
                 Outcome::Mismatch { .. } => {}
                 Outcome::Fail { error } if !is_unavailable(error) => {}
                 _ if self.evidence().healed().is_some_and(has_resumed) => {
-                    state.relapse = Some(Duration::from_nanos(to.0))
+                    state.relapse = Some(Duration::from_nanos(to.0));
                 }
                 _ => {}
             }
