@@ -49,8 +49,8 @@ pub(crate) use fates::Backlog;
 pub(crate) use faults::FaultLog;
 pub use faults::FaultRecord;
 pub(crate) use liveness::{
-    COMPOSITE, Evidence, FEWEST_FAILURES, Function, Missing, NEEDS_REPAIR, Reply, Request, error_kind,
-    tracked_key,
+    COMPOSITE, Evidence, FEWEST_FAILURES, Function, Missing, NEEDS_REPAIR, Reply, Request, accesses,
+    error_kind, tracked_key,
 };
 pub(crate) use lost_file::disk_losses;
 pub(crate) use numbers::{count, percent};

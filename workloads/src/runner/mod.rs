@@ -41,6 +41,7 @@ mod probes;
 pub(crate) mod progress;
 mod pulse;
 mod recording;
+mod relapses;
 mod rereads;
 mod scheduling;
 mod sides;

@@ -10,11 +10,12 @@ use nemesis::NodeId;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
+use super::relapses::Relapses;
 use super::sides::Nodes;
 use crate::analysis::{COMPOSITE, Evidence, Function, Reply, Request, error_kind, is_mutation, tracked_key};
 use crate::client::{Leader, Standing};
 use crate::generator::Invocation;
-use crate::system::{Outcome, is_lost, is_unavailable};
+use crate::system::{Outcome, is_lost};
 
 /// A write that takes longer than this counts as stalled.
 const SLOW: Duration = Duration::from_millis(500);
@@ -39,10 +40,7 @@ struct State {
     open: BTreeMap<usize, (usize, Option<Duration>)>,
     /// Each worker's request in flight.
     requests: BTreeMap<usize, Open>,
-    /// For each node, the start of its last successful composite write. See [`Open::is_composite_write`].
-    composite_served: BTreeMap<usize, Nanos>,
-    /// The end of the last composite write that failed although its node had served one since the last heal.
-    relapse: Option<Duration>,
+    relapses: Relapses,
     leaders: Nodes,
     /// What each node last reported, even if it no longer responds.
     claims: BTreeMap<usize, Claim>,
@@ -149,6 +147,9 @@ impl Observer {
                 .open
                 .insert(worker, (node, (!open.is_delayed).then_some(open.since)));
         }
+        if open.function.writes && !open.is_own {
+            state.relapses.invoked(worker, invocation);
+        }
         state.requests.insert(worker, open);
     }
 
@@ -205,9 +206,13 @@ impl Observer {
             .any(|it| period.contains(&it.since) && !it.is_delayed && it.is_composite_write())
     }
 
-    /// When a composite write last timed out or found its node unavailable, after that node had resumed service.
+    /// When a composite write last failed in a way that may mean that its key or node is stuck.
     pub(super) fn last_relapse(&self) -> Option<Duration> {
-        self.state.lock().relapse
+        self.state
+            .lock()
+            .relapses
+            .last()
+            .map(|at| Duration::from_nanos(at.0))
     }
 
     /// Whether `node` has a request for `function` in flight, or any request that started before `slow`.
@@ -259,19 +264,8 @@ impl Observer {
         let state = &mut *self.state.lock();
         if let Some(open) = state.requests.remove(&worker) {
             self.add_evidence(&open, node, outcome, from, to);
-            let has_resumed = |healed| from >= healed && state.composite_served.get(&node) >= Some(&healed);
-            match outcome {
-                _ if !open.is_composite_write() => {}
-                Outcome::Ok { .. } => {
-                    state.composite_served.insert(node, from);
-                }
-                Outcome::Mismatch { .. } => {}
-                Outcome::Fail { error } if !is_unavailable(error) => {}
-                _ if self.evidence().healed().is_some_and(has_resumed) => {
-                    state.relapse = Some(Duration::from_nanos(to.0));
-                }
-                _ => {}
-            }
+            let healed = self.evidence().healed().filter(|healed| from >= *healed);
+            state.relapses.completed(worker, node, outcome, to, healed);
         }
         let (from, to) = (Duration::from_nanos(from.0), Duration::from_nanos(to.0));
         if matches!(outcome, Outcome::Info { error } | Outcome::Fail { error } if is_lost(error))
@@ -453,29 +447,5 @@ mod tests {
         assert!(!observer.has_open_key_request(at(0)..at(2)));
         observer.invoked(1, 0, &invocation("append"), Nanos(0));
         assert!(observer.has_open_key_request(at(0)..at(2)));
-    }
-
-    #[test]
-    fn only_an_outage_at_a_node_that_has_resumed_service_is_a_relapse() {
-        let observer = Observer::default();
-        observer.evidence().disturb();
-        observer.evidence().heal(Nanos(10));
-        let relapse_after = |at, node, outcome| {
-            observer.invoked(
-                0,
-                node,
-                &Invocation::new("acquire", "k", "owner".into()),
-                Nanos(at),
-            );
-            observer.completed(0, node, &outcome, Nanos(at), Nanos(at));
-            observer.last_relapse()
-        };
-        assert_eq!(relapse_after(11, 0, Outcome::DONE), None);
-        assert_eq!(relapse_after(12, 1, Outcome::info("timeout")), None);
-        assert_eq!(relapse_after(13, 0, Outcome::fail("409 held")), None);
-        assert_eq!(
-            relapse_after(14, 0, Outcome::info("timeout")),
-            Some(Duration::from_nanos(14))
-        );
     }
 }

@@ -56,6 +56,7 @@ SWITCHES = {
 TRIGGERS = {
     "start": "always",
     "restart": "the node has run before",
+    "second-start": "it has run exactly once before, so the next restart repairs it",
     "third-start": "it has run twice before",
     "stop": "its last exit was graceful",
     "power": "it has lost unsynced data",
@@ -323,6 +324,12 @@ def outrun(request, since):
 
 
 @effect()
+def jammed(request, since):
+    """Reports a lost race for a quarter of the keys, even if they are absent."""
+    return None if sum(request[1].encode()) % 4 else (409, "another value")
+
+
+@effect()
 def frozen(request, since):
     """Keeps returning the first value that it read, for half of the keys."""
     if sum(request[1].encode()) % 2 and (reply := execute(request))[0] == 200:
@@ -453,6 +460,7 @@ def watch_for_triggers() -> None:
 
     found = {name: (OWN / name).exists() and (OWN / name).read_text() for name in ("again", "stopped", "unsynced")}
     causes = {"restart": True, "third-start": found["again"], "stop": found["stopped"], "power": not found["unsynced"]}
+    causes["second-start"] = not found["again"]
     events.update({trigger: STARTED for trigger, has_occurred in causes.items() if RESTARTED and has_occurred})
     for name, text in ("again", "1" * RESTARTED), ("stopped", ""), ("unsynced", ""), ("started", ""):
         mark(name, text)

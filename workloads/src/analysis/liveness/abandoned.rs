@@ -6,15 +6,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use checker::history::{Operation, Value};
+use checker::history::Operation;
 
 use super::Healed;
+use super::accesses::{is_transaction, keys_of};
 use super::calm::Calm;
 use super::evidence::{BASIC, OF_COLLECTIONS, Reply, Request, blames_value, may_be_quota};
 use super::recorded::requests;
 use super::refusals::refusal;
 use super::series::{Attempt, unrecovered};
-use crate::analysis::incident::{is_write, node_of};
+use crate::analysis::incident::node_of;
 use crate::record::notation::IS_WRITE;
 use crate::system::reply_status;
 
@@ -31,31 +32,6 @@ fn is_undecided(request: &Request<'_>, operation: Operation<'_>) -> bool {
             // The other functions may time out or be refused by design, as when a lock is held.
             _ => matches!(reply_status(error), Some((500..=503, _))),
         }
-}
-
-pub(super) fn is_transaction(operation: Operation<'_>) -> bool {
-    matches!(operation.f(), "txn" | "transfer") && operation.said(IS_WRITE).is_none()
-}
-
-/// The keys that the operation writes, or else those that it reads.
-pub(super) fn keys_of(operation: Operation<'_>) -> BTreeSet<Value> {
-    if !is_transaction(operation) {
-        return operation.key().into_iter().collect();
-    }
-    match operation.input() {
-        Value::List(steps) => {
-            let writes = is_write(operation);
-            let keys = steps.iter().filter_map(|step| match step.as_list()? {
-                [f, key, ..] if !writes || !matches!(f.as_str(), Some("r" | "scan")) => Some(key.clone()),
-                _ => None,
-            });
-            keys.collect()
-        }
-        Value::Map(fields) => (fields.into_iter())
-            .filter_map(|(name, account)| matches!(name.as_str(), Some("from" | "to")).then_some(account))
-            .collect(),
-        _ => BTreeSet::new(),
-    }
 }
 
 impl Healed<'_> {

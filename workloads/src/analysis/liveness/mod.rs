@@ -4,6 +4,7 @@
 //! mistake in the system file would look like a stall. Time in which the runner itself was starved does not count.
 
 mod abandoned;
+mod accesses;
 mod calm;
 mod cases;
 mod declined;
@@ -30,6 +31,7 @@ use super::summary::Conduct;
 use crate::finding::IncidentKind;
 use crate::system::{is_elsewhere, is_reply};
 
+pub(crate) use accesses::accesses;
 pub(crate) use evidence::{COMPOSITE, Evidence, Function, Missing, Reply, Request, error_kind, tracked_key};
 
 /// Families of faults after which a correct system may refuse to serve until it is repaired.
@@ -854,6 +856,17 @@ mod tests {
         let (acquired, released) = ((0, "n1", "acquire k", None), (1, "n1", "release k", None));
         assert_eq!(after_rounds(&[acquired, released], &round, &[]), "doubt");
         assert_eq!(after_rounds(&[acquired], &round, &[]), "");
+    }
+
+    #[test]
+    fn three_mismatches_on_free_locks_are_doubtful_unless_one_recovers() {
+        let after = |error, last: &[Did]| {
+            let refused = ["acquire a", "acquire b", "acquire c"].map(|f| (10, "n1", f, error));
+            after_rounds(&[], &[(0, "n1", "acquire j", None)], &[&refused, last].concat())
+        };
+        assert_eq!(after(ABORTED, &[]), "doubt");
+        assert_eq!(after(ABORTED, &[(12, "n1", "acquire a", None)]), "");
+        assert_eq!(after(Some("409 try again"), &[]), "");
     }
 
     #[test]

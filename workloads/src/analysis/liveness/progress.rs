@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use checker::history::{Nanos, Operation, Outcome, Value};
 
-use super::abandoned::{is_transaction, keys_of};
+use super::accesses::{all_keys, is_transaction, keys_of};
 use super::calm::Calm;
 use super::evidence::{COMPOSITE, Reply, Request, blames_value};
 use super::recorded::{is_empty_dequeue, requests};
@@ -17,7 +17,6 @@ use super::refusals::refusal;
 use super::series::{Attempt, MANY_FAILURES, split_series};
 use super::{FEWEST_FAILURES, Healed};
 use crate::analysis::incident::node_of;
-use crate::analysis::operations::keys;
 use crate::record::notation::IS_WRITE;
 use crate::system::{is_overdraft, is_rejection};
 
@@ -105,14 +104,6 @@ impl<'a> Effects<'a> {
             .iter()
             .filter(|(it, _)| it.f() == "release" && it.outcome() == Outcome::Ok);
         self.is_alone(request, acquire) && 2 * releases.count() == writes.len()
-    }
-}
-
-/// The keys that an operation reads or writes.
-fn all_keys(operation: Operation<'_>) -> BTreeSet<Value> {
-    match operation.f() {
-        "txn" => BTreeSet::from_iter(keys(operation)),
-        _ => keys_of(operation),
     }
 }
 
@@ -312,15 +303,20 @@ impl Stalls {
 
 /// Returns the requests that failed, if there are many and no key ever recovered from one. This finds stuck keys that
 /// the load replaces before they have a long series of failures.
-fn scattered(attempts: &[Attempt]) -> Option<BTreeSet<usize>> {
+///
+/// With `are_mismatches`, a few failures suffice, because a flaky store does not claim that an idle key has changed.
+fn scattered(attempts: &[Attempt], are_mismatches: bool) -> Option<BTreeSet<usize>> {
     let (successes, failures): (Vec<&Attempt>, Vec<_>) = attempts.iter().partition(|it| it.error.is_none());
     let requests = BTreeSet::from_iter(failures.iter().map(|it| it.request));
     // In a flaky store, a failure is the last use of its key before a fault about as often as a success is.
     let last_uses = BTreeSet::from_iter(successes.iter().map(|it| (it.target, it.period))).len();
     let chance = (last_uses as f64 / successes.len() as f64).powf(requests.len() as f64);
     let is_new = failures.iter().all(|it| it.period > 0);
-    (requests.len() >= MANY_FAILURES && is_new && chance < UNLIKELY && split_series(attempts).0.is_empty())
-        .then_some(requests)
+    let are_enough = match are_mismatches {
+        true => requests.len() >= FEWEST_FAILURES as usize,
+        false => requests.len() >= MANY_FAILURES && chance < UNLIKELY,
+    };
+    (are_enough && is_new && split_series(attempts).0.is_empty()).then_some(requests)
 }
 
 /// Returns the indices of the releases that were told, after a fault, that their client does not own the lock. The load
@@ -356,7 +352,9 @@ fn stalled<'a>(writes: &[Write<'a>], calm: &Calm<'a>) -> Option<(BTreeSet<usize>
                 return Some((stalls.requests, "on some keys"));
             }
             attempts.retain(|it| !writes[it.request].is_orphaned);
-            if let Some(requests) = scattered(&attempts) {
+            let is_answered =
+                |it: &Attempt| it.error.is_none() || writes[it.request].start.reply == Reply::Answer;
+            if let Some(requests) = scattered(&attempts, has_one_key && attempts.iter().all(is_answered)) {
                 return Some((requests, "on some keys"));
             }
         }
@@ -415,7 +413,7 @@ mod tests {
 
     #[test]
     fn single_failures_count_only_if_keys_are_reused_and_none_recovers() {
-        let is_suspicious = |story| scattered(&attempts(story)).is_some();
+        let is_suspicious = |story| scattered(&attempts(story), false).is_some();
         assert!(is_suspicious("zz|ABCDEFGHIJKLzzz"));
         assert!(!is_suspicious("zz|ABCDEFGHIJKLzzza"));
         assert!(!is_suspicious("vw|ABCDEFGHIJKLxyz"));

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use checker::history::{Nanos, Operation, Outcome, Value};
 
 use super::Healed;
-use super::abandoned::{is_transaction, keys_of};
+use super::accesses::{is_transaction, keys_of};
 use super::calm::Calm;
 use super::evidence::{COMPOSITE, Reply, Request, blames_value};
 use super::frozen::frozen_reads;

@@ -194,8 +194,9 @@ impl Driver<'_> {
         !self.stopped() && self.must_recover() && !self.has_active_fault()
     }
 
-    /// Lets the load continue while some transactions or lock operations hang or fail. The load cannot retry their
-    /// keys, so the analysis needs many failures to tell a stuck key from a brief outage. Returns whether any failed.
+    /// Lets the load continue while some transactions or lock operations hang, fail, or abort without a competitor. The
+    /// load cannot retry their keys, so the analysis needs many failures to tell a stuck key from a brief outage.
+    /// Returns whether any failed.
     ///
     /// A flaky store always has such failures, so all these waits of a run share one budget.
     async fn watch_composites(&mut self, healed: Duration) -> bool {
