@@ -1,6 +1,6 @@
 //! The `broker` workload: messages are published, received and acknowledged, and the queues are drained at the end.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use checker::history::{Nanos, Value};
 use rand::RngExt;
@@ -31,7 +31,7 @@ const PUBLISHES: f64 = 0.55;
 /// How long a queue must return nothing before it counts as empty, in nanoseconds. A broker needs some time to take
 /// back the messages of a closed connection.
 const QUIET_NS: u64 = 3_000_000_000;
-/// How long the drain goes on without receiving a message, in nanoseconds.
+/// How long the drain goes on without acknowledging a new message, in nanoseconds.
 const GIVE_UP_NS: u64 = 60_000_000_000;
 /// The pause after a queue returned nothing, in nanoseconds.
 const PAUSE_NS: u64 = 100_000_000;
@@ -139,6 +139,8 @@ struct Queue {
     not_before: Nanos,
     /// The time since which the queue has returned no message.
     quiet_since: Option<Nanos>,
+    /// The messages acknowledged so far. A broker that keeps redelivering them must not prolong the drain.
+    acknowledged: BTreeSet<Value>,
 }
 
 impl Drain {
@@ -195,11 +197,18 @@ impl Generator for Drain {
             return;
         }
         queue.is_busy = false;
+        let is_acknowledged = match outcome {
+            Outcome::Info { error } => crate::system::is_unconfirmed_ack(invocation.f, error),
+            outcome => matches!(outcome, Outcome::Ok { .. }),
+        };
         match (invocation.f, outcome) {
             ("drain", Outcome::Ok { .. }) => drop(self.queues.remove(&invocation.key)),
-            ("ack", Outcome::Ok { .. }) => self.deadline = Nanos(now.0 + GIVE_UP_NS),
-            (f, Outcome::Info { error }) if crate::system::is_unconfirmed_ack(f, error) => {
-                self.deadline = Nanos(now.0 + GIVE_UP_NS);
+            ("ack", _) if is_acknowledged => {
+                if queue.acknowledged.insert(invocation.value.clone()) {
+                    self.deadline = Nanos(now.0 + GIVE_UP_NS);
+                } else {
+                    queue.not_before = Nanos(now.0 + PAUSE_NS);
+                }
             }
             ("receive", Outcome::Ok { .. }) => {
                 queue.quiet_since.get_or_insert(now);
@@ -240,6 +249,15 @@ mod tests {
         assert_ne!(traffic.next(context(1)), ack);
         assert_eq!(traffic.next_of(context(0), "publish"), ack);
         assert_ne!(traffic.next(context(0)), ack);
+    }
+
+    #[test]
+    fn drain_ends_if_acknowledgements_have_no_effect() {
+        let mut drain = Drain::new(vec![Invocation::new("drain", "q0", Value::Nil)], Nanos(0));
+        for second in 0..70 {
+            step(&mut drain, second, 0, Some(Outcome::told(Value::Int(7))));
+        }
+        assert_eq!(drain.next(Context::at(70 * SECOND, 0, 0)), Next::Done);
     }
 
     #[test]
