@@ -3,6 +3,7 @@
 use rand::Rng;
 
 use super::{KeyChoice, Places};
+use crate::system::{Outcome, is_reply, is_unavailable};
 
 /// The keys in use, with a generator's state for each.
 ///
@@ -87,10 +88,20 @@ impl<K> Window<K> {
     }
 
     /// Like [`Self::known`], but also keeps the key in use for at least `operations` more operations.
-    pub(super) fn prolong(&mut self, name: &str, operations: u32) -> Option<&mut K> {
+    pub(crate) fn prolong(&mut self, name: &str, operations: u32) -> Option<&mut K> {
         let slot = self.slots.iter_mut().find(|slot| slot.name == name)?;
         slot.left = slot.left.max(operations);
         Some(&mut slot.key)
+    }
+
+    /// Gives a key back the operation that ended with `outcome`, if that operation never reached a node. Otherwise an
+    /// outage would use up the keys, and no key would be written both before and after a restart.
+    pub(crate) fn refund_if_unsent(&mut self, name: &str, outcome: &Outcome) {
+        if matches!(outcome, Outcome::Fail { error } if is_unavailable(error) && !is_reply(error))
+            && let Some(slot) = self.slots.iter_mut().find(|slot| slot.name == name)
+        {
+            slot.left = slot.left.saturating_add(1);
+        }
     }
 
     /// The names of all keys used so far, oldest first.

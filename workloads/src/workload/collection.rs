@@ -6,6 +6,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::{Load, LoadOptions};
 use crate::generator::{Context, Generator, Invocation, Next, Window, at_once, is_to_be};
+use crate::system::Outcome;
 
 /// The parameters of such a load.
 pub(super) struct Collection {
@@ -64,6 +65,10 @@ impl Generator for CollectionLoad {
 
     fn next_of(&mut self, context: Context, f: &'static str) -> Next {
         self.draw(context, Some(f))
+    }
+
+    fn update(&mut self, _context: Context, invocation: &Invocation, outcome: &Outcome) {
+        self.window.refund_if_unsent(&invocation.key, outcome);
     }
 }
 

@@ -350,6 +350,19 @@ mod tests {
         }
     }
 
+    #[test]
+    fn refused_connections_do_not_use_up_keys() {
+        for workload in [&list_append::LIST_APPEND, &queue::QUEUE] {
+            let keeps_first_keys = |error: &str| {
+                let last = trace(workload, 1, |_| Outcome::fail(error)).split_off(2950);
+                last.iter()
+                    .any(|it| it.key == "k2" || it.value.to_json().to_string().contains("\"k2\""))
+            };
+            assert!(keeps_first_keys("Connection refused"), "{}", workload.name);
+            assert!(!keeps_first_keys("503 busy"), "{}", workload.name);
+        }
+    }
+
     /// The invocations of a load whose outcomes all come from `answer`.
     fn trace(workload: &Workload, seed: u64, answer: impl Fn(&Invocation) -> Outcome) -> Vec<Invocation> {
         let mut load = (workload.load)(&options(seed));

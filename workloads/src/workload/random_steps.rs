@@ -209,6 +209,25 @@ impl Generator for Transactions {
         // Every operation is a `txn`.
         self.next(context)
     }
+
+    fn update(&mut self, _context: Context, invocation: &Invocation, outcome: &Outcome) {
+        if !matches!(outcome, Outcome::Fail { .. }) {
+            return;
+        }
+        let steps = invocation.value.as_list().unwrap_or_default().iter();
+        let mut uses = Vec::from_iter(steps.rev().filter_map(|step| match step.as_list()? {
+            [f, key, _] => Some((f.as_str()?, key.as_str()?)),
+            _ => None,
+        }));
+        // A transaction uses its group only once. A read that precedes the write of a register shares that write's use.
+        uses.dedup_by(|earlier, later| {
+            self.keys == Keys::Grouped || later.0 == "w" && *earlier == ("r", later.1)
+        });
+        for (_, key) in uses {
+            let name = key.split_once('.').map_or(key, |(group, _)| group);
+            self.window.refund_if_unsent(name, outcome);
+        }
+    }
 }
 
 impl Load for Transactions {

@@ -6,7 +6,7 @@ use rand::{RngExt, SeedableRng};
 use serde_json::{Value as Json, json};
 
 use super::scalar;
-use super::{Load, LoadOptions, READING_TXN, Say, WRITING_TXN, Workload, plainly};
+use super::{Load, LoadOptions, READING_TXN, Retry, Say, WRITING_TXN, Workload, plainly};
 use crate::generator::{Context, Generator, Invocation, Next, Window, at_once};
 use crate::system::{Outcome, System};
 
@@ -138,6 +138,19 @@ impl Generator for Groups {
 }
 
 impl Load for Groups {
+    fn retry(&mut self, retry: Retry<'_>) -> Option<Invocation> {
+        let (group, _) = retry.key.split_once('x')?;
+        let writes = self.window.prolong(group, self.life.div_ceil(2))?;
+        let value = match retry.f {
+            "set" => {
+                *writes += 1;
+                Value::Int((*writes).into())
+            }
+            _ => Value::Nil,
+        };
+        Some(Invocation::new(retry.f, retry.key, value))
+    }
+
     fn final_reads(&self, _node: usize) -> Vec<Invocation> {
         let read = |group: String| match self.is_interactive {
             true => Invocation::new("txn", "", json!([block(&group).1]).into()),
@@ -267,6 +280,23 @@ mod tests {
             sent.value.to_json(),
             json!({"prefix": "k1x", "from": "k1x3", "after": "k1x2", "to": "k1xz", "limit": 100})
         );
+    }
+
+    #[test]
+    fn retried_key_stays_in_use() {
+        let mut load = Groups::new(&crate::workload::tests::options(1), None);
+        let retry = Retry {
+            context: Context::at(0, 0, 0),
+            f: "delete",
+            key: "k0x3",
+        };
+        for _ in 0..100 {
+            assert_eq!(
+                load.retry(retry),
+                Some(Invocation::new("delete", "k0x3", Value::Nil))
+            );
+            assert!(load.draw(Some("set")).key.starts_with("k0x"));
+        }
     }
 
     #[test]
