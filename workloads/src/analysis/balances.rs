@@ -4,8 +4,15 @@ use std::collections::BTreeMap;
 
 use checker::history::{History, Nanos, Operation, Outcome, Value};
 
+use super::summary::Conduct;
+
 /// How many of the latest changes before a wrong read are tried as its explanation.
 const RECENT: usize = 64;
+/// How many of a node's last reads before a fault show whether the node is up to date.
+const SAMPLED_READS: usize = 10;
+/// Reads are sampled only before this many faults. Each fault adds indeterminate transfers, so that later on almost any
+/// balance is possible.
+const SAMPLED_FAULTS: usize = 12;
 
 /// The hypothesis that explains a wrong read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -155,6 +162,49 @@ pub(super) fn wrong_balance<'a>(history: &'a History, reads: &[Operation<'a>]) -
         right_at: right.map_or(Nanos(0), |right| right.invoked_at()),
         discrepancy,
         changes,
+    })
+}
+
+/// Returns a read of a bank that does not match the acknowledged transfers, at a time when no node's reads did.
+///
+/// That time is the end of the run, or else the start of a fault, because the fault's indeterminate transfers can hide
+/// an earlier loss. The second case applies only if some node was up to date before the first fault.
+pub(super) fn read_without_transfers<'a>(history: &'a History, conduct: &Conduct) -> Option<Operation<'a>> {
+    let initial = history.header().other.get("untouched-balance")?.as_i64()?;
+    let changes = Vec::from_iter(history.operations().filter_map(change));
+    let is_wrong = |read: &&Operation<'_>| !excess(**read, &changes, initial).is_right();
+    let reads = Vec::from_iter(
+        history
+            .operations()
+            .filter(|it| it.f() == "read" && it.outcome() == Outcome::Ok),
+    );
+    // The last `count` reads of each node in `span`, newest first.
+    let last_reads = |span: std::ops::Range<u64>, count: usize| {
+        let mut by_node = BTreeMap::<_, Vec<_>>::new();
+        for read in reads.iter().rev().filter(|it| span.contains(&it.invoked_at().0)) {
+            let last = by_node.entry(read.node()).or_default();
+            last.extend((last.len() < count).then_some(*read));
+        }
+        Vec::from_iter(by_node.into_values())
+    };
+    let wrong_everywhere = |span, count| {
+        let nodes = last_reads(span, count);
+        let is_behind = |reads: &Vec<_>| 2 * reads.iter().filter(is_wrong).count() > count;
+        nodes
+            .iter()
+            .all(is_behind)
+            .then(|| nodes.iter().flatten().find(is_wrong).copied())?
+    };
+    wrong_everywhere(conduct.load_end_ns..u64::MAX, 1).or_else(|| {
+        let faults = Vec::from_iter(conduct.faults.iter().filter(|it| it.applied).take(SAMPLED_FAULTS));
+        let first = last_reads(0..faults.first()?.from_ns, SAMPLED_READS);
+        first.iter().find(|reads| reads.iter().all(|it| !is_wrong(&it)))?;
+        faults.windows(2).find_map(|pair| {
+            let span = pair[0].to_ns?..pair[1].from_ns;
+            // A node that has not recovered yet may have the only copy of the transfers.
+            let has_recovered = last_reads(span.clone(), 1).len() >= first.len();
+            has_recovered.then(|| wrong_everywhere(span, SAMPLED_READS))?
+        })
     })
 }
 

@@ -69,6 +69,14 @@ impl Consistency {
         (name.transpose().and_then(Self::named)).context("`consistency` in the history's header")
     }
 
+    /// The model, if it is one for transactions that may miss earlier commits.
+    pub(crate) fn with_stale_transactions(self) -> Option<ConsistencyModel> {
+        match self {
+            Self::Transactions(model) if !model.forbids(AnomalyKind::StaleRead) => Some(model),
+            _ => None,
+        }
+    }
+
     /// Whether `name` names causal consistency or a session guarantee.
     pub(crate) fn has_sessions(name: Option<&str>) -> bool {
         matches!(Self::named(name), Ok(Self::Sessions(_)))

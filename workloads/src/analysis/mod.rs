@@ -24,6 +24,7 @@ mod liveness;
 mod lost_file;
 #[cfg(test)]
 mod made_up;
+mod missing_commits;
 mod numbers;
 mod operations;
 mod recovery;
@@ -49,10 +50,11 @@ pub(crate) use fates::Backlog;
 pub(crate) use faults::FaultLog;
 pub use faults::FaultRecord;
 pub(crate) use liveness::{
-    COMPOSITE, Evidence, FEWEST_FAILURES, Function, Missing, NEEDS_REPAIR, Reply, Request, accesses,
-    error_kind, tracked_key,
+    COMPOSITE, Evidence, FEWEST_FAILURES, Function, MANY_FAILURES, Missing, NEEDS_REPAIR, Reply, Request,
+    accesses, error_kind, tracked_key,
 };
 pub(crate) use lost_file::disk_losses;
+pub(crate) use missing_commits::missing_commits;
 pub(crate) use numbers::{count, percent};
 pub(crate) use operations::is_mutation;
 pub(crate) use recovery::incidents;

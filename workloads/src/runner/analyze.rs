@@ -26,7 +26,7 @@ use super::suspicion;
 use crate::analysis::exercise::{DumpCheck, Exercised};
 use crate::analysis::findings::{CheckedRun, PROVED_PART};
 use crate::analysis::{
-    Conduct, Coverage, Diagnosis, Finding, Note, Plan, Role, diagnose, incidents, shortfalls,
+    Conduct, Coverage, Diagnosis, Finding, Note, Plan, Role, diagnose, incidents, missing_commits, shortfalls,
 };
 use crate::analysis::{consistency, rule, sessions};
 use crate::exercise::{Script, script_file};
@@ -358,6 +358,11 @@ impl Checking<'_> {
             }
             assessment
                 .add_doubts(suspicion::left(analysis, violated).map(|it| DoubtKind::Unconfirmed.because(it)));
+        }
+        if matches!(analysis.verdict, Verdict::Linearizable(_)) && assessment.doubts().is_empty() {
+            assessment.add_doubts(
+                missing_commits(self.history, conduct).map(|it| DoubtKind::Unconfirmed.because(it)),
+            );
         }
         if let (Some(command), Verdict::Linearizable(_), []) =
             (self.program, &analysis.verdict, assessment.doubts())

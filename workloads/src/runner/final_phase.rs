@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use checker::history::Nanos;
+use checker::history::{History, Nanos};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -13,7 +13,7 @@ use super::workers::Workers;
 use super::{BRIEF, FINAL_READS, READ_AGAIN, READY_AGAIN, Run, catch_up, convergence};
 use crate::analysis::consistency::Consistency;
 use crate::analysis::rule::Settling;
-use crate::analysis::{Note, Violated};
+use crate::analysis::{Conduct, Note, Violated, missing_commits};
 use crate::client::Client;
 use crate::generator::{FinalReads, Invocation};
 use crate::record::recorder::Recorder;
@@ -29,6 +29,8 @@ const LEVEL: Duration = Duration::from_secs(5);
 const LEVEL_AGAIN: Duration = Duration::from_secs(1);
 /// The longest that final reads wait for a system to recover.
 const LONGEST_RECOVERY: Duration = Duration::from_secs(180);
+/// The pauses before the final reads are repeated, in seconds, while they lack commits and the model allows that.
+const LAG_PAUSES_S: [u64; 3] = [1, 2, 3];
 
 impl Run<'_> {
     /// The final phase: heals, reads every key through every node, and compares the replicas. If a violation or a node
@@ -79,9 +81,14 @@ impl Run<'_> {
         };
         let is_drained =
             self.config.workload.built_in() == Some(&BROKER) && !hopeless && drain(workers).await?;
+        // These workloads use so many keys that reading each through every node can take longer than the load.
+        let stretch = match matches!(self.config.workload.name(), "create" | "watch-delete") {
+            true => node_count as u32,
+            false => 1,
+        };
         let reading = |patience: Duration| {
             let now = recorder.now();
-            let in_all = patience.max(self.config.time_limit).max(load_lasted);
+            let in_all = patience.max(self.config.time_limit).max(load_lasted * stretch);
             let deadline = Nanos(now.0.saturating_add(in_all.as_nanos() as u64));
             FinalReads::new(&last, node_count, now, patience, deadline)
         };
@@ -128,6 +135,17 @@ impl Run<'_> {
         if is_drained && reads.unread() > 0 && drain(workers).await? {
             reads = workers.work(reading(FINAL_READS), never.clone()).await?;
         }
+        for pause in LAG_PAUSES_S {
+            if decided
+                || violation.borrow().is_some()
+                || reads.unread() > 0
+                || !self.may_lag(recorder).await?
+            {
+                break;
+            }
+            tokio::time::sleep(Duration::from_secs(pause)).await;
+            reads = workers.work(again(&reads), never.clone()).await?;
+        }
         let mut catch_up = catch_up::CatchUp::new(violation.clone(), self.dir.join("history.jsonl"));
         while catch_up.needs_round(recorder).await? {
             reads = workers.work(again(&reads), never.clone()).await?;
@@ -145,6 +163,25 @@ impl Run<'_> {
             unread: reads.unread() as u64,
             replicas,
         })
+    }
+
+    /// Whether the reads so far lack acknowledged commits, under a model that allows stale reads.
+    async fn may_lag(&self, recorder: &Recorder) -> Result<bool> {
+        let consistency = Consistency::named(self.config.consistency.as_deref());
+        if consistency
+            .ok()
+            .and_then(Consistency::with_stale_transactions)
+            .is_none()
+        {
+            return Ok(false);
+        }
+        recorder.flush()?;
+        let path = self.dir.join("history.jsonl");
+        tokio::task::spawn_blocking(move || {
+            let history = History::open(path, &Default::default())?;
+            Ok(missing_commits(&history, &Conduct::of(&history)).is_some())
+        })
+        .await?
     }
 
     /// Calls [`Settling::pause`] on another thread, so that a signal need not wait for the workload's program.

@@ -206,7 +206,7 @@ impl Observer {
             .any(|it| period.contains(&it.since) && !it.is_delayed && it.is_composite_write())
     }
 
-    /// When a composite write last failed in a way that may mean that its key or node is stuck.
+    /// When a composite write, a receive or a poll last ended in a way that may mean that its key or node is stuck.
     pub(super) fn last_relapse(&self) -> Option<Duration> {
         self.state
             .lock()
@@ -266,6 +266,17 @@ impl Observer {
             self.add_evidence(&open, node, outcome, from, to);
             let healed = self.evidence().healed().filter(|healed| from >= *healed);
             state.relapses.completed(worker, node, outcome, to, healed);
+            if let (
+                "receive" | "poll",
+                Outcome::Ok {
+                    value: Some(messages),
+                    ..
+                },
+            ) = (open.function.name, outcome)
+                && !open.is_own
+            {
+                state.relapses.received(node, messages, to, healed);
+            }
         }
         let (from, to) = (Duration::from_nanos(from.0), Duration::from_nanos(to.0));
         if matches!(outcome, Outcome::Info { error } | Outcome::Fail { error } if is_lost(error))

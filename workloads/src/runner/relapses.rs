@@ -1,13 +1,13 @@
-//! Notices, while the load runs, that a [`COMPOSITE`] function may be stuck after a heal.
+//! Notices, while the load runs, that a [`COMPOSITE`] function or the delivery of messages may be stuck after a heal.
 //!
 //! The fault driver then delays the next restart, which could repair the node. This module decides no verdict. The
 //! delay only puts enough attempts into the history for the analysis to tell a stuck key from a brief outage.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use checker::history::{Nanos, Value};
 
-use crate::analysis::{COMPOSITE, Reply, accesses};
+use crate::analysis::{COMPOSITE, MANY_FAILURES, Reply, accesses};
 use crate::generator::Invocation;
 use crate::system::{Outcome, is_overdraft, is_rejection, is_unavailable};
 
@@ -26,6 +26,8 @@ pub(super) struct Relapses {
     /// The heal after which `nodes` was collected.
     healed: Option<Nanos>,
     nodes: BTreeMap<usize, Node>,
+    /// The nodes that have ever delivered a message.
+    deliverers: BTreeSet<usize>,
 }
 
 #[derive(Debug)]
@@ -42,7 +44,7 @@ impl Write {
     }
 }
 
-/// How the composite writes at one node have ended since the last heal.
+/// How the requests at one node have ended since the last heal.
 #[derive(Debug, Default)]
 struct Node {
     has_served: bool,
@@ -52,6 +54,8 @@ struct Node {
     conflicts: VecDeque<(Nanos, Accesses)>,
     /// The number of such conflicts whose keys have all worked again.
     resolved: usize,
+    /// The number of receives or polls in a row that returned no message, and the end of the last one.
+    empty: Option<(usize, Nanos)>,
 }
 
 impl Node {
@@ -71,7 +75,12 @@ impl Node {
             .conflicts
             .back()
             .filter(|_| self.conflicts.len() > self.resolved);
-        self.outage.max(conflict.map(|(at, _)| *at))
+        let empty = self
+            .empty
+            .filter(|(count, _)| !self.has_served || *count >= MANY_FAILURES);
+        self.outage
+            .max(conflict.map(|(at, _)| *at))
+            .max(empty.map(|(_, at)| at))
     }
 }
 
@@ -114,11 +123,8 @@ impl Relapses {
         if healed.is_none() || !COMPOSITE.contains(&write.f) {
             return;
         }
-        if std::mem::replace(&mut self.healed, healed) != healed {
-            self.nodes.clear();
-        }
         let is_unexplained = is_conflict(write.f, outcome) && !self.has_competitor(&write);
-        let node = self.nodes.entry(node).or_default();
+        let node = self.node(node, healed);
         match outcome {
             _ if is_unexplained => {
                 if node.conflicts.len() == MOST_CONFLICTS {
@@ -134,7 +140,25 @@ impl Relapses {
         }
     }
 
-    /// When a composite write last failed in a way that may mean that its key or node is stuck.
+    /// Records what a successful `receive` or `poll` returned. The other arguments are those of [`Self::completed`].
+    pub(super) fn received(&mut self, node: usize, messages: &Value, at: Nanos, healed: Option<Nanos>) {
+        let is_empty = messages.is_nil() || messages.as_list().is_some_and(<[Value]>::is_empty);
+        self.deliverers.extend((!is_empty).then_some(node));
+        if healed.is_some() && self.deliverers.contains(&node) {
+            let node = self.node(node, healed);
+            node.has_served |= !is_empty;
+            node.empty = is_empty.then(|| (node.empty.map_or(1, |(count, _)| count + 1), at));
+        }
+    }
+
+    fn node(&mut self, node: usize, healed: Option<Nanos>) -> &mut Node {
+        if std::mem::replace(&mut self.healed, healed) != healed {
+            self.nodes.clear();
+        }
+        self.nodes.entry(node).or_default()
+    }
+
+    /// When a request last ended in a way that may mean that its key or node is stuck.
     pub(super) fn last(&self) -> Option<Nanos> {
         self.nodes.values().filter_map(Node::last_relapse).max()
     }
@@ -233,6 +257,20 @@ mod tests {
         assert!(!perform(it, 0, acquire, &aborted()));
         perform(it, 0, &on_key("release"), &Outcome::DONE);
         assert!(perform(it, 0, acquire, &aborted()));
+    }
+
+    #[test]
+    fn empty_receives_count_until_a_node_that_has_delivered_does_so_again() {
+        let mut relapses = Relapses::default();
+        relapses.received(0, &Value::Int(1), Nanos(0), None);
+        let mut receive = |node, message| {
+            relapses.received(node, &message, Nanos(2), HEALED);
+            relapses.last().is_some()
+        };
+        assert!(!receive(1, Value::Nil));
+        assert!(receive(0, Value::Nil));
+        assert!(!receive(0, Value::Int(2)));
+        assert_eq!((1..100).find(|_| receive(0, Value::Nil)), Some(MANY_FAILURES));
     }
 
     #[test]

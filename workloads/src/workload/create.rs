@@ -27,8 +27,6 @@ const RACERS: u32 = 4;
 pub(super) const ROUND: u32 = RACERS + 1;
 /// Half of the reads go to this many of the newest keys.
 const RECENT: u64 = 4;
-/// The most keys that are read through each node at the end. Reading all of them would take longer than the load.
-const FINAL_READS: u64 = 500;
 
 struct Race {
     rng: ChaCha12Rng,
@@ -83,7 +81,7 @@ impl Generator for Race {
 
 impl Load for Race {
     fn final_reads(&self, _node: usize) -> Vec<Invocation> {
-        sample(self.keys().max(1))
+        (0..self.keys().max(1))
             .map(|key| get(format!("k{key}")))
             .collect()
     }
@@ -92,13 +90,6 @@ impl Load for Race {
         let reads = 1.0 / f64::from(ROUND);
         vec![("cas", 1.0 - reads), ("get", reads)]
     }
-}
-
-/// Which of `count` keys are read at the end: evenly spaced ones, from the newest back.
-pub(super) fn sample(count: u64) -> impl Iterator<Item = u64> {
-    (0..count)
-        .rev()
-        .step_by(count.div_ceil(FINAL_READS).max(1) as usize)
 }
 
 #[cfg(test)]
@@ -122,6 +113,6 @@ mod tests {
             assert_eq!(asked[4].f, "get");
         }
         let last = race.final_reads(0);
-        assert_eq!((last.len(), last[0].key.as_str()), (500, "k2999"));
+        assert_eq!((last.len(), last[2999].key.as_str()), (3000, "k2999"));
     }
 }

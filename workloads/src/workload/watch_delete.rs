@@ -8,7 +8,6 @@ use checker::history::Value;
 use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 
-use super::create::sample;
 use super::watch::{WATCH, watch};
 use super::{Load, LoadOptions, Say, Workload, get};
 use crate::generator::{Context, Generator, Invocation, Next, at_once, soon};
@@ -154,10 +153,7 @@ impl Generator for Churn {
 
 impl Load for Churn {
     fn final_reads(&self, _node: usize) -> Vec<Invocation> {
-        let places = sample(self.written.len() as u64);
-        places
-            .map(|place| get(self.written[place as usize].clone()))
-            .collect()
+        self.written.iter().cloned().map(get).collect()
     }
 
     fn shares(&self) -> Vec<(&'static str, f64)> {

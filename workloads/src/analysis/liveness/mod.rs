@@ -9,14 +9,18 @@ mod calm;
 mod cases;
 mod declined;
 mod declined_keys;
+mod deliveries;
 mod evidence;
 mod frozen;
 mod progress;
 mod recorded;
 mod refusals;
 mod series;
+mod shapes;
 mod stuck;
 mod uncontested;
+#[cfg(test)]
+mod workload_tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,6 +37,7 @@ use crate::system::{is_elsewhere, is_reply};
 
 pub(crate) use accesses::accesses;
 pub(crate) use evidence::{COMPOSITE, Evidence, Function, Missing, Reply, Request, error_kind, tracked_key};
+pub(crate) use series::MANY_FAILURES;
 
 /// Families of faults after which a correct system may refuse to serve until it is repaired.
 pub(crate) const NEEDS_REPAIR: [&str; 5] = ["damage", "wipe", "bit-flip", "disk-full", "disk-error"];
@@ -137,6 +142,9 @@ impl Liveness {
                 .or_else(|| run.stalled_shard(false))
                 .or_else(|| run.refused_swaps().filter(|_| excuse.is_none()))
                 .or_else(|| run.lack_of_progress().filter(|_| excuse.is_none()))
+                .or_else(|| run.failing_shape().filter(|_| excuse.is_none()))
+                .or_else(|| run.failing_fresh_keys().filter(|_| excuse.is_none()))
+                .or_else(|| run.stopped_deliveries(load_end).filter(|_| excuse.is_none()))
                 .map_or(Self::Unremarkable, |why| Self::Doubtful {
                     why,
                     is_excused: excuse.is_some(),
@@ -934,6 +942,20 @@ mod tests {
         };
         assert_eq!(after("read 8"), "doubt");
         assert!(after("the shard is offline").contains("cas of some keys"));
+    }
+
+    #[test]
+    fn failing_creates_are_not_reported_as_failures_on_existing_keys() {
+        let mut operations = vec![(1, "n1", "create j", None)];
+        for at in (5..90).step_by(3) {
+            operations.extend([
+                (at, "n1", "create j", None),
+                (at + 1, "n1", "create k", Some("500 broken")),
+            ]);
+            operations.extend(SERVED.map(|it| (at + 2, it.1, it.2, it.3)));
+        }
+        let headline = after_kill(&[], &operations);
+        assert!(headline.contains("cas of some keys"), "{headline}");
     }
 
     #[test]

@@ -14,7 +14,7 @@ use super::calm::Calm;
 use super::evidence::{COMPOSITE, Reply, Request, blames_value};
 use super::recorded::{is_empty_dequeue, requests};
 use super::refusals::refusal;
-use super::series::{Attempt, MANY_FAILURES, split_series};
+use super::series::{Attempt, MANY_FAILURES, split_at_faults, split_series};
 use super::{FEWEST_FAILURES, Healed};
 use crate::analysis::incident::node_of;
 use crate::record::notation::IS_WRITE;
@@ -251,18 +251,8 @@ struct Stalls {
 
 impl Stalls {
     fn of(attempts: &[Attempt]) -> Self {
-        let (mut ended, mut stuck) = split_series(attempts);
+        let (mut ended, mut stuck) = split_at_faults(attempts);
         let period = |index: &usize| attempts[*index].period;
-        // Only the last part of a series that spans a fault has ended by itself.
-        for series in &mut ended {
-            let mut parts = Vec::from_iter(
-                series
-                    .chunk_by(|one, next| period(one) == period(next))
-                    .map(Vec::from),
-            );
-            *series = parts.pop().unwrap_or_default();
-            stuck.extend(parts);
-        }
         for series in &mut stuck {
             ended.push(
                 series

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::FEWEST_FAILURES;
 
 /// The run is inconclusive only if the suspicious keys have at least this many failures in all.
-pub(super) const MANY_FAILURES: usize = 12;
+pub(crate) const MANY_FAILURES: usize = 12;
 /// An error has ceased once this many attempts have followed it before the next fault.
 const CEASED_AFTER: usize = 100;
 
@@ -40,6 +40,18 @@ pub(super) fn split_series(attempts: &[Attempt]) -> (Vec<Series>, Vec<Series>) {
         }
     }
     stuck.extend(open.into_values());
+    (recovered, stuck)
+}
+
+/// Like [`split_series`], but if a series spans a fault, only its last part counts as having recovered by itself.
+pub(super) fn split_at_faults(attempts: &[Attempt]) -> (Vec<Series>, Vec<Series>) {
+    let (mut recovered, mut stuck) = split_series(attempts);
+    for series in &mut recovered {
+        let parts = series.chunk_by(|one, next| attempts[*one].period == attempts[*next].period);
+        let mut parts = Vec::from_iter(parts.map(Vec::from));
+        *series = parts.pop().unwrap_or_default();
+        stuck.extend(parts);
+    }
     (recovered, stuck)
 }
 

@@ -186,7 +186,7 @@ impl Healed<'_> {
         let has_swapped = requests.iter().any(|(it, _)| {
             it.is_swap() && it.to > stuck.since && (place.is_empty() || it.node == failed.node)
         });
-        let headline = match kind == "cas" && !has_swapped {
+        let headline = match kind == "cas" && !has_swapped && !failed.is_create {
             true => format!("Every cas of an existing key{place} has failed since {since}"),
             false => {
                 format!("Every {kind} of some keys{place} has failed since {since}, while other keys work")

@@ -94,7 +94,7 @@ pub(super) struct Driver<'a> {
     background: Option<Background>,
     /// When all nodes were ready after the last heal.
     ready_since: Option<Duration>,
-    /// The time that [`Self::watch_composites`] has taken so far.
+    /// The time that [`Self::watch_relapses`] has taken so far.
     watched: Duration,
     pub(super) check: checks::Request,
 }

@@ -163,7 +163,7 @@ impl Driver<'_> {
         let Some(healed) = self.run.observer.evidence().healed() else {
             return;
         };
-        if self.watch_composites(duration(healed)).await {
+        if self.watch_relapses(duration(healed)).await {
             self.await_conditions(is_last).await;
         }
         // Let the load retry the keys that failed together with their node, because they may still be failing.
@@ -194,12 +194,12 @@ impl Driver<'_> {
         !self.stopped() && self.must_recover() && !self.has_active_fault()
     }
 
-    /// Lets the load continue while some transactions or lock operations hang, fail, or abort without a competitor. The
-    /// load cannot retry their keys, so the analysis needs many failures to tell a stuck key from a brief outage.
-    /// Returns whether any failed.
+    /// Lets the load continue while some transactions or lock operations hang, fail, or abort without a competitor, and
+    /// while a node delivers no messages. The analysis needs many such failures to tell a stuck store from a brief
+    /// outage. Returns whether there were any.
     ///
     /// A flaky store always has such failures, so all these waits of a run share one budget.
-    async fn watch_composites(&mut self, healed: Duration) -> bool {
+    async fn watch_relapses(&mut self, healed: Duration) -> bool {
         let start = self.now();
         let (mut budget, timeout) = (self.run.config.time_limit / 3, self.run.config.timeout);
         let mut quiet_at = start;
