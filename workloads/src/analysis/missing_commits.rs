@@ -4,7 +4,7 @@
 //! some histories in which commits were lost. The history cannot tell such a loss from reads that lag, so the run is
 //! inconclusive rather than invalid.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use checker::history::{History, Nanos, Operation, Outcome, Value};
 use checker::transactions::ConsistencyModel;
@@ -64,50 +64,71 @@ fn unread_write<'a>(key: &Key<'a>, load_end: Nanos, may_overwrite: bool) -> Opti
         .map(|place| key.writes[place].operation)
 }
 
-/// Returns a write of the `scan` workload whose key was never deleted, and appears in no final scan.
+/// The steps of an operation of the `scan` workload, each as `[function, key or range, value or result]`.
+fn scan_steps(operation: Operation<'_>) -> Vec<Value> {
+    let (f, input) = (operation.f(), operation.input());
+    let value = match operation.outcome() == Outcome::Ok && f != "set" {
+        true => operation.output(),
+        false => input.clone(),
+    };
+    let target = if f == "scan" {
+        input
+    } else {
+        operation.key().unwrap_or_default()
+    };
+    match (f, value) {
+        ("txn", Value::List(steps)) => steps,
+        (_, value) => vec![Value::List(vec![f.into(), target, value])],
+    }
+}
+
+/// Returns the last acknowledged write or delete of a key in the `scan` workload, if the last final scan of each node
+/// shows an older state of that key.
 fn unscanned_write(history: &History, load_end: Nanos) -> Option<Operation<'_>> {
-    let (mut written, mut explained, mut has_scanned) = (BTreeMap::new(), BTreeSet::new(), false);
+    let (mut writes, mut scans) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
     for operation in history.operations().filter(|it| it.outcome() != Outcome::Fail) {
-        let is_ok = operation.outcome() == Outcome::Ok;
-        let value = if is_ok {
-            operation.output()
-        } else {
-            operation.input()
-        };
-        let steps = match (operation.f(), value) {
-            ("txn", Value::List(steps)) => steps,
-            (f, value) => vec![Value::List(vec![
-                f.into(),
-                operation.key().unwrap_or_default(),
-                value,
-            ])],
-        };
-        for step in &steps {
-            let [f, key, result] = step.as_list()? else {
-                return None;
-            };
+        for step in scan_steps(operation) {
+            let [f, target, value] = <[Value; 3]>::try_from(step.as_list()?.to_vec()).ok()?;
             match f.as_str()? {
-                "w" | "set" if is_ok => _ = written.insert(key.clone(), operation),
-                "delete" => _ = explained.insert(key.clone()),
-                "scan" if is_ok && operation.invoked_at() >= load_end => {
-                    let key_of = |entry: &Value| {
-                        entry
-                            .as_list()
-                            .and_then(<[Value]>::first)
-                            .unwrap_or(entry)
-                            .clone()
-                    };
-                    explained.extend(result.as_list()?.iter().map(key_of));
-                    has_scanned = true;
+                "w" | "set" => writes.entry(target).or_default().push((operation, value)),
+                "delete" if !matches!(value, Value::Bool(false) | Value::Int(0)) => {
+                    writes.entry(target).or_default().push((operation, Value::Nil));
+                }
+                "scan" if operation.outcome() == Outcome::Ok && operation.invoked_at() >= load_end => {
+                    scans.insert((operation.node(), target), value);
                 }
                 _ => {}
             }
         }
     }
-    let missing = written
-        .into_iter()
-        .find(|(key, _)| has_scanned && !explained.contains(key));
-    missing.map(|(_, write)| write)
+    // The keys that each node ends with. Their values are `None` if scans return only keys.
+    let mut states = BTreeMap::<_, BTreeMap<_, _>>::new();
+    for ((node, _), entries) in &scans {
+        let entries = entries.as_list()?.iter().map(|entry| match entry.as_list() {
+            Some([key, value]) => (key, Some(value)),
+            _ => (entry, None),
+        });
+        states.entry(node).or_default().extend(entries);
+    }
+    writes
+        .iter()
+        .filter(|_| !states.is_empty())
+        .find_map(|(key, writes)| {
+            let (last, _) = writes.iter().rfind(|(it, _)| it.outcome() == Outcome::Ok)?;
+            let may_be_latest = |it: Operation<'_>| {
+                it.outcome() == Outcome::Info || it.completed_at() >= Some(last.invoked_at())
+            };
+            let is_shown = |value: &Value| {
+                states.values().any(|state| match state.get(key) {
+                    None => value.is_nil(),
+                    Some(found) => !value.is_nil() && found.is_none_or(|found| found == value),
+                })
+            };
+            (!writes
+                .iter()
+                .any(|(it, value)| may_be_latest(*it) && is_shown(value)))
+            .then_some(*last)
+        })
 }
 
 #[cfg(test)]
@@ -162,15 +183,19 @@ mod tests {
     }
 
     #[test]
-    fn key_that_was_not_deleted_must_appear_in_a_final_scan() {
-        let writes = [json!(["w", 1, 7]), json!(["delete", 1, true])];
+    fn final_scan_must_show_the_last_write_or_delete() {
+        let writes = [json!(["w", 1, 7]), json!(["delete", 1, true]), json!(["w", 1, 8])];
         let after = |writes: &[Json], entries: Json| {
             let scan = json!(["scan", {"from": 0, "to": 16}, entries]);
             is_doubtful(&mut committing("scan", writes, &[scan]), "serializable")
         };
         assert!(after(&writes[..1], json!([])));
         assert!(!after(&writes[..1], json!([[1, 7]])));
-        assert!(!after(&writes, json!([])));
+        assert!(!after(&writes[..1], json!([1])));
+        assert!(!after(&writes[..2], json!([])));
+        assert!(after(&writes[..2], json!([[1, 7]])));
+        assert!(after(&writes, json!([])));
+        assert!(after(&writes, json!([[1, 7]])));
     }
 
     #[test]

@@ -65,7 +65,7 @@ impl Queues {
             match (operation.f(), operation.outcome()) {
                 ("enqueue", Outcome::Ok) => queues.0.entry(operation.key()).or_default()[0].push(it.to),
                 ("dequeue", Outcome::Ok | Outcome::Info) => {
-                    queues.0.entry(operation.key()).or_default()[1].push(it.from)
+                    queues.0.entry(operation.key()).or_default()[1].push(it.from);
                 }
                 _ => {}
             }
