@@ -69,11 +69,12 @@ impl Consistency {
         (name.transpose().and_then(Self::named)).context("`consistency` in the history's header")
     }
 
-    /// The model, if it is one for transactions that may miss earlier commits.
-    pub(crate) fn with_stale_transactions(self) -> Option<ConsistencyModel> {
+    /// Whether the model lets even the final reads miss an acknowledged write.
+    pub(crate) fn allows_stale_final_reads(self) -> bool {
         match self {
-            Self::Transactions(model) if !model.forbids(AnomalyKind::StaleRead) => Some(model),
-            _ => None,
+            Self::Transactions(model) => !model.forbids(AnomalyKind::StaleRead),
+            Self::Sequential | Self::Sessions(_) => true,
+            Self::Linearizable | Self::Durable | Self::Eventual(_) | Self::Queue(_) => false,
         }
     }
 

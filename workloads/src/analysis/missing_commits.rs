@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use checker::history::{History, Nanos, Operation, Outcome, Value};
-use checker::transactions::ConsistencyModel;
+use checker::transactions::ConsistencyModel::SnapshotIsolation;
 
 use super::balances::read_without_transfers;
 use super::consistency::Consistency;
@@ -16,9 +16,9 @@ use super::versions::{Key, Read, keys};
 
 /// Why the run is inconclusive, if acknowledged commits are missing. All final reads must have succeeded.
 pub(crate) fn missing_commits(history: &History, conduct: &Conduct) -> Option<String> {
-    let model = Consistency::of(history.header())
-        .ok()?
-        .with_stale_transactions()?;
+    let consistency = Consistency::of(history.header())
+        .ok()
+        .filter(|it| it.allows_stale_final_reads())?;
     let load_end = Nanos(conduct.load_end_ns);
     let lacks = |write: Operation<'_>| {
         format!(
@@ -31,9 +31,12 @@ pub(crate) fn missing_commits(history: &History, conduct: &Conduct) -> Option<St
             "the balances at every node do not match the acknowledged transfers, as in line {} of history.jsonl",
             read_without_transfers(history, conduct)?.line()
         ),
+        // A final dequeue shows only the head of its queue.
+        "queue" => return None,
         "scan" => lacks(unscanned_write(history, load_end)?),
         _ => {
-            let may_overwrite = !model.implies(ConsistencyModel::SnapshotIsolation);
+            let may_overwrite =
+                !matches!(consistency, Consistency::Transactions(it) if it.implies(SnapshotIsolation));
             lacks(
                 keys(history)
                     .iter()
@@ -42,21 +45,24 @@ pub(crate) fn missing_commits(history: &History, conduct: &Conduct) -> Option<St
         }
     };
     Some(format!(
-        "{what}. Either commits were lost, or reads lag at every node, and the check of {model} cannot tell which. If \
-         reads must be current, choose a model with real-time order, such as --consistency strict-serializable"
+        "{what}. Either writes were lost, or reads lag at every node, which this consistency model allows. If reads \
+         must be current, use --consistency linearizable or another model with real-time order"
     ))
 }
 
 /// Returns a write that the last final read of each node misses. With `may_overwrite`, the model lets an older value
-/// of a register replace a newer one, so a register counts only if it ends empty.
+/// of a register replace a newer one, so that counts only if the same node acknowledged both.
 fn unread_write<'a>(key: &Key<'a>, load_end: Nanos, may_overwrite: bool) -> Option<Operation<'a>> {
     let finals = key
         .reads
         .iter()
         .filter(|it| it.operation.invoked_at() >= load_end);
     let last = BTreeMap::from_iter(finals.map(|it| (it.operation.node(), it)));
-    let misses = |read: &Read<'_>, place| {
-        key.misses(read, place) && (!may_overwrite || key.is_collection || read.sources.is_empty())
+    let misses = |read: &Read<'_>, place: usize| {
+        let is_of_same_node =
+            |source: &usize| key.writes[*source].operation.node() == key.writes[place].operation.node();
+        key.misses(read, place)
+            && (!may_overwrite || key.is_collection || read.sources.iter().all(is_of_same_node))
     };
     let is_missed = |place: &usize| !last.is_empty() && last.values().all(|read| misses(read, *place));
     (0..key.writes.len())
@@ -144,11 +150,17 @@ mod tests {
         missing_commits(&history, &Conduct::of(&history)).is_some()
     }
 
-    /// A run in which each of `writes` commits, and each node then performs one of the final `reads`.
+    /// A run in which the `writes` commit at alternating nodes, and each node then performs one of the final `reads`.
     fn committing(model: &str, writes: &[Json], reads: &[Json]) -> Run {
         let mut run = Run::new(model, 2);
         for (at, step) in (0..).step_by(10).zip(writes) {
-            run.write(at, "n1", "txn", "", json!([step]));
+            run.write(
+                at,
+                if at % 20 == 0 { "n1" } else { "n2" },
+                "txn",
+                "",
+                json!([step]),
+            );
         }
         for (node, step) in ["n1", "n2"].into_iter().zip(reads) {
             run.write(110, node, "txn", "", json!([step]));
@@ -180,6 +192,19 @@ mod tests {
         assert!(is_doubtful(&mut ending(json!(1)), "serializable"));
         assert!(!is_doubtful(&mut ending(json!(1)), "read-committed"));
         assert!(is_doubtful(&mut ending(Json::Null), "read-committed"));
+    }
+
+    #[test]
+    fn node_must_not_end_with_the_older_of_its_own_writes() {
+        for consistency in ["sequential", "read-your-writes"] {
+            let with_second_write_at = |node| {
+                let mut run = Run::new("kv", 2);
+                run.set(0, "n1", "k", 1).set(10, node, "k", 2).load_over(100);
+                is_doubtful(run.get(110, "n1", "k", 1), consistency)
+            };
+            assert!(with_second_write_at("n1"));
+            assert!(!with_second_write_at("n2"));
+        }
     }
 
     #[test]

@@ -168,11 +168,7 @@ impl Run<'_> {
     /// Whether the reads so far lack acknowledged commits, under a model that allows stale reads.
     async fn may_lag(&self, recorder: &Recorder) -> Result<bool> {
         let consistency = Consistency::named(self.config.consistency.as_deref());
-        if consistency
-            .ok()
-            .and_then(Consistency::with_stale_transactions)
-            .is_none()
-        {
+        if !consistency.is_ok_and(Consistency::allows_stale_final_reads) {
             return Ok(false);
         }
         recorder.flush()?;

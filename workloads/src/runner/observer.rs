@@ -275,7 +275,7 @@ impl Observer {
             ) = (open.function.name, outcome)
                 && !open.is_own
             {
-                state.relapses.received(node, messages, to, healed);
+                state.relapses.received(node, &open.key, messages, to, healed);
             }
         }
         let (from, to) = (Duration::from_nanos(from.0), Duration::from_nanos(to.0));

@@ -23,9 +23,11 @@ pub(super) struct Relapses {
     open: BTreeMap<usize, Write>,
     /// For each lock that may be held, the number of clients that may have acquired it and have not released it.
     owners: BTreeMap<Value, usize>,
-    /// The heal after which `nodes` was collected.
+    /// The heal after which `nodes` and `queues` were collected.
     healed: Option<Nanos>,
     nodes: BTreeMap<usize, Node>,
+    /// The deliveries from each queue or log.
+    queues: BTreeMap<String, Deliveries>,
     /// The nodes that have ever delivered a message.
     deliverers: BTreeSet<usize>,
 }
@@ -54,8 +56,27 @@ struct Node {
     conflicts: VecDeque<(Nanos, Accesses)>,
     /// The number of such conflicts whose keys have all worked again.
     resolved: usize,
-    /// The number of receives or polls in a row that returned no message, and the end of the last one.
+    deliveries: Deliveries,
+}
+
+/// What the receives or polls of one node or queue have returned since the last heal.
+#[derive(Debug, Default)]
+struct Deliveries {
+    has_delivered: bool,
+    /// The number of empty responses since the last message, and the time of the latest.
     empty: Option<(usize, Nanos)>,
+}
+
+impl Deliveries {
+    fn add(&mut self, is_empty: bool, at: Nanos) {
+        self.has_delivered |= !is_empty;
+        self.empty = is_empty.then(|| (self.empty.map_or(1, |(count, _)| count + 1), at));
+    }
+
+    fn last_relapse(&self) -> Option<Nanos> {
+        let (count, at) = self.empty?;
+        (!self.has_delivered || count >= MANY_FAILURES).then_some(at)
+    }
 }
 
 impl Node {
@@ -75,12 +96,9 @@ impl Node {
             .conflicts
             .back()
             .filter(|_| self.conflicts.len() > self.resolved);
-        let empty = self
-            .empty
-            .filter(|(count, _)| !self.has_served || *count >= MANY_FAILURES);
         self.outage
             .max(conflict.map(|(at, _)| *at))
-            .max(empty.map(|(_, at)| at))
+            .max(self.deliveries.last_relapse())
     }
 }
 
@@ -141,26 +159,38 @@ impl Relapses {
     }
 
     /// Records what a successful `receive` or `poll` returned. The other arguments are those of [`Self::completed`].
-    pub(super) fn received(&mut self, node: usize, messages: &Value, at: Nanos, healed: Option<Nanos>) {
+    pub(super) fn received(
+        &mut self,
+        node: usize,
+        key: &str,
+        messages: &Value,
+        at: Nanos,
+        healed: Option<Nanos>,
+    ) {
         let is_empty = messages.is_nil() || messages.as_list().is_some_and(<[Value]>::is_empty);
         self.deliverers.extend((!is_empty).then_some(node));
         if healed.is_some() && self.deliverers.contains(&node) {
-            let node = self.node(node, healed);
-            node.has_served |= !is_empty;
-            node.empty = is_empty.then(|| (node.empty.map_or(1, |(count, _)| count + 1), at));
+            self.node(node, healed).deliveries.add(is_empty, at);
+            self.queues.entry(key.to_owned()).or_default().add(is_empty, at);
         }
     }
 
     fn node(&mut self, node: usize, healed: Option<Nanos>) -> &mut Node {
         if std::mem::replace(&mut self.healed, healed) != healed {
             self.nodes.clear();
+            self.queues.clear();
         }
         self.nodes.entry(node).or_default()
     }
 
     /// When a request last ended in a way that may mean that its key or node is stuck.
     pub(super) fn last(&self) -> Option<Nanos> {
-        self.nodes.values().filter_map(Node::last_relapse).max()
+        let queues = self.queues.values().filter_map(Deliveries::last_relapse);
+        self.nodes
+            .values()
+            .filter_map(Node::last_relapse)
+            .chain(queues)
+            .max()
     }
 
     /// Records that `write` may have changed its keys.
@@ -262,9 +292,9 @@ mod tests {
     #[test]
     fn empty_receives_count_until_a_node_that_has_delivered_does_so_again() {
         let mut relapses = Relapses::default();
-        relapses.received(0, &Value::Int(1), Nanos(0), None);
+        relapses.received(0, "q", &Value::Int(1), Nanos(0), None);
         let mut receive = |node, message| {
-            relapses.received(node, &message, Nanos(2), HEALED);
+            relapses.received(node, "q", &message, Nanos(2), HEALED);
             relapses.last().is_some()
         };
         assert!(!receive(1, Value::Nil));

@@ -65,7 +65,7 @@ fn attempts(requests: &[(Request<'_>, Operation<'_>)], calm: &Calm<'_>, load_end
 }
 
 impl Healed<'_> {
-    /// Why the run is inconclusive, if all nodes or one node returned no message until the next fault or the end.
+    /// Why the run is inconclusive, if the cluster, a node or a key delivered nothing until the next fault or the end.
     pub(super) fn stopped_deliveries(&self, load_end: Nanos) -> Option<String> {
         if !matches!(
             self.history.header().model.as_deref()?,
@@ -86,7 +86,15 @@ impl Healed<'_> {
             target: it.node,
             ..*it
         }));
-        [all, by_node].iter().find_map(|attempts| {
+        let mut keys = BTreeMap::new();
+        let by_key = Vec::from_iter(all.iter().map(|it| {
+            let next = keys.len();
+            Attempt {
+                target: *keys.entry(requests[it.request].1.key()).or_insert(next),
+                ..*it
+            }
+        }));
+        [(all, false), (by_node, false), (by_key, true)].iter().find_map(|(attempts, is_by_key)| {
             let request = |index: &usize| requests[attempts[*index].request];
             let lasted_ms = |part: &[usize]| (request(&part[part.len() - 1]).0.to.0 - request(&part[0]).0.to.0) / 1_000_000;
             let same_period = |one: &usize, next: &usize| attempts[*one].period == attempts[*next].period;
@@ -96,11 +104,15 @@ impl Healed<'_> {
                 .flat_map(|it| it.chunk_by(same_period))
                 .find(|it| it.len() >= MANY_FAILURES && attempts[it[0]].period > 0 && lasted_ms(it) >= shortest)?;
             let (_, last) = request(part.last()?);
+            let source = match is_by_key {
+                true => last.key()?.to_string(),
+                false => node_of(last).to_owned(),
+            };
             Some(format!(
                 "after a fault, {} delivered nothing for {} although messages were waiting, and was not seen to \
                  recover by itself. Its last empty {} is in line {} of history.jsonl. Check whether delivery is stuck, \
                  or needs more time between faults",
-                node_of(last),
+                source,
                 seconds(lasted_ms(part)),
                 last.f(),
                 last.line(),

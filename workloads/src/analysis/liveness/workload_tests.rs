@@ -118,6 +118,20 @@ fn each_node_of_a_broker_must_deliver_again() {
 }
 
 #[test]
+fn each_queue_of_a_broker_must_deliver_again() {
+    let failing_until = |end| {
+        doubt("broker-queue", |client, number| {
+            for (queue, works) in [("p", true), ("q", !(HEALED..end).contains(&number))] {
+                client.send("n1", "publish", queue, json!(1), true);
+                client.send("n1", "receive", queue, json!(works.then_some(1)), true);
+            }
+        })
+    };
+    assert!(failing_until(ROUNDS).contains("q delivered nothing"));
+    assert_eq!(failing_until(2 * HEALED), "");
+}
+
+#[test]
 fn empty_polls_count_only_while_messages_are_sent() {
     let with_sends_until = |end| {
         doubt("kafka-log", |client, number| {
