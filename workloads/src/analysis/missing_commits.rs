@@ -4,7 +4,7 @@
 //! some histories in which commits were lost. The history cannot tell such a loss from reads that lag, so the run is
 //! inconclusive rather than invalid.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use checker::history::{History, Nanos, Operation, Outcome, Value};
 use checker::transactions::ConsistencyModel::SnapshotIsolation;
@@ -22,7 +22,7 @@ pub(crate) fn missing_commits(history: &History, conduct: &Conduct) -> Option<St
     let load_end = Nanos(conduct.load_end_ns);
     let lacks = |write: Operation<'_>| {
         format!(
-            "every node's last read lacks the acknowledged write in line {} of history.jsonl",
+            "every node's last read of a key lacks an acknowledged write; see line {} of history.jsonl",
             write.line()
         )
     };
@@ -31,8 +31,8 @@ pub(crate) fn missing_commits(history: &History, conduct: &Conduct) -> Option<St
             "the balances at every node do not match the acknowledged transfers, as in line {} of history.jsonl",
             read_without_transfers(history, conduct)?.line()
         ),
-        // A final dequeue shows only the head of its queue.
-        "queue" => return None,
+        "counter" => lacks(missed_everywhere(history, load_end, uncounted_add)?),
+        "lock" => lacks(missed_everywhere(history, load_end, ignored_lock_change)?),
         "scan" => lacks(unscanned_write(history, load_end)?),
         _ => {
             let may_overwrite =
@@ -61,13 +61,70 @@ fn unread_write<'a>(key: &Key<'a>, load_end: Nanos, may_overwrite: bool) -> Opti
     let misses = |read: &Read<'_>, place: usize| {
         let is_of_same_node =
             |source: &usize| key.writes[*source].operation.node() == key.writes[place].operation.node();
-        key.misses(read, place)
+        // Only an empty queue shows that an element is gone, because the model may reorder the enqueues.
+        let is_complete = read.operation.f() != "dequeue" || read.operation.output().is_nil();
+        is_complete
+            && key.misses(read, place)
             && (!may_overwrite || key.is_collection || read.sources.iter().all(is_of_same_node))
     };
     let is_missed = |place: &usize| !last.is_empty() && last.values().all(|read| misses(read, *place));
     (0..key.writes.len())
         .find(is_missed)
         .map(|place| key.writes[place].operation)
+}
+
+/// Returns a write if the last final read of its key is outdated at each node. `missed` gets a key's writes that did
+/// not fail and the result of a read, and returns a write that the result lacks.
+fn missed_everywhere<'a>(
+    history: &'a History,
+    load_end: Nanos,
+    missed: impl Fn(&[Operation<'a>], &Value) -> Option<Operation<'a>>,
+) -> Option<Operation<'a>> {
+    let mut keys = BTreeMap::<_, (Vec<_>, BTreeMap<_, _>)>::new();
+    for operation in history.operations().filter(|it| it.outcome() != Outcome::Fail) {
+        let (writes, last_reads) = keys.entry(operation.key()).or_default();
+        if operation.f() != "read" {
+            writes.push(operation);
+        } else if operation.outcome() == Outcome::Ok && operation.invoked_at() >= load_end {
+            last_reads.insert(operation.node(), operation.output());
+        }
+    }
+    keys.values().find_map(|(writes, last_reads)| {
+        last_reads
+            .values()
+            .map(|it| missed(writes, it))
+            .reduce(Option::and)?
+    })
+}
+
+/// The first acknowledged add with which the counter exceeds `total`. The load adds only positive numbers.
+fn uncounted_add<'a>(adds: &[Operation<'a>], total: &Value) -> Option<Operation<'a>> {
+    let mut left = total.as_int().unwrap_or_default();
+    adds.iter()
+        .copied()
+        .filter(|it| it.outcome() == Outcome::Ok)
+        .find(|add| {
+            left = left.saturating_sub(add.input().as_int().unwrap_or_default());
+            left < 0
+        })
+}
+
+/// An acknowledged release by `owner`, or an acknowledged acquire by another client that never released the lock.
+fn ignored_lock_change<'a>(changes: &[Operation<'a>], owner: &Value) -> Option<Operation<'a>> {
+    let released = BTreeSet::from_iter(
+        changes
+            .iter()
+            .filter(|it| it.f() == "release")
+            .map(|it| it.input()),
+    );
+    changes
+        .iter()
+        .copied()
+        .filter(|it| it.outcome() == Outcome::Ok)
+        .find(|it| match it.f() {
+            "release" => it.input() == *owner,
+            _ => it.input() != *owner && !released.contains(&it.input()),
+        })
 }
 
 /// The steps of an operation of the `scan` workload, each as `[function, key or range, value or result]`.
@@ -204,6 +261,27 @@ mod tests {
             };
             assert!(with_second_write_at("n1"));
             assert!(!with_second_write_at("n2"));
+        }
+    }
+
+    #[test]
+    fn counters_locks_and_queues_must_end_with_their_writes() {
+        for (model, writes, read, current, outdated) in [
+            ("counter", &["add", "add"][..], "read", json!(2), json!(1)),
+            ("lock", &["acquire"], "read", json!(1), Json::Null),
+            ("lock", &["acquire", "release"], "read", Json::Null, json!(1)),
+            ("queue", &["enqueue"], "dequeue", json!(1), Json::Null),
+        ] {
+            let ending = |result| {
+                let mut run = Run::new(model, 1);
+                for (at, f) in (0..).step_by(10).zip(writes) {
+                    run.write(at, "n1", f, "k", json!(1));
+                }
+                run.load_over(100)
+                    .operation(110, "n1", (read, "k"), Json::Null, ("ok", result));
+                is_doubtful(&mut run, "sequential")
+            };
+            assert_eq!([current, outdated].map(ending), [false, true], "{writes:?}");
         }
     }
 
