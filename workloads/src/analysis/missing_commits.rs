@@ -45,7 +45,7 @@ pub(crate) fn missing_commits(history: &History, conduct: &Conduct) -> Option<St
         }
     };
     Some(format!(
-        "{what}. Either writes were lost, or reads lag at every node, which this consistency model allows. If reads \
+        "{what}. Under this consistency model, the check cannot tell wrong data from reads that lag. If reads \
          must be current, use --consistency linearizable or another model with real-time order"
     ))
 }
@@ -145,6 +145,19 @@ fn scan_steps(operation: Operation<'_>) -> Vec<Value> {
     }
 }
 
+fn field<'a>(map: &'a Value, name: &str) -> Option<&'a Value> {
+    let (_, value) = map.as_map()?.iter().find(|(key, _)| key.as_str() == Some(name))?;
+    Some(value)
+}
+
+/// Whether `key`, which follows some key of a final scan's `range`, lies outside that range.
+fn is_past(key: &Value, range: &Value) -> bool {
+    match (key.as_str(), field(range, "prefix").and_then(Value::as_str)) {
+        (Some(key), Some(prefix)) => !key.starts_with(prefix),
+        _ => field(range, "to").is_some_and(|end| key >= end),
+    }
+}
+
 /// Returns the last acknowledged write or delete of a key in the `scan` workload, if the last final scan of each node
 /// shows an older state of that key.
 fn unscanned_write(history: &History, load_end: Nanos) -> Option<Operation<'_>> {
@@ -166,11 +179,19 @@ fn unscanned_write(history: &History, load_end: Nanos) -> Option<Operation<'_>> 
     }
     // The keys that each node ends with. Their values are `None` if scans return only keys.
     let mut states = BTreeMap::<_, BTreeMap<_, _>>::new();
-    for ((node, _), entries) in &scans {
+    for ((node, range), result) in &scans {
+        let page = field(result, "entries");
+        let entries = page.unwrap_or(result);
         let entries = entries.as_list()?.iter().map(|entry| match entry.as_list() {
             Some([key, value]) => (key, Some(value)),
             _ => (entry, None),
         });
+        // A short page says nothing about the rest of its range.
+        if page.is_some()
+            && let Some((last, _)) = entries.clone().next_back()
+        {
+            writes.retain(|key, _| key <= last || is_past(key, range));
+        }
         states.entry(node).or_default().extend(entries);
     }
     writes
@@ -283,6 +304,20 @@ mod tests {
             };
             assert_eq!([current, outdated].map(ending), [false, true], "{writes:?}");
         }
+    }
+
+    #[test]
+    fn short_page_excuses_only_the_keys_after_it() {
+        let after_writing = |key| {
+            let mut run = Run::new("scan", 1);
+            run.set(0, "n1", "k0x5", 1).set(10, "n1", key, 2).load_over(100);
+            let page = json!({"entries": [["k0x5", 1]], "more": true});
+            for (at, prefix, result) in [(110, "k0x", page), (120, "k1x", json!([]))] {
+                run.operation(at, "n1", ("scan", ""), json!({"prefix": prefix}), ("ok", result));
+            }
+            is_doubtful(&mut run, "serializable")
+        };
+        assert_eq!(["k0x1", "k0x9", "k1x0"].map(after_writing), [true, false, true]);
     }
 
     #[test]
