@@ -208,6 +208,9 @@ impl Effect {
                 effect.damaged = hit.iter().map(|node| (node.clone(), *damage)).collect();
                 join(&hit)
             }
+            FaultKind::Storm { .. } => {
+                return Err(ShapeError::Nothing("only the rounds of a storm have effects"));
+            }
             FaultKind::Clock { target, clock } => {
                 let hit = target.resolve(nodes, leader, rng)?;
                 effect.clocks = hit.iter().map(|node| (node.clone(), *clock)).collect();

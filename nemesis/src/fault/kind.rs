@@ -13,7 +13,7 @@ use super::link::{Link, Probability};
 use super::node::NodeId;
 use super::pattern::FilePattern;
 use super::target::Target;
-use super::{Ability, ClientFault, ClockFault, Damage, DiskFault, MembershipChange};
+use super::{Ability, ClientFault, ClockFault, Damage, DiskFault, MembershipChange, StormPart};
 
 /// What a fault does, and to which nodes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -160,6 +160,13 @@ pub enum FaultKind {
         /// The nodes that lose their disks.
         target: Target,
     },
+    /// Goes from one bare majority to the next, as fast as the system elects leaders. It follows the progress of a load,
+    /// so only `workloads` can run it.
+    Storm {
+        /// What it does. If this is empty, the run draws a mix from its seed.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        with: Vec<StormPart>,
+    },
 }
 
 /// The `target` of a kind, as a shared or mutable reference to match `$kind`.
@@ -182,7 +189,11 @@ macro_rules! target_of {
             | Self::Downgrade { target }
             | Self::Wipe { target }
             | Self::Action { target, .. } => Some(target),
-            Self::Partition { .. } | Self::Flap { .. } | Self::Links { .. } | Self::KillElection => None,
+            Self::Partition { .. }
+            | Self::Flap { .. }
+            | Self::Links { .. }
+            | Self::KillElection
+            | Self::Storm { .. } => None,
         }
     };
 }
@@ -221,6 +232,7 @@ impl FaultKind {
             Self::Upgrade { .. } => "upgrade",
             Self::Downgrade { .. } => "downgrade",
             Self::Wipe { .. } => "wipe",
+            Self::Storm { .. } => "storm",
         }
     }
 
@@ -252,6 +264,7 @@ impl FaultKind {
             | Self::Upgrade { .. }
             | Self::Downgrade { .. }
             | Self::Wipe { .. }
+            | Self::Storm { .. }
             | Self::Action { .. } => self.name(),
         }
     }
@@ -267,7 +280,7 @@ impl FaultKind {
     /// The backend ability that it requires.
     pub fn needs(&self) -> Ability {
         match self {
-            Self::Partition { .. } | Self::Flap { .. } => Ability::Partition,
+            Self::Partition { .. } | Self::Flap { .. } | Self::Storm { .. } => Ability::Partition,
             Self::Links { link, .. } if *link == Link::CUT => Ability::Partition,
             Self::Links { link, .. } => link.needs(),
             Self::KillElection | Self::Kill { .. } | Self::Restart { .. } | Self::CrashLoop { .. } => {
@@ -311,6 +324,7 @@ impl FaultKind {
             Self::Partition { shape, .. } | Self::Flap { shape, .. } => *shape == Shape::Leader,
             Self::Links { from, to, .. } => from.needs_leader() || to.needs_leader(),
             Self::KillElection => true,
+            Self::Storm { .. } => false,
             Self::Kill { target }
             | Self::Pause { target }
             | Self::Restart { target, .. }
@@ -359,6 +373,7 @@ impl FaultKind {
             | Self::Damage { .. }
             | Self::Clock { .. }
             | Self::Clients { .. }
+            | Self::Storm { .. }
             | Self::Membership { .. } => Lasting::Degrading,
         }
     }
@@ -414,6 +429,7 @@ impl FaultKind {
             | Self::Upgrade { .. }
             | Self::Downgrade { .. }
             | Self::Wipe { .. }
+            | Self::Storm { .. }
             | Self::Action { .. } => return None,
         };
         is_nothing.then_some(why)
@@ -475,6 +491,11 @@ impl fmt::Display for FaultKind {
                     MembershipChange::Replace => "replace",
                 };
                 write!(f, "{verb} {target}")
+            }
+            Self::Storm { with } if with.is_empty() => f.write_str("storm"),
+            Self::Storm { with } => {
+                let parts = Vec::from_iter(with.iter().map(ToString::to_string));
+                write!(f, "storm with {}", parts.join(", "))
             }
             Self::Action { name, target } => write!(f, "{name} {target}"),
             Self::Clients { target, clients } => write!(f, "clients of {target}: {clients}"),

@@ -15,6 +15,7 @@ pub mod probe;
 pub mod record;
 pub(crate) mod released;
 mod spec;
+mod storm;
 pub mod target;
 mod trigger;
 
@@ -25,6 +26,7 @@ pub use loss::{Loss, LostFile};
 pub use pattern::FilePattern;
 pub use released::{ExtendedFault, Fault};
 pub use spec::FaultSpec;
+pub use storm::StormPart;
 pub use trigger::{Event, Outcome, Side, Trigger};
 
 use std::fmt;

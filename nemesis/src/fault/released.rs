@@ -190,6 +190,7 @@ macro_rules! convert {
                     | FaultKind::Stop { .. }
                     | FaultKind::Upgrade { .. }
                     | FaultKind::Downgrade { .. }
+                    | FaultKind::Storm { .. }
                     | FaultKind::Wipe { .. } => Self::Kill { target: pack(spec) },
                 }
             }

@@ -33,6 +33,10 @@ impl Nemesis {
                 "the nemesis alone does not wait for events",
                 "run the plan with `workloads run --plan`",
             )),
+            FaultKind::Storm { .. } => Err(Unsupported::new(
+                "a storm follows the progress of a load, which the nemesis alone does not have",
+                "use `workloads run --nemesis storm`",
+            )),
             FaultKind::Action { name, .. } => self.can_act(name),
             FaultKind::Damage { files: Some(_), .. } if !self.backend.selects_files() => {
                 Err(Unsupported::new(

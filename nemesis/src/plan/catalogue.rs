@@ -6,7 +6,9 @@ use crate::fault::grudge::{Direction, Shape};
 use crate::fault::link::{Delay, Distribution, Link, Probability};
 use crate::fault::node::NodeId;
 use crate::fault::target::Target;
-use crate::fault::{ClientFault, ClockFault, Damage, DiskFault, FaultKind, FaultSpec, MembershipChange};
+use crate::fault::{
+    ClientFault, ClockFault, Damage, DiskFault, FaultKind, FaultSpec, MembershipChange, StormPart,
+};
 
 /// A named set of faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -167,6 +169,8 @@ pub const LATER_FAULT_NAMES: &[&str] = &[
     "downgrade",
     "wipe",
     "pause-client",
+    "storm",
+    "kill-at-save",
 ];
 
 impl Preset {
@@ -399,6 +403,10 @@ pub fn specs_named(name: &str) -> Option<Vec<FaultSpec>> {
         // Always wipe the same node: wiping one node after another could destroy every copy of the data.
         "wipe" => vec![FaultKind::Wipe {
             target: Target::Named(vec![NodeId::numbered(1)]),
+        }],
+        "storm" => vec![FaultKind::Storm { with: Vec::new() }],
+        "kill-at-save" => vec![FaultKind::Storm {
+            with: vec![StormPart::Partition, StormPart::KillAtSave],
         }],
         _ => return triggered::named(name),
     };

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use checker::history::{History, Nanos, Operation, Outcome};
 use serde::Serialize;
 
-use super::events::{Entry, Isolation, Measurements, Note, Standing};
+use super::events::{Entry, Isolation, Measurements, Note};
 use super::failovers::Ownership;
 use super::faults::{FaultLog, Interval};
 use super::lost_file::disk_losses;
@@ -157,14 +157,7 @@ impl Coverage {
     }
 
     /// The duration of each failover.
-    fn failovers_ms(
-        &self,
-        history: &History,
-        faults: &[Injection],
-        standings: &[(Nanos, Standing)],
-    ) -> Vec<u64> {
-        let first_fault = Nanos(faults.first().map_or(0, |it| it.record.from_ns));
-        let ownership = Ownership::of(history, standings, first_fault);
+    fn failovers_ms(&self, ownership: &Ownership<'_>, faults: &[Injection]) -> Vec<u64> {
         let found = faults.iter().enumerate().filter_map(|(place, fault)| {
             let next = faults.get(place + 1).map_or(u64::MAX, |next| next.record.from_ns);
             let end = fault.record.to_ns.unwrap_or(u64::MAX);
@@ -185,13 +178,14 @@ impl Coverage {
     /// fault-free period: the start of the first fault, or else the end of the load.
     fn count_faults(&mut self, history: &History) -> (Vec<(Nanos, Nanos)>, Option<Nanos>) {
         let (mut log, mut calm_until) = (FaultLog::default(), None);
-        let (mut ready, mut standings) = (Vec::new(), Vec::new());
+        let (mut ready, mut standings, mut two_leaders) = (Vec::new(), Vec::new(), None);
         for event in history.nemesis_events() {
             let entry = Entry::of(event);
             log.read(event.time, &entry);
             match entry {
                 Entry::Note(Note::Isolation(isolation)) => self.isolations.push((event.time, isolation)),
                 Entry::Note(Note::Measured(measured)) => self.measured = Some(measured),
+                Entry::Note(Note::TwoLeaders(rivals)) => two_leaders = rivals.note(),
                 Entry::Note(Note::Ready {}) => ready.push(event.time),
                 Entry::Note(Note::Standing(standing)) => standings.push((event.time, standing)),
                 Entry::Note(Note::Begin {} | Note::LoadOver { .. }) => {
@@ -203,10 +197,18 @@ impl Coverage {
         (self.restarts, self.restarts_while_starting) =
             restarts(history, log.intervals(), &ready, &standings);
         let effective = injections(history, &log);
-        let failovers = self.failovers_ms(history, &effective, &standings);
-        self.situations = reached(history, &effective, failovers.len());
-        (self.failovers, self.failover_ms) = (Some(failovers.len() as u64), failovers.into_iter().max());
+        let first_fault = Nanos(effective.first().map_or(u64::MAX, |it| it.record.from_ns));
+        let ownership = Ownership::of(history, &standings, first_fault);
+        let timed = self.failovers_ms(&ownership, &effective);
+        // Without one failover that a fault forced, a change of leader is luck, which a replay must not be required to have.
+        let failovers = match timed.len() {
+            0 => 0,
+            timed => timed.max(ownership.leader_changes()),
+        };
+        self.situations = reached(history, &effective, failovers);
+        (self.failovers, self.failover_ms) = (Some(failovers as u64), timed.into_iter().max());
         self.summary = log.stop_summary(&history.header().nodes);
+        self.summary.extend(two_leaders.filter(|_| !ownership.is_sharded));
         self.has_leader = !standings.is_empty();
         self.never_faulted = never_faulted(history, log.intervals());
         let mut faulty: Vec<(Nanos, Nanos)> = Vec::new();

@@ -135,6 +135,8 @@ pub(crate) enum Note {
     Delayed { why: String },
     /// A node's reported role or term changed.
     Standing(Standing),
+    /// Two nodes claimed to lead in the same term.
+    TwoLeaders(super::leaders::TwoLeaders),
     /// Every node is ready again after a fault.
     Ready {},
     /// A fault that isolated the leader is about to end.

@@ -54,6 +54,18 @@ impl<'a> Ownership<'a> {
         }
     }
 
+    /// How often another node than the last leader made a new claim to lead. A sharded system has no single leader.
+    pub(super) fn leader_changes(&self) -> usize {
+        let (mut reports, mut leaders) = (BTreeMap::new(), Vec::new());
+        for (_, it) in self.standings.iter().filter(|(_, it)| it.role != Role::Silent) {
+            if reports.insert(&it.node, it) != Some(it) && it.role == Role::Leader && !self.is_sharded {
+                leaders.push(&it.node);
+            }
+        }
+        leaders.dedup();
+        leaders.len().saturating_sub(1)
+    }
+
     /// How long it took until another node had the role or a key of a node that `fault` hit, if that was before `until`.
     pub(super) fn failover_ms(&self, fault: &Injection, until: u64) -> Option<u64> {
         let from = fault.record.from_ns;

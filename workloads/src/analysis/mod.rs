@@ -20,6 +20,7 @@ mod fates;
 mod faults;
 pub(crate) mod findings;
 mod incident;
+pub(crate) mod leaders;
 mod liveness;
 mod lost_file;
 #[cfg(test)]

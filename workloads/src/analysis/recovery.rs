@@ -41,7 +41,17 @@ pub(crate) fn incidents(
         }
         Liveness::Unremarkable => (None, None),
     };
-    let all = failed_assertions(history).chain(crashes).chain(diverged);
+    let two_leaders = history
+        .nemesis_events()
+        .iter()
+        .find_map(|event| match Entry::of(event) {
+            Entry::Note(Note::TwoLeaders(rivals)) => rivals.incident(),
+            _ => None,
+        });
+    let all = failed_assertions(history)
+        .chain(two_leaders)
+        .chain(crashes)
+        .chain(diverged);
     let all = all.chain(
         Exercised::of(history)
             .map(|it| it.incidents())

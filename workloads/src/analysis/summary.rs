@@ -255,6 +255,7 @@ impl Reader {
             Note::Assertion(_) | Note::DiskLoss(_) | Note::SnapshotTransfer { .. } | Note::Starved { .. } => {
             }
             Note::Exercise(_)
+            | Note::TwoLeaders(_)
             | Note::Incomplete { .. }
             | Note::Delayed { .. }
             | Note::Unrecovered { .. }

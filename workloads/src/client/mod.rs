@@ -715,7 +715,11 @@ impl Client {
             .term
             .as_ref()
             .and_then(|pointer| answer.number_at(&pointer.fill(&asked)));
-        Some(Standing { leader, term })
+        Some(Standing {
+            leader,
+            term,
+            response: answer.text,
+        })
     }
 
     /// GETs `path` from the node at `address`.
@@ -760,6 +764,8 @@ pub(crate) struct Standing {
     pub(crate) leader: Leader,
     /// The node's term or epoch, if it reports one.
     pub(crate) term: Option<u64>,
+    /// The body of its response.
+    pub(crate) response: String,
 }
 
 /// The leader, according to one node.

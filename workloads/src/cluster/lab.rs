@@ -158,8 +158,10 @@ impl Cluster {
             // Check the program itself here. The lab checks only the command's first word, which may be a shell.
             lab::can_be_fooled(&plan.binary.path).context("clock faults are not possible here")?;
         }
-        let watches_disk =
-            |fault: &FaultSpec| (fault.trigger.iter()).any(|trigger| trigger.event.disk_call().is_some());
+        let watches_disk = |fault: &FaultSpec| match &fault.kind {
+            nemesis::FaultKind::Storm { with } => with.contains(&nemesis::fault::StormPart::KillAtSave),
+            _ => (fault.trigger.iter()).any(|trigger| trigger.event.disk_call().is_some()),
+        };
         let options = LabOptions {
             seed: plan.start.seed,
             net: plan.net,

@@ -34,6 +34,11 @@ impl LeaderProber {
         })
     }
 
+    /// The nodes that it queries, in order.
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = NodeId> {
+        self.members.iter().map(|member| member.id.clone())
+    }
+
     /// Replaces the reported leader's name by its node id, if it matches a member.
     fn known(&self, said: Standing) -> Standing {
         let leader = match said.leader {
@@ -82,7 +87,7 @@ impl LeaderProber {
     /// The term and the leader that each node reports. A leader that is none of the nodes is an `Err` with its name.
     pub(crate) async fn leaders(&self, patience: Duration) -> Vec<(u64, Result<NodeId, String>)> {
         let leader = |(node, standing): (NodeId, Option<Standing>)| {
-            let Standing { leader, term } = standing?;
+            let Standing { leader, term, .. } = standing?;
             let leader = match leader {
                 Leader::Itself => Ok(node),
                 Leader::Named(name) => called(&self.members, &name).map(|it| it.id.clone()).ok_or(name),

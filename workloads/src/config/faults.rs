@@ -199,7 +199,7 @@ fn standard_set(
             Some(format!("the file of system {} has no [leader]", system.name))
         }
         name if specs_named(name).is_none() => None,
-        name if name.starts_with("partition") && nodes < PARTED => {
+        name if (name.starts_with("partition") || name == "storm") && nodes < PARTED => {
             Some(format!("needs {PARTED} nodes, and the cluster has {nodes}"))
         }
         // A static build of `workloads` comes with a static kvnode. The next arm checks the programs of other systems.
@@ -317,6 +317,7 @@ pub(crate) fn is_excluded(fault: &FaultSpec, excluded: &[FaultSpec]) -> bool {
             FaultKind::Partition { shape, direction },
             FaultKind::Partition { shape: other, .. } | FaultKind::Flap { shape: other, .. },
         ) if *direction == Direction::Both => shape == other,
+        (FaultKind::Storm { with }, FaultKind::Storm { .. }) if with.is_empty() => true,
         _ => excluded.kind == *kind,
     };
     excluded.iter().any(covers)

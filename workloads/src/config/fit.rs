@@ -4,7 +4,7 @@ use anyhow::{Result, bail};
 
 use crate::analysis::consistency::Consistency;
 use crate::system::SystemSpec;
-use crate::workload::{AnyWorkload, Workload};
+use crate::workload::{AnyWorkload, WRITE_ONCE, Workload};
 
 /// The workload to run: the given one, unless it is the default and cannot test this system or consistency model.
 pub(super) fn fitting_workload(
@@ -19,7 +19,7 @@ pub(super) fn fitting_workload(
     if let Some(name) = system
         .workloads
         .keys()
-        .find(|name| *name != "scan" && Workload::named(name).is_some())
+        .find(|name| !["scan", WRITE_ONCE.name].contains(&name.as_str()) && Workload::named(name).is_some())
     {
         bail!(
             "[workload.{name}] of system {} has the name of a built-in workload: rename it",
@@ -79,6 +79,13 @@ pub(super) fn fitting_workload(
         );
     }
     Ok(workload)
+}
+
+/// Whether a storm should use `write-once` in place of the `usual` workload, whose writes would hide earlier losses.
+pub(crate) fn prefers_write_once(usual: &Workload, consistency: Option<&str>, system: &SystemSpec) -> bool {
+    usual.model == WRITE_ONCE.model
+        && Consistency::named(consistency).is_ok_and(|it| it == Consistency::Linearizable)
+        && missing_operation(&WRITE_ONCE, system).is_none()
 }
 
 /// Why `system` cannot run `workload`, if it cannot.

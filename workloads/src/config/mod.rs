@@ -11,6 +11,7 @@ mod options;
 mod placement;
 mod released;
 pub(crate) mod schedule;
+pub(crate) mod storm;
 #[cfg(test)]
 mod tests;
 pub(crate) mod triggers;
@@ -41,7 +42,7 @@ pub(crate) use faults::{
     LeftOut, is_excluded, is_fault_of, is_in_scope, killed, of_a_dependency, promises_recovery,
     simulates_disk,
 };
-pub(crate) use fit::unsupported_by;
+pub(crate) use fit::{prefers_write_once, unsupported_by};
 pub(crate) use jobs::{JobOptions, Privilege, require_lab};
 pub use options::RunOptions;
 pub use placement::Placement;

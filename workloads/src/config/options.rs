@@ -7,13 +7,17 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, FromArgMatches};
 use nemesis::Span;
 use nemesis::fault::FilePattern;
+use nemesis::plan::specs_named;
 
 use super::args::{CHECKING, FAULTS, LOAD, RunArgs, duration, workload};
+use super::fit::prefers_write_once;
 use super::jobs::JobOptions;
 use super::placement::Placement;
+use super::storm;
 use crate::finding::KnownBug;
 use crate::simulation::{Branch, Simulation};
 use crate::system::{DurationRange, SystemSpec};
+use crate::workload::WRITE_ONCE;
 
 const SIMULATION: &str = "Simulation";
 
@@ -138,6 +142,22 @@ impl RunOptions {
             .concurrency
             .filter(|_| picks_concurrency)
             .unwrap_or(args.concurrency);
+        let is_storm = |name: &String| {
+            !system.deployment.faults.contains_key(name)
+                && specs_named(name).is_some_and(|faults| storm::parts(&faults[0]).is_some())
+        };
+        if !args.nemesis.is_empty() && args.nemesis.iter().all(is_storm) {
+            let consistency = self.consistency.as_ref().or(system.defaults.consistency.as_ref());
+            if picks_workload && prefers_write_once(args.workload, consistency.map(String::as_str), system) {
+                args.workload = &WRITE_ONCE;
+            }
+            if picks_rate {
+                args.rate = args.rate.min(storm::RATE);
+            }
+            if picks_concurrency && usual.concurrency.is_none() && system.client.is_none() {
+                args.concurrency = storm::CLIENTS;
+            }
+        }
         Ok(args)
     }
 

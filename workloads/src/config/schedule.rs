@@ -98,7 +98,30 @@ impl Schedule {
             turn.owed = true;
         }
         schedule.outlast_timeouts(config, if extends { config.longest_load() } else { load });
+        schedule.lengthen_storms(config, load);
         Ok(schedule)
+    }
+
+    /// Gives each storm one long turn. The storms share the `load`, or a third of it if the run has other faults too.
+    fn lengthen_storms(&mut self, config: &Settings, load: Duration) {
+        let is_storm = |fault: &&FaultSpec| matches!(fault.kind, FaultKind::Storm { .. });
+        let mut storms = Vec::from_iter(config.families.iter().flatten().filter(is_storm));
+        let shares = storms.len()
+            * if storms.len() == config.families.len() {
+                1
+            } else {
+                3
+            };
+        let time = load.saturating_sub(self.first + self.calm);
+        self.turns.retain_mut(|turn| {
+            let Some(place) = storms.iter().position(|storm| **storm == turn.fault) else {
+                return !is_storm(&&turn.fault);
+            };
+            storms.remove(place);
+            let lasting = Duration::from_millis(time.as_millis() as u64 / shares as u64);
+            (turn.lasting, turn.period) = (lasting, lasting + turn.period.saturating_sub(turn.lasting));
+            true
+        });
     }
 
     /// Makes the last required turn of each kind of pause and outage outlast `longest_timeout`, as far as the `load` and

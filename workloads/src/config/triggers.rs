@@ -1,7 +1,7 @@
 //! Checks, before a cluster starts, that it can observe the events that a run's faults wait for.
 
 use anyhow::{Result, bail};
-use nemesis::fault::Event;
+use nemesis::fault::{Event, StormPart};
 use nemesis::lab::Net;
 use nemesis::{FaultKind, FaultSpec, NodeId};
 use regex_lite::Regex;
@@ -34,7 +34,16 @@ pub(super) fn check(config: &Settings) -> Result<()> {
 /// Why the run's cluster cannot observe the event that `fault` waits for, or cannot hold fsyncs for it.
 pub(crate) fn unsupported(config: &Settings, fault: &FaultSpec) -> Option<String> {
     let in_lab = config.cluster == ClusterKind::Lab && !config.placement.is_own();
-    if holds_fsyncs(fault)
+    let storm = super::storm::parts(fault);
+    if storm.is_some() && config.nodes < 3 {
+        return Some(format!(
+            "a storm needs 3 nodes, and the cluster has {}; use --nodes",
+            config.nodes
+        ));
+    } else if storm.is_some() && fault.trigger.is_some() {
+        return Some("a storm cannot wait for an event; remove `when`".to_owned());
+    }
+    if (holds_fsyncs(fault) || storm.is_some_and(|parts| parts.contains(&StormPart::KillAtSave)))
         && let Some(why) = no_disk(config, in_lab)
     {
         return Some(why);

@@ -237,6 +237,7 @@ impl Settings {
             check_limit: args.check_limit,
             store: args.store.clone(),
         };
+        config.mix_storms(&spec)?;
         config.adapt_to_exercise()?;
         config.bursts = config.largest_burst(options);
         config.own = OwnWorkload::examine(config.workload, &config.system, config.seed)?;

@@ -10,6 +10,7 @@ pub(crate) enum IncidentKind {
     RevisionDecreased,
     RevisionReused,
     StateDiffers,
+    TwoLeaders,
 }
 
 impl IncidentKind {
@@ -24,6 +25,7 @@ impl IncidentKind {
             Self::RevisionDecreased => "revision-decreased",
             Self::RevisionReused => "revision-reused",
             Self::StateDiffers => "state-differs",
+            Self::TwoLeaders => "two-leaders",
         }
     }
 }

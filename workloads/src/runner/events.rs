@@ -21,6 +21,7 @@ use super::rereads::Returned;
 use super::sides::returning;
 use crate::client::Client;
 use crate::cluster::{Cluster, LeaderProber, Member};
+use crate::config::storm;
 use crate::record::recorder::Recorder;
 use crate::system::{Deployment, System, SystemSpec};
 
@@ -37,6 +38,14 @@ const QUOTED: usize = 200;
 pub(super) fn check_plan(plan: &FaultPlan, nemesis: &Nemesis, deployment: &Deployment) -> Result<()> {
     let (mut plain, nodes) = (plan.clone(), nemesis.nodes());
     for (number, step) in (1..).zip(&mut plain.steps) {
+        if storm::parts(&step.fault).is_some() {
+            let mut faults = storm::components(&step.fault);
+            faults.sort_by_key(|fault| nemesis.can(fault.kind.needs()).is_ok());
+            // Check the storm through one of its faults: one that the cluster lacks, if there is any.
+            step.fault = faults.into_iter().next().with_context(|| {
+                format!("step {number} of the plan: the storm has no fault; add `partition` to `with`")
+            })?;
+        }
         let Some(trigger) = &step.fault.trigger else {
             continue;
         };

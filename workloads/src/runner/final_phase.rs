@@ -82,7 +82,10 @@ impl Run<'_> {
         let is_drained =
             self.config.workload.built_in() == Some(&BROKER) && !hopeless && drain(workers).await?;
         // These workloads use so many keys that reading each through every node can take longer than the load.
-        let stretch = match matches!(self.config.workload.name(), "create" | "watch-delete") {
+        let stretch = match matches!(
+            self.config.workload.name(),
+            "create" | "watch-delete" | "write-once"
+        ) {
             true => node_count as u32,
             false => 1,
         };

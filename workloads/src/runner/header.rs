@@ -10,6 +10,7 @@ use crate::analysis::{
     DEPENDENCIES, FEWEST_OPERATIONS, FINAL, LOAD, Minimum, OPERATORS, OWN_NODES, Plan, consistency,
     revision_order,
 };
+use crate::config::storm;
 use crate::record::notation;
 use crate::system::{Clients, Revisions};
 use crate::workload::AnyWorkload;
@@ -171,7 +172,12 @@ impl Run<'_> {
             f: f.to_owned(),
             ok,
         });
-        let mut faults: Vec<String> = self.schedule.owed().map(nemesis::FaultSpec::label).collect();
+        // Only the first part of a storm is sure to have its turn.
+        let owed = self
+            .schedule
+            .owed()
+            .filter_map(|fault| storm::components(fault).into_iter().next());
+        let mut faults: Vec<String> = owed.map(|fault| fault.label()).collect();
         faults.sort();
         faults.dedup();
         Plan {

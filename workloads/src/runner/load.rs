@@ -53,6 +53,9 @@ impl Run<'_> {
             threads: client_threads(None),
             follows_leader: self.config.system.sends_on(),
             moves_sessions: Consistency::has_sessions(self.config.consistency.as_deref()),
+            follows_storms: self.config.workload.model() == "kv"
+                && Consistency::named(self.config.consistency.as_deref())
+                    .is_ok_and(|it| it == Consistency::Linearizable),
             backoff: Arc::default(),
             first_process: 0,
             signals: signals.clone(),
@@ -66,11 +69,7 @@ impl Run<'_> {
         recording: &Recording,
     ) -> Option<tokio::task::JoinHandle<()>> {
         let prober = self.cluster.leader_prober(&self.config.system, client)?;
-        Some(leader_probe::watch(
-            prober,
-            recording.recorder.clone(),
-            recording.observer.clone(),
-        ))
+        Some(leader_probe::watch(prober, self.config, recording))
     }
 
     pub(super) fn fault_driver(

@@ -48,6 +48,7 @@ mod sides;
 pub(crate) mod signals;
 mod simulated;
 mod steering;
+mod storm;
 mod suspicion;
 mod takeover;
 mod timer;

@@ -22,6 +22,8 @@ pub(super) struct NamedFaults<'a> {
     /// The planned families that have had no effect. The analysis reports those by itself.
     unseen: BTreeSet<String>,
     versions: BTreeMap<NodeId, usize>,
+    /// The reasons for which storms were incomplete.
+    shortfalls: Vec<String>,
 }
 
 impl<'a> NamedFaults<'a> {
@@ -40,6 +42,7 @@ impl<'a> NamedFaults<'a> {
             config,
             names,
             done: Vec::new(),
+            shortfalls: Vec::new(),
             unseen: schedule.owed().map(FaultSpec::label).collect(),
             versions: (1..=config.nodes)
                 .map(|number| (NodeId::numbered(number), 0))
@@ -75,6 +78,12 @@ impl<'a> NamedFaults<'a> {
         if applied.bit || applied.idle && (is_planned || changes_version(&turn.fault)) {
             self.done.push((turn.fault.clone(), at + needs.min(turn.lasting)));
         }
+    }
+
+    /// Notes that a storm has ended, with the reason if it was incomplete.
+    pub(super) fn stormed(&mut self, storm: &FaultSpec, shortfall: Option<String>) {
+        self.done.push((storm.clone(), Duration::ZERO));
+        self.shortfalls.extend(shortfall);
     }
 
     /// How often `fault` must take effect. An upgrade or a downgrade needs all its steps.
@@ -123,7 +132,11 @@ impl<'a> NamedFaults<'a> {
                 (!is_reported).then(|| format!("`{name}` was requested, but never completed. {advice}"))
             }
         };
-        self.names.iter().filter_map(sentence).collect()
+        self.names
+            .iter()
+            .filter_map(sentence)
+            .chain(self.shortfalls.clone())
+            .collect()
     }
 
     /// The program that each node runs.

@@ -12,6 +12,7 @@ use tokio::sync::watch;
 
 use super::relapses::Relapses;
 use super::sides::Nodes;
+use super::storm::traffic::Traffic;
 use crate::analysis::{COMPOSITE, Evidence, Function, Reply, Request, error_kind, is_mutation, tracked_key};
 use crate::client::{Leader, Standing};
 use crate::generator::Invocation;
@@ -24,6 +25,8 @@ const SLOW: Duration = Duration::from_millis(500);
 #[derive(Debug, Default)]
 pub(super) struct Observer {
     state: Mutex<State>,
+    /// Set while a storm is in progress.
+    pub(super) storm: Mutex<Option<Traffic>>,
     evidence: Mutex<Evidence<'static>>,
     /// The names of the keys on which a built-in function has failed, by their hashes in the evidence.
     failed_keys: Mutex<BTreeMap<u64, String>>,
@@ -107,6 +110,7 @@ impl Observer {
     pub(super) fn new(stop: Option<watch::Sender<bool>>) -> Self {
         Self {
             state: Mutex::default(),
+            storm: Mutex::default(),
             evidence: Mutex::default(),
             failed_keys: Mutex::default(),
             retries: Mutex::default(),

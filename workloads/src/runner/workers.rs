@@ -22,7 +22,7 @@ use super::progress::Tally;
 use super::scheduling;
 use super::signals::Signals;
 use super::timer::AlarmClock;
-use crate::analysis::Reply;
+use crate::analysis::{Reply, is_mutation};
 use crate::client::{Client, Router};
 use crate::generator::{Context, Generator, Invocation, Next};
 use crate::record::recorder::Recorder;
@@ -65,6 +65,8 @@ pub(super) struct Workers {
     pub(super) follows_leader: bool,
     /// Whether every second worker switches nodes after each operation, which is needed to test session guarantees.
     pub(super) moves_sessions: bool,
+    /// Whether a storm may send any request to any node. It may not if the workload or its check depends on sessions.
+    pub(super) follows_storms: bool,
     /// Follows keys to their nodes, if the system has redirects.
     pub(super) router: Option<Arc<Router>>,
     /// Paces the search for the leader.
@@ -187,7 +189,6 @@ impl Workers {
             let is_sharded = self.router.as_ref().is_some_and(|router| router.is_sharded());
             let follows_leader = self.follows_leader && !is_sharded;
             let node = if follows_leader && !stays { leader } else { turn } % self.nodes.len();
-            let (name, _) = &self.nodes[node];
             let context = Context {
                 now: self.recorder.now(),
                 worker,
@@ -214,6 +215,17 @@ impl Workers {
             if at > context.now && !self.sleep_until(clock, at, &mut stop).await {
                 break;
             }
+            let is_write = is_mutation(invocation.f, &invocation.value);
+            let routed = match self.route_in_storm(is_write, is_sharded) {
+                // A read that is due at once may be one that the run has added, and whose outcome it awaits.
+                Some(None) if is_write || at > context.now => {
+                    tokio::task::yield_now().await;
+                    continue;
+                }
+                routed => routed.flatten(),
+            };
+            let node = routed.unwrap_or(node);
+            let (name, _) = &self.nodes[node];
             scheduling::invokes();
             turn += step;
             let invoked = self
@@ -226,7 +238,8 @@ impl Workers {
                     .own_invoked(worker, node, &invocation, writes, invoked),
             }
             let is_unseen = is_sharded && worker < self.nodes.len() && invoked.0 > seen.0 + UNSEEN_NS;
-            let router = self.router.as_deref().filter(|_| !is_unseen);
+            // The router would take the many leaders of a storm for shards.
+            let router = self.router.as_deref().filter(|_| !is_unseen && routed.is_none());
             let (outcome, answered) = tokio::select! {
                 biased;
                 said = self.perform(router, node, &invocation) => said,
@@ -261,12 +274,20 @@ impl Workers {
                 ..context
             };
             generator.lock().update(context, &invocation, &outcome);
+            if let (Some(node), Some(traffic)) = (routed, &mut *self.observer.storm.lock()) {
+                traffic.completed(
+                    node,
+                    is_write,
+                    matches!(outcome, Outcome::Ok { .. } | Outcome::Mismatch { .. }),
+                );
+            }
             let (Outcome::Fail { error } | Outcome::Info { error }) = &outcome else {
                 if self.follows_leader {
                     self.backoff.succeeded(completed);
                 }
                 continue;
             };
+            let follows_leader = follows_leader && routed.is_none();
             let is_redirected = follows_leader && is_elsewhere(error);
             let is_silent = ErrorCode::of(error).is_none() && !is_reply(error);
             let moves = !stays && (is_redirected || follows_leader && is_silent);
@@ -294,6 +315,13 @@ impl Workers {
         self.client.end_pauses();
         // Ids are spaced by this phase's stride. The next phase may have more workers, so it starts above all of them.
         (process / stride + 1) * stride
+    }
+
+    /// The storm's choice of a node for a request, which may be none. Returns `None` if the worker chooses as usual.
+    fn route_in_storm(&self, is_write: bool, is_sharded: bool) -> Option<Option<usize>> {
+        let mut storm = self.observer.storm.lock();
+        let traffic = storm.as_mut().filter(|_| self.follows_storms && !is_sharded)?;
+        Some(traffic.route(is_write, &self.observer.leaders()))
     }
 
     /// Performs one operation, which may take several requests, and retries on other nodes if it is repeatable.

@@ -18,7 +18,7 @@ const SINGLE_KEY: [&str; 8] = [
     "set",
 ];
 /// The built-in workloads whose script decides how often a key is used.
-const SCRIPTED: [&str; 8] = [
+const SCRIPTED: [&str; 9] = [
     "bank",
     "long-fork",
     "monotonic",
@@ -27,6 +27,7 @@ const SCRIPTED: [&str; 8] = [
     "watch-delete",
     "broker",
     "unique-ids",
+    "write-once",
 ];
 /// The number of lasting keys: one of each kind in `mix`.
 const LASTING: usize = 4;

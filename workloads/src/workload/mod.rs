@@ -38,6 +38,7 @@ pub(crate) mod transactions;
 mod unique_ids;
 mod watch;
 mod watch_delete;
+mod write_once;
 
 use std::fmt;
 
@@ -50,6 +51,7 @@ pub(crate) use scan::scan_request;
 pub use shape::reserve::{Reserved, reserve};
 pub use shape::timing::{Phase, Timing};
 pub use shape::weigh::{Weighed, weigh};
+pub(crate) use write_once::WRITE_ONCE;
 
 use optimistic::Means;
 
@@ -95,6 +97,7 @@ static ALL: &[&Workload] = &[
     &log::LOG,
     &unique_ids::UNIQUE_IDS,
     &scan::SCAN,
+    &WRITE_ONCE,
 ];
 
 /// The 16 workloads of the first release, the default first. [`Workload::named`] also finds the later ones.

@@ -11,11 +11,13 @@ use std::time::Instant;
 pub use super::disk::CallKind;
 use super::disk::Disk;
 pub use super::disk::caller::calling_thread;
+pub use super::disk::gate::{Call as GatedCall, CallStep, Catcher};
 use super::error_hook::ErrorHook;
 pub use super::error_hook::PendingCall;
 pub use super::exchanges::{ExchangeTrap, OnExchange};
 pub use super::replies::Replies;
 use super::{Lab, Launch, Network, NodeExtras};
+use crate::backend::DiskTrap;
 use crate::disk::internal::AtomicWrite;
 use crate::fault::FilePattern;
 use crate::fault::node::NodeId;
@@ -98,6 +100,21 @@ pub fn set_link_latency(lab: &Lab, micros: u64) {
     if let Network::Switch { switch, .. } = &lab.inner.network {
         switch.board().latency_us.store(micros, Ordering::Relaxed);
     }
+}
+
+/// Sets whether the TCP packets that a cut stops arrive when it ends. Requires the switch.
+pub fn hold_cut_packets(lab: &Lab, holds: bool) {
+    if let Network::Switch { switch, .. } = &lab.inner.network {
+        switch.board().holds_cut_packets.store(holds, Ordering::Relaxed);
+    }
+}
+
+/// Shows a node's fsyncs, renames, truncations and deletions to `catches`. A call for which it returns true waits until
+/// the trap is dropped. Returns `None` if the node has no simulated disk.
+pub fn trap_calls(lab: &Lab, node: &NodeId, catches: Catcher) -> Option<DiskTrap> {
+    lab.machine(node)
+        .ok()?
+        .with_disk(|disk| disk.catch_calls(catches))
 }
 
 /// Runs `hook` before each call takes effect on a disk, except for the write-back of memory maps. That disk serves

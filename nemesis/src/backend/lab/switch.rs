@@ -1,7 +1,7 @@
 //! User-space packet switch that applies link faults between the lab's nodes.
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BTreeMap, BinaryHeap};
 use std::fs::File;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{Read, Write};
@@ -38,6 +38,8 @@ const REORDER_DELAY: Delay = Delay {
 /// With a usual latency, one packet in this many is slower by [`SLOW_FACTOR`].
 const SLOW_ONE_IN: u64 = 20;
 const SLOW_FACTOR: u64 = 10;
+/// The most packets that one cut link holds. It drops any others.
+const MOST_HELD: usize = 400;
 
 /// A switch port: a device that transfers one IPv4 packet per read or write, and the last byte of the address
 /// behind it.
@@ -151,6 +153,8 @@ struct Works {
     version: u64,
     late: BinaryHeap<Reverse<Late>>,
     paths: Vec<Path>,
+    /// The packets that wait for the end of a cut, by sender and receiver.
+    held: BTreeMap<(usize, usize), Vec<Vec<u8>>>,
     number: u64,
     rng: ChaCha8Rng,
 }
@@ -173,6 +177,7 @@ impl Works {
             replies: Arc::default(),
             version,
             late: BinaryHeap::new(),
+            held: BTreeMap::new(),
             number: 0,
             rng: ChaCha8Rng::seed_from_u64(seed),
         }
@@ -191,6 +196,7 @@ impl Works {
         while !stop.load(Ordering::Acquire) {
             if board.version() != self.version {
                 (self.version, self.rules) = board.current();
+                self.release_held();
                 board.obey(self.version);
             }
             let now = Instant::now();
@@ -272,7 +278,7 @@ impl Works {
         let board = Arc::clone(&self.board);
         let count = board.count(from, to);
         if link.cut {
-            return Count::add(&count.cut);
+            return self.stop_at_cut(from, to, packet);
         }
         if self.happens(link.loss.get()) {
             return Count::add(&count.lost);
@@ -301,6 +307,30 @@ impl Works {
                     };
                     self.late.push(Reverse(late));
                 }
+            }
+        }
+    }
+
+    /// Drops or holds a packet on a cut link. TCP backs off after a drop, so its connection may stay silent long after
+    /// the cut. A packet that was held wakes the connection as soon as the cut ends.
+    fn stop_at_cut(&mut self, from: usize, to: usize, packet: &[u8]) {
+        Count::add(&self.board.count(from, to).cut);
+        let held = self.held.entry((from, to)).or_default();
+        if self.board.holds_cut_packets.load(Ordering::Relaxed)
+            && i32::from(packet[9]) == nix::libc::IPPROTO_TCP
+            && held.len() < MOST_HELD
+        {
+            held.push(packet.to_vec());
+        }
+    }
+
+    /// Sends on the held packets of the links that are no longer cut.
+    fn release_held(&mut self) {
+        let rules = Arc::clone(&self.rules);
+        let is_open = |(from, to): &(usize, usize)| rules.link(*from, *to).is_some_and(|link| !link.cut);
+        for ((from, to), packets) in Vec::from_iter(self.held.extract_if(.., |link, _| is_open(link))) {
+            for mut packet in packets {
+                self.forward(from, to, &mut packet);
             }
         }
     }
@@ -343,7 +373,7 @@ impl Works {
             let Reverse(late) = self.late.pop()?;
             // A cut also drops the packets in flight.
             if self.rules.link(late.from, late.to).is_some_and(|link| link.cut) {
-                Count::add(&self.board.count(late.from, late.to).cut);
+                self.stop_at_cut(late.from, late.to, &late.packet);
             } else {
                 self.write(late.from, late.to, &late.packet);
             }

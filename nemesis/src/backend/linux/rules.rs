@@ -1,7 +1,7 @@
 //! Link rules and packet counters, shared by the lab's switch and the prober.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use nix::sys::eventfd::{EfdFlags, EventFd};
@@ -76,6 +76,8 @@ pub(crate) struct Board {
     pub(crate) wake: EventFd,
     /// The usual latency of TCP between nodes, in microseconds.
     pub(crate) latency_us: AtomicU64,
+    /// Whether the TCP packets that a cut stops arrive when it ends.
+    pub(crate) holds_cut_packets: AtomicBool,
 }
 
 /// How long the switch may take to apply new rules before it is presumed dead.
@@ -94,6 +96,7 @@ impl Board {
                 .collect(),
             ports,
             latency_us: AtomicU64::new(0),
+            holds_cut_packets: AtomicBool::new(false),
             wake: EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?,
         })
     }

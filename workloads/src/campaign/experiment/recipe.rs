@@ -8,6 +8,7 @@ use nemesis::plan::{FaultPlan, FaultStep};
 use nemesis::{FaultKind, FaultSpec, Span, Target};
 use serde::{Deserialize, Serialize};
 
+use crate::config::storm;
 use crate::finding::{fault_kind, weaker};
 use crate::system::vary::{Params, assignments};
 
@@ -70,7 +71,14 @@ impl Recipe {
     }
 
     pub(crate) fn kinds(&self) -> BTreeSet<String> {
-        self.plan.steps.iter().map(kind_of).collect()
+        let faults = self
+            .plan
+            .steps
+            .iter()
+            .flat_map(|step| storm::components(&step.fault));
+        faults
+            .map(|fault| fault_kind(&fault.label()).to_owned())
+            .collect()
     }
 
     /// The distinct faults, in order.
@@ -121,10 +129,16 @@ impl Recipe {
         part.lasting(Duration::from_secs_f64(length.as_secs_f64().ceil()).min(longest))
     }
 
-    /// The recipe with a load of this length, and the faults that fit into it.
+    /// The recipe with a load of this length, and the faults that fit into it. A storm is shortened to fit.
     pub(crate) fn lasting(&self, length: Duration) -> Self {
         let length = whole_millis(length.max(SHORTEST));
-        let mut recipe = self.keeping(|_, step| step.at.0 + step.lasting.0 <= length);
+        let mut recipe = self.clone();
+        recipe.plan.steps.retain_mut(|step| {
+            if storm::parts(&step.fault).is_some() && step.at.0 < length {
+                step.lasting.0 = step.lasting.0.min(length - step.at.0);
+            }
+            step.at.0 + step.lasting.0 <= length
+        });
         recipe.plan.length = Span(length);
         recipe
     }
@@ -165,7 +179,20 @@ impl Recipe {
     }
 
     pub(crate) fn only(&self, kind: &str) -> Self {
-        self.keeping(|_, step| kind_of(step) == kind)
+        self.keeping_kinds(|other| other == kind)
+    }
+
+    /// The recipe with only some kinds of fault. A storm loses its parts of the other kinds.
+    fn keeping_kinds(&self, keep: impl Fn(&str) -> bool) -> Self {
+        let mut recipe = self.clone();
+        recipe.plan.steps.retain_mut(|step| {
+            let FaultKind::Storm { with } = &mut step.fault.kind else {
+                return keep(&kind_of(step));
+            };
+            with.retain(|part| storm::faults_of(*part).iter().all(|it| keep(it.kind.family())));
+            !storm::components(&step.fault).is_empty()
+        });
+        recipe
     }
 
     pub(crate) fn without_faults(&self, length: Duration) -> Self {
@@ -228,7 +255,7 @@ impl Recipe {
             recipe
         };
         let changed = match change {
-            Change::Without(kind) => self.keeping(|_, step| kind_of(step) != *kind),
+            Change::Without(kind) => self.keeping_kinds(|other| other != kind),
             Change::Weaker(kind) => edit(kind, &weaken),
             Change::OneTarget(kind) => edit(kind, &|step| {
                 if let (2.., Some(target @ (Target::All | Target::Majority))) =

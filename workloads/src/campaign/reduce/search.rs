@@ -11,6 +11,7 @@ use anyhow::Result;
 
 use super::ledger::{LONG_CALM, Ledger};
 use crate::campaign::experiment::{Change, Recipe, Runner};
+use crate::config::storm;
 use crate::finding::fault_kind;
 use crate::verdict::absence::Rate;
 
@@ -86,7 +87,8 @@ impl Search<'_> {
     /// as those that passed have taken as long as it does.
     fn open(&mut self) -> Result<()> {
         let original = self.best();
-        let Some(last) = original.plan.steps.last() else {
+        let last = original.plan.steps.last();
+        let Some(last) = last.and_then(|step| storm::components(&step.fault).into_iter().next()) else {
             return Ok(());
         };
         let mut spent = Duration::ZERO;
@@ -99,7 +101,7 @@ impl Search<'_> {
                 return Ok(());
             }
         }
-        if !self.adopt_any(vec![original.only(fault_kind(&last.fault.label()))], 1)? {
+        if !self.adopt_any(vec![original.only(fault_kind(&last.label()))], 1)? {
             self.sample(&original, |rate| rate.runs == 0)?;
         }
         Ok(())

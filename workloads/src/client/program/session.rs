@@ -122,7 +122,12 @@ impl Session {
             _ => Leader::Another,
         };
         let term = response.get("term").and_then(Json::as_u64);
-        Some(Standing { leader, term })
+        let response = Json::Object(response).to_string();
+        Some(Standing {
+            leader,
+            term,
+            response,
+        })
     }
 }
 

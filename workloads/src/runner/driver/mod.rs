@@ -5,6 +5,7 @@
 mod actions;
 mod background;
 mod recovery;
+mod storm;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -368,6 +369,13 @@ impl<'a> Driver<'a> {
         if actions::runs_in_background(&turn.fault) {
             return self.start_action(turn).await;
         }
+        if let Some(parts) = crate::config::storm::parts(&turn.fault) {
+            self.storm(&turn, parts).await;
+            if self.is_calm() {
+                self.recover(ready()).await;
+            }
+            return;
+        }
         let now = self.now();
         let suspect = (self.waiting.is_empty())
             .then(|| self.pacing.next_suspect(&turn.fault, now))
@@ -531,14 +539,18 @@ impl<'a> Driver<'a> {
         let now = self.now();
         let ended = self.pacing.end(place, now);
         self.record_end(&ended);
-        let (nemesis, id) = (self.run.nemesis.clone(), ended.id);
-        let undone = tokio::task::spawn_blocking(move || nemesis.lock().undo(id)).await;
-        if let Err(error) = undone.expect("the nemesis does not panic") {
-            tracing::warn!(%error, "cannot undo a fault; the final heal will try again");
-        }
+        self.undo(ended.id).await;
         self.run.events.ended(&ended.effect);
         if let Some(step) = ended.step {
             self.report_delay("undoing", &self.executed[step].fault, now);
+        }
+    }
+
+    async fn undo(&self, id: nemesis::FaultId) {
+        let nemesis = self.run.nemesis.clone();
+        let undone = tokio::task::spawn_blocking(move || nemesis.lock().undo(id)).await;
+        if let Err(error) = undone.expect("the nemesis does not panic") {
+            tracing::warn!(%error, "cannot undo a fault; the final heal will try again");
         }
     }
 

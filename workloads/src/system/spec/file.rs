@@ -214,6 +214,8 @@ pub(in crate::system) struct RawSystem {
     retention: bool,
     #[serde(default)]
     parallel_runs: bool,
+    #[serde(default)]
+    exclusive_terms: bool,
     scans: Option<ScanPromise>,
     snapshot_log: Option<String>,
     #[serde(default)]
@@ -317,6 +319,7 @@ impl From<RawSystem> for SystemSpec {
             revisions: raw.revisions,
             retention: raw.retention,
             allows_parallel_runs: raw.parallel_runs,
+            has_exclusive_terms: raw.exclusive_terms,
             scans: raw.scans,
             snapshot_log: raw.snapshot_log,
             is_piped: false,

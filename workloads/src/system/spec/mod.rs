@@ -63,6 +63,8 @@ pub(crate) struct SystemSpec {
     pub(crate) retention: bool,
     /// Whether several clusters of this system can run in the lab at once, because they share no file and no server.
     pub(crate) allows_parallel_runs: bool,
+    /// Whether at most one node may lead in each term.
+    pub(crate) has_exclusive_terms: bool,
     /// What scans promise. Without it, an operation `scan` belongs to a workload of the user.
     pub(crate) scans: Option<ScanPromise>,
     /// A part of the line that a node logs when it receives a snapshot.
@@ -262,6 +264,7 @@ impl SystemSpec {
             revisions: Revisions::default(),
             retention: false,
             allows_parallel_runs: false,
+            has_exclusive_terms: false,
             scans: None,
             snapshot_log: None,
             is_piped: false,

@@ -564,14 +564,19 @@ impl Fs {
             }
             empty(perform(&shared), reply);
         };
-        // The call must not fail just because no thread can be spawned. So the job goes through a channel: if the
-        // thread did not start, `send` returns the job and it runs here.
-        let (jobs, job) = std::sync::mpsc::channel::<Box<dyn FnOnce() + Send>>();
-        let waiter = std::thread::Builder::new().name("lab-disk-call".into());
-        drop(waiter.spawn(move || job.into_iter().for_each(|serve| serve())));
-        if let Err(unsent) = jobs.send(Box::new(serve)) {
-            (unsent.0)();
-        }
+        on_own_thread(serve);
+    }
+}
+
+/// Serves a call that may wait, so that the disk can serve others meanwhile.
+fn on_own_thread(serve: impl FnOnce() + Send + 'static) {
+    // The call must not fail just because no thread can be spawned. So the job goes through a channel: if the
+    // thread did not start, `send` returns the job and it runs here.
+    let (jobs, job) = std::sync::mpsc::channel::<Box<dyn FnOnce() + Send>>();
+    let waiter = std::thread::Builder::new().name("lab-disk-call".into());
+    drop(waiter.spawn(move || job.into_iter().for_each(|serve| serve())));
+    if let Err(unsent) = jobs.send(Box::new(serve)) {
+        (unsent.0)();
     }
 }
 
@@ -587,6 +592,13 @@ struct SetAttr {
 fn empty(done: Result<(), Errno>, reply: ReplyEmpty) {
     match done {
         Ok(()) => reply.ok(),
+        Err(error) => reply.error(errno(error)),
+    }
+}
+
+fn attributes(found: Result<FileAttr, Errno>, reply: ReplyAttr) {
+    match found {
+        Ok(attr) => reply.attr(&NEVER_CACHED, &attr),
         Err(error) => reply.error(errno(error)),
     }
 }
@@ -623,10 +635,7 @@ impl Filesystem for Fs {
     }
 
     fn getattr(&self, _request: &Request, inode: INodeNo, _handle: Option<FileHandle>, reply: ReplyAttr) {
-        match self.0.state.lock().attr(inode.0) {
-            Ok(attr) => reply.attr(&NEVER_CACHED, &attr),
-            Err(error) => reply.error(errno(error)),
-        }
+        attributes(self.0.state.lock().attr(inode.0), reply);
     }
 
     fn setattr(
@@ -648,19 +657,26 @@ impl Filesystem for Fs {
         reply: ReplyAttr,
     ) {
         let _caller = Caller::enter(request.pid());
-        match self.0.state.lock().set(
-            inode.0,
-            &SetAttr {
-                mode,
-                uid,
-                gid,
-                size,
-                modified,
-            },
-        ) {
-            Ok(attr) => reply.attr(&NEVER_CACHED, &attr),
-            Err(error) => reply.error(errno(error)),
+        let wanted = SetAttr {
+            mode,
+            uid,
+            gid,
+            size,
+            modified,
+        };
+        let mut state = self.0.state.lock();
+        let is_shorter = |size: u64| state.attr(inode.0).is_ok_and(|attr| size < attr.size);
+        if !(state.gate.is_active() && size.is_some_and(is_shorter)) {
+            return attributes(state.set(inode.0, &wanted), reply);
         }
+        drop(state);
+        let shared = Arc::clone(&self.0);
+        on_own_thread(move || {
+            let paths = |image: &Image| Vec::from_iter(image.path_of(inode.0));
+            let truncate = || shared.state.lock().set(inode.0, &wanted).map(drop);
+            let done = gate::pass(&shared, Gated::Truncate, paths, truncate);
+            attributes(done.and_then(|()| shared.state.lock().attr(inode.0)), reply);
+        });
     }
 
     fn readlink(&self, _request: &Request, inode: INodeNo, reply: ReplyData) {
@@ -709,7 +725,15 @@ impl Filesystem for Fs {
     fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
         let _caller = Caller::enter(request.pid());
         let entry = entry_in(parent, name);
-        self.after_maps(false, move |shared| shared.state.lock().remove(entry), reply);
+        let name = name.to_owned();
+        let paths =
+            move |image: &Image| Vec::from_iter(image.path_of(parent.0).map(|folder| folder.join(name)));
+        self.gated(
+            Gated::Delete,
+            paths,
+            move |shared| shared.state.lock().remove(entry),
+            reply,
+        );
     }
 
     fn rmdir(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {

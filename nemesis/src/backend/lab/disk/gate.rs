@@ -1,4 +1,4 @@
-//! Blocks a node's fsyncs and renames while fsyncs are held or a trap has caught a call.
+//! Blocks a node's fsyncs, renames, truncations and deletions while fsyncs are held or a trap has caught a call.
 //!
 //! A call that waits here never reports success without having been performed. A process cannot exit or stop while
 //! the disk owes it a reply, so killing or pausing a node also ends the wait, with an [`Interrupt`].
@@ -20,10 +20,49 @@ const LONGEST_CATCH: Duration = Duration::from_secs(5);
 
 /// A kind of call that can be made to wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Call {
+pub enum Call {
+    /// Syncs a file or a directory.
     Fsync,
+    /// Renames a file or a directory.
     Rename,
+    /// Makes a file shorter.
+    Truncate,
+    /// Unlinks a file.
+    Delete,
 }
+
+/// The moment just before or just after the disk performs a call.
+#[derive(Clone, Copy, Debug)]
+pub struct CallStep<'a> {
+    /// The kind of call.
+    pub call: Call,
+    /// Whether the disk has performed it.
+    pub side: Side,
+    /// Its file, or the old and the new name of a rename.
+    pub paths: &'a [PathBuf],
+}
+
+impl std::fmt::Display for CallStep<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (verb, past) = match self.call {
+            Call::Fsync => ("sync", "synced"),
+            Call::Rename => ("rename", "renamed"),
+            Call::Truncate => ("truncate", "truncated"),
+            Call::Delete => ("delete", "deleted"),
+        };
+        let names = match self.paths {
+            [] => "an unlinked file".to_owned(),
+            paths => Vec::from_iter(paths.iter().map(|path| path.display().to_string())).join(" to "),
+        };
+        match self.side {
+            Side::Before => write!(f, "was about to {verb} {names}"),
+            Side::After => write!(f, "{past} {names}"),
+        }
+    }
+}
+
+/// Decides whether a trap catches a call. It runs while the disk is locked.
+pub type Catcher = Box<dyn FnMut(CallStep<'_>) -> bool + Send>;
 
 /// What happens to blocked calls while a signal is delivered to the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,17 +86,14 @@ pub(super) struct Gate {
 
 struct Trap {
     id: u64,
-    trigger: Trigger,
-    /// The number of matching calls so far.
-    count: u32,
-    on_call: Option<OnDiskCall>,
+    catches: Catcher,
     /// The deadline for releasing the call that this trap caught.
     caught_until: Option<Instant>,
 }
 
 impl std::fmt::Debug for Trap {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "trap {}", self.trigger)
+        write!(f, "trap {}", self.id)
     }
 }
 
@@ -77,47 +113,45 @@ impl Gate {
         ends.max().filter(|end| *end > Instant::now())
     }
 
-    /// Counts a call in each matching trap, and fires the traps that have reached their `nth` call.
+    /// Shows a call to each trap.
     fn count(&mut self, call: Call, side: Side, paths: &[PathBuf]) {
         for trap in &mut self.traps {
-            let (files, verb) = match (&trap.trigger.event, call) {
-                (Event::Fsync { side: at, files }, Call::Fsync) if *at == side => (files, "synced"),
-                (Event::Rename { side: at, files }, Call::Rename) if *at == side => (files, "renamed"),
-                _ => continue,
-            };
-            if (files.as_ref()).is_some_and(|files| !paths.iter().any(|path| files.matches(path))) {
-                continue;
+            if (trap.catches)(CallStep { call, side, paths }) {
+                trap.caught_until = Some(Instant::now() + LONGEST_CATCH);
             }
-            trap.count = trap.count.saturating_add(1);
-            let Some(on_call) = trap.on_call.take_if(|_| trap.count >= trap.trigger.nth) else {
-                continue;
-            };
-            let names: Vec<String> = paths.iter().map(|path| path.display().to_string()).collect();
-            let names = if names.is_empty() {
-                "an unlinked file".to_owned()
-            } else {
-                names.join(" to ")
-            };
-            let detail = match (side, call) {
-                (Side::After, _) => format!("{verb} {names}"),
-                (Side::Before, Call::Fsync) => format!("was about to sync {names}"),
-                (Side::Before, Call::Rename) => format!("was about to rename {names}"),
-            };
-            trap.caught_until = on_call(detail).then(|| Instant::now() + LONGEST_CATCH);
         }
     }
 }
 
 /// Sets a trap for the disk call that `trigger` waits for.
 pub(super) fn set_trap(shared: &Arc<Shared>, trigger: &Trigger, on_call: OnDiskCall) -> DiskTrap {
+    let (trigger, mut on_call, mut count) = (trigger.clone(), Some(on_call), 0_u32);
+    let catches = move |step: CallStep<'_>| {
+        let ((Event::Fsync { side, files }, Call::Fsync) | (Event::Rename { side, files }, Call::Rename)) =
+            (&trigger.event, step.call)
+        else {
+            return false;
+        };
+        let has_file = (files.as_ref()).is_none_or(|files| step.paths.iter().any(|path| files.matches(path)));
+        if *side != step.side || !has_file {
+            return false;
+        }
+        count = count.saturating_add(1);
+        on_call
+            .take_if(|_| count >= trigger.nth)
+            .is_some_and(|on_call| on_call(step.to_string()))
+    };
+    catch_calls(shared, Box::new(catches))
+}
+
+/// Sets a trap for the calls that `catches` selects.
+pub(super) fn catch_calls(shared: &Arc<Shared>, catches: Catcher) -> DiskTrap {
     let gate = &mut shared.state.lock().gate;
     gate.traps_set += 1;
     let id = gate.traps_set;
     gate.traps.push(Trap {
         id,
-        trigger: trigger.clone(),
-        count: 0,
-        on_call: Some(on_call),
+        catches,
         caught_until: None,
     });
     let shared = Arc::clone(shared);

@@ -4,7 +4,7 @@
 
 pub(super) mod caller;
 mod fs;
-mod gate;
+pub(super) mod gate;
 mod syscalls;
 #[cfg(test)]
 mod tests;
@@ -401,6 +401,11 @@ impl Disk {
     /// Sets a trap for the call that `trigger` waits for.
     pub(crate) fn set_trap(&self, trigger: &Trigger, on_call: OnDiskCall) -> DiskTrap {
         gate::set_trap(&self.shared, trigger, on_call)
+    }
+
+    /// Sets a trap for the calls that `catches` selects.
+    pub(crate) fn catch_calls(&self, catches: gate::Catcher) -> DiskTrap {
+        gate::catch_calls(&self.shared, catches)
     }
 
     /// Builds up unsynced writes before a torn power failure. Holds one fsync while more writes accumulate,

@@ -1,0 +1,38 @@
+//! The parts that a storm is made of.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// Something that a [storm](super::FaultKind::Storm) does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum StormPart {
+    /// Each round cuts the leader off from a new bare majority.
+    Partition,
+    /// Some cuts drop packets in only one direction.
+    OneWay,
+    /// Some cuts leave a node that reaches both sides.
+    Bridge,
+    /// The TCP packets that a cut stops arrive when it ends. Only the lab's switch can do this.
+    Hold,
+    /// All links have a small delay.
+    Delay,
+    /// Some rounds pause a node outside the majority.
+    Pause,
+    /// Some rounds kill nodes, and start them again at once.
+    Kill,
+    /// Some rounds restart all nodes.
+    KillAll,
+    /// Nodes are killed before and after each kind of rename, truncation and deletion, and must then lead.
+    KillAtSave,
+    /// Some rounds have no partition.
+    Rest,
+}
+
+impl fmt::Display for StormPart {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}

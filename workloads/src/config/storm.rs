@@ -1,0 +1,123 @@
+//! Chooses the parts of a storm, within what the cluster supports and the system promises to withstand.
+
+use anyhow::{Result, bail};
+use nemesis::fault::StormPart;
+use nemesis::lab::Net;
+use nemesis::plan::specs_named;
+use nemesis::{FaultKind, FaultSpec};
+use rand::rngs::ChaCha8Rng;
+use rand::{RngExt, SeedableRng};
+
+use super::Settings;
+use super::faults::{is_in_scope, promises_recovery};
+use crate::cluster::ClusterSpec;
+use crate::system::DriverKind;
+
+/// The highest default rate of a storm. At a higher one, snapshots replace the logs that leaders should repair.
+pub(crate) const RATE: f64 = 300.0;
+/// The default number of clients in a storm. Many of them wait at leaders that are cut off.
+pub(crate) const CLIENTS: u16 = 96;
+/// The number of rounds that a storm should have, however slow the system is.
+pub(crate) const ROUNDS: u32 = 24;
+
+/// Each part, the share of storms that have it, and the names of the faults that it amounts to. A node that restarts in
+/// a bare majority may have the only other copy of a write, so any kill needs a system that survives all kills.
+const PARTS: [(StormPart, f64, &[&str]); 10] = [
+    (
+        StormPart::Partition,
+        1.0,
+        &[
+            "partition-one",
+            "partition-leader",
+            "partition-minority",
+            "partition-majority",
+            "partition-halves",
+        ],
+    ),
+    (StormPart::OneWay, 0.4, &["one-way"]),
+    (StormPart::Bridge, 0.3, &["partition-bridge"]),
+    (StormPart::Hold, 0.7, &[]),
+    (StormPart::Delay, 0.85, &["delay"]),
+    (StormPart::Pause, 0.3, &["pause-one", "pause-leader"]),
+    (StormPart::Kill, 0.6, &["kill"]),
+    (StormPart::KillAll, 0.25, &["kill"]),
+    (StormPart::KillAtSave, 0.0, &["kill"]),
+    (StormPart::Rest, 0.3, &[]),
+];
+
+/// The parts of a fault, if it is a storm.
+pub(crate) fn parts(fault: &FaultSpec) -> Option<&[StormPart]> {
+    match &fault.kind {
+        FaultKind::Storm { with } => Some(with),
+        _ => None,
+    }
+}
+
+/// The faults that a part amounts to. They are all of one family.
+pub(crate) fn faults_of(part: StormPart) -> Vec<FaultSpec> {
+    let names = PARTS.iter().filter(|row| row.0 == part).flat_map(|row| row.2);
+    names.filter_map(|name| specs_named(name)).flatten().collect()
+}
+
+/// One fault for each part of a storm, or else the fault itself. A history records a storm as faults of these families.
+pub(crate) fn components(fault: &FaultSpec) -> Vec<FaultSpec> {
+    let example = |part: &StormPart| faults_of(*part).into_iter().next();
+    parts(fault).map_or_else(
+        || vec![fault.clone()],
+        |parts| parts.iter().filter_map(example).collect(),
+    )
+}
+
+/// The parts that a storm of this run may draw.
+pub(crate) fn allowed(config: &Settings, cluster: &ClusterSpec) -> Vec<StormPart> {
+    let system = &config.system;
+    let is_fair = |fault: &FaultSpec| {
+        is_in_scope(system, fault) && promises_recovery(system, fault) && cluster.cannot(fault).is_none()
+    };
+    let is_supported = |part: &StormPart| match part {
+        StormPart::Hold | StormPart::Delay => {
+            matches!(cluster, ClusterSpec::Lab(net) if *net != Net::Iptables)
+        }
+        // Most nodes written for Maelstrom keep everything in memory.
+        StormPart::Kill | StormPart::KillAll | StormPart::KillAtSave => {
+            system.driver != DriverKind::StdinJson
+        }
+        _ => true,
+    };
+    let all = PARTS.iter().map(|row| row.0).filter(is_supported);
+    all.filter(|part| faults_of(*part).iter().all(is_fair)).collect()
+}
+
+/// Draws the parts of one storm from those that are `allowed`.
+pub(crate) fn mix(allowed: &[StormPart], random: &mut ChaCha8Rng) -> Vec<StormPart> {
+    let drawn = PARTS.iter().filter(|row| random.random_bool(row.1));
+    drawn
+        .map(|row| row.0)
+        .filter(|part| allowed.contains(part))
+        .collect()
+}
+
+impl Settings {
+    /// Draws the parts of each storm that does not list its own.
+    pub(super) fn mix_storms(&mut self, cluster: &ClusterSpec) -> Result<()> {
+        let is_open = |fault: &FaultSpec| parts(fault).is_some_and(<[_]>::is_empty);
+        if !self.families.iter().flatten().any(is_open) {
+            return Ok(());
+        }
+        let with = mix(&allowed(self, cluster), &mut ChaCha8Rng::seed_from_u64(self.seed));
+        if !with.contains(&StormPart::Partition) {
+            bail!(
+                "a storm needs partitions, which [scope] of system {} rules out: choose another fault",
+                self.system.name
+            );
+        }
+        let steps = self.plan.iter_mut().flat_map(|(_, plan)| &mut plan.steps);
+        let faults = steps
+            .map(|step| &mut step.fault)
+            .chain(self.families.iter_mut().flatten());
+        for fault in faults.filter(|fault| is_open(fault)) {
+            fault.kind = FaultKind::Storm { with: with.clone() };
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,319 @@
+//! Carries out a storm. The history gets each of its faults, and the executed plan gets one step for all of them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use nemesis::fault::StormPart;
+use nemesis::lab::internal::{Catcher, hold_cut_packets, trap_calls};
+use nemesis::{FaultId, FaultKind, Span, Target};
+use parking_lot::Mutex;
+
+use super::Driver;
+use crate::analysis::{Isolation, Note};
+use crate::config::schedule::Turn;
+use crate::config::storm::ROUNDS;
+use crate::runner::pacing::whole_millis;
+use crate::runner::storm::rounds::{Progress, Round, Rounds};
+use crate::runner::storm::saves::Saves;
+use crate::runner::storm::traffic::Traffic;
+use crate::simulation::guest;
+
+/// How often a round checks its progress.
+const POLL: Duration = Duration::from_millis(2);
+/// A storm of fewer rounds is incomplete.
+const FEWEST_ROUNDS: u32 = 3;
+/// The shortest time that a round waits for progress.
+const LEAST_TIMEOUT: Duration = Duration::from_secs(1);
+/// The number of reads that [`Progress::Reads`] waits for.
+const READS: u32 = 20;
+/// How long a majority that serves gets to reach an untried step of saving.
+const SAVE_WITHIN: Duration = Duration::from_secs(3);
+
+/// The state of a storm in progress.
+struct Storm {
+    rounds: Rounds,
+    /// The faults of the current round, and the current delay.
+    active: Vec<FaultId>,
+    delay: Option<FaultId>,
+    /// When the current round began.
+    since: Duration,
+    /// How long each round took that made progress, in ascending order.
+    takeovers: Vec<Duration>,
+    /// How many rounds in a row have made none.
+    misses: u32,
+    /// When the load ends at the latest.
+    deadline: Duration,
+    saves: Arc<Mutex<Saves>>,
+    /// How many nodes were killed while they saved.
+    save_kills: u32,
+}
+
+impl Storm {
+    /// How long a round waits for progress. The time grows after each miss, so that even a slow system gets to serve.
+    fn timeout(&self, limit: Duration) -> Duration {
+        let usual = self.takeovers.get(self.takeovers.len() * 3 / 4);
+        usual.map_or(limit, |usual| {
+            (LEAST_TIMEOUT.max(*usual * 3) * (1 << self.misses.min(8))).min(limit)
+        })
+    }
+}
+
+impl Driver<'_> {
+    /// Runs the storm of `turn` to its end. No other fault starts or ends meanwhile.
+    pub(super) async fn storm(&mut self, turn: &Turn, parts: &[StormPart]) {
+        self.await_writes(Duration::ZERO).await;
+        let (config, began, cluster) = (self.run.config, self.now(), &self.pacing.cluster);
+        let mut storm = Storm {
+            rounds: Rounds::new(parts, &cluster.nodes, config.seed ^ self.number.rotate_left(32)),
+            active: Vec::new(),
+            delay: None,
+            since: began.saturating_sub(LEAST_TIMEOUT),
+            takeovers: Vec::new(),
+            misses: 0,
+            deadline: config.longest_load().saturating_sub(self.pacing.schedule.calm),
+            saves: Arc::default(),
+            save_kills: 0,
+        };
+        let traffic = Traffic::new(cluster.clients, config.concurrency, config.system.sends_on());
+        self.set_storm(Some(traffic), parts.contains(&StormPart::Hold));
+        let step = self.add_step(began, &turn.fault, turn.lasting);
+        let kills_at_saves = parts.contains(&StormPart::KillAtSave);
+        let fewest = if self.pacing.is_paced() && !kills_at_saves {
+            ROUNDS
+        } else {
+            FEWEST_ROUNDS
+        };
+        // More rounds do not help a system that has stopped making progress.
+        while !self.is_cut_short(&storm)
+            && (self.now() < began + turn.lasting || storm.rounds.count < fewest && storm.misses < 2)
+        {
+            self.announce_extension(self.now());
+            let leader = self.latest_leader(&storm);
+            let round = storm.rounds.next(leader);
+            if kills_at_saves && storm.rounds.count > 1 {
+                self.kill_at_save(&mut storm, &round).await;
+                continue;
+            }
+            self.play(&mut storm, &round).await;
+            if storm.rounds.count == 1 && leader.is_some() && !round.faults.is_empty() {
+                self.record_first_failover(&storm);
+            }
+        }
+        for id in storm.active.into_iter().chain(storm.delay) {
+            self.undo(id).await;
+        }
+        self.set_storm(None, false);
+        let shortfall = match storm.rounds.count {
+            count @ ..FEWEST_ROUNDS => Some(format!("the storm had only {count} rounds. Increase or omit --time-limit, and check that the system fails over")),
+            _ if kills_at_saves && storm.save_kills == 0 => Some(
+                "no node renamed, truncated or deleted a file during the storm. Make the system take snapshots more often".to_owned(),
+            ),
+            _ => None,
+        };
+        self.named.stormed(&turn.fault, shortfall);
+        self.number += 1;
+        self.executed[step].lasting = Span(whole_millis(self.now() - began));
+        self.pacing.started(turn, self.now().saturating_sub(turn.lasting));
+    }
+
+    fn set_storm(&self, traffic: Option<Traffic>, holds_packets: bool) {
+        *self.run.observer.storm.lock() = traffic;
+        if let Some(lab) = self.run.cluster.lab() {
+            hold_cut_packets(&lab, holds_packets);
+        }
+    }
+
+    fn traffic<T>(&self, access: impl FnOnce(&mut Traffic) -> T) -> T {
+        access(
+            self.run
+                .observer
+                .storm
+                .lock()
+                .as_mut()
+                .expect("a storm is in progress"),
+        )
+    }
+
+    fn is_cut_short(&self, storm: &Storm) -> bool {
+        self.stopped() || self.now() >= storm.deadline || guest::branched().is_some()
+    }
+
+    /// The node that claims the highest term, or else the only one that has acknowledged writes in this round.
+    fn latest_leader(&self, storm: &Storm) -> Option<usize> {
+        let observer = &self.run.observer;
+        let writers = observer.writers(storm.since);
+        let rank = |node: &usize| {
+            (
+                observer.claim(*node).and_then(|it| it.term),
+                !storm.rounds.behind.contains(node),
+            )
+        };
+        let only_writer = writers
+            .first()
+            .filter(|_| writers.len() == 1 && self.run.config.system.sends_on());
+        observer
+            .leaders()
+            .into_iter()
+            .max_by_key(rank)
+            .or(only_writer.copied())
+    }
+
+    fn record_first_failover(&mut self, storm: &Storm) {
+        let (failover, recovery) = (storm.takeovers.first().copied(), &mut self.pacing.recovery);
+        recovery.slowest_failover = recovery.slowest_failover.max(failover);
+        let millis = |time: Duration| time.as_millis() as u64;
+        let isolation = Isolation {
+            aimed: true,
+            lasted_ms: millis(self.now() - storm.since),
+            failover_ms: failover.map(millis),
+            limit_ms: millis(self.pacing.schedule.limit),
+        };
+        Note::Isolation(isolation).record(&self.run.recorder, "isolation");
+    }
+
+    async fn play(&mut self, storm: &mut Storm, round: &Round) {
+        self.begin_round(storm, round).await;
+        self.await_progress(storm, round).await;
+        let least = self
+            .run
+            .config
+            .fault_duration
+            .map_or(Duration::ZERO, |range| range.min);
+        self.sleep_until((self.now() + round.dwell).max(storm.since + least))
+            .await;
+    }
+
+    /// Injects the faults of a round before it undoes those of the last, so that no node catches up in between.
+    async fn begin_round(&mut self, storm: &mut Storm, round: &Round) {
+        self.traffic(|it| it.only_reads = (round.until == Progress::Reads).then_some(0));
+        let mut ending = std::mem::take(&mut storm.active);
+        for fault in &round.faults {
+            storm.active.extend(self.inject(fault.clone()).await);
+        }
+        if !round.restarts.is_empty() {
+            let target = Target::Named(storm.rounds.names(&round.restarts));
+            ending.splice(..0, self.inject(FaultKind::Kill { target }).await);
+        }
+        // Reads from before the restart do not count.
+        self.traffic(|it| it.only_reads = it.only_reads.and(Some(0)));
+        storm.since = self.now();
+        for id in ending
+            .into_iter()
+            .chain(storm.delay.take_if(|_| round.delay.is_some()))
+        {
+            self.undo(id).await;
+        }
+        if let Some(delay) = &round.delay {
+            storm.delay = self.inject(delay.clone()).await;
+        }
+    }
+
+    async fn inject(&mut self, fault: FaultKind) -> Option<FaultId> {
+        let (applied, _) = self.apply(&fault.into(), self.number, self.now()).await?;
+        Some(applied.id)
+    }
+
+    /// Waits for the progress that a round asks for, or until a node is caught while it saves.
+    async fn await_progress(&self, storm: &mut Storm, round: &Round) {
+        let (observer, since) = (&self.run.observer, storm.since);
+        let earlier_claims = observer.claims();
+        let is_new_leader = |node: &usize| {
+            round.majority.contains(node) && observer.claim(*node) != earlier_claims.get(node).copied()
+        };
+        let has_written = || {
+            observer
+                .writers(since)
+                .iter()
+                .any(|node| round.majority.contains(node))
+        };
+        let has_clients = round
+            .majority
+            .iter()
+            .any(|node| *node < self.pacing.cluster.clients);
+        let has_progress = || match round.until {
+            Progress::Nothing => true,
+            Progress::Reads => self.traffic(|it| it.only_reads >= Some(READS)),
+            Progress::Write if has_clients => has_written(),
+            Progress::Write | Progress::Leader => {
+                observer.leaders().iter().any(is_new_leader) || has_written()
+            }
+        };
+        let mut timeout = storm.timeout(self.pacing.schedule.limit);
+        if !round.restarts.is_empty() {
+            timeout += self.pacing.cluster.startup;
+        }
+        if round.until == Progress::Leader {
+            self.traffic(|it| it.electing.clone_from(&round.majority));
+        }
+        if !self.await_condition(storm, timeout, has_progress).await {
+            storm.misses += u32::from(storm.saves.lock().caught.is_none());
+        } else if round.until != Progress::Nothing {
+            storm.takeovers.push(self.now() - since);
+            storm.takeovers.sort();
+            storm.misses = 0;
+        }
+        self.traffic(|it| (it.electing, it.only_reads) = (Vec::new(), None));
+    }
+
+    /// Returns whether `is_met` became true within `timeout`, and before a node was caught while it saves.
+    async fn await_condition(&self, storm: &Storm, timeout: Duration, is_met: impl Fn() -> bool) -> bool {
+        let end = self.now() + timeout;
+        while !is_met() {
+            if self.now() >= end || self.is_cut_short(storm) || storm.saves.lock().caught.is_some() {
+                return false;
+            }
+            self.sleep_until(self.now() + POLL).await;
+        }
+        true
+    }
+
+    /// Plays a round until a node of its majority reaches an untried step of saving. Kills that node, and makes it lead.
+    async fn kill_at_save(&mut self, storm: &mut Storm, round: &Round) {
+        self.begin_round(storm, round).await;
+        let trap = |&node: &usize| {
+            let saves = storm.saves.clone();
+            let catches: Catcher = Box::new(move |step| saves.lock().catches(node, step));
+            trap_calls(
+                &self.run.cluster.lab()?,
+                &self.pacing.cluster.nodes[node],
+                catches,
+            )
+        };
+        let traps = Vec::from_iter(round.majority.iter().filter_map(trap));
+        self.await_progress(storm, round).await;
+        self.await_condition(storm, SAVE_WITHIN, || false).await;
+        let Some((node, what)) = storm.saves.lock().caught.clone() else {
+            // Every step that the system takes has had its turn, so start again.
+            drop(traps);
+            *storm.saves.lock() = Saves::default();
+            return;
+        };
+        let name = self.pacing.cluster.nodes[node].clone();
+        let kill = FaultKind::Kill {
+            target: Target::Named(vec![name.clone()]),
+        };
+        self.explain(&kill.clone().into(), &format!("{name} {what}"));
+        let kill = self.inject(kill).await;
+        drop(traps);
+        storm.saves.lock().caught = None;
+        storm.save_kills += 1;
+        match kill {
+            // The node can be made to lead only once it has a write that the minority lacks.
+            Some(kill) if self.run.observer.writers(storm.since).is_empty() => {
+                self.undo(kill).await;
+                self.await_progress(
+                    storm,
+                    &Round {
+                        restarts: vec![node],
+                        ..round.clone()
+                    },
+                )
+                .await;
+            }
+            // It stays down until the next cut, so that its old leader cannot repair it.
+            kill => storm.active.extend(kill),
+        }
+        let succession = storm.rounds.succession(node);
+        self.play(storm, &succession).await;
+    }
+}

@@ -1,0 +1,59 @@
+//! Chooses the steps of saving at which a storm kills a node: each kind once, so that a busy file cannot hide a rare one.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use nemesis::lab::internal::{CallStep, GatedCall};
+
+use crate::finding::file_pattern;
+
+/// The state that a storm shares with its disk traps.
+#[derive(Debug, Default)]
+pub(in crate::runner) struct Saves {
+    /// The kinds of step that have had their kill. Files that differ only in a number or a random part are of one kind.
+    pub(in crate::runner) tried: BTreeSet<String>,
+    /// The node that waits for its kill, and what it did.
+    pub(in crate::runner) caught: Option<(usize, String)>,
+}
+
+impl Saves {
+    /// Whether `node` is to be killed at this step.
+    pub(in crate::runner) fn catches(&mut self, node: usize, step: CallStep<'_>) -> bool {
+        if step.call == GatedCall::Fsync || self.caught.is_some() {
+            return false;
+        }
+        let pattern = |path: &PathBuf| PathBuf::from(file_pattern(&path.to_string_lossy()));
+        let paths = &Vec::from_iter(step.paths.iter().map(pattern));
+        let is_new = self.tried.insert(CallStep { paths, ..step }.to_string());
+        self.caught = is_new.then(|| (node, step.to_string()));
+        is_new
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use nemesis::fault::Side::{After, Before};
+
+    use super::*;
+
+    #[test]
+    fn each_side_of_each_kind_of_call_is_caught_once() {
+        let mut saves = Saves::default();
+        for (call, side, path, expected) in [
+            (GatedCall::Delete, Before, "wal/0001.log", true),
+            (GatedCall::Delete, Before, "wal/0002.log", false),
+            (GatedCall::Delete, After, "wal/0002.log", true),
+            (GatedCall::Truncate, After, "wal/0003.log", true),
+            (GatedCall::Delete, Before, "snapshot", true),
+            (GatedCall::Fsync, Before, "snapshot", false),
+        ] {
+            let step = CallStep {
+                call,
+                side,
+                paths: &[path.into()],
+            };
+            assert_eq!(saves.catches(0, step), expected, "{step}");
+            saves.caught = None;
+        }
+    }
+}

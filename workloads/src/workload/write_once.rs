@@ -1,0 +1,128 @@
+//! The `write-once` workload: no key is written twice, so no later write can hide a loss.
+
+use checker::history::Value;
+use rand::rngs::ChaCha12Rng;
+use rand::{RngExt, SeedableRng};
+
+use super::{Load, LoadOptions, Workload, get, plainly};
+use crate::generator::{Context, Generator, Invocation, Next, at_once, is_to_be};
+use crate::system::Outcome;
+
+/// `set` on a new key each time, and `get`.
+pub(crate) static WRITE_ONCE: Workload = Workload {
+    name: "write-once",
+    about: "each key is set once, and read soon afterwards and much later",
+    finds: "lost writes that a later write would hide, stale reads, refused writes that took effect",
+    often: "every change to replication, 30 s with `--nemesis storm`",
+    model: "kv",
+    header: &[],
+    needs: &["get", "set"],
+    faults: None,
+    load: |options| Box::new(FreshKeys::new(options)),
+    speak: plainly,
+};
+
+/// The share of reads.
+const READS: f64 = 0.45;
+/// The share of reads that go to one of the latest writes, whether or not it has completed.
+const RACING: f64 = 0.3;
+
+struct FreshKeys {
+    rng: ChaCha12Rng,
+    /// The number of writes so far, including those that wait for their turn.
+    drawn: usize,
+    /// The keys whose write has completed with any outcome.
+    sent: Vec<String>,
+    /// The keys that must exist, oldest first.
+    acknowledged: Vec<String>,
+}
+
+impl FreshKeys {
+    fn new(options: &LoadOptions) -> Self {
+        Self {
+            rng: ChaCha12Rng::seed_from_u64(options.seed),
+            drawn: 0,
+            sent: Vec::new(),
+            acknowledged: Vec::new(),
+        }
+    }
+
+    /// An index below `count`, or 0. Each order of magnitude of its distance from the end is equally likely.
+    fn recent(&mut self, count: usize) -> usize {
+        let age = (count as f64 + 1.0).powf(self.rng.random());
+        count.saturating_sub(age as usize)
+    }
+
+    fn draw(&mut self, context: Context, wanted: Option<&'static str>) -> Next {
+        let invocation = if !is_to_be("get", wanted, self.rng.random_bool(READS)) {
+            // A long value is easy to find in the nodes' logs and messages.
+            let value = Value::Int(self.rng.random_range(1_000_000..10_000_000));
+            self.drawn += 1;
+            Invocation::new("set", format!("k{}", self.drawn - 1), value)
+        } else if self.acknowledged.is_empty() || self.rng.random_bool(RACING) {
+            get(format!("k{}", self.recent(self.drawn)))
+        } else {
+            let place = self.recent(self.acknowledged.len());
+            get(&self.acknowledged[place])
+        };
+        at_once(context, invocation)
+    }
+}
+
+impl Generator for FreshKeys {
+    fn next(&mut self, context: Context) -> Next {
+        self.draw(context, None)
+    }
+
+    fn next_of(&mut self, context: Context, f: &'static str) -> Next {
+        self.draw(context, Some(f))
+    }
+
+    fn update(&mut self, _context: Context, invocation: &Invocation, outcome: &Outcome) {
+        if invocation.f == "set" {
+            self.sent.push(invocation.key.clone());
+            if matches!(outcome, Outcome::Ok { .. }) {
+                self.acknowledged.push(invocation.key.clone());
+            }
+        }
+    }
+}
+
+impl Load for FreshKeys {
+    fn final_reads(&self, _node: usize) -> Vec<Invocation> {
+        match &self.sent[..] {
+            [] => vec![get("k0")],
+            sent => sent.iter().map(get).collect(),
+        }
+    }
+
+    fn shares(&self) -> Vec<(&'static str, f64)> {
+        vec![("get", READS), ("set", 1.0 - READS)]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::system::SystemSpec;
+
+    #[test]
+    fn no_key_is_written_twice_and_refused_writes_are_read_too() {
+        let system = SystemSpec::find("kvnode").expect("built in");
+        let mut load = FreshKeys::new(&LoadOptions::for_system(&system, 1, 10, 400));
+        let (context, mut written) = (Context::at(0, 0, 0), BTreeSet::new());
+        for outcome in [Outcome::DONE, Outcome::fail("refused")].iter().cycle().take(500) {
+            let Next::Invoke { invocation, .. } = load.next(context) else {
+                panic!("the load never waits");
+            };
+            assert!(invocation.f == "get" || written.insert(invocation.key.clone()));
+            load.update(context, &invocation, outcome);
+        }
+        assert_eq!(
+            BTreeSet::from_iter(load.final_reads(0).into_iter().map(|it| it.key)),
+            written
+        );
+    }
+}
