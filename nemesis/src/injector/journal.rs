@@ -87,6 +87,8 @@ pub struct Journal {
     path: PathBuf,
     file: Flock<File>,
     next: u64,
+    /// Whether the faults can outlive this machine, so that each line must be synced.
+    pub(super) needs_sync: bool,
 }
 
 impl Journal {
@@ -128,6 +130,7 @@ impl Journal {
                 path: path.to_owned(),
                 file,
                 next: last + 1,
+                needs_sync: true,
             },
             held,
         ))
@@ -200,7 +203,7 @@ impl Journal {
         let write = |file: &mut File| {
             let whole = file.metadata()?.len();
             file.write_all(&text)
-                .and_then(|()| file.sync_data())
+                .and_then(|()| if self.needs_sync { file.sync_data() } else { Ok(()) })
                 .inspect_err(|_| {
                     // Remove the partial line. It would corrupt the next one and make the whole journal unreadable.
                     let _ = file.set_len(whole);

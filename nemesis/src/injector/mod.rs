@@ -101,7 +101,7 @@ type Observer = Box<dyn FnMut(&Record) + Send>;
 /// undone in any order.
 ///
 /// Invariants:
-/// - a fault is in the journal, on disk, before any of it is applied;
+/// - a fault is in the journal's file before any of it is applied;
 /// - it leaves the journal only after it has been undone, or its containers are gone;
 /// - every application and every undo is verified by probes.
 pub struct Nemesis {
@@ -231,7 +231,9 @@ impl Nemesis {
     /// # Errors
     /// If another nemesis holds the journal, or it is damaged or not writable.
     pub fn new(backend: Box<dyn Backend>, journal: &Path, seed: u64) -> Result<Nemesis, NemesisError> {
-        let (journal, found) = Journal::open_with_instances(journal)?;
+        let (mut journal, found) = Journal::open_with_instances(journal)?;
+        // A sync can take longer than an election, and would make the fault that waits for it late.
+        journal.needs_sync = backend.name() != "lab";
         let choices = journal.next();
         let mut nemesis = Nemesis {
             backend,

@@ -89,6 +89,15 @@ impl Bugs {
         }
     }
 
+    /// Whether the run in `folder` shows only bugs that `enough` runs before it show too.
+    pub(super) fn is_surplus(&self, folder: &std::path::Path, enough: usize) -> bool {
+        let places = self
+            .bugs
+            .iter()
+            .filter_map(|bug| bug.folders.iter().position(|it| it == folder));
+        places.min().is_some_and(|place| place >= enough)
+    }
+
     pub(super) fn markdown(&self) -> String {
         let bugs = self.bugs.iter().map(|bug| {
             let (title, evidence) = (markdown(&bug.title()), markdown(&bug.remarks().join(" ")));

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::{Assessment, DoubtKind, Grade};
+use crate::finding::fault_kind;
 
 /// A search passes only if at least one in every `PASSES_OF` runs has passed.
 const PASSES_OF: usize = 3;
@@ -35,12 +36,20 @@ pub(crate) enum End {
     Broken,
 }
 
+/// What the runs that passed must have included for the search to pass.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Minimum {
+    Load,
+    Faults,
+    Kills,
+}
+
 pub(crate) struct Search<'a> {
     /// Each run, with the families of the faults that took effect in it.
     pub(crate) runs: Vec<(Contribution, BTreeSet<&'a str>)>,
     /// The result of the search's `crash` stage, if it had one.
     pub(crate) crash_stage: Option<&'a Assessment>,
-    pub(crate) has_faults: bool,
+    pub(crate) minimum: Minimum,
     pub(crate) end: End,
 }
 
@@ -59,6 +68,7 @@ pub(crate) enum Conclusion {
     TooFewPasses,
     NoPassWithFaults,
     MostFaultsUndecided,
+    NeverKilled,
     Passed,
 }
 
@@ -101,13 +111,23 @@ impl Search<'_> {
             < self.runs.len() - self.count(Contribution::KnownBug)
         {
             Conclusion::TooFewPasses
-        } else if self.has_faults && decided.is_empty() {
+        } else if self.minimum >= Minimum::Faults && decided.is_empty() {
             Conclusion::NoPassWithFaults
         } else if self.undecided_faults().len() > decided.len() {
             Conclusion::MostFaultsUndecided
+        } else if self.minimum == Minimum::Kills && !self.has_killed() {
+            Conclusion::NeverKilled
         } else {
             Conclusion::Passed
         }
+    }
+
+    /// Whether a node was killed in a conclusive run. After a known bug, the search may avoid kills on purpose.
+    fn has_killed(&self) -> bool {
+        let faults = self.faults(|it| matches!(it, Contribution::Pass | Contribution::KnownBug));
+        faults
+            .iter()
+            .any(|it| matches!(fault_kind(it), "kill" | "power-failure" | "torn-write"))
     }
 
     pub(crate) fn count(&self, wanted: Contribution) -> usize {

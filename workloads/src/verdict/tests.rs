@@ -117,7 +117,7 @@ fn crash_stage_may_run_out_of_time_but_have_no_other_doubt() {
         let search = Search {
             runs: vec![(Contribution::Pass, ["kill"].into())],
             crash_stage: Some(&stage),
-            has_faults: true,
+            minimum: search::Minimum::Kills,
             end: End::Finished,
         };
         let expected = match (stage.grade(), stage.doubts().first().map(|it| it.kind)) {

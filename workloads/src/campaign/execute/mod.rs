@@ -8,6 +8,7 @@
 mod limit;
 mod pool;
 mod progress;
+mod shared_files;
 #[cfg(test)]
 mod tests;
 mod usage;
@@ -24,6 +25,7 @@ pub(crate) use progress::spinner;
 
 use super::child::{Attempts, Ran, bound};
 use super::job::Job;
+use super::keep::forget;
 use super::results::{Results, Verdict};
 use super::stop::Stop;
 use crate::config::Settings;
@@ -41,6 +43,9 @@ const CONFIRMATIONS: usize = 2;
 pub(crate) trait Strategy {
     /// What the strategy needs in order to record a run.
     type Pending;
+    /// Whether a resumed command confirms the findings that were left unrecorded. If so, a signal or a full disk ends
+    /// the series at once. Otherwise a confirmation that a signal interrupts is recorded as unknown.
+    const RESUMES_FINDINGS: bool = false;
 
     /// Chooses the next run. `running` describes the runs that are in progress or wait for a repetition, and
     /// `width` is how many may run at once.
@@ -85,6 +90,7 @@ impl Executor<'_> {
     /// Executes the runs of `strategy` until it has no more, or a signal arrives.
     pub(crate) fn execute<S: Strategy>(&self, limit: Limit, strategy: &mut S) -> Result<Ending> {
         let (mut pool, mut left_out) = (Pool::new(*self, limit), 0);
+        pool.needs_space = S::RESUMES_FINDINGS;
         let mut running: Vec<(Ticket, Job, S::Pending)> = Vec::new();
         // Finished runs that must be repeated alone. No new run starts while this queue is not empty, so that the runs
         // in progress finish and leave the machine free. The exception is while a run is overdue: the machine
@@ -161,13 +167,17 @@ impl Executor<'_> {
                     });
                 };
                 let ran = match review {
-                    Review::Confirm => Some(self.confirm(&mut pool, first, job, &mut confirmed)?),
+                    Review::Confirm => {
+                        let ran = self.confirm(&mut pool, first.ran, job, &mut confirmed)?;
+                        Some(ran).filter(|ran| !(S::RESUMES_FINDINGS && self.is_postponed(ran)))
+                    }
                     _ => self.repeat(&mut pool, first, &job)?,
                 };
                 ran.map(|ran| strategy.record(pending, ran)).transpose()?;
                 continue;
             }
             pool.wait();
+            pool.require_space()?;
             for (ticket, job, pending) in Vec::from_iter(running.extract_if(.., |it| !pool.is_running(it.0)))
             {
                 let Some(run) = pool.take(ticket)? else { continue };
@@ -191,26 +201,40 @@ impl Executor<'_> {
     fn confirm(
         &self,
         pool: &mut Pool<'_>,
-        first: Finished,
+        first: Ran,
         job: Job,
         confirmed: &mut Vec<Signature>,
     ) -> Result<Ran> {
-        if !self.has_time_for(&job) && is_among(&first.ran, confirmed) {
-            return Ok(unconfirmed(first.ran));
+        if !self.has_time_for(&job) && is_among(&first, confirmed) {
+            return Ok(unconfirmed(first));
         }
         let job = Job { stop: None, ..job };
         announce_repetition(&job.label, "failed beside");
         for _ in 0..CONFIRMATIONS {
             match pool.run_alone(&job)? {
                 Some(second) if second.ran.verdict() == Verdict::Illegal => {
-                    first.discard();
+                    let store = job.store.as_deref().unwrap_or(self.store).canonicalize()?;
+                    first.folder.iter().for_each(|folder| forget(&store, folder));
                     confirmed.extend(signatures(&second.ran));
                     return Ok(second.ran);
                 }
                 second => second.into_iter().for_each(Finished::discard),
             }
         }
-        Ok(unconfirmed(first.ran))
+        Ok(unconfirmed(first))
+    }
+
+    /// Whether a signal came before the confirmation that gave this result had succeeded.
+    fn is_postponed(&self, ran: &Ran) -> bool {
+        self.attempts.interrupted() && ran.verdict() != Verdict::Illegal
+    }
+
+    /// Confirms a finding that an earlier command left unrecorded. Returns `None` if a signal postpones it again.
+    pub(crate) fn confirm_postponed(&self, first: Ran, job: Job) -> Result<Option<Ran>> {
+        let mut pool = Pool::new(*self, Limit::ONE);
+        pool.needs_space = true;
+        let ran = self.confirm(&mut pool, first, job, &mut Vec::new())?;
+        Ok(Some(ran).filter(|ran| !self.is_postponed(ran)))
     }
 
     /// Repeats `job` alone and returns the new result, which replaces `first`. Returns the result of `first` instead if
@@ -245,7 +269,24 @@ impl Finished {
             // The clock of a simulated run does not measure real time.
             recovery_limit: config.simulation.is_none().then(|| config.least_recovery_limit()),
         };
-        self.company.review(
+        let mut company = self.company;
+        if company.has_others && !company.may_collide && self.ran.verdict() == Verdict::Illegal {
+            let beside_system = || {
+                let here = config.system.here.as_deref()?;
+                shared_files::changed_below(here, self.ran.took + self.at.elapsed(), &self.store)
+            };
+            let shared = self.shared_file.clone().or_else(beside_system);
+            company.may_collide = shared.is_some();
+            let what = match shared {
+                Some(file) => format!("{} was written while several clusters ran. If the nodes use it,", file.display()),
+                None => "other clusters ran beside this finding. If the nodes share a file outside {data} or a server,".to_owned(),
+            };
+            nemesis::say!(
+                "{:11}{what} remove `parallel_runs = true` from the system file",
+                ""
+            );
+        }
+        company.review(
             self.ran.results.as_ref().map(Results::assessment).as_ref(),
             demands,
         )

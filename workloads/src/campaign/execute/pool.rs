@@ -1,6 +1,6 @@
 //! A pool of runs in progress. It starts the runs, measures the resources that they use, and returns their results.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::PathBuf;
@@ -8,11 +8,13 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use nix::sys::statvfs::{Statvfs, statvfs};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::progress::{Progress, TICK};
+use super::shared_files::open_for_writing;
 use super::usage::{Machine, Meter, Process, Usage};
 use super::{Executor, Job, Limit};
 use crate::campaign::child::{Exit, Ran};
@@ -32,6 +34,8 @@ const LONGEST_START_S: f64 = 60.0;
 const STAGGER: Duration = Duration::from_millis(250);
 /// A run is overdue once it has exceeded its estimate by half, and by at least this long.
 const LEAST_OVERRUN: Duration = Duration::from_secs(10);
+/// A disk with fewer free bytes counts as full.
+const LEAST_SPACE: u64 = 1 << 20;
 
 /// Identifies a run within a pool. Tickets are ordered by the time at which their runs started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,7 +47,9 @@ pub(crate) struct Finished {
     pub(crate) company: Company,
     pub(crate) at: Instant,
     pub(super) ticket: Ticket,
-    store: PathBuf,
+    pub(super) store: PathBuf,
+    /// A file that two runs of the command have had open for writing.
+    pub(super) shared_file: Option<PathBuf>,
 }
 
 impl Finished {
@@ -71,6 +77,8 @@ struct Running {
     load_began_s: Option<f64>,
     /// See [`Company::alone_after`].
     alone_after: Option<Duration>,
+    /// The files outside its folder that it was seen to write.
+    written: BTreeSet<(PathBuf, u64)>,
 }
 
 /// A set of runs that execute in parallel, within a `Limit`. Dropping the pool kills and deletes every run whose result
@@ -88,6 +96,10 @@ pub(crate) struct Pool<'a> {
     exits: (Sender<Ending>, Receiver<Ending>),
     started: u64,
     sampled: Instant,
+    shared_file: Option<PathBuf>,
+    /// Whether a full results disk is an error at once. Nodes keep their data there, so it could cause any result.
+    pub(super) needs_space: bool,
+    has_run_out_of_space: bool,
 }
 
 type Ending = (Ticket, Result<Exit>);
@@ -104,6 +116,9 @@ impl<'a> Pool<'a> {
             exits: channel(),
             started: 0,
             sampled: Instant::now(),
+            shared_file: None,
+            needs_space: false,
+            has_run_out_of_space: false,
         }
     }
 
@@ -139,6 +154,7 @@ impl<'a> Pool<'a> {
 
     /// Starts a run. This does not check `has_room`, so the caller is responsible for keeping to the limit.
     pub(crate) fn start(&mut self, job: &Job) -> Result<Ticket> {
+        self.require_space()?;
         if let Some(last) = self.running.values().next_back() {
             std::thread::sleep(STAGGER.saturating_sub(last.meter.started.elapsed()));
         }
@@ -165,6 +181,7 @@ impl<'a> Pool<'a> {
             is_typical: job.store.is_none(),
             load_began_s: None,
             alone_after: None,
+            written: BTreeSet::new(),
             last_line: Arc::default(),
             kill: child.kill.clone(),
             links,
@@ -217,6 +234,9 @@ impl<'a> Pool<'a> {
                 let others = Vec::from_iter(self.exits.1.try_iter());
                 return [first].into_iter().chain(others).for_each(|it| self.collect(it));
             }
+            if self.require_space().is_err() {
+                return;
+            }
             if self.limit.is_parallel() && self.sampled.elapsed() >= SAMPLE {
                 self.sample();
                 if self.width() > width || self.overdue_runs() > overdue {
@@ -226,10 +246,31 @@ impl<'a> Pool<'a> {
         }
     }
 
+    /// Fails if the pool [needs space](Self::needs_space), and the results disk has been seen full.
+    pub(super) fn require_space(&mut self) -> Result<()> {
+        let store = self.executor.store;
+        // Some file systems report no size at all.
+        let is_full =
+            |disk: Statvfs| disk.blocks() > 0 && disk.blocks_available() * disk.fragment_size() < LEAST_SPACE;
+        self.has_run_out_of_space |= self.needs_space && statvfs(store).is_ok_and(is_full);
+        ensure!(
+            !self.has_run_out_of_space,
+            "the disk of {} is full. Free some space, and repeat the command to resume",
+            store.display()
+        );
+        Ok(())
+    }
+
     fn sample(&mut self) {
         let processes = Process::all();
+        let inherited = Vec::from_iter(open_for_writing(std::process::id().into()));
         for run in self.running.values_mut() {
-            run.meter.sample(&processes);
+            let files = run
+                .meter
+                .sample(&processes)
+                .into_iter()
+                .flat_map(open_for_writing);
+            run.written.extend(files.filter(|it| !inherited.contains(it)));
             let wall_s = run.meter.usage.wall_s;
             if run.load_began_s.is_none() && run.links.path("current").join("history.jsonl").exists() {
                 run.load_began_s = Some(wall_s);
@@ -240,6 +281,15 @@ impl<'a> Pool<'a> {
             if self.used.is_empty() && run.is_typical && load_s >= TELLING_S {
                 self.used.push(run.meter.usage);
             }
+        }
+        let mut seen = BTreeSet::new();
+        if let Some((path, _)) = self
+            .running
+            .values()
+            .flat_map(|it| &it.written)
+            .find(|it| !seen.insert(*it))
+        {
+            self.shared_file = Some(path.clone());
         }
         self.sampled = Instant::now();
     }
@@ -262,6 +312,7 @@ impl<'a> Pool<'a> {
                 at,
                 ticket,
                 store: run.links.store.clone(),
+                shared_file: self.shared_file.clone(),
             };
             if is_interrupted && finished.ran.verdict() != Verdict::Illegal {
                 finished.discard();
@@ -295,6 +346,10 @@ impl<'a> Pool<'a> {
             return Ok(None);
         }
         let ticket = self.start(job)?;
+        while self.is_running(ticket) {
+            self.wait();
+            self.require_space()?;
+        }
         self.take(ticket)
     }
 

@@ -85,7 +85,7 @@ impl Usage {
 /// The fields of a process's `stat` file that matter here (proc_pid_stat(5)).
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Process {
-    id: u64,
+    pub(super) id: u64,
     parent: u64,
     /// The process's processor time in clock ticks, including that of the exited children that it has waited for.
     ticks: u64,
@@ -146,7 +146,8 @@ impl Meter {
         }
     }
 
-    pub(super) fn sample(&mut self, all: &[Process]) {
+    /// Takes a sample, and returns the ids of the run's processes.
+    pub(super) fn sample(&mut self, all: &[Process]) -> Vec<u64> {
         let mut family = Vec::from_iter(all.iter().filter(|it| it.id == self.root));
         let mut next = 0;
         while let Some(parent) = family.get(next).map(|it| it.id) {
@@ -154,7 +155,7 @@ impl Meter {
             next += 1;
         }
         if family.is_empty() {
-            return;
+            return Vec::new();
         }
         let unit = |name, usual| sysconf(name).ok().flatten().unwrap_or(usual) as u64;
         let ticks: u64 = family.iter().map(|it| it.ticks).sum();
@@ -166,6 +167,7 @@ impl Meter {
         usage.memory = usage.memory.max(pages * unit(SysconfVar::PAGE_SIZE, 4096));
         let waits = family.iter().flat_map(|it| it.waits()).collect();
         self.add_waits(self.started.elapsed().as_secs_f64(), waits);
+        family.iter().map(|it| it.id).collect()
     }
 
     fn add_waits(&mut self, wall_s: f64, waits: BTreeMap<u64, u64>) {

@@ -18,7 +18,7 @@ use crate::verdict::search::Contribution;
 /// The search's random number generator. It is reseeded for each run, so a resumed hunt needs only its journal.
 pub(super) type Random = rand::rngs::ChaCha8Rng;
 
-/// A family of fault plans, aimed at one kind of bug.
+/// A family of fault plans, aimed at one kind of bug. Journals store these names; `table.rs` has the rest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Scenario {
@@ -78,6 +78,10 @@ pub(super) enum Scenario {
     Timeouts,
     /// The workload `exercise`, which restarts an idle system by itself: data that changes when it is stored or copied.
     Exercise,
+    /// One bare majority follows another: elections between unequal logs, and deposed leaders.
+    Storm,
+    /// A node is killed at each step of saving, and must then lead: files that are replaced in the wrong order.
+    Saves,
     /// Any faults, overlapping.
     Mixed,
 }
@@ -85,15 +89,6 @@ pub(super) enum Scenario {
 impl Scenario {
     pub(super) fn name(self) -> String {
         format!("{self:?}").to_lowercase()
-    }
-
-    /// Whether it has a run to itself, with the load of `workloads run`. A role may never recover from the restart of
-    /// another, and any later fault that restarts it would hide that.
-    pub(super) fn is_alone(self) -> bool {
-        matches!(
-            self,
-            Self::Default | Self::Role | Self::Exchanges | Self::Catchup | Self::Timeouts | Self::Exercise
-        )
     }
 }
 
@@ -162,16 +157,9 @@ impl Experiment {
     pub(super) fn must_precede(&self, next: &Self) -> bool {
         let measures_failover =
             self.scenario == Scenario::Failover && matches!(self.faults, Faults::Paced(_));
-        let continued = [
-            Scenario::Survey,
-            Scenario::Exchanges,
-            Scenario::Catchup,
-            Scenario::Triggered,
-        ];
-        measures_failover && next.includes(Scenario::Failover)
-            || continued
-                .into_iter()
-                .any(|it| self.includes(it) && next.includes(it))
+        let is_continued = |it: Scenario| it.row().is_continued && next.includes(it);
+        measures_failover && next.includes(self.scenario)
+            || self.scenarios_within(usize::MAX).any(is_continued)
     }
 
     /// Ends the load after `length`, and the faults shortly before that.

@@ -4,7 +4,7 @@
 //! and timings. Clock faults, disk errors and damage are used only if the system file asks for them.
 
 use anyhow::Result;
-use nemesis::fault::{DiskFault, Event, MembershipChange, Side, Trigger};
+use nemesis::fault::{DiskFault, Event, MembershipChange, Side, StormPart, Trigger};
 use nemesis::lab::Net;
 use nemesis::plan::{FaultStep, specs_named};
 use nemesis::{Ability, FaultKind, FaultSpec, NodeId, Shape, Target};
@@ -12,7 +12,7 @@ use nemesis::{Ability, FaultKind, FaultSpec, NodeId, Shape, Target};
 use crate::cluster::ClusterSpec;
 pub(super) use crate::config::killed;
 use crate::config::triggers::unsupported;
-use crate::config::{Settings, is_excluded, promises_recovery};
+use crate::config::{Settings, is_excluded, promises_recovery, storm};
 use crate::system::{DriverKind, aimed_at_each};
 
 /// Standard faults, each with its related faults. Wherever the standard fault is used, the related ones can be injected
@@ -42,6 +42,8 @@ pub(super) struct FaultSet {
     pub(super) stops: Vec<FaultSpec>,
     /// For each role that only some nodes have, the process faults of each member.
     pub(super) roles: Vec<Vec<FaultSpec>>,
+    /// The parts that a storm may have.
+    pub(super) storm: Vec<StormPart>,
     /// What the system does not promise to withstand.
     excluded: Vec<FaultSpec>,
     /// The names of the events that faults can wait for.
@@ -61,6 +63,8 @@ impl FaultSet {
             .spec(config.cluster, config.net, &config.system)?;
         let names = (spec.nodes()).unwrap_or_else(|| (1..=config.nodes).map(NodeId::numbered).collect());
         let mut all = config.families.concat();
+        // Storms have scenarios of their own.
+        let named_storms = Vec::from_iter(all.extract_if(.., |it| storm::parts(it).is_some()));
         if !chosen && !spec.is_faultless() {
             all.extend(further(config, &spec, &names, &all));
         }
@@ -101,6 +105,7 @@ impl FaultSet {
             faults: Vec::new(),
             stops: Vec::new(),
             roles: Vec::new(),
+            storm: Vec::new(),
             excluded,
         };
         // A worker without files does not notice its disk, so such faults go to each of the other nodes.
@@ -171,7 +176,34 @@ impl FaultSet {
             let faults = Vec::from_iter(members.iter().flat_map(|node| of_member(node, has_disk)));
             roles.extend((!faults.is_empty() && !roles.contains(&faults)).then_some(faults));
         }
+        // A majority of the nodes means nothing if they have different roles.
+        let is_wanted = !named_storms.is_empty() || !chosen && roles.is_empty();
+        if is_wanted && config.nodes >= 3 && set.permits(&named("storm")[0]) {
+            set.storm = set.storm_parts(config, &spec, &named_storms);
+        }
         Ok(Self { stops, roles, ..set })
+    }
+
+    /// The parts that are made of the set's own faults, or all that the system allows if the user has named a storm.
+    fn storm_parts(
+        &self,
+        config: &Settings,
+        spec: &ClusterSpec,
+        named_storms: &[FaultSpec],
+    ) -> Vec<StormPart> {
+        let at_save = &named("kill-at-save")[0];
+        let has_disk = self.events.contains(&"rename") && !self.named(&["power-failure"]).is_empty();
+        let may_trap = (has_disk || named_storms.contains(at_save)) && self.permits(at_save);
+        let mut parts = storm::allowed(config, spec);
+        parts.retain(|part| {
+            let faults = storm::faults_of(*part);
+            let is_used =
+                !named_storms.is_empty() || faults.first().is_none_or(|it| self.faults.contains(it));
+            is_used
+                && faults.iter().all(|it| self.permits(it))
+                && (may_trap || *part != StormPart::KillAtSave)
+        });
+        parts
     }
 
     pub(super) fn all(&self) -> &[FaultSpec] {

@@ -28,20 +28,6 @@ impl Goal {
         Self::Faults,
     ];
 
-    pub(super) fn of(scenario: Scenario) -> Self {
-        match scenario {
-            Scenario::Quiet => Self::Overlap,
-            Scenario::Role | Scenario::Exchanges | Scenario::Crashes => Self::Recovery,
-            Scenario::Failover | Scenario::Elections | Scenario::Relay | Scenario::Stragglers => {
-                Self::Failover
-            }
-            Scenario::Lagging | Scenario::Catchup | Scenario::Absence => Self::SnapshotTransfer,
-            Scenario::Outage | Scenario::Tears => Self::UnsyncedDataLost,
-            Scenario::Timeouts => Self::Timeout,
-            _ => Self::Faults,
-        }
-    }
-
     /// The scenario that tries again after a miss.
     pub(super) fn pursuer(self) -> Scenario {
         match self {
@@ -86,7 +72,7 @@ impl Goal {
             .iter()
             .filter(|entry| !entry.observation.situations.is_empty());
         recorded
-            .filter(|entry| entry.scenarios().any(|it| Self::of(it) == self))
+            .filter(|entry| entry.scenarios().any(|it| it.row().goal == self))
             .count() as u32
     }
 

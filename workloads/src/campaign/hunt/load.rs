@@ -6,9 +6,10 @@ use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 use super::args::Flags;
-use super::experiment::{Random, Scenario};
+use super::experiment::Random;
 use super::space::{Space, Supported, WATCH_DELETE};
 use super::timeline::log_uniform;
+use crate::config::storm;
 use crate::system::is_read;
 
 /// Workloads that draw each operation at random, so that any mix of them is a fair test. The others follow a script.
@@ -46,36 +47,22 @@ pub(super) enum Style {
     Sparse,
     /// As many writes as the system takes.
     Flood,
+    /// A moderate rate, and enough clients for several leaders at once.
+    Storm,
 }
 
-/// The styles that suit a scenario, the best first.
-pub(super) fn styles(scenario: Scenario) -> &'static [Style] {
-    use Style::{Contended, Flood, Plain, Readers, Sparse, Writes, WritesOnly};
-    match scenario {
-        Scenario::Quiet => &[Contended, Contended, Plain, Readers],
-        Scenario::Survey => &[Contended, Plain, Writes, Readers],
-        Scenario::Failover | Scenario::Elections => &[Readers, Readers, Plain, Writes],
-        Scenario::Outage | Scenario::Tears | Scenario::Damage | Scenario::Disks => {
-            &[Writes, Writes, WritesOnly, Plain]
-        }
-        Scenario::Lagging | Scenario::Crashes | Scenario::Relay => &[Writes, Writes, Plain, Sparse],
-        Scenario::Stragglers | Scenario::Interruptions => &[Sparse, Sparse, Writes],
-        Scenario::Absence => &[Flood],
-        _ => &[Plain, Contended, Writes, Readers],
-    }
-}
-
-/// The style and the rate of a run that is built around `scenario`: the best match, or any if `varied` is set.
+/// The style and the rate of a run: the first of the `styles`, or any if `varied` is set.
 pub(super) fn choose(
     workload: &Supported,
-    scenario: Scenario,
+    styles: &[Style],
     varied: bool,
     random: &mut Random,
 ) -> (Style, f64) {
-    let styles = styles(scenario);
     let style = *styles.choose(random).filter(|_| varied).unwrap_or(&styles[0]);
     let rate = match style {
         Style::Flood => 10_000.0,
+        Style::Storm if varied => log_uniform(storm::RATE / 4.0..storm::RATE, random),
+        Style::Storm => storm::RATE,
         Style::Sparse => log_uniform(LOW_RATES, random),
         _ if varied && random.random_bool(0.5) => log_uniform(RATES, random),
         // The number of clients limits the number of watches. So keep the rate low, or most deletions would get no
@@ -105,6 +92,7 @@ pub(super) fn draw(
     let clients = match space.has_client_program && !workload.is_transactional() {
         true => load.pick(&[12, 12, 6, 30]),
         false if space.has_client_program => load.pick(&[30, 30, 12]),
+        false if style == Style::Storm && workload.workload.model() == "kv" => storm::CLIENTS.into(),
         false => load.pick(&[30, 30, 30, 12, 4, 60]),
     };
     let clients = (space.pins.get("concurrency").and_then(|it| it.parse().ok())).unwrap_or(clients);
@@ -148,7 +136,7 @@ pub(super) fn draw(
         }
         load.mix(style, &workload.operations, usize::from(nodes), clients);
     }
-    if style == Style::Readers {
+    if matches!(style, Style::Readers | Style::Storm) {
         // A request that waits at a paused leader is answered when it resumes.
         load.set("timeout", &["2s", "2s", "5s", "10s"]);
     }

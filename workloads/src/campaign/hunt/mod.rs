@@ -1,12 +1,13 @@
 //! `workloads hunt`: searches over loads and fault plans until a run is invalid or the budget ends.
 //!
 //! `space.rs` determines what the system supports and guarantees. `search.rs` chooses each run from that and from the
-//! journal, `scenarios.rs` draws the faults of each scenario, `chain.rs` joins them and `load.rs` draws the load.
+//! journal, `table.rs` lists the scenarios with their plans, `chain.rs` joins them and `load.rs` draws the load.
 //! `observe.rs` and `executed.rs` read a finished run, `goal.rs` counts what it reached, and `summary.rs` reports. Every
 //! run is an ordinary `workloads run`, so a finding reproduces without the hunt.
 
 mod args;
 mod avoid;
+mod bursts;
 mod chain;
 mod crash;
 mod executed;
@@ -22,8 +23,10 @@ mod reach;
 mod scenarios;
 mod search;
 mod space;
-mod storm;
+mod started;
+mod storms;
 mod summary;
+mod table;
 #[cfg(test)]
 mod tests;
 mod timeline;
@@ -50,7 +53,7 @@ use super::{
     keep, soak, timeout_of,
 };
 use crate::config::{Settings, fuse_error};
-use crate::record::folder::write_whole;
+use crate::record::folder::{folders, write_whole};
 use crate::verdict::Grade;
 use crate::verdict::company::Review;
 use crate::verdict::search::End;
@@ -79,6 +82,8 @@ const GRACE: Duration = Duration::from_secs(10);
 
 /// The most findings that one invocation reduces.
 const MOST_REDUCED: u32 = 5;
+/// The number of runs of each bug whose folders are kept whole.
+const WHOLE_RUNS: usize = 5;
 
 /// A hunt whose settings are valid.
 #[derive(Debug)]
@@ -118,6 +123,7 @@ impl Hunt {
             Attempts::new()?.with_heartbeat().with_jobs(self.args.jobs),
             out.join("runs"),
         );
+        let resumed = journal.entries().len();
         let mut session = Session::new(self, &out, journal);
         session.announce();
         session.plan_crash_stage();
@@ -127,6 +133,7 @@ impl Hunt {
             deadline: None,
         };
         let limit = Limit::of(self.args.jobs, [&self.space.config]).overbooked();
+        session.resume(executor)?;
         if executor.execute(limit, &mut session)?.interrupted {
             session.end = End::Interrupted;
         }
@@ -139,7 +146,7 @@ impl Hunt {
         }
         let summary = session.summary();
         page::write(&summary, &out)?;
-        nemesis::say!("\n{}", summary.text());
+        nemesis::say!("\n{}", summary.text(resumed));
         if attempts.interrupted() {
             nemesis::say!("{STOPPED}");
         }
@@ -160,7 +167,7 @@ impl Hunt {
         settings
     }
 
-    /// Opens or creates the hunt's directory, and removes any run left incomplete by a killed hunt.
+    /// Opens or creates the hunt's directory.
     fn open(&self) -> Result<(PathBuf, Journal<Entry>)> {
         let config = std::slice::from_ref(&self.space.config);
         let edition = Edition::of_runs(self.settings(), config)?;
@@ -185,6 +192,7 @@ impl Hunt {
         let path = out.join("trials.jsonl");
         if self.args.fresh {
             CrashStage::discard(&out);
+            let _ = fs::remove_dir_all(out.join(started::FOLDER));
             Journal::<Entry>::begin_anew(&path)?;
         }
         let mut journal = Journal::<Entry>::open(&path, &edition)?;
@@ -194,10 +202,6 @@ impl Hunt {
             Journal::<Entry>::begin_anew(&path)?;
             journal = Journal::open(&path, &edition)?;
         }
-        let known: BTreeSet<PathBuf> = (journal.entries().iter())
-            .filter_map(|entry| entry.folder(&out))
-            .collect();
-        keep::sweep(&out.join("runs"), &known);
         Ok((out, journal))
     }
 
@@ -212,7 +216,10 @@ impl Hunt {
     /// The settings for an experiment, whose plan is written to `plan`. `left` is the time available for it.
     fn configure(&self, experiment: &Experiment, plan: &Path, left: Duration) -> Result<Settings> {
         let mut pins = self.space.pins.clone();
-        if self.space.is_mostly_idle(experiment.scenario) {
+        // The rate of the system file is an upper limit.
+        let is_lower = |rate: &String| rate.parse().is_ok_and(|rate: f64| rate < self.space.config.rate);
+        let lowers_rate = !self.space.is_rate_typed && experiment.load.get("rate").is_some_and(is_lower);
+        if lowers_rate || self.space.is_mostly_idle(experiment.scenario) {
             pins.remove("rate");
         }
         let mut flags = experiment.load.clone();
@@ -453,6 +460,7 @@ enum Pending {
 
 impl Strategy for Session<'_> {
     type Pending = Pending;
+    const RESUMES_FINDINGS: bool = true;
 
     fn next(&mut self, running: &[&Pending], width: usize) -> Result<Option<(Job, Pending)>> {
         self.width = width;
@@ -491,8 +499,10 @@ impl Session<'_> {
         let (hunt, past) = (self.hunt, self.journal.entries());
         let left = hunt.args.budget.saturating_sub(self.elapsed());
         let search = Search::new(&hunt.space, &hunt.args, past, left);
-        let started = || past.iter().filter(|entry| !entry.is_broken());
-        let startup = started().next().map(|_| search.pace(1).startup);
+        let startup = past
+            .iter()
+            .find(|it| !it.is_broken())
+            .map(|_| search.pace(1).startup);
         if let Some(job) = self
             .crash
             .and_then(|it| it.job(self.out, left, self.width, startup))
@@ -511,37 +521,74 @@ impl Session<'_> {
             return Ok(None);
         }
         let next = search.first_beside(&running, |experiment| {
-            let pace = search.pace(experiment.nodes);
-            // The name includes the seed, because an earlier hunt's finding in this directory may still refer to its
-            // plan.
-            let plan = self.out.join(format!("plans/{number}-{}.json", experiment.seed));
-            let config = match hunt.configure(&experiment, &plan, left.saturating_sub(pace.overhead)) {
-                Ok(run) => run,
-                Err(error) => {
-                    tracing::debug!(?experiment, "`run` refuses this candidate: {error:#}");
+            self.prepare(experiment, number, left)
+                .map_err(|error| {
+                    tracing::debug!("`run` refuses a candidate: {error:#}");
                     refusal = Some(error);
-                    return None;
-                }
-            };
-            let is_untried = startup.is_some() && started().all(|it| it.experiment.nodes != experiment.nodes);
-            let job = Job {
-                label: summary::label(&experiment),
-                arguments: config.arguments(),
-                estimate: search.cost(&experiment),
-                timeout: timeout_of(&config),
-                // A guest's startup is measured in simulated time.
-                start_limit: (is_untried && config.simulation.is_none())
-                    .then(|| pace.startup * START_FACTOR + START_MARGIN),
-                stop: self
-                    .deadline()
-                    .map(|at| Stop::UnlessRecording { at, grace: GRACE }),
-                ..Job::default()
-            };
-            Some((job, Pending::Run(Box::new((experiment, config)))))
+                })
+                .ok()
         });
+        if let Some((_, Pending::Run(run))) = &next {
+            started::add(self.out, &run.0)?;
+        }
         refusal
             .filter(|_| next.is_none() && number == 1)
             .map_or(Ok(next), Err)
+    }
+
+    /// The job for the hunt's run of this `number`.
+    fn prepare(&self, experiment: Experiment, number: usize, left: Duration) -> Result<(Job, Pending)> {
+        let (hunt, past) = (self.hunt, self.journal.entries());
+        let search = Search::new(&hunt.space, &hunt.args, past, left);
+        let pace = search.pace(experiment.nodes);
+        // The name includes the seed, because an earlier hunt's finding in this directory may still refer to its plan.
+        let plan = self.out.join(format!("plans/{number}-{}.json", experiment.seed));
+        let config = hunt.configure(&experiment, &plan, left.saturating_sub(pace.overhead))?;
+        let sizes = Vec::from_iter(
+            past.iter()
+                .filter(|it| !it.is_broken())
+                .map(|it| it.experiment.nodes),
+        );
+        let is_untried = !sizes.is_empty() && !sizes.contains(&experiment.nodes);
+        let job = Job {
+            label: summary::label(&experiment),
+            arguments: config.arguments(),
+            estimate: search.cost(&experiment),
+            timeout: timeout_of(&config),
+            // A guest's startup is measured in simulated time.
+            start_limit: (is_untried && config.simulation.is_none())
+                .then(|| pace.startup * START_FACTOR + START_MARGIN),
+            stop: self
+                .deadline()
+                .map(|at| Stop::UnlessRecording { at, grace: GRACE }),
+            ..Job::default()
+        };
+        Ok((job, Pending::Run(Box::new((experiment, config)))))
+    }
+
+    /// Removes the runs that a killed hunt left incomplete, and confirms the findings that it had not recorded.
+    fn resume(&mut self, executor: Executor<'_>) -> Result<()> {
+        let mut known =
+            BTreeSet::from_iter(self.journal.entries().iter().filter_map(|it| it.folder(self.out)));
+        let mut unrecorded = Vec::from_iter(folders(executor.store).iter().flat_map(|test| folders(test)));
+        unrecorded.retain(|run| !known.contains(run) && started::finding(self.out, run).is_some());
+        known.extend(unrecorded.clone());
+        keep::sweep(executor.store, &known);
+        for folder in unrecorded {
+            let has_finding = self.journal.entries().iter().any(Entry::is_new_finding);
+            if (self.hunt.args.keep_going || !has_finding)
+                && let Some((experiment, first)) = started::finding(self.out, &folder)
+            {
+                let (job, pending) = self.prepare(
+                    experiment,
+                    self.journal.entries().len() + 1,
+                    self.hunt.args.budget,
+                )?;
+                let confirmed = executor.confirm_postponed(first, job)?;
+                confirmed.map(|ran| self.record(pending, ran)).transpose()?;
+            }
+        }
+        Ok(())
     }
 
     fn record_crash_stage(&mut self, ran: &Ran) -> Result<()> {
@@ -585,6 +632,7 @@ impl Session<'_> {
         self.known.extend(&entry.observation.new);
         self.broken = if entry.is_broken() { self.broken + 1 } else { 0 };
         self.journal.keep(entry.clone())?;
+        started::remove(self.out, &entry.experiment);
         nemesis::say!("{}", summary::line(self.journal.entries().len(), &entry));
         self.tidy(&entry);
         let summary = self.summary();
@@ -594,10 +642,22 @@ impl Session<'_> {
         {
             bugs::print_proof(&folder);
         }
+        if let Some(folder) = entry
+            .folder(self.out)
+            .filter(|it| summary.bugs.is_surplus(it, WHOLE_RUNS))
+        {
+            keep::lighten(&folder);
+            nemesis::say!(
+                "{:11}only its report is kept, since {WHOLE_RUNS} runs of this bug are kept whole",
+                ""
+            );
+        }
         page::write(&summary, self.out)?;
         let is_searching = self.reason_to_end().is_none() && self.hunt.args.runs.is_none();
-        if let Some(shortfall) = summary.shortfall().filter(|_| is_searching && !self.has_warned) {
-            nemesis::say!("  the budget is {shortfall}");
+        if is_searching && !self.has_warned && summary.is_short_of_time() {
+            nemesis::say!(
+                "  the budget is too short to try every scenario and feature once; the closing table will name a sufficient one"
+            );
             self.has_warned = true;
         }
         Ok(())

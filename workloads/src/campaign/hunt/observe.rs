@@ -97,6 +97,9 @@ pub(super) struct Observation {
     pub(super) situations: Situations,
     /// How many operations succeeded during the load.
     pub(super) succeeded: u64,
+    /// The most operations that succeeded in one second of the load, and the rate that the run asked for.
+    pub(super) peak_rate: u64,
+    pub(super) planned_rate: u64,
     pub(super) startup_ms: Option<u64>,
     /// The longest time from a heal to an acknowledged write, or else to a final read.
     pub(super) recovery_ms: Option<u64>,
@@ -191,12 +194,17 @@ impl Observation {
                 Entry::Note(Note::LoadOver { .. }) => {
                     self.load_ms = Some(event.time.0 / 1_000_000);
                     let during = history.operations().filter(|it| it.invoked_at() < event.time);
-                    self.succeeded = during
-                        .filter(|it| it.error().is_none_or(|it| it == "mismatch"))
-                        .count() as u64;
+                    let mut by_second = BTreeMap::new();
+                    for operation in during.filter(|it| it.error().is_none_or(|it| it == "mismatch")) {
+                        *by_second
+                            .entry(operation.completed_at().map(|at| at.0 / 1_000_000_000))
+                            .or_insert(0) += 1;
+                    }
+                    self.succeeded = by_second.values().sum();
+                    self.peak_rate = by_second.into_values().max().unwrap_or(0);
                 }
                 Entry::Note(Note::Measured(measured)) => {
-                    self.startup_ms = Some(measured.startup_ms);
+                    (self.startup_ms, self.planned_rate) = (Some(measured.startup_ms), measured.planned_rate);
                     // If the load ended before the system recovered, the final reads show how long that took.
                     self.recovery_ms = (measured.recovery_ms).or_else(|| millis_to_success(history, healed?));
                 }

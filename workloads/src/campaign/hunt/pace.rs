@@ -7,6 +7,8 @@ use crate::config::Settings;
 
 /// The duration assumed until one has been measured.
 const ASSUMED: Duration = Duration::from_secs(1);
+/// The share of its best rate that a saturated system is asked for.
+const HEADROOM: f64 = 0.8;
 
 /// What is known of the system's failovers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,6 +31,8 @@ pub(super) struct Pace {
     pub(super) failover: Failover,
     /// The highest rate of successful operations in any run, per second; zero before the first run.
     pub(super) throughput: f64,
+    /// The highest rate to ask for. It is infinite until the system has fallen well short of some rate.
+    pub(super) capacity: f64,
     /// The longest that a fault waits for a failover.
     pub(super) limit: Duration,
     /// The minimum duration of a fault, if the user or the system file gives one.
@@ -70,7 +74,8 @@ impl Pace {
                 None if stalled >= limit || !config.may_fail_over() => Failover::Never,
                 None => Failover::Unseen(stalled),
             },
-            throughput: past.iter().map(rate).fold(0.0, f64::max),
+            throughput: loaded(past).map(rate).fold(0.0, f64::max),
+            capacity: capacity(past, nodes),
             limit,
             least_fault: config.fault_duration.map_or(Duration::ZERO, |range| range.min),
             least_rest: config.recovery.map_or(Duration::ZERO, |range| range.min),
@@ -95,6 +100,22 @@ impl Pace {
             Failover::Unseen(_) | Failover::Never => ASSUMED * 2,
         }
     }
+}
+
+/// The runs that show how much the system can serve. A storm leaves it little time for that.
+fn loaded(past: &[Entry]) -> impl Iterator<Item = &Entry> {
+    past.iter().filter(|it| !it.experiment.scenario.is_storm())
+}
+
+/// A little less than the best second of any run, if that run asked for much more. The nodes share the machine, so a
+/// smaller cluster is expected to serve more.
+fn capacity(past: &[Entry], nodes: u8) -> f64 {
+    let expected =
+        |it: &&Entry| it.observation.peak_rate * u64::from(it.experiment.nodes.max(nodes)) / u64::from(nodes);
+    let is_saturated =
+        |it: &&Entry| (1..it.observation.planned_rate * 2 / 3).contains(&it.observation.peak_rate);
+    let best = loaded(past).max_by_key(expected).filter(is_saturated);
+    best.map_or(f64::INFINITY, |best| (expected(&best) as f64 * HEADROOM).ceil())
 }
 
 /// The lower median of times in milliseconds.

@@ -8,11 +8,11 @@ use nemesis::fault::{DiskFault, MembershipChange};
 use nemesis::{Ability, FaultKind, FaultSpec, NodeId, Span, Target};
 use rand::seq::SliceRandom;
 
-use super::experiment::{Faults, Random, Scenario};
+use super::bursts;
+use super::experiment::{Faults, Random};
 use super::faults::{FaultSet, aimed, at_node, is_damage, killed, named};
 use super::pace::{Failover, Pace};
 use super::timeline::{Timeline, log_uniform, whole_millis};
-use super::{storm, timeouts, triggered, walks};
 use crate::config::promises_recovery;
 use crate::config::schedule::changes_version;
 use crate::config::triggers::holds_fsyncs;
@@ -21,70 +21,55 @@ use crate::config::triggers::holds_fsyncs;
 const OF_THE_LEADER: [&str; 3] = ["partition-leader", "pause-leader", "kill-leader"];
 /// The faults that make one node unavailable.
 const OF_ONE: [&str; 3] = ["partition-one", "pause-one", "kill-one"];
-/// The families that [`Scenario::Survey`] injects besides `stop`: those of a default run.
+/// The families that [`survey`] injects besides `stop`: those of a default run.
 const BASIC: [&str; 5] = ["kill", "power-failure", "pause", "torn-write", "partition"];
-/// The fewest faults in [`Scenario::Role`]. Some clients survive their first reconnection, and not their second.
+/// The fewest faults in [`role`]. Some clients survive their first reconnection, and not their second.
 const OF_A_ROLE: usize = 4;
-/// How long a node is away in [`Scenario::Absence`].
+/// How long a node is away in [`absence`].
 const ABSENCE: Range<Duration> = Duration::from_secs(10)..Duration::from_secs(20);
 /// The number of operations that the absent node should miss.
 const ABSENT_OPERATIONS: u32 = 15_000;
-/// The minimum length of [`Scenario::Tears`].
+/// The minimum length of [`tears`].
 const TEARS: Duration = Duration::from_secs(14);
-/// The minimum length of [`Scenario::Elections`].
+/// The minimum length of [`elections`].
 const ELECTIONS: Duration = Duration::from_secs(9);
 /// The time that a run needs in addition to one fault of the maximum duration.
 const AROUND_A_FAULT: Duration = Duration::from_secs(5);
 
-/// The faults of a scenario, and the exact length of its load.
-pub(super) fn draw(scenario: Scenario, mut timeline: Timeline<'_>) -> Option<(Faults, Duration)> {
-    let (faults, pace, length, round) = (timeline.faults, timeline.pace, timeline.until, timeline.round);
-    let plan = &mut timeline;
-    match scenario {
-        Scenario::Default if !faults.standard.is_empty() => {
-            return Some((Faults::Paced(faults.standard.join(",")), length));
+/// The faults of `workloads run`.
+pub(super) fn standard(plan: Timeline<'_>) -> Option<(Faults, Duration)> {
+    match &plan.faults.standard[..] {
+        [] => calm(plan),
+        names => Some((Faults::Paced(names.join(",")), plan.until)),
+    }
+}
+
+pub(super) fn calm(plan: Timeline<'_>) -> Option<(Faults, Duration)> {
+    Some((Faults::Planned(Vec::new()), plan.until))
+}
+
+/// The plan of a scenario that only stored hunts have.
+pub(super) fn retired(_: Timeline<'_>) -> Option<(Faults, Duration)> {
+    None
+}
+
+pub(super) fn failover(mut plan: Timeline<'_>) -> Option<(Faults, Duration)> {
+    match (plan.pace.failover, plan.named(&OF_THE_LEADER)) {
+        (Failover::After(_), Some(of_leader)) if plan.faults.nodes > 1 => {
+            isolations(&mut plan, &of_leader)?;
+            plan.finish()
         }
-        Scenario::Default | Scenario::Quiet | Scenario::Exercise => {
-            return Some((Faults::Planned(Vec::new()), length));
-        }
-        Scenario::Failover => match (pace.failover, plan.named(&OF_THE_LEADER)) {
-            (Failover::After(_), Some(of_leader)) if faults.nodes > 1 => isolations(plan, &of_leader, round),
-            _ => return failover(faults, pace, length, round),
-        },
-        Scenario::Survey => survey(plan),
-        Scenario::Exchanges => walks::exchanges(plan),
-        Scenario::Catchup => walks::catch_up(plan),
-        Scenario::Role => role(plan, round),
-        Scenario::Stragglers => stragglers(plan, round),
-        Scenario::Interruptions => triggered::interruptions(plan),
-        Scenario::Upgrade => return upgrade(faults, pace, length),
-        Scenario::Clients => clients(plan),
-        Scenario::Outage => outage(plan),
-        Scenario::Tears => tears(plan),
-        Scenario::Crashes => storm::crashes(plan),
-        Scenario::Timeouts => timeouts::scenario(plan),
-        Scenario::Lagging => lagging(plan),
-        Scenario::Relay => relay(plan),
-        Scenario::Elections => elections(plan),
-        Scenario::Membership => membership(plan, round),
-        Scenario::Actions => actions(plan, round),
-        Scenario::Damage => damage(plan),
-        Scenario::Clocks => clocks(plan),
-        Scenario::Network | Scenario::Jitter if round % 2 == 1 => {
-            storm::jitter(plan).or_else(|| network(plan))
-        }
-        Scenario::Network | Scenario::Jitter => network(plan).or_else(|| storm::jitter(plan)),
-        Scenario::Disks => disks(plan),
-        Scenario::Absence => absence(plan, round),
-        Scenario::Triggered => triggered::scenario(plan),
-        Scenario::Mixed => mixed(plan),
-    }?;
-    let (steps, length) = timeline.finish();
-    (!steps.is_empty()).then_some((Faults::Planned(steps), length))
+        _ => first_failover(plan.faults, plan.pace, plan.until, plan.round),
+    }
 }
 
 /// Returns a fault for the run to pace itself. The run then measures the failover time, which the other scenarios use.
-fn failover(faults: &FaultSet, pace: &Pace, length: Duration, round: usize) -> Option<(Faults, Duration)> {
+fn first_failover(
+    faults: &FaultSet,
+    pace: &Pace,
+    length: Duration,
+    round: usize,
+) -> Option<(Faults, Duration)> {
     // Without a leader probe, the run tries each node in turn.
     let usable = |names: [&'static str; 3]| {
         let names: Vec<&str> = (names.into_iter())
@@ -108,8 +93,8 @@ fn failover(faults: &FaultSet, pace: &Pace, length: Duration, round: usize) -> O
 }
 
 /// Each isolation outlasts the failover, so that the old leader's clients can miss writes of the new one.
-fn isolations(plan: &mut Timeline<'_>, of_leader: &[FaultSpec], round: usize) -> Option<()> {
-    let mut faults = of_leader.iter().cycle().skip(round);
+fn isolations(plan: &mut Timeline<'_>, of_leader: &[FaultSpec]) -> Option<()> {
+    let mut faults = of_leader.iter().cycle().skip(plan.round);
     let takeover = plan.pace.takeover();
     while plan.has_time() {
         let lasting = takeover + plan.millis(600..1500).max(takeover / 4);
@@ -119,7 +104,8 @@ fn isolations(plan: &mut Timeline<'_>, of_leader: &[FaultSpec], round: usize) ->
 }
 
 /// Returns the names of the faults instead of a plan. The run orders them, so that they roll through the cluster.
-fn upgrade(faults: &FaultSet, pace: &Pace, length: Duration) -> Option<(Faults, Duration)> {
+pub(super) fn upgrade(plan: Timeline<'_>) -> Option<(Faults, Duration)> {
+    let (faults, pace, length) = (plan.faults, plan.pace, plan.until);
     let names = ["upgrade", "downgrade", "kill-one"].into_iter();
     let names: Vec<&str> = names.filter(|name| !faults.named(&[name]).is_empty()).collect();
     let each = pace.takeover() + pace.restart;
@@ -127,7 +113,7 @@ fn upgrade(faults: &FaultSet, pace: &Pace, length: Duration) -> Option<(Faults, 
     (faults.all().iter().any(changes_version)).then(|| (Faults::Paced(names.join(",")), whole_millis(length)))
 }
 
-fn survey(plan: &mut Timeline<'_>) -> Option<()> {
+pub(super) fn survey(plan: &mut Timeline<'_>) -> Option<()> {
     let mut families = Vec::from(BASIC.map(str::to_owned));
     // A later survey also makes up for the other scenarios.
     for fault in plan
@@ -148,9 +134,9 @@ fn survey(plan: &mut Timeline<'_>) -> Option<()> {
     (plan.count() > 0).then_some(())
 }
 
-fn role(plan: &mut Timeline<'_>, round: usize) -> Option<()> {
+pub(super) fn role(plan: &mut Timeline<'_>) -> Option<()> {
     let roles = &plan.faults.roles;
-    let faults = roles.get(round.checked_rem(roles.len())?)?;
+    let faults = roles.get(plan.round.checked_rem(roles.len())?)?;
     // One fault of each family comes before any is repeated, each on a random member.
     let mut families = Vec::from_iter(faults.iter().map(FaultSpec::label));
     families.sort();
@@ -172,7 +158,7 @@ fn role(plan: &mut Timeline<'_>, round: usize) -> Option<()> {
     Some(())
 }
 
-fn clients(plan: &mut Timeline<'_>) -> Option<()> {
+pub(super) fn clients(plan: &mut Timeline<'_>) -> Option<()> {
     let faults = plan.matching(|fault| matches!(fault.kind, FaultKind::Clients { .. }))?;
     // Each kind has a turn, however short the run.
     let (count, mut deck) = (faults.len(), plan.deck(faults));
@@ -195,7 +181,7 @@ fn clients(plan: &mut Timeline<'_>) -> Option<()> {
     Some(())
 }
 
-fn outage(plan: &mut Timeline<'_>) -> Option<()> {
+pub(super) fn outage(plan: &mut Timeline<'_>) -> Option<()> {
     let all = plan.matching(|fault| killed(fault) == Some(Target::All) && !fault.kind.is_momentary())?;
     // Power failures come first, since they test everything that a kill does.
     let power = plan.matching(|fault| all.contains(fault) && fault.kind.needs() == Ability::PowerFailure);
@@ -224,7 +210,7 @@ fn outage(plan: &mut Timeline<'_>) -> Option<()> {
     Some(())
 }
 
-fn tears(plan: &mut Timeline<'_>) -> Option<()> {
+pub(super) fn tears(plan: &mut Timeline<'_>) -> Option<()> {
     let torn = plan.matching(|fault| {
         matches!(
             fault.kind,
@@ -248,7 +234,7 @@ fn inject_all(plan: &mut Timeline<'_>, mut faults: impl Iterator<Item = FaultSpe
     Some(())
 }
 
-fn lagging(plan: &mut Timeline<'_>) -> Option<()> {
+pub(super) fn lagging(plan: &mut Timeline<'_>) -> Option<()> {
     let away = plan
         .named(&["partition-one", "kill-one"])
         .filter(|_| plan.faults.nodes > 1)?;
@@ -270,7 +256,7 @@ fn lagging(plan: &mut Timeline<'_>) -> Option<()> {
     Some(())
 }
 
-fn stragglers(plan: &mut Timeline<'_>, round: usize) -> Option<()> {
+pub(super) fn stragglers(plan: &mut Timeline<'_>) -> Option<()> {
     let nodes = plan.faults.nodes;
     // The absent nodes may add up to a majority, so this scenario requires that `kill-majority` is allowed.
     plan.named(&["kill-majority"]).filter(|_| nodes >= 3)?;
@@ -278,7 +264,7 @@ fn stragglers(plan: &mut Timeline<'_>, round: usize) -> Option<()> {
     while plan.has_time() {
         let mut order = plan.faults.names.clone();
         order.shuffle(plan.random);
-        let is_first = round == 0 && plan.count() == 0;
+        let is_first = plan.round == 0 && plan.count() == 0;
         if nodes % 2 == 1 && (is_first || plan.chance(0.5)) {
             succession(plan, &away, &order)?;
         } else {
@@ -357,7 +343,7 @@ fn staggered_returns(plan: &mut Timeline<'_>, away: &[FaultSpec], order: &[NodeI
     plan.now = plan.now.max(end + restart) + plan.pace.least_rest;
 }
 
-fn relay(plan: &mut Timeline<'_>) -> Option<()> {
+pub(super) fn relay(plan: &mut Timeline<'_>) -> Option<()> {
     let nodes = usize::from(plan.faults.nodes);
     let of_one = plan.named(&OF_ONE).filter(|_| nodes >= 3)?;
     let of_leader = plan.named(&["kill-leader", "kill-leader", "partition-leader"]);
@@ -397,7 +383,7 @@ fn relay(plan: &mut Timeline<'_>) -> Option<()> {
     Some(())
 }
 
-fn elections(plan: &mut Timeline<'_>) -> Option<()> {
+pub(super) fn elections(plan: &mut Timeline<'_>) -> Option<()> {
     let slow_disks = plan.named(&["slow-disk"]).map(|_| {
         FaultSpec::from(FaultKind::Disk {
             target: Target::All,
@@ -428,12 +414,12 @@ fn elections(plan: &mut Timeline<'_>) -> Option<()> {
     Some(())
 }
 
-fn membership(plan: &mut Timeline<'_>, round: usize) -> Option<()> {
+pub(super) fn membership(plan: &mut Timeline<'_>) -> Option<()> {
     let changes = plan.matching(|fault| matches!(fault.kind, FaultKind::Membership { .. }))?;
     let is_removal = |fault: &FaultSpec| matches!(fault.kind, FaultKind::Membership { change, .. } if change == MembershipChange::Remove);
     let removal = changes.iter().find(|fault| is_removal(fault)).cloned();
     let mut deck = removal
-        .filter(|_| round.is_multiple_of(2))
+        .filter(|_| plan.round.is_multiple_of(2))
         .into_iter()
         .chain(plan.deck(changes));
     // Do not use a pause here: a paused node would hold up the requests that are sent to it.
@@ -443,10 +429,10 @@ fn membership(plan: &mut Timeline<'_>, round: usize) -> Option<()> {
         let mut lasting = takeover.mul_f64(1.5) + plan.millis(300..900);
         match &others {
             // A node that is removed while it is away still considers itself a member when it returns.
-            Some(others) if is_removal(&change) && (round == 0 || plan.chance(0.6)) => {
+            Some(others) if is_removal(&change) && (plan.round == 0 || plan.chance(0.6)) => {
                 // The first round uses a partition, if there is one, because a node that is cut off keeps calling
                 // elections.
-                let away = match round {
+                let away = match plan.round {
                     0 => others[0].clone(),
                     _ => plan.pick(others),
                 };
@@ -456,7 +442,7 @@ fn membership(plan: &mut Timeline<'_>, round: usize) -> Option<()> {
                 change = at_node(&change, &node);
                 lasting += overlap + plan.pace.restart;
             }
-            Some(others) if round > 0 && plan.chance(0.4) => {
+            Some(others) if plan.round > 0 && plan.chance(0.4) => {
                 let fault = plan.pick(others);
                 let duration = plan.duration(&fault);
                 plan.start(fault, duration);
@@ -470,13 +456,13 @@ fn membership(plan: &mut Timeline<'_>, round: usize) -> Option<()> {
     Some(())
 }
 
-fn actions(plan: &mut Timeline<'_>, round: usize) -> Option<()> {
+pub(super) fn actions(plan: &mut Timeline<'_>) -> Option<()> {
     let actions = plan.matching(|fault| fault.kind.action().is_some())?;
     let mut deck = plan.deck(actions);
     let others = plan.matching(|fault| {
         OF_ONE.iter().any(|name| named(name).contains(fault)) || killed(fault) == Some(Target::All)
     });
-    let others = others.filter(|_| round > 0 && plan.chance(0.4));
+    let others = others.filter(|_| plan.round > 0 && plan.chance(0.4));
     while plan.has_time() {
         plan.start(deck.next()?, Duration::ZERO);
         if let Some(others) = others.as_ref().filter(|_| plan.chance(0.3)) {
@@ -490,7 +476,7 @@ fn actions(plan: &mut Timeline<'_>, round: usize) -> Option<()> {
     Some(())
 }
 
-fn damage(plan: &mut Timeline<'_>) -> Option<()> {
+pub(super) fn damage(plan: &mut Timeline<'_>) -> Option<()> {
     let damages = plan.matching(is_damage)?;
     let mut deck = plan.deck(damages);
     let elections = plan.named(&["kill-leader", "kill-leader", "kill-all"]);
@@ -505,7 +491,7 @@ fn damage(plan: &mut Timeline<'_>) -> Option<()> {
     Some(())
 }
 
-fn clocks(plan: &mut Timeline<'_>) -> Option<()> {
+pub(super) fn clocks(plan: &mut Timeline<'_>) -> Option<()> {
     let clocks = plan.matching(|fault| fault.kind.needs() == Ability::Clock)?;
     let mut deck = plan.deck(clocks);
     let failovers = plan.named(&OF_THE_LEADER);
@@ -524,7 +510,15 @@ fn clocks(plan: &mut Timeline<'_>) -> Option<()> {
     Some(())
 }
 
-fn network(plan: &mut Timeline<'_>) -> Option<()> {
+/// Alternates between long faults of the network and brief ones.
+pub(super) fn network(plan: &mut Timeline<'_>) -> Option<()> {
+    match plan.round % 2 {
+        0 => bad_links(plan).or_else(|| bursts::jitter(plan)),
+        _ => bursts::jitter(plan).or_else(|| bad_links(plan)),
+    }
+}
+
+fn bad_links(plan: &mut Timeline<'_>) -> Option<()> {
     let is_network = |fault: &FaultSpec| {
         matches!(
             fault.kind,
@@ -535,7 +529,7 @@ fn network(plan: &mut Timeline<'_>) -> Option<()> {
     overlap(plan, faults)
 }
 
-fn disks(plan: &mut Timeline<'_>) -> Option<()> {
+pub(super) fn disks(plan: &mut Timeline<'_>) -> Option<()> {
     let disks = plan
         .matching(|fault| fault.kind.needs() == Ability::Disk && !is_damage(fault) && !holds_fsyncs(fault))?;
     let disks: Vec<FaultSpec> = (disks.into_iter())
@@ -599,7 +593,7 @@ fn failing_calls(fault: FaultSpec, random: &mut Random) -> Vec<FaultSpec> {
     [(none, some), (some, none)].map(errors).into()
 }
 
-fn absence(plan: &mut Timeline<'_>, round: usize) -> Option<()> {
+pub(super) fn absence(plan: &mut Timeline<'_>) -> Option<()> {
     let away = plan.named(&["partition-one"]).or_else(|| plan.named(&OF_ONE));
     let away = away.filter(|_| plan.faults.nodes > 1)?;
     let (fault, node) = (plan.pick(&away), plan.node());
@@ -609,14 +603,14 @@ fn absence(plan: &mut Timeline<'_>, round: usize) -> Option<()> {
         .pace
         .time_for(ABSENT_OPERATIONS, ABSENCE.end)
         .max(ABSENCE.start);
-    let lasting = lasting * plan.misses.clamp(1, 3).min(round as u32 + 1);
+    let lasting = lasting * plan.misses.clamp(1, 3).min(plan.round as u32 + 1);
     let lasting = plan.start(at_node(&fault, &node), lasting.max(plan.pace.takeover()));
     let end = plan.now + lasting;
     // Restart the other nodes meanwhile. They then keep no log from before their last snapshot, so the absent node
     // needs a snapshot even at a low write rate.
     let kill = plan
         .named(&["kill-all"])
-        .filter(|_| round == 0 || plan.misses > 0 || plan.chance(0.6));
+        .filter(|_| plan.round == 0 || plan.misses > 0 || plan.chance(0.6));
     if let Some(kill) = kill {
         let others = plan.faults.names.iter().filter(|other| **other != node);
         plan.now += lasting * 2 / 3;
@@ -640,7 +634,7 @@ fn is_delicate(fault: &FaultSpec) -> bool {
         )
 }
 
-fn mixed(plan: &mut Timeline<'_>) -> Option<()> {
+pub(super) fn mixed(plan: &mut Timeline<'_>) -> Option<()> {
     let faults = plan
         .matching(|fault| !is_delicate(fault) && !changes_version(fault))
         .or_else(|| plan.matching(|fault| !changes_version(fault)))?;

@@ -1,6 +1,7 @@
 //! Chooses the next run: a pure function of the search space, the seed, the time left and the runs so far.
 //!
-//! The first run uses the defaults. It is followed by the sweep, a phase that tries each scenario and each workload
+//! A hunt opens with a default run, and before that with storms if the system has a leader. That is followed
+//! by the sweep, a phase that tries each scenario and each workload
 //! once, starting with those that find the most bugs. Next, the search retries the scenarios that their runs did not
 //! reach, and makes further attempts at each coverage goal that was missed. After that, the scenarios share the time by
 //! weight, and all other settings are drawn at random.
@@ -20,45 +21,17 @@ use super::chain::{Chain, Link};
 use super::experiment::{Entry, Experiment, Faults, Random, Scenario};
 use super::faults::{FaultSet, plain};
 use super::goal::Goal;
-use super::load::{Style, styles};
+use super::load::Style;
 use super::pace::{Failover, Pace};
 use super::space::{LONG_WATCH, Space, Supported};
+use super::table::{Needs, Sharing, TABLE};
 use super::timeline::{Timeline, log_uniform, whole_millis};
-use super::{avoid, load, scenarios, timeouts, walks};
+use super::{avoid, load, timeouts, walks};
+use crate::config::storm;
 
-/// The scenarios in the order of the sweep, each with its share of the time after it.
-const SCENARIOS: &[(Scenario, f64)] = &[
-    (Scenario::Role, 2.0),
-    (Scenario::Exchanges, 4.0),
-    (Scenario::Quiet, 2.0),
-    (Scenario::Survey, 0.5),
-    (Scenario::Failover, 2.0),
-    (Scenario::Outage, 3.0),
-    (Scenario::Membership, 2.0),
-    (Scenario::Stragglers, 2.0),
-    (Scenario::Lagging, 1.5),
-    (Scenario::Catchup, 4.0),
-    (Scenario::Relay, 2.0),
-    (Scenario::Elections, 3.0),
-    (Scenario::Clocks, 1.0),
-    (Scenario::Damage, 3.0),
-    (Scenario::Actions, 2.0),
-    (Scenario::Triggered, 2.5),
-    (Scenario::Crashes, 1.5),
-    (Scenario::Tears, 2.0),
-    (Scenario::Interruptions, 1.0),
-    (Scenario::Upgrade, 1.0),
-    (Scenario::Clients, 1.0),
-    (Scenario::Network, 2.0),
-    (Scenario::Mixed, 1.0),
-    (Scenario::Absence, 1.0),
-    (Scenario::Disks, 1.0),
-    (Scenario::Timeouts, 1.0),
-    (Scenario::Exercise, 4.0),
-];
 /// The sweep starts with this many scenarios. It then alternates between the remaining scenarios and the workloads that
 /// it has yet to try.
-const OPENING: usize = 6;
+const OPENING: usize = 8;
 /// The share of quiet runs is this much larger for transactions, whose anomalies need many interleavings and no fault.
 const TRANSACTIONS: f64 = 4.0;
 /// The share of long pauses is this much larger if leases are likely, since a pause may miss their holder.
@@ -67,6 +40,8 @@ const LEASES: f64 = 10.0;
 const LEASE_BUDGET: Duration = Duration::from_secs(180);
 /// The sweep spends at most this many further runs on a goal that it has missed.
 const PURSUITS: u32 = 2;
+/// Storms are given up after this many inconclusive runs, if those are most of them.
+const FUTILE_STORMS: usize = 3;
 /// With `--keep-going`, a scenario is dropped after this many findings.
 const FINDINGS: usize = 3;
 /// The length of a default run's load, and the number of its nodes unless the system file lists sizes.
@@ -145,7 +120,16 @@ impl<'a> Search<'a> {
     fn variations(self) -> impl Iterator<Item = Experiment> {
         let mut random = self.random(1);
         let scenarios = self.scenarios_by_need(&mut random).into_iter();
-        scenarios.filter_map(move |scenario| (0..8).find_map(|_| self.variation(scenario, &mut random)))
+        scenarios.filter_map(move |scenario| self.any_variation(scenario, &mut random))
+    }
+
+    /// A random run around the scenario. It takes several draws, because not every size and set of faults suits it.
+    fn any_variation(&self, scenario: Scenario, random: &mut Random) -> Option<Experiment> {
+        (0..8).find_map(|_| self.variation(scenario, random))
+    }
+
+    fn has_failed_over(&self) -> bool {
+        self.past.iter().any(|it| it.observation.failover_ms.is_some())
     }
 
     /// Returns the first `Some` that `accept` gives for a candidate, trying the best candidates first. Only candidates
@@ -167,12 +151,15 @@ impl<'a> Search<'a> {
                 && !running.iter().any(|it| it.must_precede(run))
         };
         if running.iter().any(|it| it.scenario == Scenario::Default) {
-            // Fault plans depend on timings that the first run measures. Until it ends, start only runs without faults.
-            let is_calm =
-                |run: &Experiment| run.faults == Faults::Planned(Vec::new()) && search.cost(run) <= self.left;
-            return search
-                .sweep_runs()
-                .filter(is_calm)
+            // Most plans depend on timings that the default run measures. Until it ends, start only the others.
+            let (storms, mut calm): (Vec<_>, Vec<_>) =
+                search.sweep_runs().partition(|it| it.scenario.is_storm());
+            calm.retain(|run| run.faults == Faults::Planned(Vec::new()));
+            let more = (self.has_failed_over() && self.is_open(Scenario::Storm))
+                .then(|| search.any_variation(Scenario::Storm, &mut search.random(1)));
+            let all = storms.into_iter().chain(more.flatten()).chain(calm);
+            return all
+                .filter(|run| search.cost(run) <= self.left)
                 .filter(is_free)
                 .find_map(accept);
         }
@@ -266,14 +253,20 @@ impl<'a> Search<'a> {
         let is_own = |entry: &&Entry| {
             entry.is_finding() && entry.failed_in() == scenario && !avoid::is_inherent(entry)
         };
-        let is_possible = match Goal::of(scenario) {
+        let (config, set) = (&self.space.config, &self.space.sizes[0]);
+        let is_possible = match scenario.row().needs {
+            Needs::Nothing => true,
             // The default run has tried each node. In a system with roles, a stall is no sign of a leader.
-            _ if scenario == Scenario::Failover && !self.space.config.knows_leader() => {
-                let set = &self.space.sizes[0];
+            Needs::Leader if !config.knows_leader() => {
                 !matches!(self.pace(set.nodes).failover, Failover::Unseen(stalled) if stalled.is_zero() || !set.roles.is_empty())
             }
-            Goal::Failover | Goal::SnapshotTransfer => self.space.config.has_replicas(),
-            _ => true,
+            Needs::Leader | Needs::Replicas => config.has_replicas(),
+            Needs::Takeover => {
+                let runs = || self.runs(|it| it.scenario == scenario);
+                let is_futile = runs().filter(|it| !it.is_conclusive()).count()
+                    >= FUTILE_STORMS.max(runs().count() * 2 / 3);
+                !is_futile && self.pace(set.nodes).failover != Failover::Never
+            }
         };
         scenario == Scenario::Quiet
             || is_possible
@@ -383,11 +376,23 @@ impl<'a> Search<'a> {
         let distinct = distinct.into_iter();
         let mut distinct = distinct.map(|workload| (scenario_for(workload), workload, usual));
         let mut sweep: Vec<Choice<'a>> = Vec::new();
-        for (place, (scenario, _)) in SCENARIOS.iter().copied().enumerate() {
+        let stormy = workloads
+            .iter()
+            .copied()
+            .find(|it| self.space.is_for_storms(it))
+            .unwrap_or(main);
+        for (place, scenario) in TABLE.iter().map(|row| row.name).enumerate() {
             if place >= OPENING && scenario != Scenario::Catchup {
                 sweep.extend(distinct.next());
             }
             match scenario {
+                Scenario::Storm => sweep.extend(
+                    sizes
+                        .iter()
+                        .filter(|set| !set.storm.is_empty())
+                        .map(|set| (scenario, stormy, *set)),
+                ),
+                Scenario::Saves => sweep.push((scenario, stormy, usual)),
                 Scenario::Stragglers => sweep.push((scenario, main, largest)),
                 // Use a transactional workload if there is one, because only a transaction can survive in part.
                 Scenario::Tears => {
@@ -399,7 +404,7 @@ impl<'a> Search<'a> {
                     sweep.extend([Scenario::Timeouts, scenario].map(|it| (it, main, usual)));
                 }
                 // These scenarios are inserted into the sweep below.
-                Scenario::Timeouts | Scenario::Exercise => {}
+                Scenario::Default | Scenario::Timeouts | Scenario::Exercise => {}
                 _ => sweep.push((scenario, main, usual)),
             }
             // Also run an outage on a single node, where no replica hides a write that was acknowledged before it was
@@ -449,12 +454,12 @@ impl<'a> Search<'a> {
             }
         };
         sweep.retain(is_due);
-        // Postpone a scenario's second run until everything has had its first. Role, exchange and timeout scenarios are
-        // exempt, because each of their runs has a different target.
+        // Postpone a scenario's second run until everything has had its first. Some scenarios are exempt,
+        // because each of their runs has a different target or size.
         sweep.sort_by_key(|(scenario, workload, _)| {
             !matches!(
                 scenario,
-                Scenario::Role | Scenario::Exchanges | Scenario::Timeouts
+                Scenario::Storm | Scenario::Role | Scenario::Exchanges | Scenario::Timeouts
             ) && self.runs(|it| it.includes(*scenario)).next().is_some()
                 && self
                     .runs(|it| it.workload == workload.workload.name())
@@ -476,7 +481,10 @@ impl<'a> Search<'a> {
             .all(Entry::is_broken)
         {
             let standard = sized(DEFAULT_RUN.1).filter(|_| self.space.config.system.scope.nodes.is_empty());
-            sweep.insert(0, (Scenario::Default, main, standard.unwrap_or(usual)));
+            let opens_with_storms = self.space.expects_failover() && !self.space.is_narrowed;
+            sweep.sort_by_key(|(it, ..)| *it != Scenario::Storm);
+            let place = sweep.partition_point(|(it, ..)| opens_with_storms && *it == Scenario::Storm);
+            sweep.insert(place, (Scenario::Default, main, standard.unwrap_or(usual)));
         }
         sweep.retain(|(scenario, ..)| self.is_open(*scenario));
         sweep
@@ -485,8 +493,14 @@ impl<'a> Search<'a> {
     /// The scenarios, starting with the one that is furthest behind its share of the time.
     fn scenarios_by_need(&self, random: &mut Random) -> Vec<Scenario> {
         let mut needs: Vec<(f64, Scenario)> = Vec::new();
-        for (scenario, mut share) in SCENARIOS.iter().copied().filter(|(it, _)| self.is_open(*it)) {
-            if scenario == Scenario::Quiet && self.space.workloads[0].is_transactional() {
+        for row in TABLE
+            .iter()
+            .filter(|row| row.weight > 0.0 && self.is_open(row.name))
+        {
+            let (scenario, mut share) = (row.name, row.weight);
+            if scenario.is_storm() && !self.has_failed_over() {
+                share = 1.0;
+            } else if scenario == Scenario::Quiet && self.space.workloads[0].is_transactional() {
                 share *= TRANSACTIONS;
             } else if scenario == Scenario::Timeouts && self.lease_runs() > 0 {
                 share *= LEASES;
@@ -509,6 +523,7 @@ impl<'a> Search<'a> {
         let weight = |supported: &&Supported| {
             let workload = supported.workload;
             let breadth = match workload.name() {
+                _ if scenario.is_storm() && self.space.is_for_storms(supported) => return 60.0,
                 _ if workload == workloads[0].workload => 8.0,
                 // Their reads show every earlier write.
                 "append" | "list-append" => 4.0,
@@ -532,7 +547,12 @@ impl<'a> Search<'a> {
         let suspects = avoid::suspects(self.past, &workloads);
         let is_off =
             |fault: &FaultSpec| off.contains(&plain(fault).label()) || avoid::is_among(fault, &suspects);
-        set.without(is_off, |event| avoid::is_unlikely(event, self.past))
+        let mut set = set.without(is_off, |event| avoid::is_unlikely(event, self.past));
+        // A storm draws its own parts, so only findings narrow them.
+        let is_suspect = |fault: &FaultSpec| suspects.contains("storm") || avoid::is_among(fault, &suspects);
+        set.storm
+            .retain(|part| !storm::faults_of(*part).iter().any(is_suspect));
+        set
     }
 
     /// The faults of one scenario, and its length.
@@ -577,19 +597,21 @@ impl<'a> Search<'a> {
         let faults = faults.without(is_tried, |_| false);
         let mut plan = Timeline::new(&faults, pace, &self.space.config, length, random);
         (plan.past, plan.round, plan.stretch) = (self.past, round, stretch);
-        plan.misses = self.misses(Goal::of(scenario));
-        scenarios::draw(scenario, plan)
+        plan.misses = self.misses(scenario.row().goal);
+        scenario.row().draw(plan)
     }
 
     /// A run around the chosen scenario. With an `effort`, it has only that scenario, for longer and under more load.
     fn run(&self, choice: Choice<'a>, effort: u32, varied: bool, random: &mut Random) -> Option<Experiment> {
         let (scenario, workload, set) = choice;
-        let (style, mut rate) = load::choose(workload, scenario, varied, random);
+        let (style, mut rate) = load::choose(workload, scenario.row().styles, varied, random);
         rate *= f64::from(1 + effort);
         let (faults, mut pace) = (self.faults_for(choice, varied, random), self.pace(set.nodes));
         if self.space.is_mostly_idle(scenario) {
             let share = BUSY.div_duration_f64(timeouts::lasting(&self.space.config));
             rate = self.space.config.rate * share.min(1.0);
+        } else if scenario.is_storm() && !self.space.is_rate_typed {
+            rate = rate.min(self.space.config.rate);
         } else if self.space.pins.contains_key("rate") {
             rate = self.space.config.rate;
         } else if self.space.config.simulation.is_some() {
@@ -616,7 +638,7 @@ impl<'a> Search<'a> {
         match (self.space.length(), &mut experiment.faults) {
             (Some(limit), _) if scenario == Scenario::Timeouts && limit < length => return None,
             (Some(length), _) => experiment.end_at(length),
-            (None, Faults::Planned(steps)) if !scenario.is_alone() && effort == 0 => {
+            (None, Faults::Planned(steps)) if scenario.is_chained() && effort == 0 => {
                 let first = Link {
                     scenario,
                     steps: std::mem::take(steps),
@@ -631,17 +653,23 @@ impl<'a> Search<'a> {
             _ => {}
         }
         if !scenario.is_alone() {
-            let rate = rate.max(FEWEST_OPERATIONS / experiment.length.0.as_secs_f64());
+            let rate = rate
+                .max(FEWEST_OPERATIONS / experiment.length.0.as_secs_f64())
+                .min(pace.capacity);
             let load = (style, rate, pace.throughput);
             experiment.load = load::draw(self.space, workload, load, set.nodes, varied, random);
         } else if self.space.is_mostly_idle(scenario) {
             experiment
                 .load
                 .insert("rate".to_owned(), format!("{:.3}", rate.max(0.01)));
+        } else if pace.capacity < self.space.config.rate && !workload.is_exercise() {
+            experiment
+                .load
+                .insert("rate".to_owned(), pace.capacity.to_string());
         }
-        // The first run shows that the system works with its defaults. The first catch-up keeps them too, since
-        // another setting may prevent its snapshots.
-        if !self.past.is_empty() && (varied || scenario != Scenario::Catchup) {
+        // The first run and the default run show that the system works with its defaults. The first catch-up keeps
+        // them too, since another setting may prevent its snapshots.
+        if !self.past.is_empty() && (varied || ![Scenario::Default, Scenario::Catchup].contains(&scenario)) {
             super::vary::draw(self.space, workload, varied, &mut experiment);
         }
         Some(experiment)
@@ -674,7 +702,7 @@ impl<'a> Search<'a> {
             .map(|(scenario, ..)| scenario);
         let due: Vec<Scenario> = due.filter(|scenario| *scenario != lead).collect();
         let mut others = self.scenarios_by_need(random);
-        others.retain(|scenario| styles(*scenario).contains(&style) && !due.contains(scenario));
+        others.retain(|scenario| scenario.row().styles.contains(&style) && !due.contains(scenario));
         others.retain(|scenario| varied || *scenario != Scenario::Survey);
         // If this load saturates the cluster, do not add `Crashes`. That scenario needs a lower rate, which is used
         // only when it is the run's main scenario.
@@ -682,15 +710,13 @@ impl<'a> Search<'a> {
             |it: Scenario| it == Scenario::Crashes && set.nodes > 1 && pace.is_saturated_by(rate);
         let due = due
             .into_iter()
-            .filter(|it| styles(*it)[0] == style && !needs_own_run(*it));
+            .filter(|it| it.row().styles[0] == style && !needs_own_run(*it));
         let offers = (due.map(|scenario| (scenario, true)))
             .chain(others.repeat(4).into_iter().map(|scenario| (scenario, false)));
         let mut chain = Chain::new(&self.space.config.system, first);
-        for (scenario, is_due) in offers.filter(|(scenario, _)| !scenario.is_alone()) {
+        for (scenario, is_due) in offers.filter(|(scenario, _)| scenario.is_chained()) {
             let wanted = if is_due { worthwhile.max(AGED) } else { worthwhile };
-            // A trigger may never fire, so always add another scenario to a run that has only triggered faults.
-            let is_gamble =
-                chain.count() == 1 && matches!(lead, Scenario::Triggered | Scenario::Interruptions);
+            let is_gamble = chain.count() == 1 && lead.row().sharing == Sharing::Accompanied;
             if (chain.length() < wanted.min(LONGEST) || is_gamble)
                 && let Some((Faults::Planned(steps), length)) =
                     self.draw(scenario, (faults, pace), 0, varied, random)

@@ -10,10 +10,11 @@ use nemesis::{Ability, FaultSpec};
 
 use super::args::{Flags, HuntArgs, configure};
 use super::experiment::Scenario;
-use super::faults::{FaultSet, is_damage};
-use crate::config::{LeftOut, Settings, duration, of_a_dependency};
+use super::faults::{FaultSet, is_damage, killed};
+use crate::config::{LeftOut, Settings, duration, of_a_dependency, prefers_write_once};
 use crate::system::{SystemSpec, nearest};
-use crate::workload::{AnyWorkload, LoadOptions, Workload};
+use crate::verdict::search::Minimum;
+use crate::workload::{AnyWorkload, LoadOptions, WRITE_ONCE, Workload};
 
 /// The workloads that most runs use, in order of preference. They expose the most effects of faults.
 const MAIN: [&str; 6] = ["mix", "append", "cas-register", "register", "list-append", "set"];
@@ -56,7 +57,9 @@ pub(super) struct Space {
     /// The flags that every run gets.
     pub(super) pins: Flags,
     /// Whether the command line sets the rate. That of the system file is among the pins too.
-    is_rate_typed: bool,
+    pub(super) is_rate_typed: bool,
+    /// Whether the user has limited the runs, their length, their faults or their workload.
+    pub(super) is_narrowed: bool,
     /// A run of the main workload on the preferred cluster size.
     pub(super) config: Settings,
     /// The main workload first.
@@ -148,6 +151,10 @@ impl Space {
             has_client_program: system.client.is_some(),
             pins,
             is_rate_typed,
+            is_narrowed: args.runs.is_some()
+                || ["nemesis", "time-limit", "workload", "ops"]
+                    .iter()
+                    .any(|it| typed.contains_key(*it)),
             config,
             sizes,
         })
@@ -156,6 +163,32 @@ impl Space {
     /// Whether a scenario gets a low rate, so that a guest can skip most of its time.
     pub(super) fn is_mostly_idle(&self, scenario: Scenario) -> bool {
         scenario == Scenario::Timeouts && self.config.simulation.is_some() && !self.is_rate_typed
+    }
+
+    /// Whether the system file shows that one node takes over from another, before any run has.
+    pub(super) fn expects_failover(&self) -> bool {
+        let config = &self.config;
+        (config.system.scope.failover).unwrap_or(config.knows_leader() || config.system.sends_on())
+    }
+
+    /// Whether a workload should replace the main one in storms.
+    pub(super) fn is_for_storms(&self, supported: &Supported) -> bool {
+        let config = &self.config;
+        let is_replaced = |main| prefers_write_once(main, config.consistency.as_deref(), &config.system);
+        supported.workload.built_in() == Some(&WRITE_ONCE)
+            && config.workload.built_in().is_some_and(is_replaced)
+    }
+
+    /// What a hunt in this space must test before it can pass.
+    pub(super) fn minimum(&self) -> Minimum {
+        let set = &self.sizes[0];
+        if !self.is_narrowed && set.all().iter().any(|fault| killed(fault).is_some()) {
+            Minimum::Kills
+        } else if set.all().is_empty() && set.standard.is_empty() {
+            Minimum::Load
+        } else {
+            Minimum::Faults
+        }
     }
 
     /// The length of every run, if the user gave one.

@@ -16,7 +16,7 @@ use crate::analysis::count;
 use crate::campaign::bugs::{Bug, Bugs};
 use crate::campaign::reduce::Reduced;
 use crate::campaign::{Results, Tally, Verdict};
-use crate::verdict::search::{self, Conclusion, Contribution, End};
+use crate::verdict::search::{self, Conclusion, Contribution, End, Minimum};
 use crate::verdict::{DoubtKind, Grade};
 
 /// The verdict of a hunt, as `hunt.json` names it.
@@ -152,7 +152,7 @@ impl<'a> Summary<'a> {
         let invalid = (1..).zip(past).filter(|(_, entry)| entry.is_new_finding());
         let findings: Vec<Finding> = invalid.map(|(run, entry)| Finding::of(run, entry, out)).collect();
         let crash = CrashStage::read(out).filter(|_| end != End::Running || CrashStage::is_complete(out));
-        let (grade, mut sentence) = verdict(past, crash.as_ref(), !space.sizes[0].all().is_empty(), end);
+        let (grade, mut sentence) = verdict(past, crash.as_ref(), space.minimum(), end);
         let verdict = Outcome::from(grade);
         let found = past
             .iter()
@@ -212,13 +212,9 @@ impl<'a> Summary<'a> {
         }
     }
 
-    /// What to do, if the budget does not suffice for the sweep.
-    pub(super) fn shortfall(&self) -> Option<String> {
-        let needed = self.needed_s.filter(|needed| *needed > self.budget_s)?;
-        Some(format!(
-            "too short to try every scenario and feature once in this system; that needs about --budget {}m",
-            advised_minutes(needed)
-        ))
+    /// Whether the budget does not suffice for the sweep.
+    pub(super) fn is_short_of_time(&self) -> bool {
+        self.findings.is_empty() && self.needed_s.is_some_and(|needed| needed > self.budget_s)
     }
 
     /// Whether the run in `folder` is the only one so far that shows some new bug.
@@ -258,18 +254,20 @@ impl<'a> Summary<'a> {
         facts
     }
 
-    /// The cells of the closing table, its heading first.
+    /// The cells of the closing table, its heading first. A hunt that has found a bug needs no advice, and has no table.
     pub(super) fn table(&self) -> impl Iterator<Item = [String; 3]> {
         let heading = ["goal", "reached", "missed, and the remedy"].map(str::to_owned);
-        std::iter::once(heading).chain(self.reach.iter().map(Row::cells))
+        let rows = std::iter::once(heading).chain(self.reach.iter().map(Row::cells));
+        rows.filter(|_| self.verdict != Outcome::Invalid)
     }
 
-    /// The closing lines for the terminal.
-    pub(super) fn text(&self) -> String {
+    /// The closing lines for the terminal. They include the proofs of only the first `resumed` runs, because this
+    /// invocation has printed the others already.
+    pub(super) fn text(&self, resumed: usize) -> String {
         let mut lines: Vec<String> = (self.facts().iter())
             .map(|(topic, text)| format!("{topic}: {text}"))
             .collect();
-        lines.push(String::new());
+        lines.extend(self.table().next().map(|_| String::new()));
         for [name, reached, missed] in self.table() {
             lines.push(format!("{name:18} {reached:>9}  {missed}").trim_end().to_owned());
         }
@@ -282,7 +280,12 @@ impl<'a> Summary<'a> {
             ));
             // Print a proof only for the first run that shows each new bug.
             let is_first = |bug: &&Bug| bug.known.is_none() && bug.folders.first() == finding.folder.as_ref();
-            let shown = self.bugs.bugs.iter().find(is_first);
+            let shown = self
+                .bugs
+                .bugs
+                .iter()
+                .find(is_first)
+                .filter(|_| finding.run <= resumed);
             let proof = shown.and_then(|bug| Results::read(&bug.folders[0]).ok());
             let proof = proof.into_iter().flat_map(|it| it.proof);
             lines.extend(proof.map(|line| format!("{:11}{}", "", nemesis::out::one_line(&line))));
@@ -325,7 +328,7 @@ impl Finding {
 pub(super) fn verdict(
     past: &[Entry],
     stage: Option<&CrashStage>,
-    has_faults: bool,
+    minimum: Minimum,
     end: End,
 ) -> (Grade, String) {
     let runs = past.iter().map(|it| {
@@ -337,7 +340,7 @@ pub(super) fn verdict(
     let search = search::Search {
         runs: runs.collect(),
         crash_stage: stage.map(|it| &it.assessment),
-        has_faults,
+        minimum,
         end,
     };
     let (passes, known) = (
@@ -390,6 +393,10 @@ pub(super) fn verdict(
         }
         Conclusion::MostFaultsUndecided => {
             format!("UNKNOWN: every run with {undecided} was inconclusive; increase --budget or --runs")
+        }
+        Conclusion::NeverKilled => {
+            "UNKNOWN: no node was killed in a conclusive run; increase --budget, or use --except kill"
+                .to_owned()
         }
         Conclusion::Passed => {
             let has_known = past.iter().any(|it| !it.is_finding() && it.trial.has_finding());

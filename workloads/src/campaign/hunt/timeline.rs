@@ -8,7 +8,7 @@ use nemesis::{FaultKind, FaultSpec, NodeId, Target};
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 
-use super::experiment::{Entry, Random};
+use super::experiment::{Entry, Faults, Random};
 use super::faults::{FaultSet, is_damage, killed};
 use super::pace::{Failover, Pace};
 use crate::config::Settings;
@@ -195,11 +195,12 @@ impl<'a> Timeline<'a> {
         restart + self.millis(250..550).max(serving).max(self.pace.least_rest)
     }
 
-    /// The steps, and the length of the load.
-    pub(super) fn finish(self) -> (Vec<FaultStep>, Duration) {
+    /// The steps, and the length of the load; `None` if the system permits none of them.
+    pub(super) fn finish(self) -> Option<(Faults, Duration)> {
         let end = self.steps.iter().map(|step| step.at.0 + step.lasting.0).max();
         let end = end.unwrap_or_default().max(self.now);
-        (self.faults.restrict(self.steps), whole_millis(end) + WARM_UP)
+        let steps = self.faults.restrict(self.steps);
+        (!steps.is_empty()).then_some((Faults::Planned(steps), whole_millis(end) + WARM_UP))
     }
 }
 

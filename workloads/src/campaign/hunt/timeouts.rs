@@ -20,7 +20,7 @@ pub(super) fn lasting(config: &Settings) -> Duration {
     config.system.defaults.beyond_timeouts().unwrap_or(ASSUMED)
 }
 
-/// The plan of `Scenario::Timeouts`. Each round takes other targets: the holders, then one node, then all nodes.
+/// The plan of the scenario `timeouts`. Each round takes other targets: the holders, then one node, then all nodes.
 pub(super) fn scenario(plan: &mut Timeline<'_>) -> Option<()> {
     let lasting = lasting(plan.config);
     // A long simulated run has a low rate.

@@ -18,7 +18,7 @@ const ACTION: Duration = Duration::from_secs(2);
 /// An fsync is expected within this many operations.
 const SYNCED_OPERATIONS: u32 = 200;
 
-/// The plan of `Scenario::Triggered`: each event that the cluster can observe, in turn.
+/// The plan of the scenario `triggered`: each event that the cluster can observe, in turn.
 pub(super) fn scenario(plan: &mut Timeline<'_>) -> Option<()> {
     let mut events = vec![
         Event::LeaderChange,
@@ -59,7 +59,7 @@ pub(super) fn scenario(plan: &mut Timeline<'_>) -> Option<()> {
     Some(())
 }
 
-/// The plan of `Scenario::Interruptions`: each action starts together with a trigger on a disk call.
+/// The plan of the scenario `interruptions`: each action starts together with a trigger on a disk call.
 pub(super) fn interruptions(plan: &mut Timeline<'_>) -> Option<()> {
     let actions = plan.matching(|fault| fault.kind.action().is_some())?;
     let (count, mut actions) = (actions.len(), plan.deck(actions));

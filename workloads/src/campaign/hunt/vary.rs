@@ -6,6 +6,7 @@ use rand::seq::IndexedRandom;
 use super::experiment::{Experiment, Random};
 use super::space::{Space, Supported};
 use crate::system::vary::{Params, VALUE_SIZE, assignments, can_pad};
+use crate::workload::WRITE_ONCE;
 
 /// The value sizes of varied runs, unless the table lists its own.
 const SIZES: [&str; 4] = ["0", "0", "1024", "16384"];
@@ -34,7 +35,11 @@ pub(super) fn draw(space: &Space, workload: &Supported, varied: bool, experiment
         params.entry(VALUE_SIZE.to_owned()).or_insert((*size).to_owned());
     }
     params.retain(|name, value| match name.as_str() {
-        VALUE_SIZE => value != "0" && workload.workload.built_in().is_some() && can_pad(&workload.operations),
+        VALUE_SIZE => {
+            value != "0"
+                && workload.workload.built_in().is_some_and(|it| *it != WRITE_ONCE)
+                && can_pad(&workload.operations)
+        }
         _ => config.system.params.get(name) != Some(&*value),
     });
     let load = &mut experiment.load;

@@ -35,7 +35,7 @@ const REGULAR: u64 = 15;
 /// How long a trigger waits for its exchange at first.
 const EXCHANGE_WITHIN: Duration = Duration::from_millis(1200);
 
-/// The plan of `Scenario::Catchup`.
+/// The plan of the scenario `catchup`.
 pub(super) fn catch_up(plan: &mut Timeline<'_>) -> Option<()> {
     let (system, names) = (&plan.config.system, plan.faults.names.clone());
     let has_snapshots =
@@ -132,7 +132,7 @@ pub(super) fn has_short_lease(config: &Settings) -> bool {
         .is_some_and(|it| it <= TURN)
 }
 
-/// The plan of `Scenario::Exchanges`. Each round takes another role.
+/// The plan of the scenario `exchanges`. Each round takes another role.
 pub(super) fn exchanges(plan: &mut Timeline<'_>) -> Option<()> {
     let roles = plan.config.system.deployment.callers(plan.faults.names.len());
     let members = &roles[plan.round.checked_rem(roles.len())?];

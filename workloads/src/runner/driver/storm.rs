@@ -85,7 +85,8 @@ impl Driver<'_> {
         };
         // More rounds do not help a system that has stopped making progress.
         while !self.is_cut_short(&storm)
-            && (self.now() < began + turn.lasting || storm.rounds.count < fewest && storm.misses < 2)
+            && (self.now() < began + turn.lasting
+                || storm.rounds.count < fewest && storm.misses as usize <= storm.takeovers.len().min(1))
         {
             self.announce_extension(self.now());
             let leader = self.latest_leader(&storm);

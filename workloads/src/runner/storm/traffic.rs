@@ -52,7 +52,8 @@ impl Traffic {
         let leading = Vec::from_iter(any.iter().copied().filter(leads));
         let every = if self.has_redirects { SCOUT_EVERY } else { 2 };
         let (nodes, turn) = match self.turn.is_multiple_of(every) {
-            _ if leading.is_empty() => (any, self.turn),
+            // While the leaders are full, more redirects would show nothing.
+            _ if leading.is_empty() && (leaders.is_empty() || !self.has_redirects) => (any, self.turn),
             true => (any, self.turn / every),
             false => (leading, self.turn - self.turn / every),
         };

@@ -8,12 +8,12 @@ use rand::seq::SliceRandom;
 use super::faults::{at_node, killed};
 use super::timeline::{Timeline, log_uniform, whole_millis};
 
-/// The number of crashes that `Scenario::Crashes` aims at, and the time after which it settles for fewer.
-const STORM: (usize, Duration) = (24, Duration::from_secs(20));
+/// The number of crashes that the scenario `crashes` aims at, and the time after which it settles for fewer.
+const CRASHES: (usize, Duration) = (24, Duration::from_secs(20));
 /// How often each node of a burst crashes.
 const BURST: usize = 6;
 
-/// The plan of `Scenario::Crashes`: bursts on a minority, and then the other kinds of crash with a recovery after each.
+/// The plan of the scenario `crashes`: bursts on a minority, and then the other kinds of crash with a recovery after each.
 pub(super) fn crashes(plan: &mut Timeline<'_>) -> Option<()> {
     let alone = plan.faults.nodes == 1;
     let faults = plan.matching(|fault| match killed(fault) {
@@ -30,13 +30,14 @@ pub(super) fn crashes(plan: &mut Timeline<'_>) -> Option<()> {
                 FaultKind::Kill { .. } | FaultKind::PowerFailure { .. }
             )
     });
-    let needs_more = |plan: &Timeline<'_>| plan.has_time() || plan.count() < STORM.0 && plan.now < STORM.1;
+    let needs_more =
+        |plan: &Timeline<'_>| plan.has_time() || plan.count() < CRASHES.0 && plan.now < CRASHES.1;
     while !brief.is_empty() && needs_more(plan) {
         under_slow_links(plan, |plan| burst(plan, &brief));
     }
     let count = others.len();
     for (turn, fault) in plan.deck(others).enumerate() {
-        let least = if plan.now < STORM.1 { count } else { 1 };
+        let least = if plan.now < CRASHES.1 { count } else { 1 };
         if turn >= least && !needs_more(plan) {
             break;
         }
