@@ -204,6 +204,10 @@ mod tests {
                 "crash: bad log (1 finding, known: reported)"
             ]
         );
+        assert_eq!(
+            ["a", "b", "c", "d"].map(|run| bugs.is_surplus(run.as_ref(), 2)),
+            [false, true, false, false]
+        );
         assert!(bugs.bugs[0].replay.ends_with("replay c"));
         assert_eq!(bugs.known_bugs_not_seen, ["Known bug not seen: duplicate (old)"]);
     }

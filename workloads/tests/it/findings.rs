@@ -84,7 +84,7 @@ fn hunt_prints_the_proof_of_its_finding() {
     let output = workloads(dir.path()).args(flags.split(' ')).output();
     let (code, out, errors) = said(&output.expect("starts"));
     assert!(
-        code == Some(1) && out.contains("<- misses the write in line"),
+        code == Some(1) && out.matches("<- misses the write in line").count() == 1,
         "{out}{errors}"
     );
 }

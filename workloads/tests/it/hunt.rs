@@ -61,7 +61,7 @@ fn a_bug_that_needs_a_fault_is_found_reduced_and_reproduced() {
         "{text}"
     );
     assert_eq!(finding["scenario"], "default", "{text}");
-    assert!(text.contains("more: use --keep-going"), "{text}");
+    assert!(!text.contains("remedy") && !text.contains("--budget"), "{text}");
     let (early, _) = text.split_once("reducing `").expect("a reduction");
     assert!(early.contains("its report: "), "{text}");
     let reduced = &finding["reduced"];
@@ -82,10 +82,7 @@ fn a_bug_that_needs_a_fault_is_found_reduced_and_reproduced() {
     exits(dir.path(), &format!("{fixed} --budget 1s --bisect"), 125);
     let page = fs::read_to_string(out.join("hunt.html")).expect("a report");
     assert_eq!(page.matches("<tr><td><b>data-lost").count(), 1);
-    assert!(
-        page.contains("<td>timeout</td><td>0</td><td>use --keep-going"),
-        "{page}"
-    );
+    assert!(!page.contains("remedy"), "{page}");
     assert!(Path::new(finding["report"].as_str().expect("a path")).is_file());
     // Repeating the command only repeats the result.
     exits(dir.path(), &line, 1);
@@ -130,6 +127,66 @@ fn a_killed_hunt_resumes_and_a_sound_store_passes() {
     );
     let refused = exits(dir.path(), &format!("{line} --seed 2"), 255);
     assert!(refused.contains("--fresh"), "{refused}");
+}
+
+#[test]
+fn signal_postpones_a_confirmation_until_the_hunt_resumes() {
+    for signal in ["KILL", "INT"] {
+        let dir = folder();
+        let (log, out) = (dir.path().join("log"), dir.path().join("hunt"));
+        // Each of the first two nodes crashes once both runs are under load. Later nodes are sound.
+        let script = format!(
+            "starts={0}/starts; echo >> $starts\n\
+             [ $(wc -l < $starts) -gt 2 ] || (until [ -s ../history.jsonl -a $(wc -l < $starts) = 2 ]; do sleep 0.1; done; kill -ABRT $$) &",
+            dir.path().display()
+        );
+        let system = after_script(dir.path(), &script);
+        let line = format!(
+            "hunt --system {system} {GENTLY} --nemesis none --time-limit 3s --jobs 2 --runs 2 --out {}",
+            out.display()
+        );
+        let mut command = workloads(dir.path());
+        command
+            .args(line.split(' '))
+            .stdout(fs::File::create(&log).expect("created"));
+        let mut child = command.spawn().expect("starts");
+        let printed = || fs::read_to_string(&log).expect("created");
+        wait_until(|| printed().contains("repeating it alone"), printed);
+        let signal = format!("SIG{signal}")
+            .parse::<nix::sys::signal::Signal>()
+            .expect("a signal");
+        nix::sys::signal::kill(nix::unistd::Pid::from_raw(child.id().cast_signed()), signal).expect("sent");
+        child.wait().expect("it exits");
+        all_gone(dir.path());
+
+        // The resumed hunt confirms the finding if the bug shows again.
+        fs::write(dir.path().join("starts"), "\n").expect("written");
+        let text = exits(dir.path(), &format!("{line} --no-reduce"), 1);
+        assert_eq!(text.matches("repeating it alone").count(), 1, "{text}");
+        assert_eq!(
+            fs::read_to_string(dir.path().join("starts")).expect("kept"),
+            "\n\n",
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn full_results_disk_is_named() {
+    let dir = folder();
+    let script =
+        "mount -t tmpfs -o size=512k small $1 && exec $0 hunt --system tests/data/fragile.toml --out $1/hunt";
+    let mut command = std::process::Command::new("unshare");
+    command.args([
+        "--map-root-user",
+        "--mount",
+        "sh",
+        "-c",
+        script,
+        env!("CARGO_BIN_EXE_workloads"),
+    ]);
+    let (code, out, errors) = said(&command.arg(dir.path()).output().expect("starts"));
+    assert!(code == Some(255) && errors.contains("is full"), "{out}{errors}");
 }
 
 #[test]

@@ -39,6 +39,7 @@ mod serve;
 mod services;
 mod simulation;
 mod stores;
+mod storms;
 mod system_schema;
 mod triggers;
 

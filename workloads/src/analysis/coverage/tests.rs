@@ -52,6 +52,21 @@ fn deleting_the_pod_of_the_leader_is_a_restart_and_a_failover() {
 }
 
 #[test]
+fn every_change_of_leader_is_a_failover_but_a_paused_leader_that_returns_is_not() {
+    let mut run = Run::new("kv", 3);
+    run.role(0, "n1", "leader", 1).stop("kill", &["n3"], (50, 60));
+    run.role(100, "n1", "silent", 1).role(300, "n2", "leader", 2);
+    run.note(
+        400,
+        json!({"event": "isolation", "aimed": true, "lasted_ms": 300, "failover_ms": 200, "limit_ms": 9000}),
+    );
+    run.role(500, "n1", "leader", 1)
+        .role(600, "n3", "leader", 3)
+        .role(700, "n1", "leader", 4);
+    assert_eq!(Coverage::of(&run.history()).failovers, Some(3));
+}
+
+#[test]
 fn a_system_without_a_leader_gets_no_sentence_about_one() {
     let mut run = Run::new("kv", 3);
     run.note(

@@ -215,7 +215,7 @@ fn confirmed_finding_is_not_confirmed_again_after_the_budget() {
             ..Job::default()
         };
         let first = pool.run_alone(&job).expect("it runs").expect("no signal");
-        let ran = executor.confirm(&mut pool, first, job, &mut confirmed);
+        let ran = executor.confirm(&mut pool, first.ran, job, &mut confirmed);
         ran.expect("it runs").code
     });
     assert_eq!(codes, [Some(1), Some(2), Some(1)]);

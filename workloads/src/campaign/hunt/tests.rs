@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use nemesis::fault::{DiskFault, Event};
+use nemesis::fault::{DiskFault, Event, StormPart};
 use nemesis::plan::FaultStep;
 use nemesis::{Ability, FaultKind, FaultSpec, NodeId, Target};
 
@@ -12,19 +12,28 @@ use super::summary::Outcome;
 use super::*;
 use crate::campaign::tally::tests::trial;
 use crate::config::schedule::removes_leader;
+use crate::verdict::search::Minimum;
 
 fn hunt(flags: &str) -> Result<Hunt> {
     crate::cli::hunt(format!("workloads hunt {flags}").split_whitespace()).expect("well-formed")
 }
 
 fn verdict(past: &[Entry], has_faults: bool, end: End) -> (Outcome, String) {
-    let (grade, sentence) = summary::verdict(past, None, has_faults, end);
+    let minimum = if has_faults {
+        Minimum::Faults
+    } else {
+        Minimum::Load
+    };
+    let (grade, sentence) = summary::verdict(past, None, minimum, end);
     (grade.into(), sentence)
 }
 
 /// A valid run of a system that fails over in half a second.
 fn passed(experiment: Experiment) -> Entry {
-    let isolates = matches!(experiment.scenario, Scenario::Default | Scenario::Failover);
+    let isolates = matches!(
+        experiment.scenario,
+        Scenario::Storm | Scenario::Default | Scenario::Failover
+    );
     let mut observation = Observation {
         startup_ms: Some(500),
         failover_ms: isolates.then_some(500),
@@ -141,6 +150,13 @@ fn faults(past: &[Entry]) -> Vec<(FaultSpec, u8)> {
     past.iter().flat_map(of_run).collect()
 }
 
+/// The first run that is not a storm.
+fn default_run(past: Vec<Entry>) -> Entry {
+    past.into_iter()
+        .find(|it| !it.experiment.scenario.is_storm())
+        .expect("there is one")
+}
+
 fn values<T: Ord>(past: &[Entry], of: impl Fn(&Experiment) -> T) -> BTreeSet<T> {
     past.iter().map(|entry| of(&entry.experiment)).collect()
 }
@@ -170,7 +186,7 @@ fn run_accepts_every_experiment() {
 
 #[test]
 fn the_sweep_reaches_every_feature_and_operator_action() {
-    let past = runs("--system etcd", 28);
+    let past = runs("--system etcd", 31);
     let of_run = |entry: &Entry| {
         let Experiment { workload, nodes, .. } = &entry.experiment;
         Vec::from_iter(
@@ -229,7 +245,7 @@ fn sweep_gives_every_workload_and_scenario_a_turn_before_it_tries_harder() {
         );
         assert_eq!(turns(sweep, Scenario::Absence).len(), 1);
         assert_eq!(
-            turns(&sweep[..5], Scenario::Exercise).len(),
+            turns(&sweep[..7], Scenario::Exercise).len(),
             usize::from(hunt.space.config.system.exercise.is_some())
         );
         let seconds: f64 = sweep.iter().map(|it| it.trial.wall_s).sum();
@@ -273,13 +289,13 @@ fn runs_in_progress_are_not_chosen_again_and_plans_wait_for_the_first_result() {
     };
     let first = beside(&[]);
     assert!(
-        first.len() > 1
-            && first[1..]
+        first.len() > 4
+            && first[3..]
                 .iter()
-                .all(|it| it.faults == Faults::Planned(Vec::new())),
+                .all(|it| it.scenario.is_storm() || it.faults == Faults::Planned(Vec::new())),
         "{first:?}"
     );
-    let later = beside(&simulate(&hunt, 1, |_| {}));
+    let later = beside(&simulate(&hunt, 3, |_| {}));
     let distinct = BTreeSet::from_iter(later.iter().map(|it| (it.scenario, &it.workload, it.nodes)));
     assert_eq!(distinct.len(), 12, "{distinct:?}");
 }
@@ -332,7 +348,7 @@ fn cluster_gets_a_crash_stage_on_one_node_with_few_writes_if_it_starts_slowly() 
 
 #[test]
 fn elections_are_slow_and_the_writes_between_them_are_not() {
-    let past = runs("--workload mix", 8);
+    let past = runs("--workload mix", 11);
     let steps = turns(&past, Scenario::Elections).remove(0);
     assert!(steps.len() >= 8, "{steps:?}");
     for (episode, next) in steps.chunks(2).zip(steps.chunks(2).skip(1)) {
@@ -447,7 +463,7 @@ fn faults_grow_until_they_outlast_a_slow_failover() {
     };
     let past = simulate(&hunt("--system etcd").expect("valid"), 30, slow);
     assert!(
-        past[..5]
+        past[..7]
             .iter()
             .any(|entry| entry.observation.failover_ms.is_some())
     );
@@ -569,10 +585,10 @@ fn a_fault_that_was_in_no_conclusive_run_is_not_tested() {
 }
 
 #[test]
-fn the_first_run_is_a_default_run() {
+fn first_run_besides_the_storms_is_a_default_run() {
     for system in ["kvnode", "etcd", "zookeeper", "valkey"] {
         let hunt = hunt(&format!("--system {system} --budget 1h")).expect(system);
-        let first = simulate(&hunt, 1, |_| {}).remove(0).experiment;
+        let first = default_run(simulate(&hunt, 3, |_| {})).experiment;
         let configured = hunt.configure(&first, Path::new("unused"), Duration::from_secs(3600));
         let (seed, workload) = (first.seed.to_string(), first.workload);
         let flags = [
@@ -587,7 +603,7 @@ fn the_first_run_is_a_default_run() {
         let default = args::configure(&hunt.space.config.system, &flags).expect(system);
         assert_eq!(configured.expect(system).arguments(), default.arguments());
     }
-    let first = runs("--except kill-all", 1).remove(0).experiment.faults;
+    let first = default_run(runs("--except kill-all", 3)).experiment.faults;
     assert!(
         matches!(&first, Faults::Paced(names) if names.contains("kill-one") && !names.contains("kill-all") && !names.contains("power")),
         "{first:?}"
@@ -597,7 +613,7 @@ fn the_first_run_is_a_default_run() {
 #[test]
 fn default_run_gets_at_most_a_third_of_the_budget() {
     for budget in [30, 90, 300] {
-        let hunt = hunt(&format!("--budget {budget}s")).expect("valid");
+        let hunt = hunt(&format!("--budget {budget}s --except storm")).expect("valid");
         let first = spend(&hunt, 2).remove(0).experiment;
         let config = hunt.configure(&first, Path::new("unused"), hunt.args.budget);
         assert_eq!(config.expect("valid").longest_load().as_secs(), budget / 3);
@@ -607,10 +623,14 @@ fn default_run_gets_at_most_a_third_of_the_budget() {
 #[test]
 fn second_run_has_each_family_that_the_default_run_missed_and_a_stop() {
     let second = |flags: &str| {
-        let past = simulate(&hunt(flags).expect(flags), 2, |entry| {
-            entry.observation.faults = [("partition".to_owned(), 5), ("pause".to_owned(), 1)].into();
-            (entry.observation.failover_ms, entry.observation.stalled_ms) = (None, Some(5000));
-        });
+        let past = simulate(
+            &hunt(&format!("{flags} --except storm")).expect(flags),
+            2,
+            |entry| {
+                entry.observation.faults = [("partition".to_owned(), 5), ("pause".to_owned(), 1)].into();
+                (entry.observation.failover_ms, entry.observation.stalled_ms) = (None, Some(5000));
+            },
+        );
         let steps = turns(&past, Scenario::Survey).concat();
         Vec::from_iter(steps.iter().map(|step| step.fault.label())).join(" ")
     };
@@ -842,7 +862,7 @@ fn sizes_rates_and_kinds_of_fault_vary() {
     let rate = |entry: &Entry| entry.experiment.load.get("rate")?.parse::<u32>().ok();
     let is_slow_and_large =
         |entry: &Entry| entry.experiment.nodes == 5 && rate(entry).is_some_and(|rate| rate <= 50);
-    assert!(past[..6].iter().any(is_slow_and_large));
+    assert!(past[..8].iter().any(is_slow_and_large));
     let rates: BTreeSet<u32> = past.iter().filter_map(rate).collect();
     assert!(
         rates.len() > 15 && rates.first() < Some(&25) && rates.last() > Some(&4000),
@@ -875,7 +895,7 @@ fn jitter_has_many_brief_faults_in_the_second_round_of_network() {
     let mut random = rand::SeedableRng::seed_from_u64(1);
     let mut plan = timeline::Timeline::new(set, &pace, &hunt.space.config, length, &mut random);
     plan.round = 1;
-    let Some((Faults::Planned(steps), _)) = scenarios::draw(Scenario::Network, plan) else {
+    let Some((Faults::Planned(steps), _)) = Scenario::Network.row().draw(plan) else {
         panic!("no plan");
     };
     let (delays, brief): (Vec<_>, Vec<_>) = steps.iter().partition(|step| step.fault.label() == "delay");
@@ -945,7 +965,7 @@ fn a_relay_reaches_a_second_minority_however_slow_the_failover() {
 
 #[test]
 fn scenarios_are_counted_by_the_result_of_their_run() {
-    let hunt = hunt("--except exercise").expect("valid");
+    let hunt = hunt("--except exercise,storm").expect("valid");
     let mut past = simulate(&hunt, 5, |_| {});
     past[1].trial.verdict = Verdict::Illegal;
     past[2].trial.verdict = Verdict::Unknown(vec!["never fired".to_owned()]);
@@ -1010,16 +1030,20 @@ fn the_budget_is_kept_and_a_short_one_is_reported_after_the_first_run() {
         let past = spend(&hunt, overhead);
         let spent = past.last().expect("a run").elapsed_s / f64::from(budget);
         assert!((0.9..=1.1).contains(&spent), "{budget} s, {overhead} s: {spent}");
-        assert!(summary(&hunt, &past[..1]).shortfall().is_some());
+        assert!(summary(&hunt, &past[..1]).is_short_of_time());
         assert!(untested(&hunt, &past).starts_with("scenarios "));
     }
     let short = hunt("--system etcd --budget 1m").expect("valid");
-    let advice = summary(&short, &spend(&short, 2)[..1])
-        .shortfall()
-        .expect("too short");
-    let (_, flags) = advice.split_once("about ").expect("a flag");
+    let advice = untested(&short, &spend(&short, 2));
+    let flags = advice
+        .split_once("(use ")
+        .and_then(|it| it.1.split(')').next())
+        .expect("a flag");
     let enough = hunt(&format!("--system etcd {flags}")).expect("valid");
-    assert_eq!(summary(&enough, &spend(&enough, 2)).shortfall(), None, "{advice}");
+    assert!(
+        !summary(&enough, &spend(&enough, 2)).is_short_of_time(),
+        "{advice}"
+    );
 }
 
 #[test]
@@ -1167,7 +1191,7 @@ fn missed_goal_is_pursued_twice_with_more_effort_and_then_has_a_remedy() {
     assert!(second.length.0 > first.length.0 + Duration::from_secs(5));
     assert!(
         summary(&hunt, &past)
-            .text()
+            .text(0)
             .contains("0  check `snapshot_log` against the logs, or make the system keep a shorter log")
     );
 }
@@ -1229,7 +1253,7 @@ fn runs_draw_the_settings_that_the_user_has_not_fixed() {
 
 #[test]
 fn undecided_rule_under_the_usual_load_prevents_a_pass() {
-    let mut past = runs("", 5);
+    let mut past = runs("--except storm", 5);
     past[0].trial.verdict = Verdict::Unknown(vec![past[0].trial.sentence.clone()]);
     past[0].executed.as_mut().expect("it ran").is_history_valid = false;
     assert_eq!(verdict(&past, true, End::Finished).0, Outcome::Valid);
@@ -1253,7 +1277,7 @@ fn kinds_of_doubt_decide_what_an_unknown_run_contributes() {
     };
     use crate::verdict::search::Contribution;
 
-    let mut entry = runs("", 1).remove(0);
+    let mut entry = default_run(runs("", 3));
     entry.trial.verdict = Verdict::Unknown(vec!["any words".to_owned()]);
     entry.experiment.workload = "jobs".to_owned();
     for (doubts, has_fault, expected) in [
@@ -1273,5 +1297,81 @@ fn kinds_of_doubt_decide_what_an_unknown_run_contributes() {
         entry.observation.faults = has_fault.then(|| ("kill".to_owned(), 1)).into_iter().collect();
         entry.executed.as_mut().expect("it ran").is_history_valid = doubts != [CheckUndecided];
         assert_eq!(entry.contribution(), expected, "{doubts:?}");
+    }
+}
+
+const RAFT: &str = "--system tests/data/raft/system.toml";
+
+/// The parts of all storms in these runs.
+fn storm_parts(past: &[Entry]) -> Vec<StormPart> {
+    faults(past)
+        .iter()
+        .filter_map(|(it, _)| crate::config::storm::parts(it))
+        .flatten()
+        .copied()
+        .collect()
+}
+
+#[test]
+fn store_with_a_leader_gets_storms_on_both_sizes_and_a_kill_first() {
+    for flags in ["", "--system etcd", RAFT] {
+        let past = runs(flags, 3);
+        let [first, second, third] = [0, 1, 2].map(|run| &past[run].experiment);
+        assert_eq!(
+            [first, second].map(|it| (it.scenario, &*it.workload, it.nodes)),
+            [3, 5].map(|nodes| (Scenario::Storm, "write-once", nodes))
+        );
+        assert!(first.length.0.as_secs() < 15 && storm_parts(&past[..1]).contains(&StormPart::KillAll));
+        assert_eq!(third.scenario, Scenario::Default);
+    }
+}
+
+#[test]
+fn storms_leave_out_what_is_excluded() {
+    let parts = |flags: &str| storm_parts(&runs(&format!("{RAFT} {flags}"), 40));
+    let harsh = [
+        StormPart::Kill,
+        StormPart::KillAll,
+        StormPart::KillAtSave,
+        StormPart::OneWay,
+    ];
+    let (all, narrow) = (parts(""), parts("--except kill-all,one-way"));
+    assert!(
+        harsh.iter().all(|it| all.contains(it) && !narrow.contains(it)),
+        "{all:?}, {narrow:?}"
+    );
+    assert!(!narrow.is_empty() && !parts("--nemesis storm").is_empty());
+    for flags in ["--except partition", "--except storm", "--nemesis partition,kill"] {
+        assert_eq!(parts(flags), [], "{flags}");
+    }
+}
+
+#[test]
+fn hunt_without_a_kill_passes_only_if_it_was_narrowed() {
+    for (flags, expected) in [
+        ("", Outcome::Unknown),
+        ("--runs 2", Outcome::Valid),
+        ("--except kill", Outcome::Valid),
+    ] {
+        let hunt = hunt(&format!("{RAFT} {flags}")).expect(flags);
+        let past = simulate(&hunt, 2, |it| {
+            it.observation.faults = [("partition".to_owned(), 1)].into()
+        });
+        assert_eq!(summary(&hunt, &past).verdict, expected, "{flags}");
+    }
+}
+
+#[test]
+fn rate_is_fitted_to_a_saturated_store_unless_it_was_typed() {
+    let dir = tempfile::tempdir().expect("a folder");
+    for (flag, peak, expected) in [("", 50, 40.0), ("", 190, 200.0), ("--rate 200", 50, 200.0)] {
+        let hunt = hunt(&format!("{RAFT} --nodes 3 {flag}")).expect(flag);
+        let past = simulate(&hunt, 8, |it| {
+            (it.observation.peak_rate, it.observation.planned_rate) = (peak, 200)
+        });
+        for entry in &past[2..] {
+            let config = hunt.configure(&entry.experiment, &dir.path().join("plan"), Duration::MAX);
+            assert_eq!(config.expect("valid").rate, expected, "{:?}", entry.experiment);
+        }
     }
 }

@@ -434,3 +434,24 @@ fn only_the_setting_that_matters_is_kept() {
         );
     }
 }
+
+#[test]
+fn storm_is_reduced_by_its_parts_and_its_length() {
+    use crate::campaign::experiment::Change;
+
+    let mut recipe = Recipe::example(&["kill-at-save"]);
+    recipe.plan.steps[0].lasting = nemesis::Span::from_secs(8);
+    assert_eq!(Vec::from_iter(recipe.kinds()), ["kill", "partition"]);
+    let milder = recipe
+        .with(&Change::Without("kill".to_owned()))
+        .expect("it has kills");
+    assert_eq!(milder.faults()[0].to_string(), "storm with partition");
+    assert_eq!(milder.only("kill").plan.steps, []);
+    assert_eq!(
+        recipe.lasting(Duration::from_secs(5)).plan.steps[0]
+            .lasting
+            .0
+            .as_secs(),
+        3
+    );
+}
