@@ -14,7 +14,8 @@ pub use super::disk::caller::calling_thread;
 use super::error_hook::ErrorHook;
 pub use super::error_hook::PendingCall;
 pub use super::exchanges::{ExchangeTrap, OnExchange};
-pub use super::replies::Replies;
+pub use super::replies::{Replies, split_tcp};
+pub use super::tap::{Fate, OnPacket, TappedPacket};
 use super::{Lab, Launch, Network, NodeExtras};
 use crate::disk::internal::AtomicWrite;
 use crate::fault::FilePattern;
@@ -90,6 +91,14 @@ pub fn replies(lab: &Lab) -> Option<Arc<Replies>> {
     match &lab.inner.network {
         Network::Switch { switch, .. } => Some(Arc::clone(&switch.replies)),
         Network::Bridge(_) => None,
+    }
+}
+
+/// Shows the packets between nodes to `observer` from now on. Returns false on a kernel bridge, or for a second observer.
+pub fn tap(lab: &Lab, observer: OnPacket) -> bool {
+    match &lab.inner.network {
+        Network::Switch { switch, prober } => switch.tap.attach(observer, prober.lock().addresses.clone()),
+        Network::Bridge(_) => false,
     }
 }
 

@@ -46,6 +46,7 @@ mod netlink;
 mod recording;
 pub(crate) mod replies;
 mod switch;
+mod tap;
 mod user;
 
 use std::collections::BTreeMap;

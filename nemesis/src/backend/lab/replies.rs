@@ -110,7 +110,7 @@ impl Replies {
 }
 
 /// The TCP header and the data of an IPv4 packet.
-fn split_tcp(packet: &[u8]) -> Option<(&[u8], &[u8])> {
+pub fn split_tcp(packet: &[u8]) -> Option<(&[u8], &[u8])> {
     let segment = packet
         .get(usize::from(packet[0] & 0xf) * 4..)
         .filter(|_| packet[9] == TCP)?;

@@ -19,6 +19,7 @@ use rand::{RngExt, SeedableRng};
 
 use crate::backend::lab::localhost::Localhost;
 use crate::backend::lab::replies::Replies;
+use crate::backend::lab::tap::{Fate, Tap};
 use crate::backend::linux::rules::{Board, Count, Rules};
 use crate::fault::duration::Span;
 use crate::fault::link::{Delay, Distribution, Link, Probability};
@@ -52,6 +53,7 @@ pub(crate) struct Port {
 pub(crate) struct Switch {
     board: Arc<Board>,
     pub(super) replies: Arc<Replies>,
+    pub(super) tap: Arc<Tap>,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
@@ -68,12 +70,14 @@ impl Switch {
         let stop = Arc::new(AtomicBool::new(false));
         let mut works = Works::new(ports, localhost, Arc::clone(&board), seed);
         let (stopped, replies) = (Arc::clone(&stop), Arc::clone(&works.replies));
+        let tap = Arc::clone(&works.tap);
         let thread = std::thread::Builder::new()
             .name("lab-switch".into())
             .spawn(move || works.run(&stopped))?;
         Ok(Switch {
             board,
             replies,
+            tap,
             stop,
             thread: Some(thread),
         })
@@ -130,6 +134,9 @@ struct Late {
     from: usize,
     to: usize,
     packet: Vec<u8>,
+    sent: Instant,
+    /// Its fate if it arrives; see [`Works::write`].
+    fate: Option<Fate>,
 }
 
 /// The state that a link keeps between packets.
@@ -148,6 +155,7 @@ struct Works {
     board: Arc<Board>,
     rules: Arc<Rules>,
     replies: Arc<Replies>,
+    tap: Arc<Tap>,
     version: u64,
     late: BinaryHeap<Reverse<Late>>,
     paths: Vec<Path>,
@@ -171,6 +179,7 @@ impl Works {
             board,
             rules,
             replies: Arc::default(),
+            tap: Arc::default(),
             version,
             late: BinaryHeap::new(),
             number: 0,
@@ -236,14 +245,17 @@ impl Works {
     fn forward(&mut self, from: usize, to: usize, packet: &mut [u8]) {
         let rules = Arc::clone(&self.rules);
         let Some(link) = rules.link(from, to) else {
-            return self.write(from, to, packet);
+            return self.write(from, to, packet, None, None);
         };
         if !link.cut && self.replies.withholds(from, to, packet) {
-            return;
+            return self.tap.show(from, to, packet, Fate::Withheld, None);
         }
         let mut reset = (!link.cut)
             .then(|| self.replies.intercept(from, packet))
             .flatten();
+        if reset.is_some() {
+            self.tap.show(from, to, packet, Fate::Withheld, None);
+        }
         let packet = reset.as_mut().map_or(packet, |reset| reset);
         let latency_us = self.board.latency_us.load(Ordering::Relaxed);
         // The probes use UDP, and must measure only the faults.
@@ -251,13 +263,18 @@ impl Works {
             let delay = Some(usual_delay(latency_us, Instant::now()));
             self.forward_badly(from, to, &Link { delay, ..*link }, packet);
         } else if link.is_good() {
-            self.write(from, to, packet);
+            self.write(from, to, packet, Some(Fate::Delivered), None);
         } else {
             self.forward_badly(from, to, link, packet);
         }
     }
 
-    fn write(&mut self, from: usize, to: usize, packet: &[u8]) {
+    /// Delivers a packet. The tap sees it only if it has a `fate`.
+    fn write(&mut self, from: usize, to: usize, packet: &[u8], fate: Option<Fate>, sent: Option<Instant>) {
+        // The receiver may preempt this thread and respond, so the tap must date the packet first.
+        if let Some(fate) = fate {
+            self.tap.show(from, to, packet, fate, sent);
+        }
         // A full device drops the packet, as a real one would.
         let written = (&self.ports[to].device).write(packet);
         let count = self.board.count(from, to);
@@ -272,13 +289,18 @@ impl Works {
         let board = Arc::clone(&self.board);
         let count = board.count(from, to);
         if link.cut {
+            self.tap.show(from, to, packet, Fate::Cut, None);
             return Count::add(&count.cut);
         }
         if self.happens(link.loss.get()) {
+            self.tap.show(from, to, packet, Fate::Lost, None);
             return Count::add(&count.lost);
         }
+        let mut fate = Some(Fate::Delivered);
         if self.happens(link.corrupt.get()) && packet.len() > 20 {
             Count::add(&count.corrupted);
+            self.tap.show(from, to, packet, Fate::Corrupted, None);
+            fate = None;
             let bit = self.rng.random_range(20 * 8..packet.len() * 8);
             packet[bit / 8] ^= 1 << (bit % 8);
         }
@@ -288,16 +310,23 @@ impl Works {
         }
         for _ in 0..copies {
             match self.arrival(from, to, link, packet.len()) {
-                Arrival::Now => self.write(from, to, packet),
-                Arrival::Never => Count::add(&count.overflowed),
+                Arrival::Now => self.write(from, to, packet, fate, None),
+                Arrival::Never => {
+                    self.tap.show(from, to, packet, Fate::Overflowed, None);
+                    Count::add(&count.overflowed);
+                }
                 Arrival::At(at) => {
                     self.number += 1;
+                    // The usual latency of a simulation is no fault.
+                    let is_fault = self.rules.link(from, to).is_some_and(|link| !link.is_good());
                     let late = Late {
                         at,
                         number: self.number,
                         from,
                         to,
                         packet: packet.to_vec(),
+                        sent: Instant::now(),
+                        fate: fate.map(|fate| if is_fault { Fate::Delayed } else { fate }),
                     };
                     self.late.push(Reverse(late));
                 }
@@ -344,8 +373,12 @@ impl Works {
             // A cut also drops the packets in flight.
             if self.rules.link(late.from, late.to).is_some_and(|link| link.cut) {
                 Count::add(&self.board.count(late.from, late.to).cut);
+                if late.fate.is_some() {
+                    self.tap
+                        .show(late.from, late.to, &late.packet, Fate::Cut, Some(late.sent));
+                }
             } else {
-                self.write(late.from, late.to, &late.packet);
+                self.write(late.from, late.to, &late.packet, late.fate, Some(late.sent));
             }
         }
         self.late.peek().map(|Reverse(late)| late.at)

@@ -45,7 +45,7 @@ const MAGIC: u8 = 0xA7;
 #[derive(Debug)]
 pub(crate) struct Prober {
     sockets: Vec<Option<UdpSocket>>,
-    addresses: Vec<Option<SocketAddr>>,
+    pub(crate) addresses: Vec<Option<SocketAddr>>,
     round: u32,
 }
 
