@@ -23,7 +23,7 @@ const MANY_MISSES: usize = 3;
 pub(super) enum Fate {
     /// It never appeared again, and the system went on without it.
     Lost,
-    /// Some nodes have the write, and others still lack it after they have had time to catch up.
+    /// Some nodes have the write or a later one, and others still lack it after they have had time to catch up.
     Diverged,
     /// It was overwritten, or its key was not read again, before its fate could be determined.
     Undecided,
@@ -35,6 +35,8 @@ pub(super) enum Fate {
 pub(super) struct MissedWrite<'a> {
     pub(super) write: Operation<'a>,
     pub(super) fate: Fate,
+    /// Whether any read returned it. Otherwise its fate is inferred, for example from reads of later writes.
+    pub(super) was_returned: bool,
     /// The operations that missed it, by invocation.
     pub(super) misses: Vec<Operation<'a>>,
     /// The first miss at a node that was not isolated; if all were isolated, the first miss.
@@ -249,6 +251,7 @@ fn trace<'a>(key: &Key<'a>, place: usize, timeline: &Timeline<'_>, conduct: &Con
         witnesses,
         write,
         fate,
+        was_returned: key.reads.iter().any(|read| read.sources.contains(&place)),
         misses: all_misses.iter().map(|read| read.operation).collect(),
         first_miss,
         present_at: before_miss.fold(write.invoked_at(), Nanos::max),

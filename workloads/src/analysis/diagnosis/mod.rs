@@ -114,6 +114,9 @@ pub(crate) struct BlamedFault {
 #[derive(Debug, Clone, Serialize)]
 struct Extent {
     count: u64,
+    /// How many of them a read returned.
+    #[serde(skip)]
+    returned: u64,
     /// When the first and the last of them was acknowledged.
     from_ns: u64,
     to_ns: u64,
@@ -456,7 +459,10 @@ impl<'a> Observations<'a> {
         let missed = self.with_fate(fate).filter(fits).min_by_key(rank)?;
         Some(Example {
             write: missed.write.id(),
-            fate: word,
+            fate: match fate {
+                Fate::Diverged if !missed.was_returned => "no read returned it",
+                _ => word,
+            },
             misses: ids(&missed.misses).into_iter().collect(),
             proof: ids(&missed.witnesses)
                 .into_iter()
@@ -561,16 +567,30 @@ impl Diagnosis {
     fn describe_writes(&mut self, noun: &str) {
         let of_all = format!("of {} acknowledged {noun}s", count(self.acknowledged));
         let fates = [
-            (&self.lost, "never came back"),
-            (&self.diverged, "survived on some nodes only"),
-            (&self.hidden, "still existed, but reads returned older data"),
+            (&self.lost, "never came back", None),
+            (
+                &self.diverged,
+                "survived on some nodes only",
+                Some("stayed missing on some nodes"),
+            ),
+            (
+                &self.hidden,
+                "still existed, but reads returned older data",
+                Some("went missing from some reads"),
+            ),
             (
                 &self.undecided,
                 "went missing, and no later read shows whether for good",
+                None,
             ),
         ];
-        for (extent, fate) in fates {
+        for (extent, fate, if_unseen) in fates {
             let Some(extent) = extent else { continue };
+            // Only a read that returns a write shows that a node kept it.
+            let fate = match (if_unseen, extent.count - extent.returned) {
+                (Some(fate), unseen @ 1..) => format!("{fate}, {} never returned by any read", count(unseen)),
+                _ => fate.to_owned(),
+            };
             let plural = if extent.count == 1 { "" } else { "s" };
             self.extent.push(format!(
                 "{} {noun}{plural} {fate} (acknowledged {}, missed{})",
@@ -584,7 +604,12 @@ impl Diagnosis {
                 Some(format!("Lost {} {of_all}", count(lost.count)))
             }
             (_, Some(diverged)) if self.symptom == Symptom::Diverged => {
-                Some(format!("Nodes disagree on {} {of_all}", count(diverged.count)))
+                let verb = if diverged.returned == diverged.count {
+                    "disagree on"
+                } else {
+                    "lack"
+                };
+                Some(format!("Nodes {verb} {} {of_all}", count(diverged.count)))
             }
             _ => None,
         };
@@ -635,6 +660,7 @@ impl Extent {
         let nodes = |nodes: BTreeSet<&str>| nodes.into_iter().map(str::to_owned).collect();
         Some(Self {
             count: writes.clone().count() as u64,
+            returned: writes.clone().filter(|missed| missed.was_returned).count() as u64,
             from_ns: acknowledgements.clone().min()?.0,
             to_ns: acknowledgements.max()?.0,
             acknowledged_by: nodes(writes.filter_map(|missed| missed.write.node()).collect()),
