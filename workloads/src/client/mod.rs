@@ -24,6 +24,7 @@ mod postgres;
 pub(crate) mod program;
 #[cfg(feature = "redis")]
 mod redis;
+mod response;
 mod router;
 mod zookeeper;
 
@@ -39,7 +40,7 @@ use tokio::time::Instant;
 use crate::generator::Invocation;
 use crate::system::{
     Answer, Bindings, Call, DriverKind, LeaderProbe, Login, Member, Operation, Outcome, Ruling, Step, Stream,
-    System, Tls, VERBATIM, classify, is_read, unmatched,
+    System, Tls, VERBATIM, is_read, unmatched,
 };
 use grpc::Grpc;
 use http::WatchResult;
@@ -48,6 +49,7 @@ use maelstrom::network::Network;
 pub(crate) use moves::Moves;
 use open_streams::Watch;
 use program::{Owner, Programs, Session};
+pub(crate) use response::Response;
 pub(crate) use router::Router;
 
 /// How long a watch listens before it reports its changes. The next watch resumes from there.
@@ -502,12 +504,17 @@ impl Client {
             if let Some(stream) = &step.stream {
                 return self.follow(system, address, step, stream, call, &bindings).await;
             }
-            let answer = match tokio::time::timeout_at(deadline, self.exchange(address, call)).await {
-                Ok(Ok(answer)) => answer,
-                Ok(Err(lost)) => return lost_outcome(wrote || (lost.sent && !reads_only), lost.error),
-                Err(_) => return lost_outcome(wrote || !reads_only, "timeout".to_owned()),
+            let answer = match self.exchange_by(deadline, address, call).await {
+                Ok(answer) => answer,
+                Err(lost) => return lost_outcome(wrote || (lost.sent && !reads_only), lost.error),
             };
-            match classify(&step.rules, &answer, system.values.encode, &bindings) {
+            match response::classify(
+                &section(system, step),
+                &step.rules,
+                &answer,
+                system.values.encode,
+                &bindings,
+            ) {
                 Some(Ruling::Done(outcome)) => return outcome,
                 Some(Ruling::Next(found)) => {
                     // Captured values come from the response, but their names are borrowed from the system file.
@@ -551,7 +558,13 @@ impl Client {
         let returned = match heard {
             Ok(WatchResult::Changes(returned)) => returned,
             Ok(WatchResult::Other(answer)) => {
-                return match classify(&step.rules, &answer, system.values.encode, bindings) {
+                return match response::classify(
+                    &section(system, step),
+                    &step.rules,
+                    &answer,
+                    system.values.encode,
+                    bindings,
+                ) {
                     Some(Ruling::Done(outcome)) => outcome,
                     _ => unmatched(true, &answer),
                 };
@@ -700,9 +713,15 @@ impl Client {
         .text("node", member.id.as_str())
         .text("address", self.address_of(member));
         let call = probe.call.fill(&asked, false);
-        let answer = tokio::time::timeout(self.patience, self.exchange(member.client, call));
-        let answer = answer.await.ok()?.ok()?;
-        let ruled = classify(&probe.rules, &answer, crate::system::Encoding::String, &asked);
+        let answer = self.exchange_by(Instant::now() + self.patience, member.client, call);
+        let answer = answer.await.ok()?;
+        let ruled = response::classify(
+            "[leader]",
+            &probe.rules,
+            &answer,
+            crate::system::Encoding::String,
+            &asked,
+        );
         let leader = match ruled {
             Some(Ruling::Done(Outcome::Ok { value: None, .. })) => Leader::Itself,
             Some(Ruling::Done(Outcome::Ok {
@@ -724,6 +743,13 @@ impl Client {
     /// If there was no complete response.
     pub async fn get(&self, address: SocketAddr, path: &str) -> reqwest::Result<(u16, Json)> {
         self.http.get(self.current(address), path).await
+    }
+
+    async fn exchange_by(&self, deadline: Instant, node: SocketAddr, call: Call) -> Result<Answer, Lost> {
+        let result = tokio::time::timeout_at(deadline, self.exchange(node, call)).await;
+        result
+            .unwrap_or_else(|_| Err(Lost::underway("timeout")))
+            .inspect_err(|lost| response::note_none(&lost.error))
     }
 
     async fn exchange(&self, node: SocketAddr, call: Call) -> Result<Answer, Lost> {
@@ -771,6 +797,18 @@ pub(crate) enum Leader {
     Named(String),
     /// Some other node, which the response does not name.
     Another,
+}
+
+/// The place of a step in its system file.
+fn section(system: &System, step: &Step) -> String {
+    let place = system.operation.iter().find_map(|(name, operation)| {
+        let index = operation.steps.iter().position(|it| std::ptr::eq(it, step))?;
+        Some(match operation.steps.len() {
+            1 => format!("[operation.{name}]"),
+            _ => format!("step {} of [operation.{name}]", index + 1),
+        })
+    });
+    place.unwrap_or_else(|| "the request".to_owned())
 }
 
 /// The operation's own copy of a capture name, which outlives the response.

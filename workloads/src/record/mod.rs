@@ -5,5 +5,8 @@ pub(crate) mod notation;
 pub(crate) mod origin;
 pub(crate) mod program_copy;
 pub(crate) mod recorder;
+pub(crate) mod responses;
 pub(crate) mod results;
+pub(crate) mod ring;
 pub(crate) mod system_files;
+pub(crate) mod traffic;

@@ -17,6 +17,7 @@ use checker::history::{Event, EventKind, Header, Nanos, Process, ProcessId, Valu
 use parking_lot::Mutex;
 
 use super::notation::Notation;
+use super::responses::Responses;
 use crate::generator::Invocation;
 use crate::system::Outcome;
 
@@ -28,6 +29,8 @@ const MOST_WAITING: usize = 64 << 20;
 pub struct Recorder {
     start: Instant,
     notation: Notation,
+    /// They are not part of the history.
+    pub(crate) responses: Responses,
     inner: Mutex<Inner>,
     /// Locked before `inner` when flushing, so that lines stay in order.
     disk: Mutex<Disk>,
@@ -74,6 +77,7 @@ impl Recorder {
         Ok(Self {
             start: Instant::now(),
             notation: Notation::of(header),
+            responses: Responses::new(),
             inner: Mutex::new(inner),
             disk: Mutex::new(Disk {
                 file,

@@ -1,22 +1,22 @@
 //! Selects the faults and log lines that a verdict shows beside its proof.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use checker::history::{History, Nanos};
 use serde_json::Value;
 
 use super::escape::shortened;
 use super::scale::seconds;
-use super::{Details, FaultSpan, ReportInput};
+use super::{Details, FaultSpan, ReportInput, Role, log_leads};
 use crate::analysis::{DEPENDENCIES, Diagnosis, OPERATORS, OWN_NODES};
 
-/// The maximum number of active faults listed, apart from the blamed one.
+/// The maximum number of faults listed, apart from the blamed one, and of new leaders.
 const MOST_FAULTS: usize = 6;
 /// The maximum number of log lines quoted.
 const LOG_LINES: usize = 4;
 
 /// The faults from the first of a proof's `moments` to the last or, if there was none, the last one before. Of too many,
-/// those are kept that directly follow a moment.
+/// those are kept that were active at a moment, and then those that directly follow one.
 pub(super) fn faults(faults: &[FaultSpan], moments: &[Nanos], diagnosis: Option<&Diagnosis>) -> Vec<String> {
     let Some((&from, &to)) = moments.iter().min().zip(moments.iter().max()) else {
         return Vec::new();
@@ -24,8 +24,7 @@ pub(super) fn faults(faults: &[FaultSpan], moments: &[Nanos], diagnosis: Option<
     let blamed = diagnosis
         .and_then(|it| it.fault.as_ref())
         .map(|it| Nanos(it.from_ns));
-    // A refused fault has no length, and had no effect.
-    let injected = || faults.iter().filter(|it| it.bit || it.to != Some(it.from));
+    let injected = || faults.iter().filter(|it| it.was_injected());
     let active = Vec::from_iter(injected().filter(|it| it.touches(from, to)));
     if active.is_empty() {
         let before = injected().filter(|it| it.from < from).max_by_key(|it| it.to);
@@ -35,10 +34,16 @@ pub(super) fn faults(faults: &[FaultSpan], moments: &[Nanos], diagnosis: Option<
     let next = Vec::from_iter(
         moments
             .iter()
-            .filter_map(|at| active.iter().position(|it| it.touches(*at, to))),
+            .filter_map(|at| active.iter().position(|it| it.from > *at)),
     );
     let mut places = Vec::from_iter(0..active.len());
-    places.sort_by_cached_key(|place| next.iter().filter_map(|first| place.checked_sub(*first)).min());
+    places.sort_by_cached_key(|place| {
+        let is_between = !moments.iter().any(|at| active[*place].touches(*at, *at));
+        (
+            is_between,
+            next.iter().filter_map(|first| place.checked_sub(*first)).min(),
+        )
+    });
     places.truncate(MOST_FAULTS);
     places.extend(active.iter().position(|it| Some(it.from) == blamed));
     let mut lines = Vec::from_iter(
@@ -86,8 +91,31 @@ fn described(fault: &FaultSpan) -> String {
     )
 }
 
+/// The nodes that were first seen to lead during `span`, unless the quoted log lines show as many changes.
+pub(super) fn new_leaders(
+    input: &ReportInput<'_>,
+    details: &Details,
+    (from, to): (Nanos, Nanos),
+) -> Option<String> {
+    let (mut last, mut changes) = (BTreeMap::new(), Vec::new());
+    for state in input.run.node_states.iter().filter(|it| it.role != Role::Silent) {
+        let now = (state.role, &state.note);
+        let has_changed = last.insert(&state.node, now).is_some_and(|before| before != now);
+        if has_changed && state.role == Role::Leader && (from..=to).contains(&state.from) {
+            changes.push(format!("{} by {}", state.node, state.from));
+        }
+    }
+    let (count, quoted) = (changes.len(), log_leads::quoted(&details.exhibits.leads));
+    if count > MOST_FAULTS {
+        changes.truncate(MOST_FAULTS);
+        changes.push(format!("and {} more", count - MOST_FAULTS));
+    }
+    (count > quoted.iter().filter(|it| it.is_about_leader()).count()).then(|| changes.join(", "))
+}
+
 /// What `nodes` logged up to the end of `span`; empty stands for all. Errors come before other lines, and the user's own
-/// roles before the rest. A node that `is_stuck` is always quoted.
+/// roles before the rest. A node that `is_stuck` is always quoted. Lines that name the proof's key or a change of leader
+/// come first, and replace those that are not errors.
 pub(super) fn log_lines(
     input: &ReportInput<'_>,
     details: &Details,
@@ -95,6 +123,8 @@ pub(super) fn log_lines(
     span: (Nanos, Nanos),
     is_quoted: impl Fn(&str) -> bool,
 ) -> Vec<String> {
+    let leads = log_leads::quoted(&details.exhibits.leads);
+    let is_quoted = |line: &str| is_quoted(line) || leads.iter().any(|it| it.text == line);
     let mut lines = Vec::new();
     for node in &input.run.nodes {
         let (name, is_own) = (&node.name, is_own(input.history, &node.name));
@@ -107,7 +137,7 @@ pub(super) fn log_lines(
             .get(name)
             .map(|log| log.quotes(span))
             .unwrap_or_default();
-        quotes.retain(|it| (it.is_error || !is_other) && !is_quoted(it.text));
+        quotes.retain(|it| (it.is_error || !is_other && leads.is_empty()) && !is_quoted(it.text));
         if let Some(last) = node.log.tail.last().filter(|_| is_stuck && quotes.is_empty()) {
             lines.push((
                 (false, false, 0, None),
@@ -121,7 +151,12 @@ pub(super) fn log_lines(
         }
     }
     lines.sort();
-    lines.into_iter().take(LOG_LINES).map(|(_, line)| line).collect()
+    let leads = leads
+        .iter()
+        .map(|it| format!("{} at {}: {}", it.node, it.at, shortened(&it.text, 240)));
+    leads
+        .chain(lines.into_iter().take(LOG_LINES).map(|(_, line)| line))
+        .collect()
 }
 
 /// Whether a node runs the user's own code, if the history tells.
@@ -137,4 +172,25 @@ fn is_own(history: &History, node: &str) -> Option<bool> {
         .and_then(Value::as_object)
         .is_some_and(|all| all.values().any(has));
     header.get(OWN_NODES).map(has).or(is_dependency.then_some(false))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_fault_does_not_displace_those_at_the_operations() {
+        let fault = |from, to| FaultSpan {
+            description: format!("cut-{from}"),
+            from: Nanos(from),
+            to: Some(Nanos(to)),
+            ..FaultSpan::default()
+        };
+        let mut all = vec![fault(0, 1000)];
+        all.extend((1..30).map(|turn| fault(turn * 10, turn * 10 + 9)));
+        let lines = faults(&all, &[Nanos(15), Nanos(255)], None).join("\n");
+        for name in ["cut-0 ", "cut-10 ", "cut-20 ", "cut-250 "] {
+            assert!(lines.contains(name), "{lines}");
+        }
+    }
 }

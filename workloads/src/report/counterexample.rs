@@ -4,8 +4,8 @@ use checker::history::{Nanos, OpId, Operation, Outcome as Ending};
 use checker::{Anomaly, CoreOperation, Counterexample, Verdict};
 
 use super::ReportInput;
-use super::details::Details;
 use super::escape::shortened;
+use crate::analysis::Diagnosis;
 
 /// The counterexample, if the verdict has one.
 pub(super) fn counterexample<'a>(input: &ReportInput<'a>) -> Option<&'a Counterexample> {
@@ -58,8 +58,8 @@ pub(super) fn operations(found: &Counterexample) -> Vec<ProofOperation> {
 }
 
 /// The operations that prove the headline: those of the counterexample, unless it is about another write.
-pub(super) fn shown(input: &ReportInput<'_>, details: &Details) -> Vec<ProofOperation> {
-    match details.diagnosis.as_ref().and_then(|it| it.example.as_ref()) {
+pub(super) fn shown(input: &ReportInput<'_>, diagnosis: Option<&Diagnosis>) -> Vec<ProofOperation> {
+    match diagnosis.and_then(|it| it.example.as_ref()) {
         Some(example) if !example.proof.is_empty() => (example.proof.iter())
             .map(|id| recorded(input.history.operation(*id)))
             .collect(),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::ReportInput;
+use super::exhibits::Exhibits;
 use super::log_digest::LogDigest;
 use super::onset::OnsetDetails;
 use crate::analysis::exercise::DumpCheck;
@@ -18,6 +19,7 @@ pub(crate) struct Details {
     pub(crate) diagnosis: Option<Diagnosis>,
     /// The log digests, by node name.
     pub(crate) logs: BTreeMap<String, LogDigest>,
+    pub(crate) exhibits: Exhibits,
     pub(crate) follow_up: FollowUp,
     pub(crate) onset: Option<OnsetDetails>,
 }
@@ -58,7 +60,7 @@ impl Details {
         }
     }
 
-    pub(super) fn assessment(&self, input: &ReportInput<'_>) -> Assessment {
+    pub(crate) fn assessment(&self, input: &ReportInput<'_>) -> Assessment {
         self.assessment.clone().unwrap_or_else(|| input.assessment())
     }
 

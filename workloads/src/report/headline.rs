@@ -52,6 +52,8 @@ pub(super) struct Fact {
     pub(super) number: usize,
     pub(super) time: String,
     pub(super) text: String,
+    /// For an operation, its response and the rule that classified it.
+    pub(super) response: Option<String>,
 }
 
 /// A labelled section: one line next to the label, or a list below it.
@@ -158,10 +160,10 @@ impl Brief {
         self.model = input
             .analysis
             .and_then(|it| violated_model(it, input.history.header()));
-        let operations = shown(input, details);
+        let operations = shown(input, diagnosis);
         let are_transactions = matches!(found.anomaly, Anomaly::Isolation(_))
             || matches!(model, Some("list-append" | "rw-register" | "scan"));
-        self.facts = facts(&operations, are_transactions);
+        self.facts = facts(&operations, details, are_transactions);
         if let Some(example) = example {
             let number = 1 + operations.iter().take_while(|it| it.id != example.write).count();
             for fact in &mut self.facts {
@@ -198,10 +200,10 @@ impl Brief {
         let diagnosis = details.diagnosis.as_ref();
         self.add("Whole run", diagnosis.iter().flat_map(|it| it.extent.clone()));
         let active = context::faults(&input.run.faults, moments, diagnosis);
-        self.add("Active faults", active.clone());
+        self.add("Faults during the proof", active.clone());
         let Some(diagnosis) = diagnosis else { return };
         self.add(
-            "Active earlier",
+            "Earlier faults",
             context::earlier_faults(input, diagnosis, &active),
         );
         if let Some(headline) = &diagnosis.headline {
@@ -209,9 +211,13 @@ impl Brief {
         }
         self.add("Restarts", diagnosis.restarts.clone());
         let span = moments.iter().copied().min().zip(moments.iter().copied().max());
+        self.add(
+            "New leaders",
+            span.and_then(|span| context::new_leaders(input, details, span)),
+        );
         let mut nodes = diagnosis.nodes.clone();
         if !nodes.is_empty() {
-            nodes.extend(shown(input, details).into_iter().filter_map(|it| it.node));
+            nodes.extend(shown(input, Some(diagnosis)).into_iter().filter_map(|it| it.node));
         }
         let nodes = if stuck.is_empty() {
             (&nodes, false)
@@ -254,6 +260,7 @@ impl Brief {
             number,
             time: format!("{} s", seconds(at.0, 3)),
             text,
+            response: None,
         };
         self.facts = (1..).zip(incident.facts).map(fact).collect();
         // A script has its own faults, and the others are unrelated.
@@ -366,8 +373,14 @@ impl Brief {
     fn body(&self, sections: &[Section]) -> Vec<String> {
         let mut lines = Vec::new();
         let width = self.facts.iter().map(|fact| fact.time.len()).max().unwrap_or(0);
-        let fact = |fact: &Fact| format!("{:>3}. {:width$}  {}", fact.number, fact.time, fact.text);
-        lines.extend(self.facts.iter().map(fact));
+        for fact in &self.facts {
+            lines.push(format!("{:>3}. {:width$}  {}", fact.number, fact.time, fact.text));
+            lines.extend(
+                fact.response
+                    .iter()
+                    .map(|it| format!("     {:width$}    {it}", "")),
+            );
+        }
         for Section { label, lines: list } in sections {
             if let [only] = &list[..] {
                 lines.push(format!("{label}: {only}"));
@@ -478,7 +491,7 @@ fn violated_model(analysis: &Analysis, header: &checker::history::Header) -> Opt
 }
 
 /// The operations of a counterexample. The checker's explanation calls transactions `T7`.
-fn facts(operations: &[ProofOperation], transactions: bool) -> Vec<Fact> {
+fn facts(operations: &[ProofOperation], details: &Details, transactions: bool) -> Vec<Fact> {
     let millisecond = |at: Nanos| at.0 / 1_000_000;
     let look_concurrent = |first: &ProofOperation, second: &ProofOperation| {
         first
@@ -508,6 +521,7 @@ fn facts(operations: &[ProofOperation], transactions: bool) -> Vec<Fact> {
         };
         Fact {
             number: at + 1,
+            response: details.exhibits.response(operation),
             time: match operation.completed {
                 Some(to) => format!("{from} to {} s", seconds(to.0, digits)),
                 None => format!("{from} s onward"),

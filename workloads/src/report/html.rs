@@ -8,7 +8,7 @@ use super::details::Details;
 use super::escape::{Escaped, shortened};
 use super::headline::Brief;
 use super::series::{Series, Timed};
-use super::shell::{STYLE, document, hash_source};
+use super::shell::{STYLE, document, head};
 use super::{ReportInput, RunOutcome, proof, sections, verdict};
 
 const SCRIPT: &str = include_str!("page.js");
@@ -26,7 +26,7 @@ pub fn html(input: &ReportInput<'_>) -> String {
 
 pub(crate) fn html_with(input: &ReportInput<'_>, details: &Details) -> String {
     let series = input.series();
-    let proof = shown(input, details);
+    let proof = shown(input, details.diagnosis.as_ref());
     let overview = overview(input, &proof);
     let outcome = RunOutcome::of(&details.assessment(input));
     let mut page = String::with_capacity(256 * 1024);
@@ -34,6 +34,7 @@ pub(crate) fn html_with(input: &ReportInput<'_>, details: &Details) -> String {
     navigation(&mut page, input, outcome, !picture.is_empty());
     page.push_str("<main id=\"top\">\n");
     page.push_str(&verdict::verdict(input, &Brief::with(input, details)));
+    page.push_str(&details.exhibits.traffic.html(outcome == RunOutcome::Valid));
     page.push_str(&picture);
     page.push_str(&verdict::tiles(input, &series));
     page.push_str(&verdict::again(
@@ -62,7 +63,7 @@ pub(crate) fn html_with(input: &ReportInput<'_>, details: &Details) -> String {
         .seed
         .map_or_else(String::new, |seed| format!(", seed {seed}"));
     let title = format!("{} {}{seed}", outcome.mark(), input.run.name);
-    document(&title, STYLE, &head(), &page)
+    document(&title, STYLE, &head(STYLE, SCRIPT), &page)
 }
 
 /// The page's chart "The run over time" as a standalone SVG file, for a wiki or an issue.
@@ -124,16 +125,6 @@ const HELP: &str = "<dialog id=\"help\"><h3>Keyboard shortcuts</h3><table class=
     <tr><td><kbd>c</kbd></td><td>copy the command that reproduces the run</td></tr>\
     <tr><td><kbd>t</kbd></td><td>light or dark</td></tr>\
     <tr><td><kbd>?</kbd></td><td>show this help</td></tr></tbody></table></dialog>\n";
-
-fn head() -> String {
-    format!(
-        "<meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src '{style}'; script-src '{script}'; img-src data:\">\n\
-         <meta name=\"generator\" content=\"Ordeal {version}\">\n",
-        style = hash_source(STYLE),
-        script = hash_source(SCRIPT),
-        version = env!("CARGO_PKG_VERSION"),
-    )
-}
 
 fn navigation(page: &mut String, input: &ReportInput<'_>, outcome: RunOutcome, has_proof: bool) {
     let _ = write!(

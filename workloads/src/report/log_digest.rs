@@ -82,7 +82,7 @@ pub(super) struct Quote<'a> {
 }
 
 /// When a log first had the size `end`. A later line was logged after the run.
-fn reached(sizes: &[(i64, u64)], end: u64) -> Option<i64> {
+pub(super) fn reached(sizes: &[(i64, u64)], end: u64) -> Option<i64> {
     sizes.first()?;
     Some(
         sizes

@@ -5,7 +5,7 @@
 //! a build, and opened from `file://`.
 //!
 //! Every report is a pure function from a [`ReportInput`] to text, and reads no files or clocks. The exceptions are
-//! [`LogExcerpt::read`] and `LogDigest::read`, which extract the relevant lines from a possibly large log.
+//! [`LogExcerpt::read`], `LogDigest::read` and `LogLead::read`, which extract lines from a possibly large log.
 //!
 //! Invariants:
 //! - All text from the system under test, a node or the user passes through `escape` before it reaches a page.
@@ -17,8 +17,10 @@ mod charts;
 mod context;
 mod counterexample;
 mod details;
+pub(crate) mod diagram;
 mod escape;
 mod exceptions;
+mod exhibits;
 mod figures;
 mod headline;
 mod html;
@@ -26,6 +28,7 @@ mod junit;
 mod lanes;
 mod log_digest;
 mod log_ending;
+mod log_leads;
 mod log_line;
 mod logs;
 mod node_lanes;
@@ -36,6 +39,7 @@ mod scale;
 mod sections;
 mod series;
 mod shell;
+mod subject;
 mod summary;
 mod verdict;
 
@@ -57,6 +61,7 @@ pub use crate::analysis::Finding;
 pub(crate) use crate::analysis::{count, percent};
 pub(crate) use details::{Details, FollowUp};
 pub(crate) use escape::{Escaped, markdown};
+pub(crate) use exhibits::{Captured, Exhibits};
 pub use figures::{Figure, Figures, figures};
 pub(crate) use headline::Brief;
 pub(crate) use html::html_with;
@@ -65,9 +70,11 @@ pub use junit::junit;
 pub(crate) use junit::{junit_of_one, junit_with};
 pub(crate) use log_digest::{LogDigest, Moments};
 pub(crate) use log_ending::{FAILURES, SURVIVED, log_ending};
+pub(crate) use log_leads::LogLead;
 pub use logs::LogExcerpt;
 pub(crate) use onset::OnsetDetails;
 pub(crate) use shell::{STYLE, document, hash_source};
+pub(crate) use subject::Subject;
 pub use summary::summary;
 pub(crate) use summary::summary_with;
 
@@ -320,6 +327,11 @@ impl FaultSpan {
             "disk" | "clock" | "membership" => "inner",
             _ => "other",
         }
+    }
+
+    /// A refused fault has no length, and had no effect.
+    fn was_injected(&self) -> bool {
+        self.bit || self.to != Some(self.from)
     }
 
     /// Whether it was active at any time in this interval.

@@ -11,7 +11,7 @@ use super::escape::{Escaped, shortened};
 use super::node_lanes::node_lanes;
 use super::onset::OnsetDetails;
 use super::scale::{duration, seconds};
-use super::{ReportInput, count, lanes};
+use super::{ReportInput, count, lanes, verdict};
 use crate::analysis::consistency::Consistency;
 
 /// How much is shown before a fault that is blamed for a failure, in nanoseconds.
@@ -92,7 +92,7 @@ pub(super) fn section(input: &ReportInput<'_>, details: &Details, operations: &[
             "<details><summary>The checker's counterexample in detail</summary>\n<p>{}.</p>\n<p>{}</p>\n{}{}</details>",
             Escaped(&found.sentence),
             Escaped(proof_text(found)),
-            proof_table(&checked, is_drawn),
+            proof_table(&checked, details, is_drawn),
             cycle(found, &checked)
         );
     }
@@ -166,7 +166,7 @@ fn proof_text(found: &Counterexample) -> String {
     text
 }
 
-fn proof_table(operations: &[ProofOperation], is_drawn: bool) -> String {
+fn proof_table(operations: &[ProofOperation], details: &Details, is_drawn: bool) -> String {
     let mut html = String::from(
         "<div class=\"scroll\"><table><thead><tr><th class=\"n\">#</th><th>process</th><th>node</th><th>operation</th>\
          <th class=\"n\">from</th><th class=\"n\">to</th><th class=\"n\">took</th><th>outcome</th><th class=\"n\">event</th></tr></thead><tbody>\n",
@@ -180,7 +180,7 @@ fn proof_table(operations: &[ProofOperation], is_drawn: bool) -> String {
             .map_or("–".to_owned(), |to| duration(to.0 - operation.invoked.0));
         let _ = writeln!(
             html,
-            "<tr{link}><td class=\"n\">{number}</td><td>{process}</td><td>{node}</td><td class=\"mono\">{said}</td>\
+            "<tr{link}><td class=\"n\">{number}</td><td>{process}</td><td>{node}</td><td class=\"mono\">{said}{response}</td>\
              <td class=\"n\">{from} s</td><td class=\"n\">{to}</td><td class=\"n\">{took}</td><td>{ending}{weakened}</td><td class=\"n\">{index}</td></tr>",
             link = if is_drawn {
                 format!(" data-op=\"{}\"", at + 1)
@@ -192,6 +192,7 @@ fn proof_table(operations: &[ProofOperation], is_drawn: bool) -> String {
             node = Escaped(operation.node.as_deref().unwrap_or("–")),
             said = Escaped(shortened(&operation.said, 400)),
             from = seconds(operation.invoked.0, 6),
+            response = verdict::response(details.exhibits.response(operation).as_deref()),
             ending = operation.ending(),
             weakened = if operation.weakened { ", not needed" } else { "" },
             index = operation.index,

@@ -20,6 +20,17 @@ pub(crate) fn document(title: &str, style: &str, head: &str, body: &str) -> Stri
     )
 }
 
+/// The head of a self-contained page, whose policy allows only this style and this script.
+pub(super) fn head(style: &str, script: &str) -> String {
+    format!(
+        "<meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src '{style}'; script-src '{script}'; img-src data:\">\n\
+         <meta name=\"generator\" content=\"Ordeal {version}\">\n",
+        style = hash_source(style),
+        script = hash_source(script),
+        version = env!("CARGO_PKG_VERSION"),
+    )
+}
+
 /// The hash by which a content security policy allows exactly this script or style. Even with a bug in the escaping,
 /// text from the system under test then cannot run.
 pub(crate) fn hash_source(text: &str) -> String {

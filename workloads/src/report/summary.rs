@@ -86,6 +86,11 @@ fn verdict(brief: &Brief, name: &str) -> String {
                 fact.time,
                 markdown(&fact.text)
             );
+            text.extend(
+                fact.response
+                    .iter()
+                    .map(|it| format!("| | | {} |\n", markdown(it))),
+            );
         }
         text.push('\n');
     }

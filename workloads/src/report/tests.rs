@@ -92,9 +92,9 @@ fn the_verdict_and_its_reason_come_first() {
     let header = between(&page, "<header", "</header>");
     assert!(header.contains("<small>not linearizable</small>"));
     assert_eq!(between(header, "<ol", "</ol>").matches("<li").count(), 4);
-    assert!(
-        header.contains("<dt>Active faults</dt><dd>partition n1, n3 | n2, n4, n5 (10.000 to 12.600 s)</dd>")
-    );
+    assert!(header.contains(
+        "<dt>Faults during the proof</dt><dd>partition n1, n3 | n2, n4, n5 (10.000 to 12.600 s)</dd>"
+    ));
     assert!(header.contains("<dt>Explanation</dt><dd>process 33 read 4187 of key 17"));
     assert!(between(&page, "id=\"again\">", "<").contains("--seed 42"));
 }
@@ -123,7 +123,7 @@ fn a_violation_is_a_headline_then_facts_in_time_order_then_faults() {
             "  3. 10.899 to 10.902 s  process 4 via n2: write 4203",
             "  4. 12.310 to 12.311 s  process 33 via n3: read 4187",
             "Explanation: why",
-            "Active faults: partition n1, n3 | n2, n4, n5 (10.000 to 12.600 s)",
+            "Faults during the proof: partition n1, n3 | n2, n4, n5 (10.000 to 12.600 s)",
         ]
     );
     let text = summary(&sample.input());
@@ -131,7 +131,7 @@ fn a_violation_is_a_headline_then_facts_in_time_order_then_faults() {
         "**Stale read on key 17**",
         "| 1 | 9.420",
         "| 4 | 12.310",
-        "**Active faults:** partition",
+        "**Faults during the proof:** partition",
     ];
     let places = places.map(|part| text.find(part).expect(part));
     assert!(places.is_sorted(), "{text}");
@@ -238,7 +238,7 @@ fn only_faults_that_were_injected_at_the_time_are_active() {
         let mut fault = sample.run.faults.remove(1);
         (fault.from, fault.to, fault.bit) = (Nanos(from * MS), Some(Nanos(to * MS)), bit);
         sample.run.faults = vec![fault];
-        assert_eq!(lines(&sample)[6], format!("Active faults: {expected}"));
+        assert_eq!(lines(&sample)[6], format!("Faults during the proof: {expected}"));
     }
 }
 
@@ -274,7 +274,7 @@ fn a_crash_and_diverged_replicas_have_headlines_and_facts() {
         [
             "Invalid: Node n2 crashed",
             "  1. 11.000 s  n2 exited unexpectedly (exit status unknown); last log line: 2026-11-20T22:40:35.000000Z  INFO kvnode: line 5 of n2",
-            "Active faults: partition n1, n3 | n2, n4, n5 (10.000 to 12.600 s)",
+            "Faults during the proof: partition n1, n3 | n2, n4, n5 (10.000 to 12.600 s)",
             "Also found: a divergence",
         ]
     );
@@ -285,7 +285,7 @@ fn a_crash_and_diverged_replicas_have_headlines_and_facts() {
             "Invalid: Replicas differ at log index 7",
             "  1. 31.000 s  n1 reported state hash a at applied index 7",
             "  2. 31.000 s  n3 reported state hash b at applied index 7",
-            "Active faults: none; the last one was pause n4 (25.000 to 27.200 s)",
+            "Faults during the proof: none; the last one was pause n4 (25.000 to 27.200 s)",
         ]
     );
 }

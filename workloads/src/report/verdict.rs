@@ -22,9 +22,10 @@ pub(super) fn verdict(input: &ReportInput<'_>, brief: &Brief) -> String {
         html.push_str("<ol class=\"facts\">\n");
         for fact in &brief.facts {
             let (number, time, text) = (fact.number, &fact.time, Escaped(&fact.text));
+            let response = response(fact.response.as_deref());
             let _ = writeln!(
                 html,
-                "<li value=\"{number}\"><span class=\"when\">{time}</span> {text}</li>"
+                "<li value=\"{number}\"><span class=\"when\">{time}</span> {text}{response}</li>"
             );
         }
         html.push_str("</ol>\n");
@@ -43,6 +44,13 @@ pub(super) fn verdict(input: &ReportInput<'_>, brief: &Brief) -> String {
         Escaped(where_from(input))
     );
     html
+}
+
+/// The line below an operation that shows its response.
+pub(super) fn response(text: Option<&str>) -> String {
+    text.map_or_else(String::new, |it| {
+        format!("<br><code class=\"muted\">{}</code>", Escaped(it))
+    })
 }
 
 /// What was tested, when, with which seed: one line of plain text.

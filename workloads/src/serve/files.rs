@@ -41,13 +41,14 @@ impl Folder {
         }
     }
 
-    /// Whether a file is the report of a run. A `report.html` deeper inside a run may come from the system under test.
+    /// Whether a file is the report or diagram of a run. A page deeper inside a run may come from the system under test.
     pub(super) fn is_report(&self, path: &Path) -> bool {
         let is_run = |folder: &&Path| {
             let mut files = RUN_FILES.iter();
             files.any(|name| self.file(&folder.join(name)).is_ok())
         };
-        path.ends_with("report.html") && path.ancestors().skip(1).filter(is_run).last() == path.parent()
+        (path.ends_with("report.html") || path.ends_with(crate::record::traffic::DIAGRAM))
+            && path.ancestors().skip(1).filter(is_run).last() == path.parent()
     }
 }
 
@@ -125,13 +126,15 @@ mod tests {
         let dir = tempfile::tempdir().expect("a folder");
         for run in ["t/1", "soak/runs/t/2", "t/1/n1/data"] {
             std::fs::create_dir_all(dir.path().join(run)).expect("made");
-            for file in ["report.html", "results.json"] {
+            for file in ["report.html", "messages.html", "results.json"] {
                 std::fs::write(dir.path().join(run).join(file), "").expect("written");
             }
         }
         let folder = Folder::open(dir.path()).expect("opened");
         for (path, expected) in [
             ("t/1/report.html", true),
+            ("t/1/messages.html", true),
+            ("t/1/n1/data/messages.html", false),
             ("soak/runs/t/2/report.html", true),
             ("t/1/n1/data/report.html", false),
             ("t/1/results.json", false),

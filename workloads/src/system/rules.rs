@@ -560,22 +560,35 @@ pub(crate) fn classify<'a>(
     encoding: Encoding,
     bindings: &Bindings<'_>,
 ) -> Option<Ruling<'a>> {
-    let may_go_on = rules.iter().any(|rule| rule.outcome == OutcomeKind::Next);
-    rules
-        .iter()
-        .take_while(|rule| {
-            let asked = rule.status.is_none_or(|pattern| pattern.matches(answer.status));
-            !(answer.broken && asked && rule.reads_body())
-        })
-        .find_map(|rule| {
-            let ruling = rule.apply(answer, encoding, bindings, may_go_on)?;
-            let has_given_up = rule.outcome == OutcomeKind::Fail
-                && rules.iter().any(|it| it.gives_up_on(answer, encoding, bindings));
-            Some(match has_given_up {
-                true => Ruling::Done(Outcome::fail(ErrorCode::GaveUp.with(answer))),
-                false => ruling,
+    Rule::first_match(rules, answer, encoding, bindings).map(|(_, ruling)| ruling)
+}
+
+impl Rule {
+    /// Like [`classify`], and also returns the rule's index.
+    pub(crate) fn first_match<'a>(
+        rules: &'a [Rule],
+        answer: &Answer,
+        encoding: Encoding,
+        bindings: &Bindings<'_>,
+    ) -> Option<(usize, Ruling<'a>)> {
+        let may_go_on = rules.iter().any(|rule| rule.outcome == OutcomeKind::Next);
+        rules
+            .iter()
+            .take_while(|rule| {
+                let asked = rule.status.is_none_or(|pattern| pattern.matches(answer.status));
+                !(answer.broken && asked && rule.reads_body())
             })
-        })
+            .enumerate()
+            .find_map(|(index, rule)| {
+                let ruling = rule.apply(answer, encoding, bindings, may_go_on)?;
+                let has_given_up = rule.outcome == OutcomeKind::Fail
+                    && rules.iter().any(|it| it.gives_up_on(answer, encoding, bindings));
+                Some(match has_given_up {
+                    true => (index, Ruling::Done(Outcome::fail(ErrorCode::GaveUp.with(answer)))),
+                    false => (index, ruling),
+                })
+            })
+    }
 }
 
 /// A response from the system.

@@ -33,8 +33,8 @@ use error_replies::unsafe_rules;
 use replication::Writes;
 pub use trial::{Trial, trials};
 
-use crate::client::Client;
 use crate::client::exercise::Exerciser;
+use crate::client::{Client, Response};
 use crate::cluster::{Cluster, StartPlan};
 use crate::config::{Placement, duration, simulates_disk};
 use crate::generator::Invocation;
@@ -390,6 +390,13 @@ async fn check_leader(
         ),
     };
     nemesis::say!("  {mark} {:<44} {seen}", "leader");
+    if !fits(leaders.len()) {
+        for (place, member) in cluster.members.iter().enumerate() {
+            let (_, response) = Response::during(prober.standing(place, ELECTED)).await;
+            let text = response.map_or("response: none".to_owned(), |it| it.to_string());
+            nemesis::say!("      {} {}", member.id, nemesis::out::one_line(&text));
+        }
+    }
     let section = system.leader.as_ref().map_or("requests.leader", |_| "leader");
     (mark == "!").then(|| Finding::new(section, format!("{seen}. {advice}")))
 }

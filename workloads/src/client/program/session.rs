@@ -9,7 +9,7 @@ use serde_json::{Value as Json, json};
 
 use super::process::quote;
 use super::{Message, Owner, Programs};
-use crate::client::{Leader, Lost, Standing, lost_outcome};
+use crate::client::{Leader, Lost, Standing, lost_outcome, response};
 use crate::generator::Invocation;
 use crate::system::{Encoding, ErrorCode, Outcome, is_read};
 
@@ -79,15 +79,28 @@ impl Session {
         reads_only: bool,
         parse: impl FnOnce(Message) -> Result<Outcome, String>,
     ) -> Outcome {
-        match self
-            .programs
-            .exchange(self.owner, node, request, self.timeout, parse)
-            .await
-        {
+        match self.exchange(node, request, self.timeout, parse).await {
             Ok(Outcome::Info { error }) => lost_outcome(!reads_only, error),
             Ok(outcome) => outcome,
             Err(lost) => lost_outcome(lost.sent && !reads_only, lost.error),
         }
+    }
+
+    /// Sends a request, and notes its response.
+    async fn exchange<T>(
+        &self,
+        node: SocketAddr,
+        request: Message,
+        timeout: Duration,
+        parse: impl FnOnce(Message) -> Result<T, String>,
+    ) -> Result<T, Lost> {
+        let parse = |message: Message| {
+            let text = serde_json::to_string(&message).unwrap_or_default();
+            response::note(quote(&text), Some("the client program".to_owned()));
+            parse(message)
+        };
+        let result = self.programs.exchange(self.owner, node, request, timeout, parse);
+        result.await.inspect_err(|lost| response::note_none(&lost.error))
     }
 
     /// Sends `ready`, `setup`, `teardown` or `leader`. Returns the response if it is ok, and otherwise the error.
@@ -100,11 +113,7 @@ impl Session {
             Ok(refusal(&response)?.map_or(Ok(response), Err))
         };
         let timeout = self.timeout.max(PROBE_TIMEOUT);
-        match self
-            .programs
-            .exchange(self.owner, node, request, timeout, parse)
-            .await
-        {
+        match self.exchange(node, request, timeout, parse).await {
             Ok(Ok(response)) => Ok(response),
             Ok(Err(Outcome::Fail { error } | Outcome::Info { error })) | Err(Lost { error, .. }) => {
                 Err(error)

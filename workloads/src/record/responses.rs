@@ -1,0 +1,67 @@
+//! `responses.jsonl`: the responses to a run's latest operations.
+
+use std::collections::BTreeMap;
+use std::io::{BufRead, Write};
+
+use anyhow::Result;
+use checker::history::Nanos;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use super::ring::Ring;
+use crate::client::Response;
+
+pub(crate) const FILE: &str = "responses.jsonl";
+const RING_BYTES: usize = 20_000_000;
+
+/// An operation's process, and the time of its invocation.
+pub(crate) type Invoked = (u64, Nanos);
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Line {
+    process: u64,
+    invoked_ns: u64,
+    response: Response,
+}
+
+#[derive(Debug)]
+pub(crate) struct Responses(Mutex<Ring<Line>>);
+
+impl Responses {
+    pub(super) fn new() -> Self {
+        let heap_size = |Line { response, .. }: &Line| {
+            response.text.capacity() + response.rule.as_ref().map_or(0, String::capacity)
+        };
+        Self(Mutex::new(Ring::new(RING_BYTES, heap_size)))
+    }
+
+    /// Runs the requests of an operation, and keeps the last response.
+    pub(crate) async fn keep<T>(&self, (process, invoked): Invoked, requests: impl Future<Output = T>) -> T {
+        let (result, response) = Response::during(requests).await;
+        if let Some(response) = response {
+            self.0.lock().push(Line {
+                process,
+                invoked_ns: invoked.0,
+                response,
+            });
+        }
+        result
+    }
+
+    pub(crate) fn write(&self, out: &mut dyn Write) -> Result<()> {
+        for line in self.0.lock().take() {
+            writeln!(out, "{}", serde_json::to_string(&line)?)?;
+        }
+        Ok(())
+    }
+}
+
+/// The responses to the `wanted` operations. Damaged lines are skipped.
+pub(crate) fn read(file: impl BufRead, wanted: &[Invoked]) -> BTreeMap<Invoked, Response> {
+    file.lines()
+        .map_while(Result::ok)
+        .filter_map(|line| serde_json::from_str::<Line>(&line).ok())
+        .map(|line| ((line.process, Nanos(line.invoked_ns)), line.response))
+        .filter(|(invoked, _)| wanted.contains(invoked))
+        .collect()
+}
