@@ -19,6 +19,7 @@ use rand::{RngExt, SeedableRng};
 
 use crate::backend::lab::localhost::Localhost;
 use crate::backend::lab::replies::Replies;
+use crate::backend::lab::tap::{Fate, Tap};
 use crate::backend::linux::rules::{Board, Count, Rules};
 use crate::fault::duration::Span;
 use crate::fault::link::{Delay, Distribution, Link, Probability};
@@ -54,6 +55,7 @@ pub(crate) struct Port {
 pub(crate) struct Switch {
     board: Arc<Board>,
     pub(super) replies: Arc<Replies>,
+    pub(super) tap: Arc<Tap>,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
@@ -70,12 +72,14 @@ impl Switch {
         let stop = Arc::new(AtomicBool::new(false));
         let mut works = Works::new(ports, localhost, Arc::clone(&board), seed);
         let (stopped, replies) = (Arc::clone(&stop), Arc::clone(&works.replies));
+        let tap = Arc::clone(&works.tap);
         let thread = std::thread::Builder::new()
             .name("lab-switch".into())
             .spawn(move || works.run(&stopped))?;
         Ok(Switch {
             board,
             replies,
+            tap,
             stop,
             thread: Some(thread),
         })
@@ -132,7 +136,13 @@ struct Late {
     from: usize,
     to: usize,
     packet: Vec<u8>,
+    sent: Instant,
+    /// Its fate if it arrives; see [`Works::write`].
+    fate: Option<Fate>,
 }
+
+/// A packet that waits at a cut, and when it was sent.
+type Held = (Instant, Vec<u8>);
 
 /// The state that a link keeps between packets.
 #[derive(Clone, Copy)]
@@ -150,11 +160,12 @@ struct Works {
     board: Arc<Board>,
     rules: Arc<Rules>,
     replies: Arc<Replies>,
+    tap: Arc<Tap>,
     version: u64,
     late: BinaryHeap<Reverse<Late>>,
     paths: Vec<Path>,
     /// The packets that wait for the end of a cut, by sender and receiver.
-    held: BTreeMap<(usize, usize), Vec<Vec<u8>>>,
+    held: BTreeMap<(usize, usize), Vec<Held>>,
     number: u64,
     rng: ChaCha8Rng,
 }
@@ -175,6 +186,7 @@ impl Works {
             board,
             rules,
             replies: Arc::default(),
+            tap: Arc::default(),
             version,
             late: BinaryHeap::new(),
             held: BTreeMap::new(),
@@ -242,14 +254,17 @@ impl Works {
     fn forward(&mut self, from: usize, to: usize, packet: &mut [u8]) {
         let rules = Arc::clone(&self.rules);
         let Some(link) = rules.link(from, to) else {
-            return self.write(from, to, packet);
+            return self.write(from, to, packet, None, None);
         };
         if !link.cut && self.replies.withholds(from, to, packet) {
-            return;
+            return self.tap.show(from, to, packet, Fate::Withheld, None);
         }
         let mut reset = (!link.cut)
             .then(|| self.replies.intercept(from, packet))
             .flatten();
+        if reset.is_some() {
+            self.tap.show(from, to, packet, Fate::Withheld, None);
+        }
         let packet = reset.as_mut().map_or(packet, |reset| reset);
         let latency_us = self.board.latency_us.load(Ordering::Relaxed);
         // The probes use UDP, and must measure only the faults.
@@ -257,13 +272,18 @@ impl Works {
             let delay = Some(usual_delay(latency_us, Instant::now()));
             self.forward_badly(from, to, &Link { delay, ..*link }, packet);
         } else if link.is_good() {
-            self.write(from, to, packet);
+            self.write(from, to, packet, Some(Fate::Delivered), None);
         } else {
             self.forward_badly(from, to, link, packet);
         }
     }
 
-    fn write(&mut self, from: usize, to: usize, packet: &[u8]) {
+    /// Delivers a packet. The tap sees it only if it has a `fate`.
+    fn write(&mut self, from: usize, to: usize, packet: &[u8], fate: Option<Fate>, sent: Option<Instant>) {
+        // The receiver may preempt this thread and respond, so the tap must date the packet first.
+        if let Some(fate) = fate {
+            self.tap.show(from, to, packet, fate, sent);
+        }
         // A full device drops the packet, as a real one would.
         let written = (&self.ports[to].device).write(packet);
         let count = self.board.count(from, to);
@@ -278,13 +298,17 @@ impl Works {
         let board = Arc::clone(&self.board);
         let count = board.count(from, to);
         if link.cut {
-            return self.stop_at_cut(from, to, packet);
+            return self.stop_at_cut(from, to, packet, Instant::now());
         }
         if self.happens(link.loss.get()) {
+            self.tap.show(from, to, packet, Fate::Lost, None);
             return Count::add(&count.lost);
         }
+        let mut fate = Some(Fate::Delivered);
         if self.happens(link.corrupt.get()) && packet.len() > 20 {
             Count::add(&count.corrupted);
+            self.tap.show(from, to, packet, Fate::Corrupted, None);
+            fate = None;
             let bit = self.rng.random_range(20 * 8..packet.len() * 8);
             packet[bit / 8] ^= 1 << (bit % 8);
         }
@@ -294,16 +318,23 @@ impl Works {
         }
         for _ in 0..copies {
             match self.arrival(from, to, link, packet.len()) {
-                Arrival::Now => self.write(from, to, packet),
-                Arrival::Never => Count::add(&count.overflowed),
+                Arrival::Now => self.write(from, to, packet, fate, None),
+                Arrival::Never => {
+                    self.tap.show(from, to, packet, Fate::Overflowed, None);
+                    Count::add(&count.overflowed);
+                }
                 Arrival::At(at) => {
                     self.number += 1;
+                    // The usual latency of a simulation is no fault.
+                    let is_fault = self.rules.link(from, to).is_some_and(|link| !link.is_good());
                     let late = Late {
                         at,
                         number: self.number,
                         from,
                         to,
                         packet: packet.to_vec(),
+                        sent: Instant::now(),
+                        fate: fate.map(|fate| if is_fault { Fate::Delayed } else { fate }),
                     };
                     self.late.push(Reverse(late));
                 }
@@ -313,24 +344,26 @@ impl Works {
 
     /// Drops or holds a packet on a cut link. TCP backs off after a drop, so its connection may stay silent long after
     /// the cut. A packet that was held wakes the connection as soon as the cut ends.
-    fn stop_at_cut(&mut self, from: usize, to: usize, packet: &[u8]) {
+    fn stop_at_cut(&mut self, from: usize, to: usize, packet: &[u8], sent: Instant) {
         Count::add(&self.board.count(from, to).cut);
         let held = self.held.entry((from, to)).or_default();
         if self.board.holds_cut_packets.load(Ordering::Relaxed)
             && i32::from(packet[9]) == nix::libc::IPPROTO_TCP
             && held.len() < MOST_HELD
         {
-            held.push(packet.to_vec());
+            held.push((sent, packet.to_vec()));
+        } else {
+            self.tap.show(from, to, packet, Fate::Cut, Some(sent));
         }
     }
 
-    /// Sends on the held packets of the links that are no longer cut.
+    /// Delivers the held packets of the links that are no longer cut.
     fn release_held(&mut self) {
         let rules = Arc::clone(&self.rules);
         let is_open = |(from, to): &(usize, usize)| rules.link(*from, *to).is_some_and(|link| !link.cut);
         for ((from, to), packets) in Vec::from_iter(self.held.extract_if(.., |link, _| is_open(link))) {
-            for mut packet in packets {
-                self.forward(from, to, &mut packet);
+            for (sent, packet) in packets {
+                self.write(from, to, &packet, Some(Fate::Delayed), Some(sent));
             }
         }
     }
@@ -373,9 +406,9 @@ impl Works {
             let Reverse(late) = self.late.pop()?;
             // A cut also drops the packets in flight.
             if self.rules.link(late.from, late.to).is_some_and(|link| link.cut) {
-                self.stop_at_cut(late.from, late.to, &late.packet);
+                self.stop_at_cut(late.from, late.to, &late.packet, late.sent);
             } else {
-                self.write(late.from, late.to, &late.packet);
+                self.write(late.from, late.to, &late.packet, late.fate, Some(late.sent));
             }
         }
         self.late.peek().map(|Reverse(late)| late.at)
