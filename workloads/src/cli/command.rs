@@ -177,7 +177,13 @@ Examples:
     ///
     /// The order is results and settings, reports, histories, node logs, starting with the worst run. Files that do not
     /// fit are printed and listed in bundle.txt.
-    Bundle(BundleArgs),
+    Bundle {
+        #[command(flatten)]
+        args: BundleArgs,
+        /// Include the traffic between nodes and its diagram. Credentials in them are not removed
+        #[arg(long)]
+        traffic: bool,
+    },
     /// List systems, workloads, faults and planted bugs
     List,
     /// Search over workloads and fault plans until a run is invalid or the budget ends

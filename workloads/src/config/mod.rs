@@ -28,6 +28,7 @@ use crate::cluster::Provisioner;
 use crate::cluster::kubernetes::Link;
 use crate::finding::KnownBug;
 use crate::generator::{Arrivals, KeyChoice, Pace};
+use crate::record::traffic::Keep;
 use crate::simulation::Simulation;
 use crate::system::{DurationRange, SystemSpec};
 use crate::workload::{AnyWorkload, OwnWorkload, Phase, Reserved, Weighed};
@@ -132,6 +133,8 @@ pub(crate) struct Settings {
     /// The results directory.
     pub(crate) store: PathBuf,
     pub(crate) discard_data: bool,
+    /// The value of `--capture`.
+    pub(crate) capture: Option<Keep>,
 }
 
 impl Settings {

@@ -15,6 +15,7 @@ use super::jobs::JobOptions;
 use super::placement::Placement;
 use super::storm;
 use crate::finding::KnownBug;
+use crate::record::traffic::Keep;
 use crate::simulation::{Branch, Simulation};
 use crate::system::{DurationRange, SystemSpec};
 use crate::workload::WRITE_ONCE;
@@ -61,6 +62,9 @@ pub struct RunOptions {
     /// Delete the nodes' data directories after a valid run; their logs are kept
     #[arg(long, help_heading = CHECKING)]
     pub discard_data: bool,
+    /// Keep the traffic between nodes, and its diagram, for all runs or for none. Default: for runs that are not valid
+    #[arg(long, value_name = "RUNS", help_heading = CHECKING)]
+    pub(crate) capture: Option<Keep>,
     /// End the wait for background work as soon as the system is idle; for experiments
     #[arg(long, hide = true)]
     pub(crate) short_wait: bool,

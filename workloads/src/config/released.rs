@@ -163,6 +163,7 @@ impl Settings {
                 extend_to: options.extend_to,
                 check_gap: options.check_gap,
                 discard_data: options.discard_data,
+                capture: options.capture,
                 simulation: options.simulation(),
                 bursts: 1,
                 short_wait: options.short_wait,

@@ -202,6 +202,7 @@ impl Settings {
             extend_to: options.extend_to,
             check_gap: options.check_gap,
             discard_data: options.discard_data,
+            capture: options.capture,
             simulation: options.simulation(),
             system_name: args.system.clone(),
             system,

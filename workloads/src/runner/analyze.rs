@@ -170,13 +170,14 @@ pub(super) fn conclude(
         signals,
         interrupted: None,
     };
-    let examined = checking.examine()?;
+    let mut examined = checking.examine()?;
     let run = run_info(dir, &history, &examined);
     let input = ReportInput {
         history: &history,
         analysis: examined.check.analysis(),
         run: &run,
     };
+    examined.details.exhibits = super::capture::exhibits(dir, &input, &examined.details, signals);
     let (assessment, brief) = (&examined.assessment, Brief::with(&input, &examined.details));
     // Print first, so that a full disk cannot suppress the verdict.
     print(&brief, &examined);

@@ -11,6 +11,7 @@ mod assertions;
 mod attempts;
 mod backoff;
 pub mod bench;
+mod capture;
 mod catch_up;
 mod checks;
 pub(crate) mod control;
@@ -257,6 +258,7 @@ impl Run<'_> {
         let startup = self.await_cluster(&client, signals).await?;
 
         let recording = self.start_recording(live)?;
+        let _capture = self.start_capture(&recording);
         let inspector = Inspector::start(self.cluster, &recording.recorder, self.dir.path());
         let mut workers = self.workers(&client, &recording, signals);
         let leader_watch = self.watch_leaders(&client, &recording);

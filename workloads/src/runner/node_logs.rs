@@ -67,7 +67,7 @@ pub(super) fn follow(
     tokio::spawn(idle::follow(folders, INTERVAL, poll))
 }
 
-fn sizes(folder: &Path) -> Vec<(i64, u64)> {
+pub(super) fn sizes(folder: &Path) -> Vec<(i64, u64)> {
     let parse = |line: &str| {
         let (at, size) = line.split_once(' ')?;
         at.parse().ok().zip(size.parse().ok())

@@ -55,6 +55,7 @@ fn record(config: &Settings, options: &Simulation) -> Result<(RunDir, Option<Str
     let outcome = guest.run(interrupted);
     interrupted.store(true, Ordering::Relaxed);
     let _ = dir.finish();
+    super::capture::apply_flag(dir.path(), config.capture);
     record.failure =
         outcome.with_context(|| format!("no verdict; the run's files are in {}", dir.path().display()))?;
 
@@ -109,6 +110,8 @@ fn inputs(config: &Settings) -> Result<Inputs> {
             .map(|(_, plan)| (inputs.add_plan(&plan), plan)),
         simulation: None,
         discard_data: false,
+        // A guest always records, so that the flag cannot change its timing.
+        capture: None,
         ..config.clone()
     };
     inputs.set_command(inside.arguments());

@@ -242,7 +242,7 @@ impl Workers {
             let router = self.router.as_deref().filter(|_| !is_unseen && routed.is_none());
             let (outcome, answered) = tokio::select! {
                 biased;
-                said = self.perform(router, node, &invocation) => said,
+                said = self.recorder.responses.keep((process, invoked), self.perform(router, node, &invocation)) => said,
                 signal = &mut interrupted => {
                     let error = format!("interrupted by {signal} before a response");
                     let outcome = Outcome::Info { error };

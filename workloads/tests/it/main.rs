@@ -41,6 +41,7 @@ mod simulation;
 mod stores;
 mod storms;
 mod system_schema;
+mod traffic;
 mod triggers;
 
 #[rustfmt::skip]

@@ -20,6 +20,7 @@ use crate::record::{origin, results};
 use crate::verdict::{Assessment, Grade, Validity};
 
 pub use annotate::{AnnotateArgs, Form, annotate};
+pub(super) use bundle::bundle_with;
 pub use bundle::{BundleArgs, bundle};
 
 /// The directory of a run, or of `crash`.

@@ -16,6 +16,7 @@ use crate::record::folder::folders;
 use crate::record::origin::{self, Attributes, Origin, packed_name};
 use crate::record::program_copy;
 use crate::record::system_files::{SystemFiles, files_in, is_separator, missing_paths, normalized};
+use crate::record::traffic;
 use crate::report::markdown;
 use crate::system::quoted;
 
@@ -36,10 +37,11 @@ pub(super) enum Kind {
     CrashState,
     Log,
     Large,
+    Traffic,
 }
 
 pub(super) const ORDER: &str =
-    "results and settings, system files, reports, histories, crash states, logs, large system files";
+    "results and settings, system files, reports, histories, crash states, logs, large system files, traffic";
 
 pub(super) enum Source {
     Text(String),
@@ -208,6 +210,19 @@ impl Contents {
             "{} is left out, because it holds credentials; a replay may need one of your own",
             name.display()
         ));
+    }
+
+    /// Adds the capture and its diagram as they are.
+    pub(super) fn add_traffic(&mut self, run: &Path) {
+        for name in [traffic::DIAGRAM, traffic::FILE] {
+            let path = run.join(name);
+            if path.symlink_metadata().is_ok_and(|it| it.is_file()) {
+                self.groups
+                    .push((Kind::Traffic, vec![(name.into(), Source::Exact(path))]));
+                self.notes
+                    .insert(format!("{name} is not searched for credentials"));
+            }
+        }
     }
 
     /// Adds what the run wrote. Only regular files count, since the system under test may leave anything.

@@ -59,6 +59,11 @@ struct Tally {
 /// # Errors
 /// When there is no run, the output directory is not empty, or a file cannot be copied.
 pub fn bundle(args: &BundleArgs) -> Result<()> {
+    bundle_with(args, false)
+}
+
+/// Like [`bundle`]. With `has_traffic`, also copies the traffic between nodes.
+pub(crate) fn bundle_with(args: &BundleArgs, has_traffic: bool) -> Result<()> {
     let given = runs(&args.paths)?;
     let out = &args.out;
     if fs::read_dir(out).is_ok_and(|mut entries| entries.next().is_some()) {
@@ -76,7 +81,11 @@ pub fn bundle(args: &BundleArgs) -> Result<()> {
         let folder = run.path.clone();
         let control = Control::failed_run(&folder).map(Found::at).transpose()?;
         for run in control.into_iter().chain([run]) {
-            contents.push(Contents::of(&run, &folder)?);
+            let mut files = Contents::of(&run, &folder)?;
+            if has_traffic {
+                files.add_traffic(&run.path);
+            }
+            contents.push(files);
             runs.push(run);
         }
     }
