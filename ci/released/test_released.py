@@ -307,6 +307,15 @@ class Released(unittest.TestCase):
     def test_scan_run_keeps_its_proof_and_situations(self):
         self.repeat_command("scan-situations")
 
+    def test_doubtful_recovery_stays_unknown(self) -> None:
+        self.repeat_command("recovery-doubt")
+
+    def test_stuck_request_keeps_its_signature(self) -> None:
+        self.repeat_command("recovery-exercise")
+
+    def test_stuck_keys_keep_their_signature(self) -> None:
+        self.repeat_command("recovery-stuck-keys")
+
     def test_a_run_of_a_users_workload_stays_invalid(self):
         self.repeat_command("own-booking")
 

@@ -43,6 +43,7 @@ fn system_files_open_with_all_their_variants() {
         ("bccdf68d", 33),
         ("96365427", 36),
         ("c9009e75", 42),
+        ("b048e19e", 43),
     ] {
         let dir = folder();
         unpack(&format!("systems/{release}.tar.gz"), dir.path());
