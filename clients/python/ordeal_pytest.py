@@ -8,10 +8,12 @@ import re
 import shlex
 import shutil
 import subprocess
+import sys
 import sysconfig
 import tempfile
 import warnings
 from dataclasses import dataclass
+from importlib import metadata
 from pathlib import Path
 from typing import Any, Literal
 
@@ -71,3 +73,23 @@ class Ordeal:
 def ordeal(tmp_path: Path) -> Ordeal:
     """Runs Ordeal. Results go to $ORDEAL_STORE, or else to the test's temporary folder."""
     return Ordeal(Path(os.environ.get("ORDEAL_STORE") or tmp_path))
+
+
+class _Alias:
+    """This plugin under its other name, `ordeal`.
+
+    Another project has a plugin of that name, and pytest loads only the first that it finds. So this loads both.
+    """
+
+    def pytest_addoption(self, pluginmanager: pytest.PytestPluginManager) -> None:
+        plugins = {__name__: sys.modules[__name__]}
+        for distribution in metadata.distributions():
+            for entry in distribution.entry_points:
+                if (entry.group, entry.name) == ("pytest11", "ordeal"):
+                    plugins[f"ordeal:{entry.value}"] = entry.load()
+        for name, plugin in plugins.items():
+            if plugin is not self and not pluginmanager.is_registered(plugin):
+                pluginmanager.register(plugin, name)
+
+
+_ALIAS = _Alias()

@@ -3,7 +3,7 @@
 import re
 import subprocess
 import sysconfig
-from importlib import metadata, resources
+from importlib import resources
 from pathlib import Path
 
 import pytest
@@ -52,10 +52,6 @@ def test_note_fails_a_test_only_if_a_filter_names_it(filters, code):
     )
     done = subprocess.run([SCRIPTS / "pytest", "--basetemp=tmp", *filters.split()], capture_output=True, text=True)
     assert done.returncode == code and "OrdealWarning: a job lags" in done.stdout, done.stdout
-
-
-def test_plugin_name_is_not_that_of_the_other_ordeal():
-    assert [entry.name for entry in metadata.distribution("ordeal-suite").entry_points] == ["ordeal_pytest"]
 
 
 def test_race_fails_a_users_test_with_verdict_and_report():
