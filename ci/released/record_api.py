@@ -347,7 +347,8 @@ class Recorder:
             result = f" -> {receiver.type(output)}" if output else ""
             parameters, where = printer.generics([*scopes, inner["generics"]], [*more, *["'s"] * borrows])
         except UnnameableError:
-            return f"fn f{self.count}() {{ let _ = {path}; }}"
+            implementor = angled(each for each in more if each.startswith("Z:"))
+            return f"fn f{self.count}{implementor}() {{ let _ = {path}; }}"
         named = angled(each["name"] for each in explicit(inner["generics"]) if "lifetime" not in each["kind"])
         call = f"{path}{'::' * bool(named)}{named}({', '.join(f'a{n}' for n in range(len(inputs)))})"
         prefix = "".join(f"{word} " for word in ("const", "async", "unsafe") if header[f"is_{word}"])

@@ -6,6 +6,8 @@ mod at_5551782;
 mod at_846802c;
 #[path = "96365427/nemesis.rs"]
 mod at_96365427;
+#[path = "b048e19e/nemesis.rs"]
+mod at_b048e19e;
 #[path = "bccdf68d/nemesis.rs"]
 mod at_bccdf68d;
 #[path = "c9009e75/nemesis.rs"]
