@@ -82,7 +82,7 @@ class _Alias:
     """
 
     def pytest_addoption(self, pluginmanager: pytest.PytestPluginManager) -> None:
-        plugins = {__name__: sys.modules[__name__]}
+        plugins: dict[str, object] = {__name__: sys.modules[__name__]}
         for distribution in metadata.distributions():
             for entry in distribution.entry_points:
                 if (entry.group, entry.name) == ("pytest11", "ordeal"):
