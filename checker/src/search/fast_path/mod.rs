@@ -84,14 +84,17 @@ impl RegisterOp {
 pub(crate) const VALUES: u32 = 64;
 /// The maximum number of operations open at once.
 const SLOTS: u32 = 64;
-/// The number of indeterminate operations considered. Later ones are ignored.
-const UNKNOWN: usize = 64;
+/// The number of indeterminate operations that are available at once. Each takes the bit of the one that came this many
+/// before it.
+const UNKNOWN: u32 = 64;
 /// The number of recent choice points that are always kept.
 const CHOICE_POINTS: usize = 256;
 /// The size of the dead-end cache.
 const DEAD_ENDS: usize = 512;
-/// The maximum number of moves without progress.
+/// The maximum number of moves without progress, plus one for every `MOMENTS_PER_STUCK` moments passed: the worst spot
+/// of a long history is harder, and giving up there wastes more.
 const STUCK: u32 = 512;
+const MOMENTS_PER_STUCK: u32 = 8;
 /// The limit on moments revisited by backtracking: a base, plus (`PASSED_AGAIN_EACH`) an allowance per moment.
 const PASSED_AGAIN: usize = 1 << 16;
 const PASSED_AGAIN_EACH: usize = 16;
@@ -122,6 +125,15 @@ struct Here {
     spare: u64,
     /// Indeterminate operations that have been invoked and not used.
     unused: u64,
+    /// The number of the last indeterminate operation that was invoked.
+    latest: u32,
+}
+
+impl Here {
+    /// The number of the indeterminate operation that has this bit of `unused`.
+    fn unknown(&self, bit: u32) -> u32 {
+        self.latest - (self.latest - bit) % UNKNOWN
+    }
 }
 
 /// A configuration with untried moves, to which the search can backtrack.
@@ -281,10 +293,8 @@ impl FastPath {
 
     /// Adds the invocation of an indeterminate write or exchange.
     pub(crate) fn offered(&mut self, nth: Nth, effect: RegisterOp) {
-        if self.unknown.len() < UNKNOWN {
-            self.moments.push(OFFERED | self.unknown.len() as u32);
-            self.unknown.push((effect, nth));
-        }
+        self.moments.push(OFFERED | self.unknown.len() as u32);
+        self.unknown.push((effect, nth));
     }
 
     /// Searches for a linearization of all required operations and any indeterminate ones that they need.
@@ -296,6 +306,7 @@ impl FastPath {
             done: 0,
             spare: 0,
             unused: 0,
+            latest: 0,
         };
         let (mut furthest, mut stuck) = (0, 0);
         let mut replay_budget = PASSED_AGAIN + PASSED_AGAIN_EACH * self.moments.len();
@@ -304,7 +315,7 @@ impl FastPath {
                 (furthest, stuck) = (here.at, 0);
             }
             stuck += 1;
-            if stuck > STUCK {
+            if stuck > STUCK + furthest / MOMENTS_PER_STUCK {
                 return None;
             }
             let tried = match self.is_dead_end(&here) {
@@ -335,7 +346,8 @@ impl FastPath {
             here.at = at as u32;
             at += 1;
             if moment & OFFERED != 0 {
-                here.unused |= 1 << (moment & !OFFERED);
+                here.latest = moment & !OFFERED;
+                here.unused |= 1 << (here.latest % UNKNOWN);
                 continue;
             }
             let (number, completes) = (moment >> 1, u64::from(moment & 1));
@@ -466,24 +478,23 @@ impl FastPath {
         }
         let mut best: Option<(bool, u32)> = None;
         let mut known = 0u64;
-        for number in bits(moves.unknown) {
-            let RegisterOp { kind, value, to } = self.unknown[number as usize].0;
+        for bit in bits(moves.unknown) {
+            let RegisterOp { kind, value, to } = self.unknown[here.unknown(bit) as usize].0;
             let possible = kind == Kind::Writes || kind == Kind::Exchanges && value == here.value;
             let to = possible.then_some(to);
             let useful = to.filter(|&to| to != here.value && known >> to & 1 == 0 && self.lets(here, to));
             let Some(to) = useful else {
-                moves.unknown &= !(1 << number);
+                moves.unknown &= !(1 << bit);
                 continue;
             };
-            // Of the indeterminate operations that produce the same value, only the earliest-invoked one needs to be
-            // tried.
+            // Of the indeterminate operations that produce the same value, only one is tried.
             known |= 1 << to;
-            let rank = (!enables(to, call.effect), number);
+            let rank = (!enables(to, call.effect), bit);
             best = Some(best.map_or(rank, |best| best.min(rank)));
         }
-        best.map(|(_, number)| {
-            moves.unknown &= !(1 << number);
-            Move::Unknown(number)
+        best.map(|(_, bit)| {
+            moves.unknown &= !(1 << bit);
+            Move::Unknown(bit)
         })
     }
 
@@ -529,8 +540,9 @@ impl FastPath {
                 self.step(call);
                 self.calls[call as usize].effect
             }
-            Move::Unknown(number) => {
-                here.unused &= !(1 << number);
+            Move::Unknown(bit) => {
+                let number = here.unknown(bit);
+                here.unused &= !(1 << bit);
                 self.step(OFFERED | number);
                 self.unknown[number as usize].0
             }

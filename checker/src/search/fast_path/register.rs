@@ -132,3 +132,21 @@ impl Values {
         (u32::from(number) < VALUES).then_some(number)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fast_path_uses_any_number_of_timed_out_writes() {
+        let mut fast_path = FastPath::default();
+        fast_path.begin(0);
+        for turn in 0..1000 {
+            let value = (turn % 5) as u8;
+            fast_path.offered(Nth(2 * turn), RegisterOp::writes(value));
+            assert!(fast_path.alone(Nth(2 * turn + 1), RegisterOp::reads(value)));
+        }
+        let order = fast_path.look(5).expect("a linearization");
+        assert!(order.iter().map(|nth| nth.0).eq(0..2000));
+    }
+}
