@@ -5,6 +5,8 @@ use crate::broker::{self, BrokerAnalysis};
 pub use crate::convergence::{Convergence, check_convergence};
 use crate::history::History;
 pub use crate::history::abridge::abridged;
+pub use crate::history::merge::{Outline, merge};
+pub use crate::history::replies::{Meaning, unclear_replies, with_replies};
 pub use crate::history::retype::with_numbers;
 pub use crate::model::eventual::Eventual;
 pub use crate::model::scan::{DELETE_RESULTS, SCANS, is_continuation};

@@ -1,15 +1,15 @@
 //! The `checker check` command.
 
 use std::io::{self, Write};
-use std::panic;
+use std::panic::{self, AssertUnwindSafe};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use checker::broker::{self, BrokerAnalysis};
 use checker::history::{Header, History, HistoryError, Value};
 use checker::internal::{
-    broker_notes, check_convergence, check_visibility, consistency_note, lacks_sessions, refuse_other_shapes,
-    transactions_note,
+    Outline, broker_notes, check_convergence, check_visibility, consistency_note, lacks_sessions,
+    refuse_other_shapes, transactions_note,
 };
 use checker::transactions::ConsistencyModel;
 use checker::{
@@ -25,10 +25,10 @@ use super::conventions::{Choice, implied_checker, is_eventual_counter};
 use super::input::{Assumptions, Reading, about};
 use super::limits::{Limits, in_order};
 use super::measures::{self, Question};
-use super::output::{Output, explain_verdict, failed, json_line, printed, spare, verdict_line};
+use super::output::{Output, explain_verdict, failed, json_line, printed, verdict_line};
 use super::program::ProgramFlags;
 use super::transactions::{self, Asked, Flags};
-use super::{INTERNAL, complain, explain, hints, refuse, warn};
+use super::{INTERNAL, complain, explain, hints, refuse, replies, warn};
 
 /// Turns a valid verdict under a session-based consistency model into an error if the history records no sessions.
 /// Other verdicts are returned unchanged. A linearizable history also stays valid, because it satisfies the model
@@ -79,6 +79,9 @@ pub(crate) struct Check {
     /// Check every key instead of stopping at the first violation, and list the invalid keys.
     #[arg(long)]
     all: bool,
+    /// Check the files as one history, such as one file for each client. Their times must come from one clock.
+    #[arg(long)]
+    merge: bool,
     /// Print each result, with its proof, as one line of JSON.
     #[arg(long)]
     json: bool,
@@ -93,7 +96,7 @@ pub(crate) struct Check {
     /// For register models, operations that can no longer matter are dropped. A long valid history gets no
     /// witness; a counterexample starts at the last point where the key's value was known. Other models keep
     /// the whole history, and the verdict is unknown if it exceeds --memory-limit (default 256M).
-    #[arg(long, conflicts_with_all = ["all", "independent", "rename", "cas_fail", "promise", "retention", "scans", "delete_results", "program", "Conventions", "checker", "Flags"])]
+    #[arg(long, conflicts_with_all = ["all", "independent", "rename", "cas_fail", "promise", "retention", "scans", "delete_results", "program", "Conventions", "Replies", "merge", "merge_with", "checker", "Flags"])]
     stream: bool,
     #[command(flatten)]
     transactions: Flags,
@@ -112,7 +115,9 @@ impl Check {
             checker::report_progress(|line| complain(line));
         }
         if let Some(output) = &self.output {
-            self.files.iter().try_for_each(|file| spare(file, output))?;
+            self.files
+                .iter()
+                .try_for_each(|file| self.reading.spare(file, output))?;
         }
         let options = CheckOptions {
             violations: if self.all {
@@ -126,13 +131,19 @@ impl Check {
             Ok(results) => results,
             Err(code) => return Ok(code),
         };
-        let mut worst = 0;
-        for file in &self.files {
-            let code = self.one(file, &options, &mut results);
+        let (mut worst, mut outlines) = (0, Vec::new());
+        let files = Vec::from_iter(self.files.iter().map(PathBuf::as_path));
+        for files in files.chunks(if self.merge { files.len() } else { 1 }) {
+            let code = self.one(files, &options, &mut results, &mut outlines);
             worst = [worst, code]
                 .into_iter()
                 .max_by_key(|&code| badness(code))
                 .unwrap_or(code);
+        }
+        if outlines.len() == files.len() && outlines.windows(2).all(|pair| pair[0].complements(&pair[1])) {
+            explain(
+                "warning: these files look like parts of one run, but each was checked alone; use --merge to check them as one history",
+            );
         }
         match results.map(Results::finish) {
             // If the output pipe was closed, the exit code still reports the verdict.
@@ -141,8 +152,16 @@ impl Check {
         }
     }
 
-    fn one(&self, file: &Path, options: &CheckOptions, results: &mut Option<Results>) -> u8 {
-        let checked = panic::catch_unwind(|| self.check_file(file, options));
+    /// Checks the history in `files`, and reports it under the name of the first.
+    fn one(
+        &self,
+        files: &[&Path],
+        options: &CheckOptions,
+        results: &mut Option<Results>,
+        outlines: &mut Vec<Outline>,
+    ) -> u8 {
+        let file = files[0];
+        let checked = panic::catch_unwind(AssertUnwindSafe(|| self.check_files(files, options, outlines)));
         if let (Some(results), Ok(Ok(report))) = (results, &checked) {
             results.add(file, &report.checked);
         }
@@ -218,18 +237,27 @@ impl Check {
         }
     }
 
-    fn check_file(&self, file: &Path, options: &CheckOptions) -> Result<Report, String> {
+    /// Adds the history to `outlines` if it is one of several.
+    fn check_files(
+        &self,
+        files: &[&Path],
+        options: &CheckOptions,
+        outlines: &mut Vec<Outline>,
+    ) -> Result<Report, String> {
         if self.stream {
-            return self.check_stream(file, options);
+            return self.check_stream(files[0], options);
         }
-        let history = match self.reading.open_within(file, options.memory_limit) {
-            Ok(history) => self.assumptions.apply(history)?,
+        let history = match self.reading.open_within(files, options.memory_limit) {
+            Ok(history) => self.assumptions.apply(history, self.program.are_given())?,
             Err(unread) => {
                 return unread
                     .into_unknown()
                     .map(|it| Report::of(CheckResult::Operations(it)));
             }
         };
+        if files.len() < self.files.len() {
+            outlines.extend(Outline::of(&history));
+        }
         if let Some(analysis) = self.program.check(&history, options)? {
             let mut report = Report::of(CheckResult::Operations(analysis));
             // Drop `NeverRead`: it guesses from a function's name whether it reads, and a program defines its own
@@ -273,21 +301,28 @@ impl Check {
                 report.hints = hints::if_invalid(&history, options, analysis);
             }
         }
-        if report.checked.valid() == Validity::False && !self.quiet {
-            let is_valid = |history: &History, options: &CheckOptions| {
-                let checked = match question {
-                    Question::Linearizable => {
-                        self.by_model(history, model_of(history, options).ok()?, options)
-                    }
-                    other => self.answer(other, history, options),
-                };
-                Some(checked.ok()?.valid() == Validity::True)
+        let recheck = |history: &History, options: &CheckOptions| {
+            let checked = match question {
+                Question::Linearizable => self.by_model(history, model_of(history, options).ok()?, options),
+                other => self.answer(other, history, options),
             };
+            Some(checked.ok()?.valid())
+        };
+        let (verdict, brief) = (
+            report.checked.valid(),
+            hints::brief(options.clone(), started.elapsed()),
+        );
+        report
+            .warnings
+            .extend(replies::other_meanings(&history, options, verdict, |it| {
+                recheck(it, &brief)
+            }));
+        if verdict == Validity::False && !self.quiet {
             report.hints.extend(hints::if_types_differ(
                 &history,
                 options,
                 started.elapsed(),
-                is_valid,
+                |history, options| Some(recheck(history, options)? == Validity::True),
             ));
         }
         Ok(report)

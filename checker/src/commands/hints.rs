@@ -17,7 +17,7 @@ pub(crate) const PAIRS: &str = "if the values are [key value] pairs, use --indep
 
 /// Returns `options` adjusted for a recheck, which needs only the verdict and has a short time limit. `original` is how
 /// long the original check took.
-fn brief(options: CheckOptions, original: Duration) -> CheckOptions {
+pub(crate) fn brief(options: CheckOptions, original: Duration) -> CheckOptions {
     CheckOptions {
         explain: Explain::Nothing,
         violations: Violations::First,
@@ -135,8 +135,8 @@ fn first_observed(history: &History, found: &Counterexample) -> Option<Value> {
     found.operations.iter().any(|op| op.id == first).then_some(value)
 }
 
-/// A warning if a valid Jepsen log becomes invalid when each failed cas counts as a mismatch, which is how Porcupine
-/// reads such logs.
+/// A warning if a valid Jepsen history becomes invalid when each failed cas counts as a mismatch, as it does for
+/// Porcupine.
 pub(crate) fn if_valid(
     history: &History,
     options: &CheckOptions,
@@ -144,7 +144,8 @@ pub(crate) fn if_valid(
 ) -> Option<&'static str> {
     let is_plain_failure =
         |op: Operation<'_>| op.outcome() == Outcome::Fail && op.f() == "cas" && op.error().is_none();
-    let applies = history.form() == Form::JepsenLog
+    let applies = history.form() != Form::Ordeal
+        && history.header().model.is_none()
         && options.cas_fail.is_none()
         && analysis.verdict.valid() == Validity::True
         && history.operations().any(is_plain_failure);

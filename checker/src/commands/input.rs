@@ -3,13 +3,14 @@
 //! Every command that checks a history shares these options. An option that does not apply is rejected, because
 //! ignoring it would mislead the user.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 use checker::broker::QueuePromise;
 use checker::history::{Form, History, Value};
 use checker::internal::{
-    DELETE_RESULTS, SCANS, check_convergence, check_visibility, declare, refuse_other_shapes,
+    DELETE_RESULTS, SCANS, check_convergence, check_visibility, declare, merge, refuse_other_shapes,
 };
 use checker::{
     Analysis, CasFail, CheckOptions, ModelName, ReadOptions, Renames, Tuples, Validity, check, durable,
@@ -22,6 +23,7 @@ use super::explain;
 use super::limits::{Limits, in_order};
 use super::output::spare;
 use super::program::ProgramFlags;
+use super::replies::Replies;
 use super::transactions::{Asked, Flags};
 use super::unread::Unread;
 
@@ -34,16 +36,45 @@ pub(crate) struct Reading {
     /// Read functions under other names, as in lock=acquire,unlock=release.
     #[arg(long, value_name = "OLD=NEW,...")]
     rename: Option<Renames>,
+    /// Another file of the same run, whose events are merged into the history by time. May be repeated.
+    #[arg(long, value_name = "FILE")]
+    merge_with: Vec<PathBuf>,
 }
 
 impl Reading {
     /// Reads a history within the default memory limit.
     pub(crate) fn open(&self, file: &Path) -> Result<History, String> {
-        self.open_within(file, None).map_err(Unread::into_message)
+        self.open_within(&[file], None).map_err(Unread::into_message)
     }
 
-    /// Reads a history, and prints what the reader assumed or left out.
-    pub(crate) fn open_within(&self, file: &Path, memory_limit: Option<u64>) -> Result<History, Unread> {
+    /// Reads the files of one history, and prints what the reader assumed or left out.
+    pub(crate) fn open_within(&self, files: &[&Path], memory_limit: Option<u64>) -> Result<History, Unread> {
+        let files = Vec::from_iter(
+            files
+                .iter()
+                .copied()
+                .chain(self.merge_with.iter().map(PathBuf::as_path)),
+        );
+        if let [file] = files[..] {
+            return self.open_file(file, memory_limit);
+        }
+        let mut seen = BTreeSet::new();
+        if let Some(twice) = files
+            .iter()
+            .find(|file| file.canonicalize().is_ok_and(|it| !seen.insert(it)))
+        {
+            return Err(Unread::Refused(format!(
+                "{} would be merged twice; name it once",
+                twice.display()
+            )));
+        }
+        let parts = files.iter().map(|file| self.open_file(file, memory_limit));
+        merge(parts.collect::<Result<_, _>>()?)
+            .inspect(print_notes)
+            .map_err(Unread::Refused)
+    }
+
+    fn open_file(&self, file: &Path, memory_limit: Option<u64>) -> Result<History, Unread> {
         let tuples = if self.independent {
             Tuples::Independent
         } else {
@@ -57,10 +88,20 @@ impl Reading {
                 "--independent needs a [key value] pair in every invocation, and no \"key\" field",
             )));
         }
-        for note in history.reading_notes() {
-            explain(format_args!("warning: {}", about(&history, note)));
-        }
+        print_notes(&history);
         Ok(history)
+    }
+
+    /// Refuses an `output` that would overwrite `file` or a file that is merged with it.
+    pub(crate) fn spare(&self, file: &Path, output: &Path) -> Result<(), String> {
+        spare(file, output)?;
+        self.merge_with.iter().try_for_each(|file| spare(file, output))
+    }
+}
+
+fn print_notes(history: &History) {
+    for note in history.reading_notes() {
+        explain(format_args!("warning: {}", about(history, note)));
     }
 }
 
@@ -112,6 +153,8 @@ pub(crate) struct Assumptions {
     delete_results: bool,
     #[command(flatten)]
     conventions: Conventions,
+    #[command(flatten)]
+    replies: Replies,
 }
 
 impl Assumptions {
@@ -124,8 +167,8 @@ impl Assumptions {
         }
     }
 
-    /// The history as the options interpret it.
-    pub(crate) fn apply(&self, mut history: History) -> Result<History, String> {
+    /// The history as the options interpret it. A user's program interprets the responses itself.
+    pub(crate) fn apply(&self, mut history: History, has_program: bool) -> Result<History, String> {
         let promises = [
             (DELETE_RESULTS, self.delete_results.then(|| true.into())),
             (SCANS, self.scans.as_deref().map(serde_json::Value::from)),
@@ -163,6 +206,9 @@ impl Assumptions {
             }
             declare(&mut history, checker::internal::RETENTION, true.into());
         }
+        if !has_program {
+            history = self.replies.apply(history, &self.options())?;
+        }
         let place = about(&history, "");
         let applied = self.conventions.apply(history, &self.options());
         applied.map_err(|problem| place + &problem)
@@ -184,7 +230,7 @@ impl Assumptions {
             Some(_) if !registers => format!("--cas-fail does not apply to model {model}; remove it"),
             Some(_) if history.form() == Form::Ordeal => {
                 "--cas-fail applies only to imported histories; in JSON Lines, \"error\":\"mismatch\" \
-                 marks a cas that saw another value"
+                 marks a cas that saw another value, and --mismatch-error names other errors that do"
                     .to_owned()
             }
             Some(_) => return Ok(()),
@@ -207,20 +253,25 @@ pub(crate) struct Input {
 
 impl Input {
     pub(crate) fn open(&self) -> Result<History, String> {
-        self.open_within(None)
+        self.open_within(None, false)
     }
 
-    fn open_within(&self, memory_limit: Option<u64>) -> Result<History, String> {
+    pub(crate) fn open_within(
+        &self,
+        memory_limit: Option<u64>,
+        has_program: bool,
+    ) -> Result<History, String> {
         if let Some(Choice::Checker(_)) = self.assumptions.rules.model {
             return Err("this --model is available only in `checker check`".to_owned());
         }
-        let history = self.reading.open_within(&self.file, memory_limit);
-        self.assumptions.apply(history.map_err(Unread::into_message)?)
+        let history = self.reading.open_within(&[&self.file], memory_limit);
+        self.assumptions
+            .apply(history.map_err(Unread::into_message)?, has_program)
     }
 
     /// Opens the history, after checking that `output` would not overwrite it.
     pub(crate) fn open_for(&self, output: &Path) -> Result<History, String> {
-        spare(&self.file, output)?;
+        self.reading.spare(&self.file, output)?;
         self.open()
     }
 
@@ -245,8 +296,9 @@ pub(crate) struct CheckedInput {
 impl CheckedInput {
     /// Opens the history within `--memory-limit`, after checking that `output` would not overwrite it.
     pub(crate) fn open_for(&self, output: &Path) -> Result<History, String> {
-        spare(&self.input.file, output)?;
-        self.input.open_within(self.limits.memory_limit)
+        self.input.reading.spare(&self.input.file, output)?;
+        self.input
+            .open_within(self.limits.memory_limit, self.program.are_given())
     }
 
     /// Checks the opened history.

@@ -18,6 +18,7 @@ mod minimize;
 mod output;
 mod program;
 mod render;
+mod replies;
 mod short;
 mod stats;
 mod transactions;

@@ -11,7 +11,7 @@ use clap::Args;
 use super::limits::duration;
 
 /// The options that choose a built-in check, and so cannot be combined with a program.
-const BUILT_IN: [&str; 9] = [
+const BUILT_IN: [&str; 10] = [
     "model",
     "init",
     "cas_fail",
@@ -20,6 +20,7 @@ const BUILT_IN: [&str; 9] = [
     "ignore_nil_reads",
     "written_value",
     "group_size",
+    "Replies",
     "Flags",
 ];
 

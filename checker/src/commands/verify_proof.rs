@@ -49,7 +49,7 @@ impl VerifyProof {
             fs::read_to_string(&self.results)
         };
         let text = text.map_err(|error| format!("{results}: {error}"))?;
-        let history = self.input.open()?;
+        let history = self.input.open_within(None, self.program.are_given())?;
         if let Some(mut program) = self.program.start()? {
             return program
                 .verify(&text, &history)

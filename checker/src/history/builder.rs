@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 
 use rustc_hash::FxHashMap;
 
-use super::operation::{Details, Margin, NEVER, NO_INDEX, OpId, Outcome, Record};
+use super::operation::{Margin, NEVER, NO_INDEX, OpId, Outcome, Record};
 use super::pool::{Pool, Word};
 use super::repeats::{Forbidden, Late, forbidden, late_input, recover_request};
 use super::{
     Event, EventKind, Flaw, Form, Header, History, HistoryError, Name, Nanos, Place, Process, ProcessId,
-    Value,
+    TimeScale, Value,
 };
 use irregular::{Irregular, request_of};
 
@@ -43,6 +43,8 @@ pub(crate) struct Builder {
     /// The approximate number of bytes in use that [`Builder::bytes`] does not count.
     pub(crate) unpooled: usize,
     open: OpenOperations,
+    /// The position of each node in the history's list.
+    nodes: FxHashMap<String, usize>,
     /// For each function: what its `ok` must not report under the header's model, if the function is a write.
     forbidden: Vec<Option<Forbidden>>,
     /// For each function: the part of its request that may appear only in the completion.
@@ -110,6 +112,7 @@ impl Builder {
             file,
             notes: Vec::new(),
             lacks_sessions: None,
+            scale: matches!(form, Form::Ordeal | Form::Edn).then_some(TimeScale::NANOSECONDS),
             records: Vec::new(),
             split: false,
             keys: Vec::new(),
@@ -129,6 +132,7 @@ impl Builder {
             memory_limit: u64::MAX,
             unpooled: 0,
             open: OpenOperations::default(),
+            nodes: FxHashMap::default(),
             forbidden: Vec::new(),
             late_inputs: Vec::new(),
             completed_now: FxHashMap::default(),
@@ -405,7 +409,7 @@ impl Builder {
         self.history.keys.push(event.key);
         self.history.margins.push(margin);
         if event.rev.is_some() || event.intended.is_some() {
-            let details = self.details(id);
+            let details = self.history.details_mut(id);
             details.asked_rev = event.rev;
             details.intended = event.intended;
         }
@@ -463,7 +467,7 @@ impl Builder {
             margin.node = node;
         }
         if event.rev.is_some() || event.current != Word::ABSENT {
-            let details = self.details(id);
+            let details = self.history.details_mut(id);
             details.reported_rev = event.rev;
             details.current = event.current;
         }
@@ -572,21 +576,6 @@ impl Builder {
         self.completed_now.clear();
     }
 
-    fn details(&mut self, id: OpId) -> &mut Details {
-        let record = &mut self.history.records[id.0 as usize];
-        if record.details == NEVER {
-            record.details = self.history.details.len() as u32;
-            let nothing = Details {
-                current: Word::ABSENT,
-                asked_rev: None,
-                reported_rev: None,
-                intended: None,
-            };
-            self.history.details.push(nothing);
-        }
-        &mut self.history.details[record.details as usize]
-    }
-
     #[inline(always)]
     fn function(&mut self, f: &str, line: u64) -> Result<u8, HistoryError> {
         let known = self.history.functions.iter().position(|known| same(known, f));
@@ -609,13 +598,17 @@ impl Builder {
     #[inline(always)]
     fn node(&mut self, node: Option<&str>, line: u64) -> Result<u16, HistoryError> {
         let Some(node) = node else { return Ok(u16::MAX) };
-        let known = self.history.nodes.iter().position(|known| same(known, node));
+        let known = match self.history.nodes.len() {
+            ..=FEW_NODES => self.history.nodes.iter().position(|known| same(known, node)),
+            _ => self.nodes.get(node).copied(),
+        };
         let at = known.unwrap_or(self.history.nodes.len());
         if at >= usize::from(u16::MAX) {
             return Err(self.malformed(line, Flaw::TooMuch("more than 65,534 different nodes")));
         }
         if known.is_none() {
-            self.unpooled += node.len();
+            self.unpooled += 2 * node.len();
+            self.nodes.insert(node.to_owned(), at);
             self.history.nodes.push(node.to_owned());
         }
         Ok(at as u16)
@@ -665,6 +658,8 @@ fn same(one: &str, other: &str) -> bool {
 
 /// The approximate overhead of a non-empty map, in bytes.
 const MAP_NODE: usize = 640;
+/// Up to this many nodes, a linear search is faster than hashing.
+const FEW_NODES: usize = 16;
 /// The number of recent error strings searched for a duplicate.
 const RECENT_ERRORS: usize = 32;
 

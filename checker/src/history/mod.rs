@@ -20,12 +20,14 @@ mod events;
 mod faults;
 mod header;
 mod memory;
+pub(crate) mod merge;
 mod operation;
 mod packed;
 mod pairs;
 mod pool;
 mod reinterpret;
 mod repeats;
+pub(crate) mod replies;
 pub(crate) mod retype;
 mod subhistory;
 mod value;
@@ -69,6 +71,22 @@ pub enum Form {
     JepsenLog,
 }
 
+/// How the times of a history relate to those in its file. Both fields count billionths of the file's unit.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TimeScale {
+    /// The file's time at the history's time 0.
+    pub(crate) origin: i128,
+    /// The length of one of the history's nanoseconds.
+    pub(crate) unit: i128,
+}
+
+impl TimeScale {
+    const NANOSECONDS: TimeScale = TimeScale {
+        origin: 0,
+        unit: 1_000_000_000,
+    };
+}
+
 /// A paired and validated history.
 #[derive(Clone, Debug)]
 pub struct History {
@@ -79,6 +97,8 @@ pub struct History {
     pub(crate) notes: Vec<String>,
     /// If the history records no sessions, the reason why the reader assigned a separate process to each operation.
     pub(crate) lacks_sessions: Option<String>,
+    /// `None` if the file does not give the true time of each event.
+    pub(crate) scale: Option<TimeScale>,
     pub(crate) records: Vec<Record>,
     /// Whether the keys were split from the values after reading.
     pub(crate) split: bool,
@@ -165,6 +185,21 @@ impl History {
     #[inline]
     pub(crate) fn copied<'a>(&'a self, id: OpId, record: &'a Record) -> Operation<'a> {
         Operation::new(self, id, record)
+    }
+
+    /// The rare fields of an operation, which are added if it has none.
+    fn details_mut(&mut self, id: OpId) -> &mut Details {
+        let record = &mut self.records[id.0 as usize];
+        if record.details == NEVER {
+            record.details = self.details.len() as u32;
+            self.details.push(Details {
+                current: Word::ABSENT,
+                asked_rev: None,
+                reported_rev: None,
+                intended: None,
+            });
+        }
+        &mut self.details[record.details as usize]
     }
 
     /// The nemesis events, in order.

@@ -5,7 +5,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use super::pool::Word;
 use super::{History, Operation, Outcome, Value};
 
-fn is_read(f: &str) -> bool {
+pub(super) fn is_read(f: &str) -> bool {
     matches!(f, "read" | "get" | "r")
 }
 
@@ -13,7 +13,7 @@ fn is_write(f: &str) -> bool {
     matches!(f, "write" | "set" | "put" | "w")
 }
 
-fn is_cas(f: &str) -> bool {
+pub(super) fn is_cas(f: &str) -> bool {
     matches!(f, "cas" | "compare-and-set")
 }
 

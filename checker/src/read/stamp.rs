@@ -6,7 +6,7 @@
 use std::time::UNIX_EPOCH;
 
 use super::atom::atom;
-use crate::history::{Nanos, Real, Value};
+use crate::history::{Nanos, Real, TimeScale, Value};
 
 /// A time in billionths of the file's unit. For a date, that unit is the nanosecond, counted from 1970.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,6 +25,13 @@ impl Unit {
     pub(super) const MICROSECONDS: Unit = Unit(1_000_000);
     pub(super) const MILLISECONDS: Unit = Unit(1_000);
     pub(super) const SECONDS: Unit = Unit(1);
+
+    pub(super) fn counted_from(self, origin: Stamp) -> TimeScale {
+        TimeScale {
+            origin: origin.0,
+            unit: self.0,
+        }
+    }
 
     /// Guesses the unit of fractional times of about this size: the longest of seconds, milliseconds, microseconds
     /// and nanoseconds for which the time, converted to nanoseconds, fits in 64 bits.

@@ -12,6 +12,7 @@ mod forms;
 mod fuzz_seeds;
 mod guesses;
 mod honest;
+mod imported;
 mod limits;
 mod malformed;
 mod measures;

@@ -168,6 +168,7 @@ impl Irregular {
             self.order_times(&mut history, &mut entries, line)?;
         }
         if completions_only {
+            history.scale = None;
             entries = with_invocations(&history, &entries);
             history.notes.push(
                 "the history has no invocations; each operation may have begun as soon as the previous one of \
@@ -257,6 +258,7 @@ impl Irregular {
         line: u64,
     ) -> Result<(), HistoryError> {
         if self.order == Some(OrderBy::Index) {
+            history.scale = None;
             for at in 1..entries.len() {
                 let next = Nanos(entries[at - 1].time.0.saturating_add(1));
                 entries[at].time = entries[at].time.max(next);
@@ -361,11 +363,19 @@ fn with_invocations(history: &History, completions: &[Entry]) -> Vec<Entry> {
     entries
 }
 
+/// Orders the events of a history again, after an indeterminate operation has been given an outcome.
+pub(in crate::history) fn reordered(history: History) -> Result<History, HistoryError> {
+    let entries = entries(&history, &vec![true; history.len()]);
+    rebuild(history, &entries, false)
+}
+
 /// Builds a new history from `entries`, in that order.
 fn rebuild(mut old: History, entries: &[Entry], renumber: bool) -> Result<History, HistoryError> {
     let mut builder = Builder::new(old.header.clone(), old.form, old.file.clone());
     builder.history.pool = std::mem::take(&mut old.pool);
     builder.history.notes = std::mem::take(&mut old.notes);
+    builder.history.lacks_sessions = old.lacks_sessions.take();
+    (builder.history.scale, builder.history.split) = (old.scale, old.split);
     let mut other = std::mem::take(&mut old.other);
     for entry in entries {
         let index = if renumber {

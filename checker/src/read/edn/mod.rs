@@ -77,6 +77,7 @@ pub(super) fn read(from: Source<'_>, name: Option<String>, tuples: Tuples) -> Re
         log: Log::Unseen,
         order: Order::Same,
         names: Vec::new(),
+        numbers: FxHashMap::default(),
         valueless: FxHashMap::default(),
         has_invocations: false,
     };
@@ -131,6 +132,8 @@ struct Line<'a> {
     order: Order,
     /// The interned function and node names of buffered events.
     names: Vec<String>,
+    /// The position of each of `names`.
+    numbers: FxHashMap<String, usize>,
     /// The open writes whose invocation has no `:value`. Their completion must have one.
     valueless: FxHashMap<Process, Spot>,
     has_invocations: bool,
@@ -279,10 +282,10 @@ impl Line<'_> {
         self.builder.unpooled += size_of::<Waiting>()
             + texts.into_iter().flatten().map(str::len).sum::<usize>()
             + weight_of_fields(&event.other);
-        let names = &mut self.names;
+        let (names, numbers) = (&mut self.names, &mut self.numbers);
         let mut number = |name: &str| {
-            let known = names.iter().position(|known| known == name);
-            known.unwrap_or_else(|| {
+            numbers.get(name).copied().unwrap_or_else(|| {
+                numbers.insert(name.to_owned(), names.len());
                 names.push(name.to_owned());
                 names.len() - 1
             }) as u32
@@ -481,7 +484,7 @@ fn event<R: Read>(
             }
             Field::Current => event.current = Some(value),
             Field::Rev => event.rev = value.as_int(),
-            Field::Node => event.node = value.as_str().map(str::to_owned),
+            Field::Node => event.node = (!value.is_nil()).then(|| text(value)),
             Field::Intended => event.intended = natural("a time", &value).ok().map(Nanos),
             Field::Other(name) => {
                 event.other.insert(name, value.to_json());
@@ -588,7 +591,8 @@ fn natural(what: &str, value: &Value) -> Result<u64, String> {
         Value::Int(number) => {
             u64::try_from(*number).map_err(|_| format!("{what} cannot be negative: {number}"))
         }
-        other => Err(format!("{what} must be an integer, not {other}")),
+        other => (other.as_str().and_then(|digits| digits.parse().ok()))
+            .ok_or_else(|| format!("{what} must be an integer, not {other}")),
     }
 }
 

@@ -11,7 +11,7 @@ use crate::history::{
     Event, EventKind, Flaw, Name, Nanos, Process, ProcessId, Real, Value, is_client_function, reads, writes,
 };
 use crate::read::atom::whole;
-use crate::read::stamp::{Stamp, Unit};
+use crate::read::stamp::{Stamp, Unit, displayed};
 
 /// The fields parsed from a line.
 #[derive(Debug, Default)]
@@ -65,7 +65,7 @@ impl Fields {
                 let wanted = || format!("must be a non-negative number or an RFC 3339 time, not {time}");
                 self.time = Some(stamp.ok_or_else(wanted)?);
             }
-            ("intended", time) => self.intended = Some(unsigned(time)?),
+            ("intended", time) => self.intended = displayed(&time).map(|time| time.0),
             ("process", Value::Str(name)) if &*name == "nemesis" => self.process = Some(Process::Nemesis),
             ("process", Value::Str(name)) => self.process_name = Some(name),
             ("process", id) => self.process = Some(Process::Client(ProcessId(unsigned(id)?))),
@@ -77,14 +77,18 @@ impl Fields {
             }
             ("f", Value::Str(f)) => self.f = Some(f.into()),
             ("node", Value::Str(node)) => self.node = Some(node.into()),
-            ("type" | "f" | "node", other) => return Err(format!("must be a string, not {other}")),
+            ("node", other) => self.node = Some(other.json_text()),
+            ("type" | "f", other) => return Err(format!("must be a string, not {other}")),
             ("key", key) => self.key = Some(key),
             ("value", value) => self.value = Some(value),
             ("current", current) => self.current = Some(current),
             ("error", Value::Str(error)) => self.error = Some(error.into()),
             ("error", other) => self.error = Some(other.to_json().to_string()),
             ("rev", Value::Int(rev)) => self.rev = Some(rev),
-            ("rev", other) => return Err(format!("must be an integer, not {other}")),
+            ("rev", other) => match unsigned(other.clone()).map(i64::try_from) {
+                Ok(Ok(rev)) => self.rev = Some(rev),
+                _ => drop(self.other.insert(name.to_owned(), other.to_json())),
+            },
             (_, value) => drop(self.other.insert(name.to_owned(), value.to_json())),
         }
         Ok(())
@@ -206,7 +210,8 @@ fn unsigned(value: Value) -> Result<u64, String> {
         Value::Int(number) if number >= 0 => Ok(number as u64),
         Value::Float(Real(number)) if number >= 0.0 && whole(number).is_some() => Ok(number as u64),
         Value::Big(digits) => digits.parse().map_err(|_| format!("{digits} is out of range")),
-        other => Err(format!("must be a non-negative integer, not {other}")),
+        other => (other.as_str().and_then(|digits| digits.parse().ok()))
+            .ok_or_else(|| format!("must be a non-negative integer, not {other}")),
     }
 }
 

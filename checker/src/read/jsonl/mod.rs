@@ -18,6 +18,7 @@ use rayon::prelude::*;
 
 use super::Renames;
 use super::source::Source;
+use super::stamp::Stamp;
 use crate::history::{
     Builder, Event, FORM_VERSION, Flaw, Form, Header, History, HistoryError, Nanos, OrderBy, Pool, Process,
     ProcessId, RawEvent, Value, Word,
@@ -38,14 +39,27 @@ pub(super) fn read(source: Source<'_>, name: Option<String>) -> Result<History, 
     let is_foreign = header.is_none();
     let mut builder = Builder::new(header.unwrap_or_default(), Form::Ordeal, name);
     builder.memory_limit = memory_limit;
+    let first = lines.first_event();
+    if first.as_ref().is_some_and(|event| event.time.is_none()) {
+        builder.history.scale = None;
+    } else if let Clock::Fractional(unit) = lines.clock {
+        builder.history.scale = Some(unit.counted_from(Stamp::default()));
+    }
     if is_foreign {
         builder.irregular.allows_completions_only = true;
-        builder.irregular.order = Some(lines.order());
+        builder.irregular.order = Some(match first {
+            Some(Fields { index: None, .. }) => OrderBy::Time,
+            _ => OrderBy::Index,
+        });
     }
     if renames.is_empty() {
         lines.feed(&mut builder)?;
     } else {
         lines.feed(&mut Renaming(&mut builder, &renames))?;
+    }
+    if builder.history.other.values().any(|it| it.contains_key("rev")) {
+        let note = "revisions that are not integers are ignored";
+        builder.history.notes.push(note.to_owned());
     }
     builder.finish()
 }
@@ -208,14 +222,11 @@ impl<'a> JsonLines<'a> {
         Ok(None)
     }
 
-    /// How to order the events if time goes backwards: by index if the first event has one, or else by time.
-    fn order(&self) -> OrderBy {
+    /// The fields of the first event, unless its line is long or malformed.
+    fn first_event(&self) -> Option<Fields> {
         let lines = self.first.as_ref().map(|(block, from)| &block.bytes[*from..]);
         let first = lines.and_then(|lines| lines.split(|&byte| byte == b'\n').next());
-        match first.filter(|line| line.len() < 1 << 20).map(Fields::read) {
-            Some(Ok(Fields { index: None, .. })) => OrderBy::Time,
-            _ => OrderBy::Index,
-        }
+        Fields::read(first.filter(|line| line.len() < 1 << 20)?).ok()
     }
 
     /// Feeds every event to a sink.
@@ -430,7 +441,7 @@ pub(super) fn header_of(line: &[u8]) -> Result<Option<Header>, Flaw> {
     if !names("\"ordeal\"") {
         return Ok(None);
     }
-    let json: serde_json::Value = match serde_json::from_slice(line) {
+    let mut json: serde_json::Value = match serde_json::from_slice(line) {
         Ok(json) => json,
         // Let the event parser report the error.
         Err(_) if names("\"type\"") => return Ok(None),
@@ -449,6 +460,13 @@ pub(super) fn header_of(line: &[u8]) -> Result<Option<Header>, Flaw> {
         );
         return Err(Flaw::Field(flaw));
     }
+    for (name, value) in json.as_object_mut().into_iter().flatten() {
+        match (name.as_str(), value) {
+            ("nodes", serde_json::Value::Array(nodes)) => nodes.iter_mut().for_each(quote_number),
+            ("started" | "system", value) => quote_number(value),
+            _ => {}
+        }
+    }
     let mut header: Header =
         serde_json::from_value(json).map_err(|error| Flaw::Field(format!("the header: {error}")))?;
     header.other.remove("ordeal");
@@ -460,6 +478,12 @@ pub(super) fn header_of(line: &[u8]) -> Result<Option<Header>, Flaw> {
         header.init = field.map(|(_, init)| init.clone());
     }
     Ok(Some(header))
+}
+
+fn quote_number(value: &mut serde_json::Value) {
+    if value.is_number() {
+        *value = value.to_string().into();
+    }
 }
 
 /// Parses the event on line `number`. `index` is used if the line has none.

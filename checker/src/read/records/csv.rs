@@ -31,8 +31,14 @@ impl Table {
             .take(PREAMBLE);
         lines.find_map(|(preamble, line)| {
             let is_header = |&separator: &u8| {
-                let Ok(Some(names)) = Rows::new(line, separator).next() else {
-                    return false;
+                let names = match Rows::new(line, separator).next() {
+                    Ok(Some(names)) => names,
+                    // Recognise a header that is too wide, so that the reader can name the limit.
+                    Err(Stop::Flaw(Flaw::TooMuch(_))) => String::from_utf8_lossy(line)
+                        .split(char::from(separator))
+                        .map(str::to_owned)
+                        .collect(),
+                    _ => return false,
                 };
                 let roles: Vec<Role> = names.iter().filter_map(|name| Role::of(name)).collect();
                 let has = |role| roles.contains(&role);

@@ -1,6 +1,7 @@
 //! Interprets one record: its function, its values and its outcome.
 
 use super::roles::{Role, Row};
+use crate::history::replies::{means_missing_key, means_no_response};
 use crate::history::{EventKind, Pool, Value, is_scan, reads, writes};
 use crate::read::Renames;
 
@@ -52,44 +53,6 @@ impl Assumption {
             ),
         }
     }
-}
-
-/// The letters of a message, in lower case.
-fn letters(message: &str) -> String {
-    let letters = message.chars().filter(char::is_ascii_alphabetic).take(256);
-    letters.map(|letter| letter.to_ascii_lowercase()).collect()
-}
-
-/// Whether an error says that the key does not exist. "Leader not found" does not.
-fn means_missing_key(message: &str) -> bool {
-    const WHOLE: [&str; 5] = ["nokey", "notfound", "notexist", "doesnotexist", "redisnil"];
-    const PARTS: [&str; 5] = [
-        "errnokey",
-        "keynotfound",
-        "nosuchkey",
-        "keynotexist",
-        "keydoesnotexist",
-    ];
-    let letters = letters(message);
-    let mut names = ["", "err", "error"]
-        .iter()
-        .filter_map(|prefix| letters.strip_prefix(prefix));
-    names.any(|name| WHOLE.contains(&name)) || PARTS.iter().any(|part| letters.contains(part))
-}
-
-/// Whether an error says that no response arrived, so that the outcome is certainly unknown.
-fn means_no_response(message: &str) -> bool {
-    const PARTS: [&str; 7] = [
-        "timeout",
-        "timedout",
-        "deadline",
-        "connection",
-        "brokenpipe",
-        "unavailable",
-        "errmaybe",
-    ];
-    let letters = letters(message);
-    letters == "eof" || PARTS.iter().any(|part| letters.contains(part))
 }
 
 /// Whether the error, status or result of a register read says that the key does not exist. A result that an
@@ -232,6 +195,7 @@ impl Meaning {
         let refused = returned_false && !reads(&f) && !is_delete(&f);
         // Porcupine's model of etcd has `ok` in every output, and sets it only for a cas.
         let ok_is_of_cas = row.has(Role::Unknown) && row.has(Role::Exists);
+        let is_unswapped = is(Role::Swapped, false) && !is(Role::Success, false);
         let kind = match status {
             Some(kind @ (EventKind::Fail | EventKind::Info)) => kind,
             Some(EventKind::Ok) if !returned => {
@@ -240,7 +204,7 @@ impl Meaning {
             _ if !returned || is(Role::Unknown, true) || status.is_none() && error.is_some() => {
                 EventKind::Info
             }
-            _ if is_cas(&f) && (refused || ok_is_of_cas && is(Role::Success, false)) => {
+            _ if is_cas(&f) && (refused || is_unswapped || ok_is_of_cas && is(Role::Success, false)) => {
                 error = Some("mismatch".to_owned());
                 EventKind::Fail
             }
@@ -263,7 +227,8 @@ impl Meaning {
         });
         let found_nothing = returned_false && is_delete(&f) && kind == EventKind::Ok && status.is_none();
         let assumption = assumption.or(found_nothing.then_some(Assumption::NothingDeleted));
-        let is_decided = status.is_some() || row.has(Role::Success) || kind != EventKind::Ok;
+        let is_decided =
+            status.is_some() || row.has(Role::Success) || row.has(Role::Swapped) || kind != EventKind::Ok;
         let (input, output) = values(row, &f, kind, is_decided)?;
         Ok(Meaning {
             f,

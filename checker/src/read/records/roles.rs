@@ -24,6 +24,8 @@ pub(super) enum Role {
     Output,
     Status,
     Success,
+    /// Whether a cas found the value that it expected.
+    Swapped,
     Unknown,
     Exists,
     Error,
@@ -64,6 +66,7 @@ impl Role {
                 | "readvalue" => Role::Output,
                 "status" | "outcome" | "state" => Role::Status,
                 "ok" | "success" | "succeeded" => Role::Success,
+                "swapped" => Role::Swapped,
                 "unknown" | "indeterminate" | "timeout" | "timedout" => Role::Unknown,
                 "exists" | "found" => Role::Exists,
                 "error" | "err" | "exception" => Role::Error,

@@ -339,6 +339,7 @@ impl Timeline {
             texts[number as usize] = text;
         }
         let (origin, unit) = scale(&self.entries, self.unit);
+        self.builder.history.scale = (self.has_times == Some(true)).then(|| unit.counted_from(origin));
         for entry in &self.entries {
             let Entry { line, kind, .. } = *entry;
             let time = entry.time.since(origin).nanos(unit);

@@ -1,0 +1,151 @@
+//! Joins the files of one run, such as one for each client, into one history.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+
+use super::reinterpret::is_read;
+use super::{
+    Builder, Event, EventKind, Form, Header, History, Nanos, Operation, Outcome, Process, ProcessId,
+    TimeScale, Value,
+};
+
+/// What is needed to tell whether a history is a part of a larger run.
+#[derive(Debug)]
+pub struct Outline {
+    /// The times of its operations, as its file has them.
+    span: RangeInclusive<i128>,
+    /// Its processes, if it records any.
+    processes: BTreeSet<ProcessId>,
+}
+
+impl TimeScale {
+    fn in_file(self, time: Nanos) -> i128 {
+        self.origin + i128::from(time.0) * self.unit
+    }
+}
+
+impl Outline {
+    /// `None` if the history has no times, or is known to be a whole run.
+    pub fn of(history: &History) -> Option<Outline> {
+        let scale = scale_of(history).filter(|_| history.header.seed.is_none())?;
+        let first = history.operations().map(Operation::invoked_at).min()?;
+        let last = history.operations().filter_map(Operation::completed_at).max()?;
+        let named = history.operations().filter(|_| history.lacks_sessions.is_none());
+        Some(Outline {
+            span: scale.in_file(first)..=scale.in_file(last),
+            processes: named.map(Operation::process).collect(),
+        })
+    }
+
+    /// Whether two files look like parts of one run: they have different clients, or one client each at the same time.
+    pub fn complements(&self, other: &Outline) -> bool {
+        let overlap = self.span.contains(other.span.start()) || other.span.contains(self.span.start());
+        let differ = !self.processes.is_empty() && self.processes.is_disjoint(&other.processes);
+        differ || overlap && self.span != other.span && self.processes.len().max(other.processes.len()) <= 1
+    }
+}
+
+/// `None` if the history has no times. In EDN, a missing time is 0.
+fn scale_of(history: &History) -> Option<TimeScale> {
+    let has_times = history.is_empty() || history.margins.iter().any(|it| it.completed_at > Nanos(0));
+    history.scale.filter(|_| has_times)
+}
+
+/// The events of a part in order, each with its time in the file and the line of its operation.
+fn timed_events(part: &History) -> Result<Vec<(i128, u64, Event)>, String> {
+    let refusal = |why| {
+        format!(
+            "{}: cannot be merged, because {why}; record the time of each invocation and completion, from one clock for all files",
+            part.file().unwrap_or_default()
+        )
+    };
+    let scale = scale_of(part).ok_or_else(|| refusal("it lacks usable times"))?;
+    let mut lines = part.operations().map(Operation::line);
+    let (mut events, mut latest) = (Vec::new(), BTreeMap::new());
+    for event in part.events() {
+        let (time, line) = latest.entry(event.process).or_insert((Nanos(0), 1));
+        if event.process != Process::Nemesis {
+            if std::mem::replace(time, event.time) > event.time {
+                return Err(refusal("the time of a process goes backwards"));
+            }
+            if event.kind == EventKind::Invoke {
+                *line = lines.next().unwrap_or(*line);
+            }
+        }
+        events.push((scale.in_file(event.time), *line, event));
+    }
+    Ok(events)
+}
+
+fn merged_header(parts: &[History]) -> Result<Header, String> {
+    let mut declared = parts.iter().map(History::header).filter(|it| it.model.is_some());
+    if let Some(first) = declared.next() {
+        return match declared.all(|it| (&it.model, &it.init) == (&first.model, &first.init)) {
+            true => Ok(first.clone()),
+            false => {
+                Err("these files cannot be merged, because their headers differ in model or init".to_owned())
+            }
+        };
+    }
+    // A reader guesses the initial value from one file, and another file may refute that guess.
+    let init = |part: &History| {
+        (part.header.init.clone()).or_else(|| (part.form == Form::KeyValueLog).then(|| Value::from("")))
+    };
+    let reads_nil =
+        |it: Operation<'_>| is_read(it.f()) && it.outcome() == Outcome::Ok && it.output().is_nil();
+    let is_refuted = parts
+        .iter()
+        .any(|part| init(part).is_none() && part.operations().any(reads_nil));
+    Ok(Header {
+        init: parts.iter().find_map(init).filter(|_| !is_refuted),
+        ..parts.first().map(History::header).cloned().unwrap_or_default()
+    })
+}
+
+/// The events of all `parts` in the order of their times, which must come from one clock. Processes of different parts
+/// stay different.
+///
+/// # Errors
+/// If a part has no times, or the parts do not fit together.
+pub fn merge(parts: Vec<History>) -> Result<History, String> {
+    let name = Vec::from_iter(parts.iter().filter_map(History::file)).join(" + ");
+    let mut builder = Builder::new(merged_header(&parts)?, Form::Ordeal, Some(name));
+    builder.history.lacks_sessions = parts.iter().find_map(|it| it.lacks_sessions.clone());
+    let unit = parts.iter().filter_map(|it| Some(it.scale?.unit)).min();
+    let has_keys = parts
+        .iter()
+        .flat_map(History::operations)
+        .any(|it| it.key().is_some());
+    let (mut events, mut taken) = (Vec::new(), BTreeSet::new());
+    for mut part in parts {
+        // A file of writes alone does not show that its values are [key value] pairs.
+        if has_keys && part.has_pairs() {
+            part = part.split_pairs().map_err(|error| error.to_string())?;
+        }
+        let own = BTreeSet::from_iter(part.operations().map(|it| it.process().0));
+        let clash = taken.last().filter(|_| !own.is_disjoint(&taken));
+        let offset = clash.map_or(0, |last: &u64| last.wrapping_add(1));
+        if offset > 0 {
+            let file = part.file().unwrap_or_default();
+            builder
+                .history
+                .notes
+                .push(format!("{offset} is added to the process numbers of {file}"));
+        }
+        taken.extend(own.iter().map(|id| id.wrapping_add(offset)));
+        for (time, line, mut event) in timed_events(&part)? {
+            if let Process::Client(ProcessId(id)) = &mut event.process {
+                *id = id.wrapping_add(offset);
+            }
+            events.push((time, line, event));
+        }
+    }
+    events.sort_by_key(|(time, ..)| *time);
+    let origin = events.first().map_or(0, |(time, ..)| *time);
+    for (index, (time, line, event)) in (0..).zip(events) {
+        let time = u64::try_from((time - origin) / unit.unwrap_or(1));
+        let time = Nanos(time.map_err(|_| "the times of these files are too far apart; use one unit")?);
+        (builder.push_event(Event { index, time, ..event }, line)).map_err(|error| error.to_string())?;
+    }
+    builder.finish().map_err(|error| error.to_string())
+}
