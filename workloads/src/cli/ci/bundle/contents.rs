@@ -412,7 +412,7 @@ impl Contents {
         let redacted = self.credentials.extract(name, text);
         if redacted != text {
             self.notes.insert(format!(
-                "{} has {STAND_IN} in place of its credentials",
+                "{} has {STAND_IN} in place of some values, and may still hold secrets",
                 name.display()
             ));
         }

@@ -5,6 +5,7 @@
 
 mod contents;
 mod credentials;
+mod review;
 mod system;
 mod usage;
 
@@ -24,13 +25,16 @@ use crate::finding::Control;
 use crate::record::origin::packed_name;
 use contents::{Contents, Kind, ORDER, Source};
 use credentials::Credentials;
+use review::Review;
 
 /// The file that lists what the bundle includes and omits.
 const LIST: &str = "bundle.txt";
 /// The space reserved for that list, in bytes.
 const LIST_ROOM: u64 = 64 * 1024;
-/// The maximum number of files named in each section of the list; the rest are only counted.
+/// The maximum number of files named as kept or as dropped; the rest are only counted.
 const LISTED: usize = 200;
+/// The most lines about files to review that are printed. The list has all of them.
+const PRINTED: usize = 40;
 
 /// Flags of `bundle`.
 #[derive(Debug, Clone, Args)]
@@ -70,6 +74,7 @@ pub fn bundle(args: &BundleArgs) -> Result<()> {
     fs::create_dir_all(out).with_context(|| format!("cannot create {}", out.display()))?;
     let mut left = args.cap.saturating_sub(LIST_ROOM);
     let mut tally = Tally::default();
+    let mut review = Review::default();
     let (mut runs, mut contents) = (Vec::new(), Vec::new());
     for run in given {
         // The evidence of a control's finding is in the control's own folder.
@@ -104,14 +109,22 @@ pub fn bundle(args: &BundleArgs) -> Result<()> {
     }
     groups.sort_by_key(|(order, ..)| *order);
     for ((is_last, kind), run, group) in groups {
-        let may_fit = group.len() == 1 || group.iter().map(|(_, source)| source.size()).sum::<u64>() <= left;
+        let is_users = matches!(kind, Kind::System | Kind::Large | Kind::CrashState | Kind::Log);
+        // The list of files to review is never cut short, so it counts against the cap.
+        let listing = |name: &Path| u64::from(is_users) * Review::cost(&run.place.join(packed_name(name)));
+        let sizes = group.iter().map(|(name, source)| source.size() + listing(name));
+        let may_fit = group.len() == 1 || sizes.sum::<u64>() <= left;
         for (name, source) in group {
+            let room = left.checked_sub(listing(name)).filter(|_| may_fit);
             let name = run.place.join(packed_name(name));
-            let copied = may_fit.then(|| copy(source, &out.join(&name), &run.credentials, left));
+            let copied = room.map(|room| copy(source, &out.join(&name), &run.credentials, room));
             let name = name.display().to_string();
-            match copied.transpose()?.flatten() {
-                Some(size) => {
-                    left -= size;
+            match copied.transpose()?.flatten().zip(room) {
+                Some((size, room)) => {
+                    left = room - size;
+                    if is_users {
+                        review.add(&name);
+                    }
                     tally.kept.push((name, size));
                 }
                 None => {
@@ -132,8 +145,13 @@ pub fn bundle(args: &BundleArgs) -> Result<()> {
         }
     }
     let text = tally.text(args.cap);
-    fs::write(out.join(LIST), &text).with_context(|| format!("cannot write {}", out.join(LIST).display()))?;
-    nemesis::say!("{}", text.split("\ndropped (").next().unwrap_or_default());
+    fs::write(out.join(LIST), text.clone() + &review.text(usize::MAX))
+        .with_context(|| format!("cannot write {}", out.join(LIST).display()))?;
+    nemesis::say!(
+        "{}{}",
+        text.split("\ndropped (").next().unwrap_or_default(),
+        review.text(PRINTED)
+    );
     nemesis::say!(
         "written to {}; read the files before you publish them",
         out.display()
@@ -612,5 +630,29 @@ mod tests {
         ] {
             assert!(size(text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn every_packed_file_of_the_user_is_listed_for_review() {
+        let root = tempfile::tempdir().expect("a folder");
+        let names = Vec::from_iter((0..=LISTED).map(|number| format!("part-{number}.xml")));
+        let on_disks = |name| ["n1", "n2"].map(|node| format!("store/t/1/findings/1/{node}/data/{name}"));
+        let paths = Vec::from_iter(names.iter().flat_map(on_disks));
+        let mut files = Vec::from_iter(paths.iter().map(|path| (path.as_str(), "")));
+        files.push(("main.py", "password = 'MadeUp1aQ7zK2mX9'"));
+        let list = text_of(bundled_project(root.path(), "python3 main.py", &files).join("../../bundle.txt"));
+        let lines = Vec::from_iter(list.lines().filter(|line| line.starts_with("review ")));
+        for name in names
+            .iter()
+            .map(String::as_str)
+            .chain(["main.py", "s.toml", "node.log.gz"])
+        {
+            assert!(lines.iter().any(|line| line.contains(name)), "{name}: {list}");
+        }
+        assert!(
+            lines.len() < 30 && list.contains("also in t/1/findings/1/n2/data/"),
+            "{list}"
+        );
+        assert!(list.contains("may still hold secrets"), "{list}");
     }
 }
