@@ -2,7 +2,7 @@
 
 pub use super::pages::AtomicWrite;
 use super::pages::PAGE;
-use super::{Deviation, Image, Replay};
+use super::{Deviation, Image, Replay, Trace};
 
 /// Describes a partial loss of a file's data, in words that follow the file's name. `None` for other losses.
 pub fn tear(deviation: Deviation) -> Option<String> {
@@ -39,6 +39,16 @@ pub fn can_leave(replay: &Replay<'_>, wanted: &Image) -> bool {
 /// Whether some data is durable only because `sync_file_range` wrote it before another file was synced.
 pub fn relies_on_write_range(replay: &Replay<'_>) -> bool {
     replay.model.relies_on_write_range
+}
+
+/// If the trace may lack calls of `sync` and `syncfs`: the reason, and the remedy.
+pub fn unseen_syncs(trace: &Trace) -> Option<&str> {
+    trace.unseen.syncs.as_deref()
+}
+
+/// If the trace may have a sync of a whole file in place of an `msync` of a part: the reason, and the remedy.
+pub fn unseen_ranges(trace: &Trace) -> Option<&str> {
+    trace.unseen.ranges.as_deref().filter(|_| trace.may_have_msync())
 }
 
 /// Like [`Image::save`], but read-only directories stay so. Only the lab's privileges can remove them.

@@ -40,7 +40,7 @@ pub(crate) use image::{Change, Entry, Inode, Kind, Node, ROOT};
 pub(crate) use model::Model;
 pub(crate) use pages::{PAGE, Pages};
 pub use states::Deviation;
-pub(crate) use trace::{CallLog, Paths};
+pub(crate) use trace::{CallLog, Paths, Unseen};
 pub use trace::{Replay, Trace, TracedCall};
 
 /// What a file system guarantees about the changes that were not synced.

@@ -24,6 +24,16 @@ pub struct Trace {
     /// The bytes that may still be recorded; `None` once a call did not fit.
     room: Option<u64>,
     pub(crate) unmodelled: BTreeSet<String>,
+    pub(crate) unseen: Unseen,
+}
+
+/// The calls that a disk could not observe, each with the reason and the remedy.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Unseen {
+    /// `sync`, `syncfs` and `sync_file_range`.
+    pub(crate) syncs: Option<String>,
+    /// The range of an `msync`, which then looks like `fdatasync`.
+    pub(crate) ranges: Option<String>,
 }
 
 /// A call, in words.
@@ -58,6 +68,7 @@ impl Trace {
             calls: Vec::new(),
             room: Some(limit),
             unmodelled: BTreeSet::new(),
+            unseen: Unseen::default(),
         }
     }
 
@@ -88,6 +99,19 @@ impl Trace {
     /// Sentences about the calls that the disk refused or could not see.
     pub fn unmodelled(&self) -> impl Iterator<Item = &str> {
         self.unmodelled.iter().map(String::as_str)
+    }
+
+    /// Whether a file that is written through a memory map gets a sync that may have been an `msync`.
+    pub(super) fn may_have_msync(&self) -> bool {
+        let (mut mapped, mut synced) = (BTreeSet::new(), BTreeSet::new());
+        for (_, call) in &self.calls {
+            match call {
+                Call::Write { inode, is_mapped, .. } if *is_mapped => mapped.insert(inode),
+                Call::Sync { inode, scope, .. } if *scope == SyncScope::Data => synced.insert(inode),
+                _ => continue,
+            };
+        }
+        !mapped.is_disjoint(&synced)
     }
 
     /// The disk before the first call.

@@ -234,6 +234,22 @@ pub(crate) fn with_descendants(is_root: impl Fn(&Process) -> bool) -> Vec<Member
     family.iter().filter_map(Process::member).collect()
 }
 
+/// The entry of `/proc` for a thread of our pid namespace. `likely` is tried before all threads are searched.
+pub(crate) fn shown_thread(thread: Pid, likely: Option<Pid>) -> Option<Pid> {
+    let depth = numbers("self").len().checked_sub(1)?;
+    if depth == 0 {
+        return Some(thread);
+    }
+    let is_it = |shown: &Pid| numbers(&shown.to_string()).get(depth) == Some(&thread);
+    likely.filter(is_it).or_else(|| {
+        let processes = with_descendants(Process::is_addressable).into_iter();
+        let tasks = processes.flat_map(|it| fs::read_dir(format!("/proc/{}/task", it.shown)));
+        (tasks.flatten().flatten())
+            .filter_map(|task| task.file_name().to_str()?.parse().ok().map(Pid::from_raw))
+            .find(is_it)
+    })
+}
+
 /// The pids of the `/proc` entry `shown`, from the pid namespace of `/proc` down to its innermost one. Empty
 /// if the process has exited.
 fn numbers(shown: &str) -> Vec<Pid> {

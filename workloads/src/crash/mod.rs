@@ -35,6 +35,7 @@ mod store;
 mod subject;
 mod system;
 mod timeline;
+mod unseen;
 mod workload;
 
 use std::collections::BTreeSet;
@@ -235,6 +236,7 @@ impl Crash {
             let located = self.locate(plan, &mut explored, (dir, handle))?;
             notes.extend(located);
         }
+        unseen::review(&recording.traces, &mut explored);
         explored.findings = findings::merged(explored.findings);
         explored.doubt = explored.doubt.or_else(|| sites::doubt(&explored.findings));
         notes.append(&mut explored.notes);

@@ -844,3 +844,58 @@ fn check_sees_a_read_only_directory() {
     let check = "! grep -q done || test $(stat -c %a a) = 555";
     command(folder().path(), "mkdir -m 555 a; sync; echo done", check, &[], 0);
 }
+
+/// Changes two pages of the mapped file `f` on a thread, syncs only the first, and acknowledges both.
+const SHORT_MSYNC: &str = "python3 -S -c \"import mmap, threading; f = open('f', 'r+b'); m = mmap.mmap(f.fileno(), 0); \
+    m[0:3] = b'one'; m[8192:8195] = b'two'; t = threading.Thread(target=m.flush, args=(0, 4096)); t.start(); t.join(); open('done', 'w')\"";
+const HAS_BOTH_PAGES: &str = "[ ! -e done ] || grep -q two f";
+
+/// Like [`command`], but below `wrapper`, and with four pages in `f`.
+fn wrapped(wrapper: &[&str], run: &str, check: &str, code: i32) -> String {
+    let dir = folder();
+    let output = std::process::Command::new(wrapper[0])
+        .args(&wrapper[1..])
+        .args([
+            env!("CARGO_BIN_EXE_workloads"),
+            "crash",
+            "--setup",
+            "yes old | head -c 16384 >f",
+        ])
+        .args(["--run", run, "--check", check])
+        .env("ORDEAL_STORE", dir.path().join("store"))
+        .output();
+    let (exit, out, errors) = said(&output.expect("it runs"));
+    assert_eq!(exit, Some(code), "{run}\n{out}{errors}");
+    out
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn verdict_is_unknown_if_it_depends_on_unseen_calls() {
+    let listener = [
+        "python3",
+        concat!(env!("CARGO_MANIFEST_DIR"), "/tests/mocks/listener.py"),
+    ];
+    let is_whole = "grep -qxE 'old|new' f";
+    for (run, check, code) in [
+        ("echo new >g; sync -f g; mv g f", is_whole, 2),
+        (SHORT_MSYNC, HAS_BOTH_PAGES, 2),
+        ("echo new >g; sync g; mv g f", is_whole, 0),
+        ("echo new >f", is_whole, 1),
+    ] {
+        let out = wrapped(&listener, run, check, code);
+        assert!(
+            code != 2 || out.contains("cannot be seen here: a parent process"),
+            "{out}"
+        );
+    }
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn msync_range_is_seen_through_the_proc_of_an_outer_namespace() {
+    // As in a container, a masked file keeps the lab from mounting a /proc of its own.
+    let mask = "mount --bind /dev/null /proc/version && exec unshare --map-root-user --mount \"$@\"";
+    let container = ["unshare", "--map-root-user", "--mount", "sh", "-c", mask, "-"];
+    wrapped(&container, SHORT_MSYNC, HAS_BOTH_PAGES, 1);
+}

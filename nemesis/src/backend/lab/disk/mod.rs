@@ -27,7 +27,7 @@ use crate::backend::lab::error_hook::ErrorHook;
 use crate::backend::lab::launch::NodeExtras;
 use crate::backend::linux::damage::{self, DataFile, Wound};
 use crate::backend::{DiskTrap, OnDiskCall};
-use crate::disk::{Call, CallLog, Change, Image, Inode, Kind, Model, Node, Pages, SyncScope, Trace};
+use crate::disk::{Call, CallLog, Change, Image, Inode, Kind, Model, Node, Pages, SyncScope, Trace, Unseen};
 use crate::fault::link::Probability;
 use crate::fault::{Damage, DiskFault, FilePattern, LostFile, Trigger};
 use gate::Gate;
@@ -114,6 +114,7 @@ struct State {
     range_syncs: BTreeMap<u32, (Inode, SyncScope)>,
     /// Sentences about the calls that the disk refused or cannot see.
     unmodelled: BTreeSet<String>,
+    unseen: Unseen,
     faults: Faults,
     rng: ChaCha8Rng,
     syncs: u64,
@@ -232,6 +233,7 @@ impl Shared {
             unnamed: BTreeSet::new(),
             range_syncs: BTreeMap::new(),
             unmodelled: BTreeSet::new(),
+            unseen: Unseen::default(),
             faults: Faults::default(),
             rng: ChaCha8Rng::seed_from_u64(seed),
             syncs: 0,
@@ -357,6 +359,7 @@ impl Disk {
         let mut state = self.shared.state.lock();
         let (mut trace, ..) = state.trace.take()?;
         trace.unmodelled.clone_from(&state.unmodelled);
+        trace.unseen = state.unseen.clone();
         Some(trace)
     }
 

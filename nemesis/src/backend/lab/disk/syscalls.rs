@@ -3,6 +3,7 @@
 //! The kernel passes on neither `sync`, `syncfs` and `sync_file_range` nor the range of an `msync`, and the FUSE library
 //! lacks `O_TMPFILE`.
 
+use std::collections::HashMap;
 use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd};
@@ -14,11 +15,13 @@ use std::sync::Arc;
 use nix::errno::Errno;
 use nix::libc;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::unistd::Pid;
 
 use super::Shared;
 use super::fs::UNNAMED;
 use super::gate::{self, Call};
 use crate::disk::{self, Inode, PAGE, SyncScope};
+use crate::os::process_tree::shown_thread;
 
 /// The bit of `O_TMPFILE` that is not `O_DIRECTORY`.
 const TMPFILE: i32 = libc::O_TMPFILE & !libc::O_DIRECTORY;
@@ -37,6 +40,7 @@ const OPEN: libc::c_long = if cfg!(target_arch = "x86_64") { 2 } else { -1 };
 
 nix::ioctl_readwrite!(receive, b'!', 0, libc::seccomp_notif);
 nix::ioctl_readwrite!(respond, b'!', 1, libc::seccomp_notif_resp);
+nix::ioctl_write_ptr!(is_pending, b'!', 2, u64);
 nix::ioctl_write_ptr!(add_descriptor, b'!', 3, libc::seccomp_notif_addfd);
 
 /// Serves the intercepted calls of one disk's processes.
@@ -98,6 +102,21 @@ fn install_filter() -> io::Result<OwnedFd> {
     Ok(install(libc::SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV).or_else(|_| install(0))?)
 }
 
+/// Why the filter could not be installed, and what to do about it.
+fn unavailable(error: &io::Error) -> String {
+    match error.raw_os_error() {
+        Some(libc::EBUSY) => {
+            "a parent process already has a seccomp listener. Run Ordeal outside that sandbox; in WSL, \
+                              set networkingMode=NAT in .wslconfig and run `wsl --shutdown`"
+                .to_owned()
+        }
+        _ => format!(
+            "seccomp notifications are not available ({error}). Use a Linux kernel that has them, on x86-64 or ARM64, \
+             and start a container with --security-opt seccomp=unconfined"
+        ),
+    }
+}
+
 impl Interceptor {
     /// Intercepts the calls of the processes that this thread starts from now on, or notes that this is impossible.
     pub(super) fn install(self) {
@@ -108,15 +127,35 @@ impl Interceptor {
         let started = thread.spawn(move || listeners.into_iter().for_each(|listener| self.serve(&listener)));
         match started.and_then(|_| install_filter()) {
             Ok(listener) => drop(send.send(listener)),
-            Err(error) => shared.state.lock().report(format!(
-                "`sync` and `syncfs` have no effect on the simulated disk, because seccomp notifications are not \
-                 available here ({error}); a store that relies on them will seem to lose data"
-            )),
+            Err(error) => {
+                let why = unavailable(&error);
+                let mut state = shared.state.lock();
+                state.report(format!(
+                    "the simulated disk sees neither `sync`, `syncfs` nor the range of an `msync`, so a store may \
+                     seem to lose or keep data wrongly: {why}"
+                ));
+                state.unseen.syncs = Some(why.clone());
+                state.unseen.ranges = Some(why);
+            }
+        }
+    }
+
+    /// Notes that the arguments of a call cannot be resolved, unless that is because its caller has been killed.
+    fn note_unreadable(&self, listener: &OwnedFd, request: &libc::seccomp_notif) {
+        // SAFETY: the kernel reads the id.
+        if unsafe { is_pending(listener.as_raw_fd(), &raw const request.id) }.is_ok() {
+            let why = "the store's memory maps cannot be read in /proc. Keep its process dumpable, and start a \
+                       container with --privileged";
+            let mut state = self.shared.state.lock();
+            state.report(format!("an `msync` counts as a sync of its whole file: {why}"));
+            state.unseen.ranges = Some(why.to_owned());
         }
     }
 
     /// Serves calls until no process has the filter.
     fn serve(&self, listener: &OwnedFd) {
+        // In a container, /proc may show threads under the ids of an outer pid namespace.
+        let mut entries = HashMap::new();
         loop {
             let mut polled = [PollFd::new(listener.as_fd(), PollFlags::POLLIN)];
             if poll(&mut polled, PollTimeout::NONE) == Err(Errno::EINTR) {
@@ -134,7 +173,10 @@ impl Interceptor {
             if unsafe { receive(listener.as_raw_fd(), &raw mut request) }.is_err() {
                 continue;
             }
-            let (val, error, flags) = match self.perform(listener, &request) {
+            let entry = entries.entry(request.pid).or_default();
+            *entry = shown_thread(Pid::from_raw(request.pid as i32), *entry);
+            let process = entry.map(|shown| PathBuf::from(format!("/proc/{shown}")));
+            let (val, error, flags) = match self.perform(listener, &request, process.as_deref()) {
                 Some(Ok(value)) => (value, 0, 0),
                 Some(Err(errno)) => (0, -(errno as i32), 0),
                 None => (0, 0, libc::SECCOMP_USER_NOTIF_FLAG_CONTINUE as u32),
@@ -150,10 +192,16 @@ impl Interceptor {
         }
     }
 
-    /// Handles an intercepted call and returns its result; `None` lets the kernel perform it.
-    fn perform(&self, listener: &OwnedFd, request: &libc::seccomp_notif) -> Option<Result<i64, Errno>> {
-        let process = PathBuf::from(format!("/proc/{}", request.pid));
+    /// Handles an intercepted call and returns its result; `None` lets the kernel perform it. `process` is the
+    /// caller's folder in /proc.
+    fn perform(
+        &self,
+        listener: &OwnedFd,
+        request: &libc::seccomp_notif,
+        process: Option<&Path>,
+    ) -> Option<Result<i64, Errno>> {
         let [first, second, third, fourth, ..] = request.data.args;
+        let file = || fs::read_link(process?.join(format!("fd/{}", first as i32))).ok();
         match libc::c_long::from(request.data.nr) {
             libc::SYS_sync => {
                 // `sync` cannot report an error.
@@ -162,12 +210,15 @@ impl Interceptor {
             }
             libc::SYS_syncfs => {
                 // If the file cannot be identified, sync anyway: syncing too much is safer than too little.
-                let file = fs::read_link(process.join(format!("fd/{}", first as i32)));
-                file.map_or(true, |file| file.starts_with(&self.path))
+                file()
+                    .is_none_or(|file| file.starts_with(&self.path))
                     .then(|| self.sync_all().map(|()| 0))
             }
             libc::SYS_msync => {
-                let maps = fs::read_to_string(process.join("maps")).ok()?;
+                let Some(Ok(maps)) = process.map(|it| fs::read_to_string(it.join("maps"))) else {
+                    self.note_unreadable(listener, request);
+                    return None;
+                };
                 let (inode, pages) = maps
                     .lines()
                     .find_map(|line| mapped_pages(line, first, second, &self.path))?;
@@ -179,7 +230,7 @@ impl Interceptor {
                 None
             }
             SYNC_FILE_RANGE => {
-                let file = fs::read_link(process.join(format!("fd/{}", first as i32))).ok()?;
+                let file = file()?;
                 let (mut state, page) = (self.shared.state.lock(), second / PAGE as u64);
                 let inode = state
                     .model
@@ -199,10 +250,10 @@ impl Interceptor {
             OPEN => self.open_unnamed(
                 listener,
                 request,
-                &process,
+                process?,
                 [libc::AT_FDCWD as u64, first, second, third],
             ),
-            _ => self.open_unnamed(listener, request, &process, [first, second, third, fourth]),
+            _ => self.open_unnamed(listener, request, process?, [first, second, third, fourth]),
         }
     }
 
