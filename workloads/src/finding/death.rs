@@ -3,6 +3,7 @@
 use regex_lite::Regex;
 use serde::{Deserialize, Serialize};
 
+use super::backtrace::NativeCrash;
 use super::words::PANICKED;
 use super::{Finding, IncidentKind, Signature};
 
@@ -36,6 +37,9 @@ const PLUMBING: &str = r"^(runtime|debug|log|zap|zapcore|logrus|capnslog|klog|gl
 pub(crate) struct Death {
     pub(crate) fatal: Option<String>,
     pub(crate) frame: Option<String>,
+    /// How an earlier release reads the same log, if that differs. Users' files hold the signature that results.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    former: Option<Box<Self>>,
 }
 
 impl Death {
@@ -51,10 +55,29 @@ impl Death {
             (_, Some(last)) if is_reason(last) => Some(last),
             _ => error.or(last),
         };
-        Self {
+        let death = Self {
+            former: None,
             frame: fatal.and_then(|line| top_frame(trace_of(log, line))),
             fatal: fatal.map(str::to_owned),
+        };
+        let deadly = error.filter(|it| has(it, &DEADLY));
+        match NativeCrash::of(log, deadly).filter(|_| !deadly.is_some_and(|it| it.contains(PANICKED))) {
+            Some(crash) => Self {
+                fatal: crash.line.map(str::to_owned),
+                frame: Some(crash.frame),
+                former: None,
+            }
+            .formerly(death),
+            None => death,
         }
+    }
+
+    /// Makes the signature of `former` match this death too.
+    pub(crate) fn formerly(mut self, former: Self) -> Self {
+        if self.former.is_none() && self != former {
+            self.former = Some(Box::new(former));
+        }
+        self
     }
 
     /// `status` names a death without a fatal line.
@@ -66,6 +89,11 @@ impl Death {
         let signature = Signature::new(IncidentKind::Crash.name()).with_line(message.map_or(line, |it| it.1));
         let mut finding = Finding::from(signature.at(self.frame.as_deref().unwrap_or_default()));
         finding.messages.push(line.to_owned());
+        if let Some(former) = self.former.as_ref().map(|it| it.finding(status)) {
+            finding.messages.extend(former.messages);
+            finding.messages.extend(former.signature.line);
+            finding.former_frame = former.signature.frame;
+        }
         finding
     }
 }

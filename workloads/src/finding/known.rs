@@ -122,7 +122,7 @@ pub(crate) fn unseen_in_run(known: &[KnownBug], findings: &[Finding]) -> Vec<Str
 fn covered(bug: &Signature, findings: &[Finding]) -> Option<String> {
     let accepted = findings
         .iter()
-        .filter(|it| it.fits(bug) && it.signature.frame != bug.frame);
+        .filter(|it| it.fits(bug) && it.signature.frame.is_some() && it.signature.frame != bug.frame);
     let symptoms = BTreeSet::from_iter(accepted.map(|it| format!("`{}`", it.signature.symptom())));
     (bug.what != ANY && !symptoms.is_empty()).then(|| {
         format!(

@@ -8,6 +8,7 @@
 //!   that it lists.
 //! - A signature that a release printed still fits its bug.
 
+mod backtrace;
 mod control;
 mod death;
 mod incident;
@@ -58,6 +59,9 @@ pub(crate) struct Finding {
     /// matches too, because it may have been written for a release that reports the finding under that name.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) may_be: BTreeSet<String>,
+    /// The frame by which an earlier release names this crash. A known bug with that frame matches too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) former_frame: Option<String>,
     #[serde(flatten)]
     pub(crate) circumstances: Circumstances,
 }
@@ -87,6 +91,7 @@ impl From<Signature> for Finding {
             not_checked: Vec::new(),
             hides: BTreeSet::new(),
             may_be: BTreeSet::new(),
+            former_frame: None,
             circumstances: Circumstances::default(),
         }
     }
@@ -134,7 +139,8 @@ impl Finding {
         // A frame may end in a suffix after a `/`, which distinguishes requests that would otherwise have the same
         // name. A known bug may have been written without the suffix, so also match the part before the `/`.
         let stem = own.frame.as_deref().and_then(|it| Some(it.split_once('/')?.0));
-        let has_frame = bug.frame.is_none() || bug.frame == own.frame || bug.frame.as_deref() == stem;
+        let frames = [None, own.frame.as_deref(), stem, self.former_frame.as_deref()];
+        let has_frame = frames.contains(&bug.frame.as_deref());
         let has_what = bug
             .what
             .split('|')

@@ -24,6 +24,10 @@ const ABORTS: [&str; 5] = [
 ];
 /// The marks of a panic that a process may survive.
 const PANICS: [&str; 4] = [" panicked at ", "\"panic\"", "PANIC", "Assertion"];
+/// How a Rust program exits after a panic.
+const PANIC_EXIT: EndStatus = EndStatus::Exited(101);
+/// The marks of an error that only passes on the panic of another thread.
+const PASSED_ON: [&str; 5] = ["Any { .. }", "JoinError", "PoisonError", "RecvError", "SendError"];
 
 pub(crate) struct ExitLog {
     /// The most severe of its last errors.
@@ -77,8 +81,8 @@ impl ExitLog {
 
     /// Whether the process died of a panic. A wrapper script may have replaced its `status`.
     pub(super) fn has_panicked(&self, status: Option<EndStatus>) -> bool {
-        let is_panic = |reason: &String| PANICS.iter().any(|mark| reason.contains(mark));
-        self.has_aborted || status != Some(EndStatus::Exited(0)) && self.reason.as_ref().is_some_and(is_panic)
+        self.has_aborted
+            || status != Some(EndStatus::Exited(0)) && self.reason.as_deref().is_some_and(is_panic)
     }
 
     /// The part of the log that can explain the exit, without the errors that the process survived.
@@ -87,15 +91,46 @@ impl ExitLog {
     }
 
     pub(super) fn death(&self, status: Option<EndStatus>) -> Death {
-        let Some(log) = self.ending(status) else {
-            return Death::default();
+        let ending = self.ending(status);
+        let death = ending.as_ref().map(|it| it.cause(status)).unwrap_or_default();
+        // Other threads go on logging after a panic, so it may lie before the ending. It counts unless the status or a
+        // later error gives another reason.
+        let Some(panic) = self.last_panic().filter(|_| !is_killed(status)) else {
+            return death;
         };
+        let has_error = ending.is_some_and(|it| it.reason.is_some());
+        let fatal = death.fatal.as_deref().unwrap_or_default();
+        let has_reason = has_error || FAILURES.iter().any(|word| fatal.to_lowercase().contains(word));
+        if status == Some(PANIC_EXIT) && !is_panic(fatal) {
+            panic.cause(status).formerly(death)
+        } else if !has_reason || is_passed_on(fatal) {
+            death.formerly(panic.cause(status))
+        } else {
+            death
+        }
+    }
+
+    /// The log from its last original panic up to any line that passes that panic on.
+    fn last_panic(&self) -> Option<Self> {
+        let lines = Vec::from_iter(self.text.lines());
+        // Rust prints a panic's message on the next line.
+        let is_echo =
+            |at: usize| is_panic(lines[at]) && lines[at..].iter().take(2).any(|it| is_passed_on(it));
+        let start = (0..lines.len()).rfind(|at| is_panic(lines[*at]) && !is_echo(*at))?;
+        let end = (start..lines.len()).find(|at| is_echo(*at));
+        Self::of(&lines[start..end.unwrap_or(lines.len())].join("\n"))
+            .filter(|it| it.reason.as_deref().is_some_and(is_panic))
+    }
+
+    /// The death that this log describes, if the process survived none of its errors.
+    fn cause(&self, status: Option<EndStatus>) -> Death {
         // A process that aborts has usually just said why.
-        let was_signalled = matches!(status, Some(EndStatus::Signaled(signal)) if signal != nix::libc::SIGABRT || log.reason.is_none());
+        let was_signalled =
+            is_killed(status) || matches!(status, Some(EndStatus::Signaled(_))) && self.reason.is_none();
         Death::of(
-            &log.text,
-            log.reason.as_deref(),
-            log.last_line.as_deref(),
+            &self.text,
+            self.reason.as_deref(),
+            self.last_line.as_deref(),
             was_signalled,
         )
     }
@@ -140,6 +175,19 @@ impl ExitLog {
             (None, None, None) => "it logged nothing".to_owned(),
         }
     }
+}
+
+fn is_panic(line: &str) -> bool {
+    PANICS.iter().any(|mark| line.contains(mark))
+}
+
+fn is_passed_on(line: &str) -> bool {
+    PASSED_ON.iter().any(|mark| line.contains(mark))
+}
+
+/// Whether the process died of a signal other than that of `abort`.
+fn is_killed(status: Option<EndStatus>) -> bool {
+    matches!(status, Some(EndStatus::Signaled(signal)) if signal != nix::libc::SIGABRT)
 }
 
 /// A log without the borders of Python's exception groups, and without the exceptions of its exit after an uncaught one.
@@ -407,5 +455,76 @@ mod tests {
                 "{text}"
             );
         }
+    }
+
+    /// Whether a known bug matches the crash, as it is read back from a history.
+    fn fits(text: &str, status: EndStatus, bug: &str) -> bool {
+        let recorded = serde_json::json!(after_restart(text).death(Some(status)));
+        let death: Death = serde_json::from_value(recorded).expect("a death");
+        death.finding("status").fits(&bug.parse().expect("a signature"))
+    }
+
+    #[test]
+    fn panic_matches_when_other_threads_log_after_it() {
+        let log = format!(
+            "thread 'apply' panicked at src/log.rs:7:1:\nlog reverted\n{}",
+            "INFO heartbeat\n".repeat(5)
+        );
+        let bug = "crash at src/log.rs: log reverted";
+        assert_signature(&log, 101, bug);
+        assert!(fits(&log, PANIC_EXIT, "crash: status"));
+        for (more, status, is_match) in [
+            ("", EndStatus::Exited(1), true),
+            ("", EndStatus::Signaled(6), true),
+            ("ERROR the apply thread is gone", PANIC_EXIT, true),
+            (
+                "thread 'main' panicked at src/main.rs:1:1:\njoin: Any { .. }",
+                PANIC_EXIT,
+                true,
+            ),
+            (
+                "thread 'main' panicked at src/main.rs:1:1:\nbad header",
+                PANIC_EXIT,
+                false,
+            ),
+            ("FATAL no manifest", EndStatus::Exited(1), false),
+            ("", EndStatus::Signaled(11), false),
+        ] {
+            assert_eq!(
+                fits(&format!("{log}{more}"), status, bug),
+                is_match,
+                "{more}: {status}"
+            );
+        }
+    }
+
+    #[test]
+    fn native_crash_has_its_innermost_own_frame() {
+        let handled = "Segmentation fault\n#0  0x41 in dump+9\n#1  0x7f in __sigaction+40\n#2  0x42 in copy_row+10\n#3  0x43 in task_entry+3f";
+        for text in [
+            handled,
+            "#0  report () at a.c:1\n#1  <signal handler called>\n#2  0x7f in memcpy ()\n#3  copy_row (n=1) at a.c:9\n#4  0x43 in main ()",
+            "db got signal 11\ndb(report+0x1)[0x41]\n/lib/libc.so.6(+0x3c)[0x7f]\n/lib/libc.so.6(qsort+0x3)[0x7f]\ndb(copy_row+0x1)[0x42]\ndb(main+0x1)[0x43]",
+            "db(print_backtrace+0x1)[0x41]\ndb(copy_row+0x1)[0x42]\n/lib/libc.so.6(+0x27)[0x7f]\ndb(_start+0x1)[0x43]",
+            "*** SIGSEGV received ***\n    @ 0x7f (unknown)\n    @ 0x42 copy_row()\n    @ 0x43 main",
+            "==1==ERROR: AddressSanitizer: heap-use-after-free\n    #0 0x41 in __asan_memcpy\n    #1 0x42 in copy_row a.c:9\n\nfreed here:\n    #0 0x43 in drop_row a.c:3\n==1==ABORTING",
+        ] {
+            let death = after_restart(text).death(Some(EndStatus::Signaled(6)));
+            assert_eq!(death.frame.as_deref(), Some("copy_row"), "{text}");
+        }
+        assert_signature("#7 cannot start", 1, "crash: cannot start");
+        for (signal, released) in [(6, "crash at task_entry: in"), (11, "crash: status")] {
+            let (status, own) = (
+                EndStatus::Signaled(signal),
+                "crash at copy_row: Segmentation fault",
+            );
+            assert!(fits(handled, status, released) && fits(handled, status, own));
+            assert!(!fits(&handled.replace("copy_row", "wake"), status, own));
+        }
+        assert_signature(
+            "WARN slow\n#0  0x42 in copy_row+10\nFATAL no manifest",
+            1,
+            "crash: no manifest",
+        );
     }
 }
