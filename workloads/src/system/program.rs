@@ -56,6 +56,9 @@ pub(crate) struct ClientProgram {
     /// Whether the system applies writes with the same `request` once, so that they may be retried.
     #[serde(default)]
     idempotent: bool,
+    /// Whether a client's processes, one for each node, count as one session.
+    #[serde(default)]
+    pub(crate) move_sessions: bool,
 }
 
 /// Checks `[client]` and the tables that it replaces. `is_program` says whether the driver is `program`.
