@@ -7,6 +7,7 @@ use nemesis::FaultSpec;
 use nemesis::internal::Record;
 use serde::{Deserialize, Serialize};
 
+use super::audit::Audit;
 use super::disk_loss::DiskLoss;
 use crate::cluster::ReplicaState;
 use crate::record::recorder::Recorder;
@@ -125,7 +126,9 @@ pub(crate) enum Note {
         lasted_ms: u64,
         why: String,
     },
-    /// The load ended while a function had been failing at a node for this long, with no fault active.
+    /// A recovery audit has ended.
+    Audit(Audit),
+    /// Written by release 0.4.0: the load ended while a function had been failing at a node for this long.
     Unrecovered {
         node: String,
         function: String,

@@ -11,6 +11,7 @@ use checker::transactions::ConsistencyModel::SnapshotIsolation;
 
 use super::balances::read_without_transfers;
 use super::consistency::Consistency;
+use super::liveness::final_reads_start;
 use super::summary::Conduct;
 use super::versions::{Key, Read, keys};
 
@@ -19,7 +20,7 @@ pub(crate) fn missing_commits(history: &History, conduct: &Conduct) -> Option<St
     let consistency = Consistency::of(history.header())
         .ok()
         .filter(|it| it.allows_stale_final_reads())?;
-    let load_end = Nanos(conduct.load_end_ns);
+    let load_end = final_reads_start(history, conduct);
     let lacks = |write: Operation<'_>| {
         format!(
             "every node's last read of a key lacks an acknowledged write; see line {} of history.jsonl",

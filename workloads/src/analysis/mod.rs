@@ -5,6 +5,7 @@
 //!
 //! A run that tested too little is unknown, never valid: [`doubts`] lists the reasons.
 
+mod audit;
 mod availability;
 mod balances;
 mod cause;
@@ -39,6 +40,7 @@ mod versions;
 mod wrong_reads;
 
 pub use crate::record::results::{Cause, Finding};
+pub(crate) use audit::{Audit, Failure, Reply, error_kind};
 pub use availability::{Availability, Reach};
 pub(crate) use coverage::{Coverage, DEPENDENCIES, FEWEST_OPERATIONS, SKIPPED};
 pub use diagnosis::cause;
@@ -49,10 +51,7 @@ pub use events::{Role, Standing, Violated};
 pub(crate) use fates::Backlog;
 pub(crate) use faults::FaultLog;
 pub use faults::FaultRecord;
-pub(crate) use liveness::{
-    COMPOSITE, Evidence, FEWEST_FAILURES, Function, MANY_FAILURES, Missing, NEEDS_REPAIR, Reply, Request,
-    accesses, error_kind, tracked_key,
-};
+pub(crate) use liveness::{FEWEST_FAILURES, NEEDS_REPAIR, keep_stored_recovery, refused_keys_note};
 pub(crate) use lost_file::disk_losses;
 pub(crate) use missing_commits::missing_commits;
 pub(crate) use numbers::{count, percent};
@@ -353,12 +352,14 @@ fn excuse(conduct: &Conduct, phase: &str, f: &str) -> String {
         &conduct.final_excuses
     };
     let has_worked = conduct.done.values().any(|by_f| by_f.contains_key(f));
-    let advice = if has_worked {
-        ""
-    } else {
-        " (check the system file with `workloads doctor`)"
-    };
     excuses.get(f).map_or_else(String::new, |(error, count)| {
+        let advice = match has_worked {
+            true if phase == LOAD && error == "timeout" => {
+                " (if the store is overloaded, lower --rate or --concurrency)"
+            }
+            true => "",
+            false => " (check the system file with `workloads doctor`)",
+        };
         format!("; {count} failed with: {error}{advice}")
     })
 }

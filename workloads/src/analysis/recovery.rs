@@ -9,13 +9,13 @@ use super::coverage::Coverage;
 use super::events::{Entry, Note};
 use super::exercise::Exercised;
 use super::incident::{Incident, is_write, last_write, node_of};
-use super::liveness::Liveness;
+use super::liveness;
 use super::revision_order;
 use super::summary::Conduct;
 use crate::cluster::divergences;
 use crate::finding::{Death, Finding, IncidentKind, Signature};
 use crate::system::is_lost;
-use crate::verdict::{Doubt, DoubtKind};
+use crate::verdict::Doubt;
 
 /// Everything that makes a run invalid whatever the checker says, and a reason to call it unknown if the system may not
 /// have had the time to recover. `last_log_line` quotes the log of the node of that name.
@@ -29,26 +29,18 @@ pub(crate) fn incidents(
     let crashes = crashes.map(|(node, how)| crash(history, node, how, last_log_line(node)));
     let diverged = divergences(&conduct.replicas).into_iter();
     let diverged = diverged.map(|(index, hashes)| divergence(Nanos(conduct.end_ns), index, &hashes));
-    let (stall, doubt) = match Liveness::of(history, conduct, coverage) {
-        Liveness::Violated(incident) => (Some(*incident), None),
-        Liveness::Doubtful { why, is_excused } => {
-            let kind = if is_excused {
-                DoubtKind::UnrecoveredWithExcuse
-            } else {
-                DoubtKind::Unrecovered
-            };
-            (None, Some(kind.because(why)))
-        }
-        Liveness::Unremarkable => (None, None),
-    };
+    let (stalls, doubt) = liveness::check(history, conduct, coverage);
     let all = failed_assertions(history).chain(crashes).chain(diverged);
     let all = all.chain(
         Exercised::of(history)
             .map(|it| it.incidents())
             .unwrap_or_default(),
     );
-    let others = [reported_loss(history), revision_order::incident(history), stall];
-    (all.chain(others.into_iter().flatten()).collect(), doubt)
+    let others = [reported_loss(history), revision_order::incident(history)];
+    (
+        all.chain(others.into_iter().flatten()).chain(stalls).collect(),
+        doubt,
+    )
 }
 
 /// The first failure of each assertion.

@@ -257,6 +257,7 @@ impl Reader {
             Note::Exercise(_)
             | Note::Incomplete { .. }
             | Note::Delayed { .. }
+            | Note::Audit(_)
             | Note::Unrecovered { .. }
             | Note::Absent { .. }
             | Note::Unresponsive { .. } => {}

@@ -16,6 +16,7 @@ mod ledger;
 mod pattern;
 mod script;
 mod shrink;
+mod suspects;
 #[cfg(test)]
 mod tests;
 mod witness;
@@ -27,6 +28,7 @@ pub(crate) use ledger::{Comparison, Difference, Ledger, Mark};
 pub(crate) use pattern::{Parser, Pattern, ValueSets, render};
 pub(crate) use script::{Case, Purpose, REDUCED_SCRIPT, Request, Round, Script, abridged, script_file};
 pub(crate) use shrink::{Shrinker, as_kill, minimize};
+pub(crate) use suspects::{Suspect, Suspects};
 pub(crate) use witness::{Failing, Response, Scope, Stuck, WITNESSES, Witnesses};
 
 /// The name of the workload, and of the model in its histories.

@@ -73,7 +73,7 @@ impl fmt::Display for Stuck {
             Failing::Start => write!(f, "{node} has not become ready")?,
             Failing::Dump => write!(f, "{node} had a readable dump, but every dump has failed")?,
             Failing::Requests => write!(f, "{node} accepted requests, but has refused them all")?,
-            Failing::Request(name) => write!(f, "{node} accepted `{name}`, but has refused every one")?,
+            Failing::Request(name) => write!(f, "{node} accepted `{name}`, but has kept refusing it")?,
         }
         write!(
             f,
@@ -112,7 +112,7 @@ struct Record {
 }
 
 /// Strips keys, ids and times from an error message, so that errors of the same kind compare equal.
-fn kind_of(error: &str) -> String {
+pub(super) fn kind_of(error: &str) -> String {
     let error = without_keys(error);
     let mut words = Vec::from_iter(error.split(|it: char| !it.is_alphanumeric()));
     // Drop words that contain digits, but keep those of three characters, which may be status codes.
@@ -209,6 +209,11 @@ impl Witnesses {
     /// The number of distinct request names in `scope` that count as working.
     pub(crate) fn count(&self, scope: Scope) -> usize {
         self.of(scope).count()
+    }
+
+    /// Whether requests of this name count as working on keys.
+    pub(crate) fn works(&self, name: &str) -> bool {
+        self.of(Scope::Keys).any(|(known, _)| known == name)
     }
 
     pub(crate) fn has_unconfirmed(&self, scope: Scope) -> bool {

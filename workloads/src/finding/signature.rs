@@ -13,6 +13,8 @@ use super::words::{constant_words, readable_words};
 /// In a known bug, it stands for every anomaly.
 pub(crate) const ANY: &str = "*";
 const LOST_WRITE: &str = "lost-write";
+/// In the frame of a failure to recover, it says that the function works on other keys.
+const SOME_KEYS: &str = "some-keys";
 const NO_FAULT: &str = "no fault";
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,6 +80,36 @@ impl Signature {
         );
         let signature = Self::new(IncidentKind::Assertion.name());
         signature.at(&format!("id-{digest}")).with_message(message)
+    }
+
+    /// The signature of a `function` that keeps failing with `error`, on all keys or only on some.
+    pub(crate) fn of_stall(function: &str, is_of_keys: bool, error: &str) -> Self {
+        let frame = if is_of_keys {
+            &format!("{function}/{SOME_KEYS}")
+        } else {
+            function
+        };
+        Self::new(IncidentKind::NoRecovery.name())
+            .at(frame)
+            .with_message(error)
+    }
+
+    /// Whether this is a failure to recover that the frame of `bug` covers. Release 0.4.0 listed all that was stuck in
+    /// one frame, as in `cas.set.some-keys`. One bug may also hit every key in one run, and only some in another.
+    pub(super) fn is_stall_within(&self, bug: &Self) -> bool {
+        let Some((own, listed)) = self
+            .frame
+            .as_ref()
+            .zip(bug.frame.as_ref())
+            .filter(|_| self.is_stall())
+        else {
+            return false;
+        };
+        *listed == format!("{own}/{SOME_KEYS}")
+            || bug.line.is_none()
+                && listed
+                    .split('.')
+                    .any(|name| own.split('/').any(|part| part == name))
     }
 
     /// With the words of a log line, after its timestamp and level.
@@ -236,5 +268,31 @@ impl TryFrom<String> for Signature {
 impl From<Signature> for String {
     fn from(signature: Signature) -> Self {
         signature.to_string()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::finding::Finding;
+
+    #[test]
+    fn stall_fits_released_signatures_but_not_another_function_or_error() {
+        for (known, expected) in [
+            ("no-recovery", [true, true]),
+            ("no-recovery at cas", [true, true]),
+            ("no-recovery at cas.set", [true, true]),
+            ("no-recovery at some-keys", [false, true]),
+            ("no-recovery at get.some-keys", [false, true]),
+            ("no-recovery at cas/some-keys: N locked", [true, true]),
+            ("no-recovery at cas/some-keys: N loading", [false, false]),
+            ("no-recovery at set/some-keys: N locked", [false, false]),
+        ] {
+            let fits = |is_of_keys| {
+                Finding::from(Signature::of_stall("cas", is_of_keys, "409 locked"))
+                    .fits(&known.parse().expect("a signature"))
+            };
+            assert_eq!([false, true].map(fits), expected, "{known}");
+        }
     }
 }

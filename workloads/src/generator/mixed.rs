@@ -184,23 +184,6 @@ impl Mixed {
         self.window.used()
     }
 
-    /// Returns a new operation `f` on the key `name`, if that key is still in use. The key then stays in use for at
-    /// least half a lifetime, so that it can be retried again. A key that has been replaced can only be read.
-    pub(crate) fn retry(&mut self, f: &'static str, name: &str) -> Option<Invocation> {
-        let key = self
-            .window
-            .prolong(name, self.options.operations_per_key.div_ceil(2));
-        if f == "get" {
-            return Some(Invocation::new(f, name, Value::Nil));
-        }
-        let key = key?;
-        let mut invocation = Invocation::new(f, name, key.changed_by(f, None));
-        if f == "append" && key.kind == Kind::Repeated {
-            invocation.repeat = Some(self.repeat());
-        }
-        Some(invocation)
-    }
-
     /// Assigns the next request id, and decides whether the first response is discarded.
     fn repeat(&mut self) -> Repeat {
         let number = self.next_request;
@@ -358,21 +341,6 @@ impl Generator for Mixed {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn retried_key_stays_in_use_and_gets_new_values() {
-        let mut load = Mixed::new(MixedOptions::default());
-        let mut values = std::collections::BTreeSet::new();
-        for _ in 0..100 {
-            assert!(values.insert(load.retry("set", "k0").expect("in use").value));
-            (0..100).for_each(|_| drop(load.next(Context::at(0, 0, 0))));
-        }
-        assert_eq!(load.retry("set", "k1"), None, "it has been replaced");
-        assert_eq!(
-            load.retry("get", "k1"),
-            Some(Invocation::new("get", "k1", Value::Nil))
-        );
-    }
 
     #[test]
     fn kinds_are_dealt_like_cards_and_one_of_each_first() {

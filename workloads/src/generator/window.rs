@@ -87,13 +87,6 @@ impl<K> Window<K> {
         slot.map(|slot| &mut slot.key)
     }
 
-    /// Like [`Self::known`], but also keeps the key in use for at least `operations` more operations.
-    pub(crate) fn prolong(&mut self, name: &str, operations: u32) -> Option<&mut K> {
-        let slot = self.slots.iter_mut().find(|slot| slot.name == name)?;
-        slot.left = slot.left.max(operations);
-        Some(&mut slot.key)
-    }
-
     /// Gives a key back the operation that ended with `outcome`, if that operation never reached a node. Otherwise an
     /// outage would use up the keys, and no key would be written both before and after a restart.
     pub(crate) fn refund_if_unsent(&mut self, name: &str, outcome: &Outcome) {

@@ -28,7 +28,7 @@ use crate::analysis::findings::{CheckedRun, PROVED_PART};
 use crate::analysis::{
     Conduct, Coverage, Diagnosis, Finding, Note, Plan, Role, diagnose, incidents, missing_commits, shortfalls,
 };
-use crate::analysis::{consistency, rule, sessions};
+use crate::analysis::{consistency, keep_stored_recovery, refused_keys_note, rule, sessions};
 use crate::exercise::{Script, script_file};
 use crate::finding::{KnownBug, Signature};
 use crate::record::folder::write_whole;
@@ -222,7 +222,8 @@ impl Checking<'_> {
             details.logs = node_logs::digests(dir, history, &conduct, failed_at);
         }
         let last_log_line = |node: &str| details.crash_quote(node, &excerpt(dir, node, None).tail);
-        let (incidents, unrecovered) = incidents(history, &conduct, &coverage, last_log_line);
+        let (mut incidents, mut unrecovered) = incidents(history, &conduct, &coverage, last_log_line);
+        keep_stored_recovery(dir, history, &mut incidents, &mut unrecovered);
         let mut anomalies = Vec::from_iter(incidents.iter().map(|it| it.finding.clone()));
 
         let mut assessment = Assessment::new(Vec::new(), unrecovered);
@@ -371,6 +372,7 @@ impl Checking<'_> {
             let review = rule::review_pass(command, self.history, self.limit, &is_interrupted)?;
             assessment.add_doubts(review.doubt.map(|it| DoubtKind::CheckCannotFail.because(it)));
             notes.extend(review.notes);
+            notes.extend(refused_keys_note(self.history, conduct));
         }
         Ok(None)
     }

@@ -1,4 +1,4 @@
-//! The final phase of a run: heals the faults, reads every key through every node, and compares the replicas.
+//! The final phase of a run: heals, audits the recovery, reads every key through every node, and compares the replicas.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -8,7 +8,9 @@ use checker::history::{History, Nanos};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use super::driver::Driver;
 use super::pacing::Pacing;
+use super::recording::Recording;
 use super::workers::Workers;
 use super::{BRIEF, FINAL_READS, READ_AGAIN, READY_AGAIN, Run, catch_up, convergence};
 use crate::analysis::consistency::Consistency;
@@ -29,10 +31,51 @@ const LEVEL: Duration = Duration::from_secs(5);
 const LEVEL_AGAIN: Duration = Duration::from_secs(1);
 /// The longest that final reads wait for a system to recover.
 const LONGEST_RECOVERY: Duration = Duration::from_secs(180);
-/// The pauses before the final reads are repeated, in seconds, while they lack commits and the model allows that.
-const LAG_PAUSES_S: [u64; 3] = [1, 2, 3];
+/// The shortest pause before the final reads are repeated, while they lack commits and the model allows that.
+const LAG_PAUSE: Duration = Duration::from_secs(1);
 
 impl Run<'_> {
+    /// Heals the faults that are still active, and audits the system if it must recover from them by itself.
+    pub(super) async fn last_audit(
+        &self,
+        workers: &mut Workers,
+        driver: &mut Driver<'_>,
+        recording: &Recording,
+    ) -> Result<()> {
+        let Some(steering) = workers.steering.clone().filter(|_| driver.must_recover()) else {
+            return Ok(());
+        };
+        if driver.has_active_fault() {
+            // Ignore a failure here: the final heal tries again, and reports the error if it persists.
+            if self.heal_once().await.is_err() {
+                return Ok(());
+            }
+            driver.healed_late();
+        }
+        if driver.pacing.recovery.overdue.is_some() {
+            return Ok(());
+        }
+        if self.config.workload.built_in() == Some(&BROKER) {
+            // Return the messages that the load has received and not acknowledged.
+            workers.client.restart_workers();
+        }
+        steering.begin_last_audit(recording.recorder.now());
+        let (signals, stop) = (workers.signals.clone(), &recording.stop);
+        let probes = async {
+            let ended = workers.work(steering, stop.subscribe()).await;
+            stop.send_replace(true);
+            ended.map(drop)
+        };
+        let audit = async {
+            tokio::select! {
+                _ = driver.await_audit(true) => {}
+                _ = signals.first() => {}
+            }
+            stop.send_replace(true);
+        };
+        tokio::join!(probes, audit).0
+    }
+
     /// The final phase: heals, reads every key through every node, and compares the replicas. If a violation or a node
     /// failure has `decided` the run, unresponsive nodes get a short timeout. Otherwise a node that does not serve is
     /// retried until the deadline that `recovery` gives.
@@ -135,7 +178,11 @@ impl Run<'_> {
         if is_drained && reads.unread() > 0 && drain(workers).await? {
             reads = workers.work(reading(FINAL_READS), never.clone()).await?;
         }
-        for pause in LAG_PAUSES_S {
+        let (lagging, limit) = (
+            Instant::now(),
+            recovery.map_or(self.config.least_recovery_limit(), Pacing::recovery_limit),
+        );
+        while lagging.elapsed() < limit {
             if decided
                 || violation.borrow().is_some()
                 || reads.unread() > 0
@@ -143,7 +190,7 @@ impl Run<'_> {
             {
                 break;
             }
-            tokio::time::sleep(Duration::from_secs(pause)).await;
+            tokio::time::sleep(LAG_PAUSE.max(lagging.elapsed() / 4)).await;
             reads = workers.work(again(&reads), never.clone()).await?;
         }
         let mut catch_up = catch_up::CatchUp::new(violation.clone(), self.dir.join("history.jsonl"));

@@ -13,20 +13,16 @@ use super::progress::Tally;
 use super::recording::Recording;
 use super::rereads::Rereads;
 use super::signals::Signals;
-use super::steering::{Steering, WithReads};
+use super::steering::{Steered, Steering};
 use super::workers::{Workers, client_threads};
-use super::{BRIEF, GREATEST_RATE, Run, checks, driver, leader_probe};
+use super::{BRIEF, Run, audit, checks, driver, leader_probe};
 use crate::analysis::Note;
 use crate::analysis::consistency::Consistency;
 use crate::client::{Client, Router};
 use crate::config::Settings;
-use crate::generator::{Arrivals, Pace};
 use crate::record::folder::write_whole;
 use crate::system::System;
-use crate::workload::{Load, Timing};
-
-/// The maximum request rate while the load is extended only to confirm that the system recovers.
-const RECOVERY_RATE: f64 = 200.0;
+use crate::workload::{Load, LoadOptions};
 
 impl Run<'_> {
     /// Creates the workers that perform the operations.
@@ -54,6 +50,7 @@ impl Run<'_> {
             follows_leader: self.config.system.sends_on(),
             moves_sessions: Consistency::has_sessions(self.config.consistency.as_deref()),
             backoff: Arc::default(),
+            steering: None,
             first_process: 0,
             signals: signals.clone(),
         }
@@ -78,7 +75,7 @@ impl Run<'_> {
         workers: &Workers,
         recording: &Recording,
         startup: Duration,
-        (load, steering): (&dyn Load, &Steering),
+        steering: &Steering,
     ) -> Driver<'_> {
         let context = driver::Context {
             config: self.config,
@@ -90,7 +87,6 @@ impl Run<'_> {
             history: self.dir.join("history.jsonl"),
             faults: recording.faults.clone(),
             steering: steering.clone(),
-            shares: load.shares(),
             is_experiment: self.is_live_experiment(),
             stop: recording.stop.clone(),
             events: Events::new(
@@ -139,7 +135,7 @@ impl Run<'_> {
         load: Box<dyn Load>,
         driver: &mut Driver<'_>,
         recording: &Recording,
-    ) -> Result<Rereads> {
+    ) -> Result<Box<dyn Load>> {
         let (client, signals, stop) = (workers.client.clone(), workers.signals.clone(), &recording.stop);
         let ready = || async {
             self.cluster
@@ -156,7 +152,7 @@ impl Run<'_> {
             workers.nodes.len(),
             config.own.is_none(),
         );
-        let load = WithReads {
+        let load = Steered {
             inner: load,
             steering: driver.steering(),
         };
@@ -164,7 +160,7 @@ impl Run<'_> {
             let load = workers.work(load, stop.subscribe()).await;
             // The load has ended, so stop the faults too.
             stop.send_replace(true);
-            Ok(load?.inner.inner)
+            Ok(load?.inner.inner.load)
         };
         // On a signal, stop at once, even if a fault is still being applied.
         let faults = async {
@@ -174,54 +170,6 @@ impl Run<'_> {
             }
         };
         tokio::join!(load, faults).0
-    }
-
-    /// Heals the faults that are still active. Then continues the load past its time and operation limits, until every
-    /// operation that worked before the faults has been seen to work again.
-    pub(super) async fn load_until_recovered(
-        &self,
-        workers: &mut Workers,
-        mut load: Rereads,
-        steering: Steering,
-        driver: &mut Driver<'_>,
-        recording: &Recording,
-    ) -> Result<Box<dyn Load>> {
-        if driver.must_recover() && driver.has_active_fault() {
-            // Ignore a failure here: the final heal tries again, and reports the error if it persists.
-            if self.heal_once().await.is_err() {
-                return Ok(load.load);
-            }
-            driver.healed_late();
-        }
-        if !driver.lacks_evidence() {
-            return Ok(load.load);
-        }
-        steering.restrict(load.load.shares().into_iter().map(|(f, _)| f).collect());
-        let timing = Timing {
-            limit: Duration::from_secs(u32::MAX.into()),
-            operations: None,
-            rate: self.config.slowest_rate().min(RECOVERY_RATE),
-            phases: Vec::new(),
-            pace: Pace::Closed,
-            arrivals: Arrivals::Even,
-            seed: 0,
-        };
-        load.resume(timing.of(Box::new(steering)).expect("it has no phases"));
-        // Stop following the leader, because every node must get requests to show that it has recovered.
-        workers.follows_leader = false;
-        let (signals, stop) = (workers.signals.clone(), &recording.stop);
-        let load = async {
-            let load = workers.work(load, stop.subscribe()).await;
-            stop.send_replace(true);
-            Ok(load?.load)
-        };
-        let wait = async {
-            tokio::select! {
-                () = driver.await_last_evidence() => {}
-                _ = signals.first() => { stop.send_replace(true); }
-            }
-        };
-        tokio::join!(load, wait).0
     }
 
     /// Ends the fault schedule, and overwrites `plan.json` with the faults that were actually injected.
@@ -234,16 +182,8 @@ impl Run<'_> {
     }
 
     /// Records the end of the load.
-    pub(super) fn end_load(
-        &self,
-        load: &dyn Load,
-        driver: &Driver<'_>,
-        recording: &Recording,
-        signals: &Signals,
-    ) {
+    pub(super) fn end_load(&self, load: &dyn Load, recording: &Recording, signals: &Signals) {
         let cut_short = recording.cut_short(signals, !self.config.stops_at_violation());
-        let timing = self.config.timing();
-        driver.record_measurements(timing.due(GREATEST_RATE) / timing.at_least().as_secs_f64());
         let over = Note::LoadOver { cut_short }.record(&recording.recorder, "load-over");
         if signals.came().is_none() {
             recording.live.say(&format!(
@@ -262,7 +202,27 @@ impl Run<'_> {
         };
         let mut steering = None;
         let load = config.load_through(|load| {
-            Box::new(steering.insert(Steering::new(load, config.own.is_some())).clone())
+            let keys = LoadOptions::for_system(
+                &config.system,
+                config.seed,
+                config.keys,
+                config.operations_per_key,
+            );
+            let auditor = audit::Auditor::new(audit::Options {
+                workload: config.workload.built_in(),
+                own_reads: config
+                    .own
+                    .as_ref()
+                    .map(|own| own.reads.clone())
+                    .unwrap_or_default(),
+                functions: load.shares().into_iter().map(|(f, _)| f).collect(),
+                nodes: self.served().map(|it| it.id.to_string()).collect(),
+                workers: config.concurrency,
+                allows_new_keys: keys.chosen_life().is_none(),
+                allows_stale_reads: Consistency::named(config.consistency.as_deref())
+                    .is_ok_and(|it| it != Consistency::Linearizable),
+            });
+            Box::new(steering.insert(Steering::new(load, auditor, config.ops)).clone())
         });
         load.ok().zip(steering).expect("checked with the settings")
     }

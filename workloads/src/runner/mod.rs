@@ -1,7 +1,7 @@
 //! Runs one test, from starting the cluster to the verdict.
 //!
-//! The order is fixed: start the cluster, wait until it is ready, run the load and the fault schedule, heal, wait
-//! until it is ready again, read every key through every node, compare the replicas, stop the cluster, check the
+//! The order is fixed: start the cluster, wait until it is ready, run the load and the fault schedule, heal, audit,
+//! wait until it is ready again, read every key through every node, compare the replicas, stop the cluster, check the
 //! history, write the report. Ctrl-C stops the cluster at any point and briefly checks the history so far. A second
 //! Ctrl-C exits the program, which also ends the lab.
 
@@ -9,6 +9,7 @@ mod absent;
 mod analyze;
 mod assertions;
 mod attempts;
+mod audit;
 mod backoff;
 pub mod bench;
 mod catch_up;
@@ -41,7 +42,6 @@ mod probes;
 pub(crate) mod progress;
 mod pulse;
 mod recording;
-mod relapses;
 mod rereads;
 mod scheduling;
 mod sides;
@@ -292,30 +292,30 @@ impl Run<'_> {
         startup: Duration,
     ) -> Result<Option<Note>> {
         let (load, steering) = self.steered_load();
-        let mut driver = self.fault_driver(workers, recording, startup, (&*load, &steering));
+        let mut driver = self.fault_driver(workers, recording, startup, &steering);
+        workers.steering = (!self.config.families.is_empty()).then_some(steering);
 
         let load = self
             .load_under_faults(workers, load, &mut driver, recording)
             .await?;
         self.end_faults(&mut driver, recording, signals);
-        // Whether the run has already failed, so that more load cannot change its verdict. A violation is enough only
+        // Whether the run has already failed, so that an audit cannot change its verdict. A violation is enough only
         // if no known bugs are listed. Otherwise the violation may be a known bug, and the rest of the run must still
         // be checked.
         let is_decided = || {
             recording.violation.borrow().is_some() && self.config.known_bugs().is_empty()
                 || recording.node_failure().is_some()
         };
-        // Reset `stop` before checking for a violation, so that one that arrives after the check still stops the load.
+        self.end_load(&*load, recording, signals);
+        // Reset `stop` before checking for a violation, so that one that arrives after the check still stops the audit.
         recording.stop.send_replace(false);
-        let load = match is_decided() || recording.cut_short(signals, true).is_some() {
-            true => load.load,
-            false => {
-                self.load_until_recovered(workers, load, steering, &mut driver, recording)
-                    .await?
-            }
-        };
+        if !is_decided() && recording.cut_short(signals, true).is_none() {
+            self.last_audit(workers, &mut driver, recording).await?;
+        }
         recording.stop.send_replace(true);
-        self.end_load(&*load, &driver, recording, signals);
+        workers.steering = None;
+        let timing = self.config.timing();
+        driver.record_measurements(timing.due(GREATEST_RATE) / timing.at_least().as_secs_f64());
 
         let decided = is_decided();
         let awaits_recovery = !decided && !self.config.families.is_empty() && driver.is_recovery_promised();

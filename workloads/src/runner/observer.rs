@@ -2,20 +2,19 @@
 //!
 //! All times are on the run's clock. Nodes are identified by their index in the cluster.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use checker::history::Nanos;
 use nemesis::NodeId;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use super::relapses::Relapses;
 use super::sides::Nodes;
-use crate::analysis::{COMPOSITE, Evidence, Function, Reply, Request, error_kind, is_mutation, tracked_key};
+use crate::analysis::is_mutation;
 use crate::client::{Leader, Standing};
 use crate::generator::Invocation;
-use crate::system::{Outcome, is_lost};
+use crate::system::{Outcome, is_lost, is_rejection};
 
 /// A write that takes longer than this counts as stalled.
 const SLOW: Duration = Duration::from_millis(500);
@@ -24,11 +23,6 @@ const SLOW: Duration = Duration::from_millis(500);
 #[derive(Debug, Default)]
 pub(super) struct Observer {
     state: Mutex<State>,
-    evidence: Mutex<Evidence<'static>>,
-    /// The names of the keys on which a built-in function has failed, by their hashes in the evidence.
-    failed_keys: Mutex<BTreeMap<u64, String>>,
-    /// For each node, the functions and keys that it is to retry, the next one first.
-    retries: Mutex<BTreeMap<usize, VecDeque<(&'static str, u64)>>>,
     /// Ends the load when a node reports lost data.
     stop: Option<watch::Sender<bool>>,
 }
@@ -38,38 +32,15 @@ struct State {
     nodes: BTreeMap<usize, Writes>,
     /// Each worker's write in flight: its node, and its start time unless the client delays it on purpose.
     open: BTreeMap<usize, (usize, Option<Duration>)>,
-    /// Each worker's request in flight.
-    requests: BTreeMap<usize, Open>,
-    relapses: Relapses,
+    /// Whether the store may rightly turn down every write, as when it is sold out. An acknowledged write resets this.
+    accepts_refusals: bool,
+    /// The writes that it has turned down meanwhile, and the latest start of one.
+    refusals: (u64, Option<Duration>),
     leaders: Nodes,
     /// What each node last reported, even if it no longer responds.
     claims: BTreeMap<usize, Claim>,
     first_acknowledged: Option<Duration>,
     lost: bool,
-}
-
-/// A request in flight.
-#[derive(Debug)]
-struct Open {
-    node: usize,
-    function: Function<'static>,
-    key: String,
-    since: Duration,
-    /// Whether `function` is defined by a user's workload, as opposed to a built-in one.
-    is_own: bool,
-    is_create: bool,
-    /// Whether the client may resend the request to another node after any failure. If so, a response from another node
-    /// does not count as a redirect.
-    repeats: bool,
-    /// Whether the client discards the first response on purpose, and may wait for seconds before it asks again.
-    is_delayed: bool,
-}
-
-impl Open {
-    /// Whether it is a transaction, a lock operation or another write whose key the load cannot retry.
-    fn is_composite_write(&self) -> bool {
-        !self.is_own && self.function.writes && COMPOSITE.contains(&self.function.name)
-    }
 }
 
 /// What a node reports about itself.
@@ -107,9 +78,6 @@ impl Observer {
     pub(super) fn new(stop: Option<watch::Sender<bool>>) -> Self {
         Self {
             state: Mutex::default(),
-            evidence: Mutex::default(),
-            failed_keys: Mutex::default(),
-            retries: Mutex::default(),
             stop,
         }
     }
@@ -128,156 +96,32 @@ impl Observer {
         writes: Option<bool>,
         at: Nanos,
     ) {
-        let open = Open {
-            node,
-            function: Function {
-                name: invocation.f,
-                writes: writes.unwrap_or_else(|| is_mutation(invocation.f, &invocation.value)),
-            },
-            key: invocation.key.clone(),
-            since: Duration::from_nanos(at.0),
-            is_own: writes.is_some(),
-            is_create: Request::is_create(invocation.f, &invocation.value),
-            repeats: invocation.repeat.is_some(),
-            is_delayed: (invocation.repeat.as_ref()).is_some_and(|repeat| repeat.lost.is_some()),
-        };
+        if writes.unwrap_or_else(|| is_mutation(invocation.f, &invocation.value)) {
+            let is_delayed = (invocation.repeat.as_ref()).is_some_and(|repeat| repeat.lost.is_some());
+            let since = (!is_delayed).then_some(Duration::from_nanos(at.0));
+            self.state.lock().open.insert(worker, (node, since));
+        }
+    }
+
+    /// Counts refused writes as service, until a write is acknowledged. Called if an audit passes without one.
+    pub(super) fn accept_refusals(&self, now: Duration) {
         let state = &mut *self.state.lock();
-        if open.function.writes {
-            state
-                .open
-                .insert(worker, (node, (!open.is_delayed).then_some(open.since)));
-        }
-        if open.function.writes && !open.is_own {
-            state.relapses.invoked(worker, invocation);
-        }
-        state.requests.insert(worker, open);
+        (state.accepts_refusals, state.refusals.1) = (true, Some(now));
     }
 
-    /// What the requests so far show about the system's recovery.
-    pub(super) fn evidence(&self) -> MutexGuard<'_, Evidence<'static>> {
-        self.evidence.lock()
+    /// Whether a write that started at `since` or later was acknowledged, or rightly refused.
+    pub(super) fn has_served(&self, since: Duration) -> bool {
+        !self.writers(since).is_empty() || self.state.lock().refusals.1 >= Some(since)
     }
 
-    /// A function and a key on which it has been failing, while other keys work, and that `node` should retry. A key that
-    /// has succeeded at no node is retried at each, because any of them may own it. Each node takes the keys in turn.
-    pub(super) fn failing_key(&self, node: usize) -> Option<(&'static str, String)> {
-        let evidence = self.evidence();
-        let failing = evidence
-            .missing_keys(Nanos(u64::MAX))
-            .filter(|it| it.node == node || it.is_of_keys_everywhere());
-        let mut failing = Vec::from_iter(failing);
-        failing.sort_by_key(|it| it.since);
-        let failing = Vec::from_iter(failing.iter().filter_map(|it| Some((it.function.name, it.key?))));
-        // Queue new keys behind the others, so that the short failures of a flaky store do not displace a stuck key.
-        let mut queues = self.retries.lock();
-        let queue = queues.entry(node).or_default();
-        queue.retain(|it| failing.contains(it));
-        for it in failing {
-            if !queue.contains(&it) {
-                queue.push_back(it);
-            }
-        }
-        let (function, key) = queue.pop_front()?;
-        queue.push_back((function, key));
-        Some((function, self.failed_keys.lock().get(&key)?.clone()))
-    }
-
-    /// Whether [`Self::take_untested_key`] has a key for any node.
-    pub(super) fn has_untested_key(&self) -> bool {
-        self.evidence().untested_keys().next().is_some()
-    }
-
-    /// Returns a function and a key that failed at `node` before the node recovered. Each is returned only once.
-    pub(super) fn take_untested_key(&self, node: usize) -> Option<(&'static str, String)> {
-        let (function, key) = self.evidence().take_untested_key(node)?;
-        Some((function.name, self.failed_keys.lock().get(&key)?.clone()))
-    }
-
-    /// Whether a request that began in `period` is still in flight, and its outcome may show whether its key works.
-    pub(super) fn has_open_key_request(&self, period: std::ops::Range<Duration>) -> bool {
-        let is_tracked = |it: &Open| tracked_key(it.function.name, it.is_own, &it.key, None, true).is_some();
-        (self.state.lock().requests.values())
-            .any(|it| period.contains(&it.since) && !it.is_delayed && is_tracked(it))
-    }
-
-    /// Whether a composite write that began in `period` is still in flight.
-    pub(super) fn has_open_composite(&self, period: std::ops::Range<Duration>) -> bool {
-        (self.state.lock().requests.values())
-            .any(|it| period.contains(&it.since) && !it.is_delayed && it.is_composite_write())
-    }
-
-    /// When a composite write, a receive or a poll last ended in a way that may mean that its key or node is stuck.
-    pub(super) fn last_relapse(&self) -> Option<Duration> {
-        self.state
-            .lock()
-            .relapses
-            .last()
-            .map(|at| Duration::from_nanos(at.0))
-    }
-
-    /// Whether `node` has a request for `function` in flight, or any request that started before `slow`.
-    pub(super) fn is_occupied(&self, node: usize, function: Function<'_>, slow: Option<Duration>) -> bool {
-        let state = self.state.lock();
-        let mut open = state.requests.values().filter(|it| it.node == node);
-        open.any(|it| it.function == function || Some(it.since) < slow)
-    }
-
-    fn add_evidence(&self, open: &Open, node: usize, outcome: &Outcome, from: Nanos, to: Nanos) {
-        let function = open.function;
-        let reply = match outcome {
-            Outcome::Ok { .. } => Reply::Success,
-            Outcome::Mismatch { .. } => Reply::Answer,
-            Outcome::Fail { error } => Reply::of_error(function.name, error, open.is_own),
-            Outcome::Info { error } => Reply::of_error(function.name, error, false),
-        };
-        let (error, is_definite) = match outcome {
-            Outcome::Fail { error } => (Some(&**error), true),
-            Outcome::Info { error } => (Some(&**error), false),
-            _ => (None, true),
-        };
-        let key = tracked_key(function.name, open.is_own, &open.key, error, is_definite);
-        if let Some(key) = key.filter(|_| matches!(reply, Reply::Failure | Reply::Redirect) && !open.is_own) {
-            self.failed_keys
-                .lock()
-                .entry(key)
-                .or_insert_with(|| open.key.clone());
-        }
-        let redirect = (node != open.node && !open.repeats).then_some((open.node, Reply::Redirect));
-        for (node, reply) in redirect.into_iter().chain([(node, reply)]) {
-            self.evidence().add(&Request {
-                node,
-                function,
-                key,
-                from,
-                to,
-                reply,
-                error: error.map(error_kind),
-                is_create: open.is_create,
-                may_be_conflict: is_definite
-                    && error.is_some_and(|it| Reply::may_be_conflict(function.name, it)),
-            });
-        }
+    /// How many writes were acknowledged or rightly refused.
+    pub(super) fn served(&self) -> u64 {
+        self.acknowledged() + self.state.lock().refusals.0
     }
 
     /// Records a completion. `node` is the one that responded, which after retries may not be the first one tried.
     pub(super) fn completed(&self, worker: usize, node: usize, outcome: &Outcome, from: Nanos, to: Nanos) {
         let state = &mut *self.state.lock();
-        if let Some(open) = state.requests.remove(&worker) {
-            self.add_evidence(&open, node, outcome, from, to);
-            let healed = self.evidence().healed().filter(|healed| from >= *healed);
-            state.relapses.completed(worker, node, outcome, to, healed);
-            if let (
-                "receive" | "poll",
-                Outcome::Ok {
-                    value: Some(messages),
-                    ..
-                },
-            ) = (open.function.name, outcome)
-                && !open.is_own
-            {
-                state.relapses.received(node, &open.key, messages, to, healed);
-            }
-        }
         let (from, to) = (Duration::from_nanos(from.0), Duration::from_nanos(to.0));
         if matches!(outcome, Outcome::Info { error } | Outcome::Fail { error } if is_lost(error))
             && state.first_acknowledged.is_some_and(|first| first < from)
@@ -289,24 +133,24 @@ impl Observer {
         let Some((asked, start)) = state.open.remove(&worker) else {
             return;
         };
+        let is_refusal = matches!(outcome, Outcome::Mismatch { .. })
+            || matches!(outcome, Outcome::Fail { error } if is_rejection(error));
         match outcome {
             Outcome::Ok { .. } => {
                 let writes = state.nodes.entry(node).or_default();
                 writes.acknowledged += 1;
                 writes.latest = writes.latest.max(Some(from));
                 state.first_acknowledged.get_or_insert(to);
+                state.accepts_refusals = false;
+            }
+            _ if state.accepts_refusals && is_refusal => {
+                state.refusals = (state.refusals.0 + 1, state.refusals.1.max(Some(from)));
             }
             Outcome::Fail { .. } | Outcome::Info { .. } if start.is_some() && to - from > SLOW => {
                 state.nodes.entry(asked).or_default().stuck = Some((from, to));
             }
             _ => {}
         }
-    }
-
-    /// Forgets a worker's request in flight, so that its outcome is not used as evidence of recovery. Call this if the
-    /// client may have rejected the request without sending it to the node.
-    pub(super) fn discard(&self, worker: usize) {
-        self.state.lock().requests.remove(&worker);
     }
 
     /// Records what a node reports about itself; `None` if it did not respond.
@@ -417,35 +261,6 @@ mod tests {
     }
 
     #[test]
-    fn each_node_retries_each_key_that_fails_everywhere() {
-        let (observer, mut now) = (Observer::default(), 0);
-        observer.evidence().disturb();
-        observer.evidence().heal(Nanos(0));
-        let mut perform = |node, f, key: &str| {
-            now += 1;
-            let outcome = if key == "good" {
-                Outcome::DONE
-            } else {
-                Outcome::fail("503")
-            };
-            observer.invoked(0, node, &Invocation::new(f, key, Value::Int(1)), Nanos(now));
-            observer.completed(0, node, &outcome, Nanos(now), Nanos(now));
-        };
-        for key in ["good", "bad", "good"] {
-            for (node, f) in [(0, "get"), (1, "get"), (0, "set"), (1, "set")] {
-                perform(node, f, key);
-            }
-        }
-        let retries = [0, 1, 0, 1].map(|node| {
-            let (f, key) = observer.failing_key(node).expect("a failing key");
-            perform(node, f, &key);
-            perform(node, f, "good");
-            (node, f)
-        });
-        assert_eq!(BTreeSet::from(retries).len(), 4, "{retries:?}");
-    }
-
-    #[test]
     fn a_write_that_the_client_delays_before_it_repeats_it_does_not_hang() {
         let (observer, at) = (Observer::default(), Duration::from_secs);
         let mut append = invocation("append");
@@ -455,8 +270,5 @@ mod tests {
         });
         observer.invoked(0, 0, &append, Nanos(0));
         assert!(!observer.writes_hang(&Nodes::from([0]), at(0), at(2)));
-        assert!(!observer.has_open_key_request(at(0)..at(2)));
-        observer.invoked(1, 0, &invocation("append"), Nanos(0));
-        assert!(observer.has_open_key_request(at(0)..at(2)));
     }
 }

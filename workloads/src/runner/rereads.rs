@@ -66,13 +66,6 @@ impl Rereads {
         }
     }
 
-    /// Continues with `load` after the previous load has ended.
-    pub(super) fn resume(&mut self, load: Box<dyn Load>) {
-        (self.load, self.is_over) = (load, false);
-        self.reading.clear();
-        (self.pending.values_mut()).for_each(|pending| pending.next_attempt = Nanos(0));
-    }
-
     fn take_returned(&mut self, now: Nanos) {
         let returned = std::mem::take(&mut *self.returned.lock());
         for node in returned {

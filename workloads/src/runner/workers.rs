@@ -21,8 +21,8 @@ use super::observer::Observer;
 use super::progress::Tally;
 use super::scheduling;
 use super::signals::Signals;
+use super::steering::Steering;
 use super::timer::AlarmClock;
-use crate::analysis::Reply;
 use crate::client::{Client, Router};
 use crate::generator::{Context, Generator, Invocation, Next};
 use crate::record::recorder::Recorder;
@@ -69,6 +69,8 @@ pub(super) struct Workers {
     pub(super) router: Option<Arc<Router>>,
     /// Paces the search for the leader.
     pub(super) backoff: Arc<Backoff>,
+    /// Replaces the load with probes during an audit. `None` if this phase has no audits.
+    pub(super) steering: Option<Steering>,
     /// The first process id that no worker used yet, for the next phase.
     pub(super) first_process: u64,
     /// Reports termination signals.
@@ -178,6 +180,7 @@ impl Workers {
         let (mut turn, mut leader) = (worker, worker);
         let mut seen = self.recorder.now();
         let mut process = self.first_process + worker as u64;
+        let mut previous = None;
         let interrupted = self.signals.first();
         tokio::pin!(interrupted);
         loop {
@@ -187,13 +190,15 @@ impl Workers {
             let is_sharded = self.router.as_ref().is_some_and(|router| router.is_sharded());
             let follows_leader = self.follows_leader && !is_sharded;
             let node = if follows_leader && !stays { leader } else { turn } % self.nodes.len();
-            let (name, _) = &self.nodes[node];
             let context = Context {
                 now: self.recorder.now(),
                 worker,
                 node,
             };
-            let next = generator.lock().next(context);
+            let probe = self.steering.as_ref().and_then(|it| it.turn(context));
+            let is_probe = probe.is_some();
+            let (next, node) = probe.unwrap_or_else(|| (generator.lock().next(context), node));
+            let (name, _) = &self.nodes[node];
             let (at, intended, invocation) = match next {
                 Next::Invoke {
                     at,
@@ -215,7 +220,15 @@ impl Workers {
                 break;
             }
             scheduling::invokes();
-            turn += step;
+            turn += if is_probe { 0 } else { step };
+            // A probe must not carry a session to another node, or move a consumer's position in a log.
+            let session = (node, is_probe && invocation.f == "poll");
+            if let Some((was_probe, last)) = previous.replace((is_probe, session))
+                && (is_probe || was_probe)
+                && (last != session || session.1)
+            {
+                process += stride;
+            }
             let invoked = self
                 .recorder
                 .invoke(ProcessId(process), name, &invocation, intended);
@@ -226,7 +239,7 @@ impl Workers {
                     .own_invoked(worker, node, &invocation, writes, invoked),
             }
             let is_unseen = is_sharded && worker < self.nodes.len() && invoked.0 > seen.0 + UNSEEN_NS;
-            let router = self.router.as_deref().filter(|_| !is_unseen);
+            let router = self.router.as_deref().filter(|_| !is_unseen && !is_probe);
             let (outcome, answered) = tokio::select! {
                 biased;
                 said = self.perform(router, node, &invocation) => said,
@@ -241,11 +254,6 @@ impl Workers {
             let completed = self
                 .recorder
                 .complete(ProcessId(process), name, &invocation, &outcome);
-            if let Outcome::Fail { error } = &outcome
-                && Reply::may_be_unsent(invocation.f, &invocation.value, error)
-            {
-                self.observer.discard(worker);
-            }
             self.observer
                 .completed(worker, answered, &outcome, invoked, completed);
             if answered == node {
@@ -258,9 +266,15 @@ impl Workers {
             );
             let context = Context {
                 now: completed,
-                ..context
+                node,
+                worker,
             };
-            generator.lock().update(context, &invocation, &outcome);
+            if !is_probe {
+                generator.lock().update(context, &invocation, &outcome);
+            }
+            if let Some(steering) = &self.steering {
+                steering.completed(context, answered, &invocation, &outcome);
+            }
             let (Outcome::Fail { error } | Outcome::Info { error }) = &outcome else {
                 if self.follows_leader {
                     self.backoff.succeeded(completed);
@@ -269,14 +283,14 @@ impl Workers {
             };
             let is_redirected = follows_leader && is_elsewhere(error);
             let is_silent = ErrorCode::of(error).is_none() && !is_reply(error);
-            let moves = !stays && (is_redirected || follows_leader && is_silent);
+            let moves = !stays && !is_probe && (is_redirected || follows_leader && is_silent);
             leader += usize::from(moves);
             // Continue as a new process after an unknown outcome. Do so after a move too, because a session may not
             // carry over to another node.
             if moves || matches!(outcome, Outcome::Info { .. }) {
                 process += stride;
             }
-            if matches!(outcome, Outcome::Fail { .. }) {
+            if matches!(outcome, Outcome::Fail { .. }) && !is_probe {
                 let pause = if is_redirected && stays {
                     REDIRECTED_PAUSE.max(self.backoff.gap(completed))
                 } else {
@@ -285,7 +299,16 @@ impl Workers {
                 let until = Nanos(completed.0 + pause.as_nanos() as u64);
                 self.sleep_until(clock, until, &mut stop).await;
             }
-            while moves && !*stop.borrow() && !self.backoff.admits(completed, self.recorder.now()) {
+            let is_auditing = || {
+                self.steering
+                    .as_ref()
+                    .is_some_and(|it| it.auditor().is_auditing())
+            };
+            while moves
+                && !*stop.borrow()
+                && !is_auditing()
+                && !self.backoff.admits(completed, self.recorder.now())
+            {
                 let until = Nanos(self.recorder.now().0 + REFUSED_PAUSE.as_nanos() as u64);
                 self.sleep_until(clock, until, &mut stop).await;
             }

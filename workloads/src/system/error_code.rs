@@ -78,11 +78,6 @@ pub(crate) fn is_elsewhere(error: &str) -> bool {
 /// Why a transfer was in vain, if its account held less than the amount. Stored histories contain this text.
 pub(crate) const OVERDRAFT: &str = "not enough money";
 
-/// Whether a transfer was not attempted, because its account held less than the amount.
-pub(crate) fn is_overdraft(error: &str) -> bool {
-    ErrorCode::split(error) == (Some(ErrorCode::InVain), OVERDRAFT)
-}
-
 /// Whether the node reports that data is gone.
 pub(crate) fn is_lost(error: &str) -> bool {
     ErrorCode::of(error) == Some(ErrorCode::Lost)

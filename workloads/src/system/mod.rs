@@ -54,8 +54,8 @@ pub(crate) use custom_fault::CustomKind;
 pub(crate) use deployment::{Dependency, Deployment, aimed_at_each};
 pub(crate) use durability::Durability;
 pub(crate) use error_code::{
-    ErrorCode, OVERDRAFT, is_elsewhere, is_lost, is_overdraft, is_rejection, is_reply, is_unavailable,
-    is_unconfirmed_ack, reply_status,
+    ErrorCode, OVERDRAFT, is_elsewhere, is_lost, is_rejection, is_reply, is_unavailable, is_unconfirmed_ack,
+    reply_status,
 };
 pub(crate) use exercise::{DumpSource, ExerciseTable, RequestSource, call_of};
 pub(crate) use external::{CommandTemplate, ExternalFaults, FaultCommands};

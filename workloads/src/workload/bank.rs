@@ -28,7 +28,7 @@ pub(super) static BANK: Workload = Workload {
 };
 
 /// How many accounts there are.
-const ACCOUNTS: usize = 8;
+pub(super) const ACCOUNTS: usize = 8;
 /// The initial balance of each account.
 const BALANCE: i64 = 20;
 /// The largest amount of one transfer.

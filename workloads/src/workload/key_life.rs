@@ -1,6 +1,6 @@
 //! How long keys live: `--ops-per-key`, and a few keys that are in use through every fault.
 
-use super::{AnyWorkload, Load, LoadOptions, Retry, Workload};
+use super::{AnyWorkload, Load, LoadOptions, Workload};
 use crate::generator::{Context, Generator, Invocation, Next};
 use crate::system::{Outcome, System};
 
@@ -37,7 +37,7 @@ const PREFIX: &str = "k9000000";
 
 impl LoadOptions {
     /// The operations per key, if the user has chosen a number.
-    pub(super) fn chosen_life(&self) -> Option<u32> {
+    pub(crate) fn chosen_life(&self) -> Option<u32> {
         Some(self.operations_per_key).filter(|life| *life != USUAL)
     }
 }
@@ -125,14 +125,6 @@ impl Generator for Lasting {
 }
 
 impl Load for Lasting {
-    fn retry(&mut self, retry: Retry<'_>) -> Option<Invocation> {
-        let Some(number) = retry.key.strip_prefix(PREFIX) else {
-            return self.main.retry(retry);
-        };
-        let key = &format!("k{number}");
-        self.lasting.retry(Retry { key, ..retry }).map(renamed)
-    }
-
     fn final_reads(&self, node: usize) -> Vec<Invocation> {
         let lasting = self.lasting.final_reads(node).into_iter().map(renamed);
         self.main.final_reads(node).into_iter().chain(lasting).collect()

@@ -49,7 +49,7 @@ const SLOW_HOLDERS: f64 = 0.03;
 const WAIT_MS: Range<u64> = 20..200;
 
 /// The register's value while this lease is the latest holder of the lock.
-fn holder(lease: u64) -> Value {
+pub(super) fn holder(lease: u64) -> Value {
     Value::from(format!("lease {lease}"))
 }
 

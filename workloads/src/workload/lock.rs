@@ -28,7 +28,7 @@ pub(super) static LOCK: Workload = Workload {
 const FREE: &str = "free";
 /// Operations on a lock before it is retired. A lock whose owner got no response would otherwise stay stuck.
 const OPERATIONS_PER_LOCK: u32 = 40;
-/// How often an owner repeats a release that is rejected. One failure cannot show whether the lock is stuck.
+/// How often an owner repeats a release that is rejected.
 const RELEASE_RETRIES: u32 = 3;
 
 /// A lock's value without surrounding whitespace. Some systems end a value with a newline.
@@ -137,6 +137,13 @@ impl Generator for Hold {
                 let rejections = self.rejections.entry(invocation.value.clone()).or_default();
                 *rejections += 1;
                 *rejections <= RELEASE_RETRIES
+            }
+            ("release", Outcome::Ok { .. } | Outcome::Info { .. }) => {
+                // An audit may have released it on behalf of its worker.
+                self.held
+                    .values_mut()
+                    .for_each(|held| held.retain(|(_, owner)| *owner != invocation.value));
+                false
             }
             _ => false,
         };

@@ -1,7 +1,7 @@
 //! The default workload, `mix`, and its subsets `kv`, `retries` and `churn`.
 
 use super::REPEATED_APPEND;
-use super::{Load, LoadOptions, Retry, Workload, get, plainly};
+use super::{Load, LoadOptions, Workload, get, plainly};
 use crate::generator::{Context, Generator, Invocation, Kind, Mixed, MixedOptions, Next};
 use crate::system::Outcome;
 
@@ -110,10 +110,6 @@ impl Generator for Keys {
 }
 
 impl Load for Keys {
-    fn retry(&mut self, retry: Retry<'_>) -> Option<Invocation> {
-        self.mixed.retry(retry.f, retry.key)
-    }
-
     fn final_reads(&self, _node: usize) -> Vec<Invocation> {
         self.mixed.keys_used().into_iter().map(get).collect()
     }

@@ -25,6 +25,7 @@ mod monotonic;
 mod native;
 mod optimistic;
 mod own;
+pub(crate) mod probe;
 mod queue;
 mod random_steps;
 mod registers;
@@ -53,7 +54,7 @@ pub use shape::weigh::{Weighed, weigh};
 
 use optimistic::Means;
 
-use crate::generator::{Arrivals, Context, Generator, Invocation, KeyChoice};
+use crate::generator::{Arrivals, Generator, Invocation, KeyChoice};
 use crate::system::{Operation, Outcome, System};
 
 /// A transaction that writes.
@@ -182,8 +183,7 @@ pub trait Load: Generator {
         Vec::new()
     }
 
-    /// Returns a new operation on the given key, and keeps that key in use for longer. Returns `None` if the load has
-    /// already replaced the key, or cannot choose its keys.
+    /// Takes the next such operation out of turn, if this is a user's own workload and one is coming.
     #[doc(hidden)]
     fn retry(&mut self, _retry: Retry<'_>) -> Option<Invocation> {
         None
@@ -192,12 +192,11 @@ pub trait Load: Generator {
 
 /// Other crates cannot name [`Retry`], so they can neither call nor override [`Load::retry`].
 mod sealed {
-    /// A request to repeat the operation `f` on `key`.
+    /// A request to repeat the operation `f`, on `key` or on any key.
     #[derive(Debug, Clone, Copy)]
     pub struct Retry<'a> {
-        pub(crate) context: super::Context,
         pub(crate) f: &'static str,
-        pub(crate) key: &'a str,
+        pub(crate) key: Option<&'a str>,
     }
 }
 pub(crate) use sealed::Retry;
@@ -334,7 +333,7 @@ fn nothing_done(outcome: &Outcome) -> Outcome {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::generator::Next;
+    use crate::generator::{Context, Next};
     use std::collections::BTreeSet;
 
     pub(super) fn options(seed: u64) -> LoadOptions {

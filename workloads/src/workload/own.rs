@@ -7,8 +7,8 @@ use anyhow::{Context as _, Result, bail, ensure};
 use checker::program::{Generated, Offer, Program, ProgramError};
 use parking_lot::Mutex;
 
-use super::Load;
 use super::any::{AnyWorkload, interned};
+use super::{Load, Retry};
 use crate::generator::{Context, Generator, Invocation, Next, at_once};
 use crate::system::{ProgramCommand, SystemSpec};
 
@@ -16,6 +16,8 @@ use crate::system::{ProgramCommand, SystemSpec};
 const BATCH: usize = 256;
 /// How many operations are generated before a run, to learn how frequent each function is.
 const SAMPLE: usize = 1000;
+/// An audit stops looking further ahead for an operation once this many are waiting.
+const MOST_AHEAD: usize = 20_000;
 /// The part of a function's operations that is expected to succeed. The system may rightly refuse many.
 const SUCCESSES: f64 = 0.25;
 
@@ -146,27 +148,42 @@ impl OwnLoad {
             .unwrap_or_default();
         generated.into_iter().map(invocation_of).collect()
     }
+
+    fn fetch_batch(&mut self) {
+        let batch = self.fetch(|program| program.generate(self.seed, self.fetched, BATCH));
+        self.fetched += batch.len() as u64;
+        self.ready.extend(batch);
+    }
+
+    fn take(&mut self, place: usize) -> Option<Invocation> {
+        let invocation = self.ready.remove(place)?;
+        if !invocation.key.is_empty() && !self.keys.contains(&invocation.key) {
+            self.keys.insert(invocation.key.clone());
+        }
+        Some(invocation)
+    }
 }
 
 impl Generator for OwnLoad {
     fn next(&mut self, context: Context) -> Next {
         if self.ready.is_empty() {
-            self.ready = self
-                .fetch(|program| program.generate(self.seed, self.fetched, BATCH))
-                .into();
-            self.fetched += self.ready.len() as u64;
+            self.fetch_batch();
         }
-        let Some(invocation) = self.ready.pop_front() else {
-            return Next::Done;
-        };
-        if !invocation.key.is_empty() && !self.keys.contains(&invocation.key) {
-            self.keys.insert(invocation.key.clone());
-        }
-        at_once(context, invocation)
+        self.take(0).map_or(Next::Done, |it| at_once(context, it))
     }
 }
 
 impl Load for OwnLoad {
+    fn retry(&mut self, Retry { f, key }: Retry<'_>) -> Option<Invocation> {
+        let fits = |it: &Invocation| it.f == f && key.is_none_or(|key| it.key == key);
+        for _ in 0..SAMPLE.div_ceil(BATCH) {
+            if self.ready.len() < MOST_AHEAD && !self.ready.iter().any(fits) {
+                self.fetch_batch();
+            }
+        }
+        self.take(self.ready.iter().position(fits)?)
+    }
+
     fn final_reads(&self, _node: usize) -> Vec<Invocation> {
         if self.fetched == 0 {
             return Vec::new();

@@ -6,7 +6,7 @@ use rand::{RngExt, SeedableRng};
 use serde_json::{Value as Json, json};
 
 use super::scalar;
-use super::{Load, LoadOptions, READING_TXN, Retry, Say, WRITING_TXN, Workload, plainly};
+use super::{Load, LoadOptions, READING_TXN, Say, WRITING_TXN, Workload, plainly};
 use crate::generator::{Context, Generator, Invocation, Next, Window, at_once};
 use crate::system::{Outcome, System};
 
@@ -25,6 +25,8 @@ pub(super) static SCAN: Workload = Workload {
 
 /// The operation of a client program that runs transactions with scans.
 pub(super) const SCAN_TXN: &str = "scan-txn";
+/// The error of a scan that returned no entry, and said that there are more.
+pub(super) const EMPTY_PAGE: &str = "the page is empty, but the range continues";
 const SHARES: [(&str, f64); 3] = [("scan", 0.4), ("set", 0.4), ("delete", 0.2)];
 /// The keys of a group, one for each digit.
 const KEYS: u32 = 10;
@@ -138,19 +140,6 @@ impl Generator for Groups {
 }
 
 impl Load for Groups {
-    fn retry(&mut self, retry: Retry<'_>) -> Option<Invocation> {
-        let (group, _) = retry.key.split_once('x')?;
-        let writes = self.window.prolong(group, self.life.div_ceil(2))?;
-        let value = match retry.f {
-            "set" => {
-                *writes += 1;
-                Value::Int((*writes).into())
-            }
-            _ => Value::Nil,
-        };
-        Some(Invocation::new(retry.f, retry.key, value))
-    }
-
     fn final_reads(&self, _node: usize) -> Vec<Invocation> {
         let read = |group: String| match self.is_interactive {
             true => Invocation::new("txn", "", json!([block(&group).1]).into()),
@@ -187,7 +176,7 @@ pub(super) fn speak(invocation: &Invocation, answers: &[Outcome]) -> Say {
                 // An empty page that reports more entries tells the checker nothing, so it must not count as a
                 // successful read.
                 Some(page) if page.to_json() == json!({"entries": [], "more": true}) => {
-                    Outcome::fail("the page is empty, but the range continues")
+                    Outcome::fail(EMPTY_PAGE)
                 }
                 None => Outcome::info(format!(
                     "`{f}` cannot return {response}; check what its rule or client program extracts"
@@ -280,23 +269,6 @@ mod tests {
             sent.value.to_json(),
             json!({"prefix": "k1x", "from": "k1x3", "after": "k1x2", "to": "k1xz", "limit": 100})
         );
-    }
-
-    #[test]
-    fn retried_key_stays_in_use() {
-        let mut load = Groups::new(&crate::workload::tests::options(1), None);
-        let retry = Retry {
-            context: Context::at(0, 0, 0),
-            f: "delete",
-            key: "k0x3",
-        };
-        for _ in 0..100 {
-            assert_eq!(
-                load.retry(retry),
-                Some(Invocation::new("delete", "k0x3", Value::Nil))
-            );
-            assert!(load.draw(Some("set")).key.starts_with("k0x"));
-        }
     }
 
     #[test]

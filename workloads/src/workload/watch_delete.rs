@@ -27,7 +27,7 @@ pub(super) static WATCH_DELETE: Workload = Workload {
     speak,
 };
 
-const DELETED: &str = "deleted";
+pub(super) const DELETED: &str = "deleted";
 const SHARES: [(&str, f64); 4] = [("set", 0.35), ("cas", 0.35), ("get", 0.2), ("watch", 0.1)];
 /// Watches start at one of this many latest deletions, and reads go to this many latest keys.
 const RECENT: usize = 16;

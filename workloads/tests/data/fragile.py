@@ -87,6 +87,7 @@ lock = threading.Lock()
 writes = 0
 previous: dict[str, str | None] = {}
 first_reads: dict[str, Reply] = {}
+windows: dict[int, int] = {}
 # When each trigger last occurred.
 events = {"start": STARTED}
 
@@ -418,6 +419,38 @@ def slow(request, since):
 @effect()
 def warming(request, since):
     return (503, "warming up") if time.monotonic() < since + 8 else None
+
+
+@effect()
+def limited(request: list[str], since: float) -> Reply | None:
+    """Serves 200 requests in each window of ten seconds."""
+    window = int(time.monotonic() - since) // 10
+    windows[window] = windows.get(window, 0) + 1
+    return (503, "too many requests") if windows[window] > 200 else None
+
+
+@effect()
+def ramping(request: list[str], since: float) -> Reply | None:
+    """Admits a growing share of the requests for ten seconds."""
+    return (503, "slow start") if 10 * random.random() > time.monotonic() - since else None
+
+
+@effect()
+def loading(request: list[str], since: float) -> Reply | None:
+    """Loads four ranges of keys, one every two seconds."""
+    return (503, "the range is loading") if time.monotonic() < since + sum(request[1].encode()) % 4 * 2 else None
+
+
+@effect()
+def leased(request: list[str], since: float) -> Reply | None:
+    """Keeps a quarter of the keys locked until a lease of ten seconds has ended."""
+    return (503, "the key is locked") if time.monotonic() < since + 10 and not sum(request[1].encode()) % 4 else None
+
+
+@effect()
+def moving(request: list[str], since: float) -> Reply | None:
+    """Like `owned`, but the shards move every seven seconds."""
+    return (503, "not the owner") if shard_owner(f"{request[1]}{time.monotonic() // 7}") != NODE else None
 
 
 @effect(RARE)

@@ -174,6 +174,9 @@ fn faults_last_as_long_as_a_load_that_is_slower_than_its_rate() {
     let dir = folder();
     let flags = format!("{FRAGILE} --nemesis pause-one --ops 300 --rate 150 --time-limit 60s --seed 1");
     let slow = run(dir.path(), &flags, 0);
+    let history = fs::read_to_string(dir.path().join("store/latest/history.jsonl")).expect("a history");
+    let (during, _) = history.split_once("\"load-over\"").expect("the load has ended");
+    assert_eq!(during.matches("\"invoke\"").count(), 300);
     let load = Duration::from_nanos(slow.results["conduct"]["load_end_ns"].as_u64().expect("a time"));
     assert!(
         slow.plan.steps.len() >= 3 && slow.plan.calm_from().0 > load / 2,
@@ -228,7 +231,7 @@ fn plan_with_extend_to_finds_a_store_that_stays_read_only() {
 }
 
 #[test]
-fn load_outlasts_its_time_limit_until_the_store_has_recovered_or_is_overdue() {
+fn last_audit_follows_the_load_until_the_store_has_recovered_or_is_overdue() {
     let case = |variant: &str, code| {
         let dir = folder();
         let plan = dir.path().join("plan.json");
@@ -247,7 +250,9 @@ fn load_outlasts_its_time_limit_until_the_store_has_recovered_or_is_overdue() {
     std::thread::scope(|scope| {
         scope.spawn(|| {
             let late = case("late", 0);
-            assert!(late.results["conduct"]["load_end_ns"].as_u64() > Some(5_000_000_000));
+            let conduct = &late.results["conduct"];
+            assert!(conduct["end_ns"].as_u64() > Some(5_000_000_000));
+            assert!(conduct["done"]["final"]["set"].as_u64() > Some(0), "{conduct}");
             assert_eq!(late.plan.length.0, Duration::from_secs(3));
         });
         let stuck = case("read-only", 1);

@@ -15,6 +15,7 @@ use crate::analysis::balances::Discrepancy;
 use crate::analysis::consistency::Consistency;
 use crate::analysis::events::{Entry, Note};
 use crate::analysis::fates::{Fate, MissedWrite};
+use crate::analysis::liveness::outage_before_any_fault;
 use crate::analysis::revision_order::{self, given_twice};
 use crate::analysis::timeline::{Harm, Injection};
 use crate::finding::IncidentKind;
@@ -266,6 +267,9 @@ impl<'a> Observations<'a> {
             && let [(from, _), .., (to, _)] = incident.facts[..]
         {
             return (Symptom::Other, scope(None, from.min(to), from.max(to)));
+        }
+        if let Some((from, to)) = outage_before_any_fault(self.history, self.conduct) {
+            return (Symptom::Outage, scope(None, from, to));
         }
         let has_final_reads = self.conduct.done.contains_key(FINAL);
         let silent = last_served.into_iter().min_by_key(|(_, since)| *since);

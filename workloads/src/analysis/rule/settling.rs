@@ -158,7 +158,11 @@ enum Standing {
 impl Rounds {
     /// `None` if no read succeeded after the load.
     fn of(history: &History) -> Option<Self> {
-        let end = (history.nemesis_events().iter()).find(|event| &*event.f == "load-over")?;
+        // The last audit follows the load, and writes too.
+        let later = (history.nemesis_events().iter()).skip_while(|event| &*event.f != "load-over");
+        let end = later
+            .filter(|event| matches!(&*event.f, "load-over" | "audit"))
+            .last()?;
         let load = (history.operations())
             .take_while(|op| op.invoked_index() < end.index)
             .count();

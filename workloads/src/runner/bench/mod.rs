@@ -241,6 +241,7 @@ impl Bench<'_> {
             moves_sessions: false,
             router: None,
             backoff: Arc::default(),
+            steering: None,
             first_process: 0,
             signals: self.signals.clone(),
         };

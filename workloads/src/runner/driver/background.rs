@@ -76,7 +76,7 @@ impl Driver<'_> {
     /// Repeats rounds of reads until the background work is done or the wait ends. Returns whether the clients had to
     /// stop writing, or `None` if the work cannot be checked in this run.
     async fn read_in_rounds(&mut self, background: &mut Background) -> Option<bool> {
-        let (config, healed) = (self.run.config, self.run.observer.evidence().healed());
+        let (config, healed) = (self.run.config, self.run.steering.auditor().healed());
         if background.first_seen.is_none() {
             self.await_first_work(background, healed.is_none()).await?;
         }

@@ -65,8 +65,6 @@ pub(super) struct Context<'a> {
     pub(super) events: Arc<Events>,
     pub(super) faults: Watch,
     pub(super) steering: Steering,
-    /// The name of each function (such as `get` or `set`) that the load sends, with its fraction of all operations.
-    pub(super) shares: Vec<(&'static str, f64)>,
     /// Whether `reduce` or `replay` made the plan, which may leave too little time after its last fault.
     pub(super) is_experiment: bool,
     /// Set to true when the load ends, on time or early.
@@ -94,15 +92,16 @@ pub(super) struct Driver<'a> {
     background: Option<Background>,
     /// When all nodes were ready after the last heal.
     ready_since: Option<Duration>,
-    /// The time that [`Self::watch_relapses`] has taken so far.
-    watched: Duration,
+    /// The time that audits have taken so far.
+    audited: Duration,
+    /// Whether the widths of the functions are still to be measured.
+    needs_baseline: bool,
     pub(super) check: checks::Request,
 }
 
 impl<'a> Driver<'a> {
     pub(super) fn new(run: Context<'a>, pacing: Pacing<'a>, named: NamedFaults<'a>) -> Self {
         let config = run.config;
-        run.steering.retry_failing_keys(run.observer.clone());
         let may_read = !config.is_shaped() && config.phases.is_empty();
         let may_wait = pacing.is_paced()
             || config.check_gap.is_some()
@@ -123,7 +122,8 @@ impl<'a> Driver<'a> {
             number: 0,
             announced: false,
             ready_since: None,
-            watched: Duration::ZERO,
+            audited: Duration::ZERO,
+            needs_baseline: !config.families.is_empty() && config.ops.is_none(),
             check: checks::Request::default(),
         }
     }
@@ -132,8 +132,8 @@ impl<'a> Driver<'a> {
     /// are left to the final heal. `ready` waits until all nodes are ready.
     pub(super) async fn carry_out<F: Future<Output = bool>>(&mut self, ready: impl Fn() -> F) {
         while !self.stopped() {
+            self.measure_before_plan().await;
             let now = self.observe();
-            self.try_each_function(now);
             if let Some(place) = self.actions.iter().position(actions::Running::is_finished) {
                 self.finish_action(place).await;
                 if self.is_calm() {
@@ -279,7 +279,7 @@ impl<'a> Driver<'a> {
         for why in self.named.incomplete(now).into_iter().filter(|_| !cut_short) {
             Note::Incomplete { why }.record(&self.run.recorder, "incomplete");
         }
-        let length = whole_millis(now).clamp(config.time_limit, config.longest_load());
+        let length = whole_millis(now).clamp(config.time_limit, pacing.load_limit());
         let mut plan = FaultPlan::calm(pacing.schedule.seed, length);
         plan.steps.clone_from(&self.executed);
         for (step, fault) in self.outcomes.drain(..) {
@@ -314,7 +314,7 @@ impl<'a> Driver<'a> {
 
     /// Starts tracking recovery from now. Called after healing the faults that were still active when the load ended.
     pub(super) fn healed_late(&mut self) {
-        self.run.observer.evidence().disturb();
+        self.run.steering.auditor().disturb();
         self.pacing.recovery.since = Some(self.now());
     }
 
@@ -332,7 +332,7 @@ impl<'a> Driver<'a> {
         let now = self.now();
         self.pacing.observe(now);
         if self.is_calm() {
-            self.run.observer.evidence().heal(self.run.recorder.now());
+            self.run.steering.auditor().heal(self.run.recorder.now());
         }
         now
     }
@@ -611,7 +611,7 @@ impl<'a> Driver<'a> {
             }
             if self.pacing.is_check_due(healed) && self.await_writes(healed).await {
                 self.await_check().await;
-                self.await_evidence(false).await;
+                self.audit_and_resume().await;
                 self.await_background_work().await;
             }
         } else if self.await_writes(healed).await {
@@ -649,24 +649,28 @@ impl<'a> Driver<'a> {
 
     /// Waits a short time for some more acknowledged writes.
     async fn await_fresh_writes(&mut self) {
-        let (enough, end) = (
-            self.run.observer.acknowledged() + FRESH_WRITES,
-            self.now() + SETTLE,
-        );
-        while self.run.observer.acknowledged() < enough && self.observe() < end && !self.stopped() {
+        let (enough, end) = (self.run.observer.served() + FRESH_WRITES, self.now() + SETTLE);
+        while self.run.observer.served() < enough && self.observe() < end && !self.stopped() {
             self.sleep_until(self.now() + TICK).await;
         }
     }
 
     /// Waits for the acknowledgement of a write that started at `since` or later. Returns false if the load ends first.
     /// Stops a load without a time limit once the recovery deadline has passed.
+    ///
+    /// The load itself may be what keeps the system from recovering, so a long wait becomes an audit.
     async fn await_writes(&mut self, since: Duration) -> bool {
+        let mut audit_at = Some(since + recovery::SILENCE);
         while !self.stopped() {
             let now = self.observe();
-            if !self.run.observer.writers(since).is_empty() {
+            if self.run.observer.has_served(since) {
                 return true;
             }
             self.pacing.recovery.since.get_or_insert(since);
+            if audit_at.take_if(|at| now > *at).is_some() {
+                self.audit().await;
+                continue;
+            }
             self.announce_extension(now);
             if self.run.config.open_ended && self.pacing.recovery_deadline().is_some_and(|end| now > end) {
                 self.say(&format!(
@@ -717,8 +721,7 @@ impl<'a> Driver<'a> {
                 return None;
             }
             let before = Before::observe(&self.run.observer, self.now());
-            self.run.steering.want(&[]);
-            self.run.observer.evidence().disturb();
+            self.run.steering.auditor().disturb();
             Note::Begin {}.record(&self.run.recorder, fault.kind.name());
             let (nemesis, wanted) = (self.run.nemesis.clone(), fault.clone());
             let apply = move || {

@@ -1,6 +1,7 @@
-//! Waits until everything that worked before a fault has been seen to work again. The driver waits before the next
-//! fault, which could repair the system and so hide a bug, and again at the end of the load.
+//! Decides when to [audit](crate::runner::audit) the system, and waits for the result. Each restart is preceded by an
+//! audit, because it could repair the system and so hide a bug.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use checker::history::Nanos;
@@ -8,32 +9,21 @@ use nemesis::FaultKind;
 use nemesis::internal::faults_if_calm;
 
 use super::{Driver, TICK};
-use crate::analysis::{FEWEST_FAILURES, Missing, NEEDS_REPAIR, Note};
+use crate::analysis::{NEEDS_REPAIR, Note};
 use crate::config::killed;
 use crate::finding::fault_kind;
+use crate::runner::audit::{Occasion, Progress};
 
-/// How long the first fault may be delayed so that the load can try each function (such as `get` or `set`) at each
-/// node. The delay is also capped at a tenth of the load's time limit.
+/// How long the first fault may be delayed to measure the widths. The delay is also capped at a sixth of the load's
+/// time limit.
 const CALM_START: Duration = Duration::from_secs(3);
 /// If a plan restarts a node within this time after all nodes became ready, the plan is assumed to mean to interrupt
 /// the node while it catches up. Such a restart is therefore not delayed.
 const CATCH_UP: Duration = Duration::from_millis(500);
-/// The minimum and maximum time to wait for the load to send a function that has not been tried yet.
-const GRACE: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(5));
-/// The extra time to wait for the load to retry a function that failed. Workers back off after a failure, so the retry
-/// does not come at once.
-const BACKOFF: Duration = Duration::from_millis(1250);
-/// Used instead of [`BACKOFF`] at the end of the load for a function that keeps failing, because giving up on it then
-/// would make the run inconclusive.
-const LAST_BACKOFF: Duration = Duration::from_secs(10);
-/// A function counts as rare if its expected successes are below this fraction of the load.
-const RARE: f64 = 0.025;
-/// A progress message is printed once a wait has lasted this long.
-const SILENCE: Duration = Duration::from_secs(3);
-
-fn duration(at: Nanos) -> Duration {
-    Duration::from_nanos(at.0)
-}
+/// The least time for which the load runs between an audit and a fault, so that the fault hits work in progress.
+const RESUMED: Duration = Duration::from_millis(200);
+/// A wait for a write becomes an audit after this long, and an audit then prints what it is waiting for.
+pub(super) const SILENCE: Duration = Duration::from_secs(3);
 
 pub(super) fn nanos(at: Duration) -> Nanos {
     Nanos(at.as_nanos() as u64)
@@ -54,37 +44,49 @@ impl Driver<'_> {
         (self.run.nemesis.try_lock_for(TICK)).is_some_and(|nemesis| faults_if_calm(&nemesis).is_none())
     }
 
-    /// Before the first fault, steers the load towards the functions that still need to be tried at some node. Returns
-    /// whether any remain.
-    pub(super) fn try_each_function(&self, now: Duration) -> bool {
-        if self.run.config.families.is_empty() {
-            return false;
+    /// Measures the widths halfway to the first fault of a given plan, which is not delayed for this.
+    pub(super) async fn measure_before_plan(&mut self) {
+        let first = self.pacing.schedule.first;
+        if !self.pacing.is_paced() && self.now() >= first.min(CALM_START) / 2 {
+            self.measure_widths(first.saturating_sub(RESUMED)).await;
         }
-        let nodes = 0..self.pacing.cluster.clients;
-        let pairs = nodes.flat_map(|node| self.run.shares.iter().map(move |(f, _)| (node, *f)));
-        let evidence = self.run.observer.evidence();
-        let untried =
-            Vec::from_iter(pairs.filter(|(node, f)| *f != "watch" && evidence.is_untried(*node, f)));
-        drop(evidence);
-        // Do not reorder a user's own workload at the start, because its first operations may set up the later ones.
-        let start = self.pacing.schedule.first.min(CALM_START) / 2;
-        let steers = (start..start + 2 * CALM_START).contains(&now) && self.run.config.own.is_none();
-        self.run.steering.want(if steers { &untried } else { &[] });
-        !untried.is_empty()
     }
 
-    /// Delays the next fault until everything that worked before has been seen to work again. Stops the load if that
-    /// does not happen within the recovery limit. Returns whether the fault may start.
-    pub(super) async fn await_calm(&mut self) -> bool {
-        let end = self.pacing.schedule.first + CALM_START.min(self.run.config.time_limit / 10);
-        while let now = self.observe()
-            && now < end
-            && self.try_each_function(now)
-            && !self.stopped()
-        {
-            self.sleep_until(now + TICK).await;
+    /// Measures, until `end` at most, how many nodes serve each function. Does so once, when the system has served.
+    async fn measure_widths(&mut self, end: Duration) {
+        if self.run.observer.acknowledged() == 0 || !std::mem::take(&mut self.needs_baseline) {
+            return;
         }
-        self.await_evidence(false).await;
+        if self.pacing.cluster.clients == 1 || self.now() >= end {
+            return;
+        }
+        self.run
+            .steering
+            .auditor()
+            .begin(Occasion::Baseline, self.run.recorder.now());
+        while self.now() < end && !self.stopped() && self.audit_progress() == Progress::Running {
+            self.sleep_until(self.now() + TICK).await;
+        }
+        self.run.steering.auditor().cancel();
+        self.sleep_until(self.now() + RESUMED).await;
+    }
+
+    /// Delays the next fault until background work has resumed and, if the fault may restart a node, until the system
+    /// has passed an audit. Returns whether the fault may start.
+    pub(super) async fn await_calm(&mut self) -> bool {
+        if self.executed.is_empty() {
+            self.measure_widths(self.now() + CALM_START.min(self.run.config.time_limit / 6))
+                .await;
+        }
+        let next = self.pacing.next_turn(self.now()).map(|turn| &turn.fault);
+        let may_restart = next.is_some_and(|it| {
+            it.trigger.is_some()
+                || it.kind.action().is_some()
+                || matches!(it.kind, FaultKind::Membership { .. })
+        });
+        if !self.executed.is_empty() && (may_restart || self.is_restart_next()) {
+            self.audit_and_resume().await;
+        }
         self.await_background_work().await;
         !self.stopped()
     }
@@ -105,7 +107,7 @@ impl Driver<'_> {
     }
 
     /// Delays the next step of a plan if the step restarts a node and the load can be extended. The delay lasts until
-    /// background work is done, and until any function that has recovered on only some nodes or keys works on the rest.
+    /// background work is done, and includes an audit if the system has recovered only in part.
     /// Returns whether the step may start.
     pub(super) async fn await_step(&mut self) -> bool {
         if self.executed.is_empty() {
@@ -116,211 +118,113 @@ impl Driver<'_> {
             .ready_since
             .take()
             .is_some_and(|ready| now >= ready + CATCH_UP);
-        let is_stuck = |(it, _): &(Missing<'_>, f64)| it.is_partial();
         if self.run.config.extend_to.is_some() && self.is_restart_next() && had_time {
-            if self.missing(now).iter().any(is_stuck) {
-                self.await_evidence(false).await;
+            let is_partial = self.run.steering.auditor().has_resumed_in_part();
+            if is_partial {
+                self.audit_and_resume().await;
             }
             self.await_background_work().await;
         }
         !self.stopped()
     }
 
-    /// Whether the load must be extended past its planned end, because something has not been seen to work since the
-    /// last heal.
-    pub(in crate::runner) fn lacks_evidence(&mut self) -> bool {
-        let now = self.observe();
-        let is_missing = !self.missing(now).is_empty()
-            || self.pacing.recovery.since.is_some()
-            || self.run.observer.has_untested_key();
-        is_missing && self.pacing.recovery.overdue.is_none() && self.must_recover()
-    }
-
-    /// Stops the extended load once everything has been seen to work, or the recovery limit has passed.
-    pub(in crate::runner) async fn await_last_evidence(&mut self) {
-        self.await_evidence(true).await;
-        self.run.stop.send_replace(true);
-    }
-
-    /// The load's functions that have not been seen to work since the last heal, each with its share of the load.
-    fn missing(&self, checkpoint: Duration) -> Vec<(Missing<'static>, f64)> {
-        let missing = self.run.observer.evidence().missing(nanos(checkpoint));
-        let with_share = |it: Missing<'static>| {
-            let known = self.run.shares.iter().find(|(f, _)| *f == it.function.name);
-            Some((it, known?.1))
-        };
-        missing.into_iter().filter_map(with_share).collect()
-    }
-
-    /// Waits until every function has been seen to work since the last heal. Gives up on a function that the load no
-    /// longer sends, and stops the load if one still fails at the recovery limit. `is_last` marks the wait at the end
-    /// of the load, which also waits for rare functions and for an acknowledged write.
-    pub(super) async fn await_evidence(&mut self, is_last: bool) {
-        self.await_conditions(is_last).await;
-        if !is_last && !self.is_restart_next() {
-            return;
-        }
-        let Some(healed) = self.run.observer.evidence().healed() else {
-            return;
-        };
-        if self.watch_relapses(duration(healed)).await {
-            self.await_conditions(is_last).await;
-        }
-        // Let the load retry the keys that failed together with their node, because they may still be failing.
-        let end = self.now() + BACKOFF;
-        while self.run.observer.has_untested_key() && self.observe() < end && self.may_wait() {
-            self.sleep_until(self.now() + TICK).await;
-        }
-        // A request that hangs on one key fails only at its timeout. So let the requests in flight end, and then wait
-        // once more for any key that has begun to fail in the meantime.
-        let now = self.now();
-        while self.run.observer.has_open_key_request(duration(healed)..now)
-            && self.observe() < now + self.run.config.timeout + TICK
-            && self.may_wait()
-        {
-            self.sleep_until(self.now() + TICK).await;
-        }
-        if self.may_wait()
-            && self
-                .missing(self.now())
-                .iter()
-                .any(|(it, _)| it.scope.is_of_keys())
-        {
-            self.await_conditions(is_last).await;
+    /// Audits the system, and then lets the load run again for a moment.
+    pub(super) async fn audit_and_resume(&mut self) {
+        if self.audit().await {
+            let end = self.now() + RESUMED;
+            self.await_fresh_writes().await;
+            self.sleep_until(end).await;
         }
     }
 
-    fn may_wait(&self) -> bool {
-        !self.stopped() && self.must_recover() && !self.has_active_fault()
+    /// Pauses the load for an audit, if the system must have recovered. Returns whether it passed one.
+    pub(super) async fn audit(&mut self) -> bool {
+        if self.stopped() || !self.is_calm() || self.run.observer.acknowledged() == 0 {
+            return false;
+        }
+        self.run
+            .steering
+            .auditor()
+            .begin(Occasion::BetweenFaults, self.run.recorder.now());
+        self.await_audit(false).await
     }
 
-    /// Lets the load continue while some transactions or lock operations hang, fail, or abort without a competitor, and
-    /// while a node delivers no messages. The analysis needs many such failures to tell a stuck store from a brief
-    /// outage. Returns whether there were any.
-    ///
-    /// A flaky store always has such failures, so all these waits of a run share one budget.
-    async fn watch_relapses(&mut self, healed: Duration) -> bool {
-        let start = self.now();
-        let (mut budget, timeout) = (self.run.config.time_limit / 3, self.run.config.timeout);
-        let mut quiet_at = start;
-        while self.observe() + self.watched < start + budget && self.may_wait() {
-            // A client whose requests hang records only one failure in each timeout, so a short run needs more time.
-            if self
-                .run
-                .observer
-                .has_open_composite(healed..self.now().saturating_sub(timeout / 2))
-            {
-                budget = budget.max(4 * timeout);
-            }
-            let relapse = self.run.observer.last_relapse().filter(|at| *at > healed);
-            quiet_at = relapse.map_or(start, |at| start.max(at + BACKOFF));
-            if self.now() >= quiet_at && !self.run.observer.has_open_composite(healed..quiet_at) {
+    /// How many more of the schedule's faults must run for the run to be conclusive.
+    fn required_turns(&self, now: Duration) -> usize {
+        let mut tried = BTreeSet::from_iter(self.executed.iter().map(|step| step.fault.label()));
+        let lacks_named = !self.named.incomplete(now).is_empty();
+        let owed = (1..).zip(self.pacing.schedule.owed());
+        owed.filter(|(_, fault)| lacks_named || tried.insert(fault.label()))
+            .last()
+            .map_or(0, |(count, _)| count)
+    }
+
+    fn audit_progress(&self) -> Progress {
+        self.run
+            .steering
+            .auditor()
+            .progress(self.pacing.recovery_limit() + self.pacing.margin)
+    }
+
+    /// Waits for the audit that has begun, and returns whether the system passed it. Stops the load if the system
+    /// fails it. If the load ends first, the audit is left for the final phase to continue.
+    pub(in crate::runner) async fn await_audit(&mut self, is_last: bool) -> bool {
+        let (began, mut is_announced) = (self.now(), false);
+        while !self.stopped() {
+            if !self.must_recover() || self.has_active_fault() {
+                self.run.steering.auditor().cancel();
                 break;
             }
-            self.sleep_until(self.now() + TICK).await;
-        }
-        self.watched += self.now() - start;
-        quiet_at > start
-    }
-
-    /// One wait of [`Self::await_evidence`]. It ignores failures that begin during the wait.
-    async fn await_conditions(&mut self, is_last: bool) {
-        let checkpoint = self.observe();
-        let (mut busy, mut is_announced, mut began) = (checkpoint, false, None);
-        while self.must_recover() && !self.has_active_fault() {
             let now = self.observe();
-            let (missing, awaited) = self.awaited(checkpoint, &mut busy, is_last);
-            let failing = || missing.iter().filter(|it| it.failures >= FEWEST_FAILURES);
-            let longest = failing().min_by_key(|it| it.since);
-            // The wait for a key also ends if the load stops using that key, so it does not measure a recovery.
-            let outage = failing()
-                .filter(|it| !it.scope.is_of_keys())
-                .map(|it| duration(it.since));
-            began = began.or(outage.min());
-            let write_deadline = self.pacing.recovery_deadline().filter(|_| is_last);
-            let deadlines = failing().filter_map(|it| self.deadline_of(it, checkpoint));
-            let overdue = deadlines.chain(write_deadline).find(|deadline| now > *deadline);
-            if overdue.is_some() || self.stopped() || awaited.is_empty() && write_deadline.is_none() {
-                match longest {
-                    Some(it) if overdue.is_some() || is_last => self.record_unrecovered(it, now),
-                    None if missing.iter().all(|it| it.failures == 0) => {
-                        self.pacing.returned(began.map(|began| now - began));
-                    }
-                    _ => {}
+            let overtime =
+                self.pacing
+                    .overtime_after(self.audited + (now - began), now, self.required_turns(now));
+            match self.audit_progress() {
+                Progress::Running => {}
+                progress => {
+                    self.pacing.overtime = overtime;
+                    self.run.steering.set_delay(overtime);
+                    return self.end_audit(began, progress == Progress::Passed);
                 }
-                if overdue.is_some() {
-                    self.say("the recovery limit has passed; stopping the load");
-                    self.pacing.recovery.overdue = overdue;
+            }
+            if !is_last {
+                self.announce_extension(now);
+                if now > self.run.config.longest_load() + overtime {
                     self.run.stop.send_replace(true);
                 }
-                break;
             }
-            if let Some(it) = longest.filter(|_| now > checkpoint + SILENCE && !is_announced) {
-                let (node, limit) = (&self.pacing.cluster.nodes[it.node], self.pacing.recovery_limit());
+            let obstacle = self.run.steering.auditor().obstacle();
+            if let Some(obstacle) = obstacle.filter(|_| now > began + SILENCE && !is_announced) {
+                let limit = self.pacing.recovery_limit();
                 self.say(&format!(
-                    "{} still fails at {node}; waiting up to {limit:.0?} for it to recover",
-                    it.requests()
+                    "{obstacle}; waiting up to {limit:.0?} for it to recover"
                 ));
                 is_announced = true;
             }
-            self.announce_extension(now);
-            self.run.steering.want(&awaited);
-            self.sleep_until(now + TICK).await;
+            self.sleep_until(now + crate::simulation::idle::pause(TICK, &self.run.recorder))
+                .await;
         }
-        self.run.steering.want(&[]);
+        false
     }
 
-    /// Returns the unmet recovery conditions, and the (node, function) pairs among them that are still worth waiting
-    /// for. Sets `busy` to the current time if a request in flight may be keeping the load from trying one of those
-    /// functions. A later `busy` extends the wait.
-    fn awaited(
-        &self,
-        checkpoint: Duration,
-        busy: &mut Duration,
-        is_last: bool,
-    ) -> (Vec<Missing<'static>>, Vec<(usize, &'static str)>) {
-        let (config, now, mut missing) = (self.run.config, self.now(), self.missing(checkpoint));
-        missing.retain(|(it, share)| {
-            let is_slow = it.function.name == "watch" || config.own.is_some() && *share < RARE;
-            is_last || it.failures > 0 || !is_slow
-        });
-        let is_blocked = |(it, share): &(Missing<'_>, f64)| {
-            let slow = (*share >= RARE).then(|| now.saturating_sub(GRACE.0));
-            self.run.observer.is_occupied(it.node, it.function, slow)
-        };
-        if missing.iter().any(is_blocked) {
-            *busy = now;
+    /// Records the result of the audit, and returns `has_passed`.
+    fn end_audit(&mut self, began: Duration, has_passed: bool) -> bool {
+        let (now, limit) = (self.observe(), self.pacing.recovery_limit());
+        self.audited += now - began;
+        if has_passed {
+            self.pacing.audited(now - began);
+            if self.pacing.recovery.since.take().is_some() {
+                self.run.observer.accept_refusals(now);
+            }
+        } else {
+            self.say("the recovery limit has passed");
+            self.pacing.recovery.overdue = Some(now);
+            self.run.stop.send_replace(true);
         }
-        let draws = (config.concurrency + 4 * missing.len()) as f64;
-        let grace = (GRACE.0 + Duration::from_secs_f64(draws / config.slowest_rate())).min(GRACE.1);
-        let missing = Vec::from_iter(missing.into_iter().map(|(it, _)| it));
-        let awaited = missing.iter().filter(|it| {
-            let quiet = match it.failures {
-                0 => checkpoint,
-                FEWEST_FAILURES.. if is_last => checkpoint.max(duration(it.last.1)) + LAST_BACKOFF,
-                _ => checkpoint.max(duration(it.last.1)) + BACKOFF,
-            };
-            now < (*busy).clamp(quiet, quiet + 2 * config.timeout) + grace
-        });
-        let awaited = awaited.map(|it| (it.node, it.function.name)).collect();
-        (missing, awaited)
-    }
-
-    /// The time at which to give up on a failing function. Returns `None` until a request that was sent after the
-    /// recovery limit has failed. The deadline is at least `SILENCE` after `checkpoint`, the start of the wait, because
-    /// a rare function may have last failed long ago and needs a chance to be tried again.
-    fn deadline_of(&self, missing: &Missing<'_>, checkpoint: Duration) -> Option<Duration> {
-        let since = duration(missing.since);
-        let deadline = self.pacing.deadline_after(since).max(checkpoint + SILENCE);
-        (duration(missing.last.0) > since + self.pacing.recovery_limit()).then_some(deadline)
-    }
-
-    fn record_unrecovered(&self, missing: &Missing<'_>, now: Duration) {
-        let note = Note::Unrecovered {
-            node: self.pacing.cluster.nodes[missing.node].to_string(),
-            function: missing.requests(),
-            lasted_ms: (now - duration(missing.since)).as_millis() as u64,
-        };
-        note.record(&self.run.recorder, "unrecovered");
+        let audit = self.run.steering.auditor().finish(nanos(now), limit);
+        if let Some(audit) = audit {
+            Note::Audit(audit).record(&self.run.recorder, "audit");
+        }
+        has_passed
     }
 }

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use checker::history::Outcome;
 
 use super::round::Session;
 use super::testbed::Testbed;
 use crate::config::rebuilds;
-use crate::exercise::{Failing, Mark, Scope, Stuck, WITNESSES};
+use crate::exercise::{Failing, Mark, Owner, Request, Response, Scope, Stuck, Suspect, WITNESSES};
 
 /// The minimum and maximum delay between probes. The first `WITNESSES` attempts are not delayed, because they try the
 /// request's different witnesses in turn.
@@ -33,6 +34,79 @@ impl<T: Testbed> Session<T> {
             }
         }
         self.report_refusals(scope).await
+    }
+
+    /// Repeats the requests of this round that got a new error, and reports those that are stuck. `after` of the
+    /// round's faults have been injected.
+    pub(super) async fn repeat_suspects(&mut self, after: usize) -> Result<()> {
+        for mut suspect in self.suspects.take(self.keys.0) {
+            suspect.request.after = after;
+            if self.witnesses.works(&suspect.request.name) && !self.recovers(&suspect).await? {
+                self.suspects.explain(suspect);
+            }
+        }
+        Ok(())
+    }
+
+    /// Repeats a request on its own keys until its error ceases, and returns whether it did.
+    ///
+    /// The error may be the right response, so the request is stuck only if the store contradicts itself: it accepts the
+    /// same sequence on new keys, or gives that error to a sequence that it has accepted.
+    async fn recovers(&mut self, suspect: &Suspect) -> Result<bool> {
+        let (started, request) = (self.testbed.now(), std::slice::from_ref(&suspect.request));
+        let mut sequence = self.ledger.rounds[self.keys.0].sequences[suspect.owner.sequence].clone();
+        sequence.retain(|it| it.is_accepted);
+        let has_old_keys = sequence.iter().any(|it| it.after < suspect.request.after);
+        sequence.extend_from_slice(request);
+        loop {
+            let elapsed = self.testbed.now() - started;
+            let repeated = self.repeat(Some(suspect.owner), request).await?;
+            let Some(refusal) = repeated.filter(|it| suspect.recurs_in(it)) else {
+                return Ok(true);
+            };
+            let is_contradicted = has_old_keys
+                && self
+                    .repeat(None, &sequence)
+                    .await?
+                    .is_some_and(|it| it.outcome == Outcome::Ok)
+                || self
+                    .repeat(None, &suspect.largest)
+                    .await?
+                    .is_some_and(|it| suspect.recurs_in(&it));
+            if !is_contradicted {
+                return Ok(false);
+            }
+            if elapsed >= self.options.recovery_limit {
+                let (node, findings) = (self.options.nodes[self.writer].clone(), self.ledger.stuck.len());
+                let doubt = self.stuck(node, Failing::Request(refusal.request.name), &refusal.error);
+                self.doubts
+                    .extend((self.ledger.stuck.len() == findings).then_some(doubt));
+                return Ok(false);
+            }
+            self.testbed.sleep((elapsed / 2).clamp(RETRY.0, RETRY.1)).await;
+            self.find_writer().await?;
+        }
+    }
+
+    /// Sends those of `requests` that have keys, on the keys of `owner` or else on new ones. Returns the response to
+    /// the last, if it was sent.
+    async fn repeat(&mut self, owner: Option<Owner>, requests: &[Request]) -> Result<Option<Response>> {
+        let unused = Owner {
+            round: self.keys.0,
+            sequence: self.keys.1 + self.probes,
+        };
+        self.probes += usize::from(owner.is_none());
+        let requests = Vec::from_iter(requests.iter().filter(|it| it.has_key()).cloned());
+        let count = requests.len();
+        let responses = self
+            .testbed
+            .send(self.writer, vec![(owner.unwrap_or(unused), requests)])
+            .await?;
+        for response in &responses {
+            self.ledger
+                .request(response.owner, response.request.clone(), response.outcome);
+        }
+        Ok(responses.into_iter().nth(count - 1))
     }
 
     async fn probe(&mut self, node: usize, scope: Scope, attempt: usize) -> Result<()> {

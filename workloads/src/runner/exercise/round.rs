@@ -10,7 +10,8 @@ use super::options::Options;
 use super::testbed::{Injection, Testbed};
 use crate::client::exercise::TOO_LARGE;
 use crate::exercise::{
-    Case, Change, Comparison, Failing, IDLE, Ledger, Mark, Owner, Purpose, Request, Round, Scope, Witnesses,
+    Case, Change, Comparison, Failing, IDLE, Ledger, Mark, Owner, Purpose, Request, Round, Scope, Suspects,
+    Witnesses,
 };
 
 /// The shortest and the longest time between two dumps of a node.
@@ -25,6 +26,7 @@ pub(super) struct Session<T> {
     pub(super) options: Options,
     pub(super) ledger: Ledger,
     pub(super) witnesses: Witnesses,
+    pub(super) suspects: Suspects,
     pub(super) marker: Vec<Request>,
     /// Reasons why the run is inconclusive, other than an error that ends the load.
     pub(super) doubts: Vec<String>,
@@ -62,6 +64,7 @@ impl<T: Testbed> Session<T> {
             options,
             ledger: Ledger::default(),
             witnesses: Witnesses::default(),
+            suspects: Suspects::default(),
             marker: Vec::new(),
             doubts: Vec::new(),
             controlled: BTreeSet::new(),
@@ -109,6 +112,7 @@ impl<T: Testbed> Session<T> {
                     let bulk = Vec::from_iter(due.drain(..due.len().saturating_sub(1)));
                     self.send(self.writer, bulk).await?;
                     self.confirm_requests(Scope::Keys).await?;
+                    self.repeat_suspects(after).await?;
                 }
                 self.send(self.writer, due).await?;
                 self.send_marker(sequences + after).await?;
@@ -148,6 +152,10 @@ impl<T: Testbed> Session<T> {
             .await?
         {
             let earlier = self.ledger.rounds[round].sequences.get(response.owner.sequence);
+            if let Some(earlier) = earlier {
+                self.suspects
+                    .observe(&response, earlier, !self.injected.is_empty());
+            }
             self.witnesses.observe(&response, earlier.map(Vec::as_slice));
             self.ledger
                 .request(response.owner, response.request, response.outcome);

@@ -38,6 +38,10 @@ pub(super) enum Bug {
         fault: usize,
         until_restart: bool,
     },
+    /// `set` is refused on the keys that were written before a fault.
+    FreezesOldKeys,
+    /// After a fault, words of more than 1000 bytes are refused.
+    RefusesLargeWords,
     /// Once this many faults have been injected, every dump of the last node fails.
     Unreadable(usize),
     /// Once this many faults have been injected, the last node never becomes ready.
@@ -176,6 +180,14 @@ impl Simulated {
                     && self.faults >= fault
                     && (self.faults == fault || !until_restart)
             }
+            Bug::FreezesOldKeys => {
+                words[0] == "set"
+                    && self
+                        .log
+                        .iter()
+                        .any(|it| it.words[1] == words[1] && it.faults < self.faults)
+            }
+            Bug::RefusesLargeWords => self.faults > 0 && words[2].len() > 1000,
             _ => false,
         };
         let own = self.state(node, &mut self.log.iter().filter(|it| it.words[1] == words[1]));

@@ -162,6 +162,25 @@ fn store_that_stays_broken_after_any_fault_is_invalid() {
 }
 
 #[test]
+fn request_that_is_stuck_only_on_old_keys_or_large_values_is_invalid() {
+    for bug in [Bug::FreezesOldKeys, Bug::RefusesLargeWords] {
+        let store = Simulated::new(1, Quirks::default(), vec![bug]);
+        let options = Options {
+            ops: Some(1500),
+            sequences: 30,
+            ..options(&store)
+        };
+        let verdict = run_with(
+            store,
+            options,
+            &["set {key} {a|b|c|{blob:2000}}", "label {key} {word}"],
+            1,
+        );
+        assert!(verdict.names("no-recovery at set"), "{bug:?}: {verdict:?}");
+    }
+}
+
+#[test]
 fn store_that_promises_no_recovery_is_unknown() {
     let refuses = Bug::Refuses {
         op: "label",

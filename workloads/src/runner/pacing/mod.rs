@@ -123,9 +123,9 @@ pub(super) struct Recovery {
     pub(super) has_timed_out: bool,
     pub(super) slowest: Option<Duration>,
     pub(super) slowest_failover: Option<Duration>,
-    /// The longest time that a single function or node kept failing, with no fault active, before it recovered.
-    slowest_part: Option<Duration>,
-    /// The recovery deadline that a function or a node has missed, if any.
+    /// The duration of the longest audit that the system has passed.
+    slowest_audit: Option<Duration>,
+    /// When the system failed an audit, if it did.
     pub(super) overdue: Option<Duration>,
 }
 
@@ -148,6 +148,8 @@ pub(super) struct Pacing<'a> {
     progress: Vec<u64>,
     /// How long a stall is observed beyond the recovery limit and one timeout.
     pub(super) margin: Duration,
+    /// The time for which audits paused the load, as far as it is made up for.
+    pub(super) overtime: Duration,
 }
 
 impl<'a> Pacing<'a> {
@@ -170,6 +172,7 @@ impl<'a> Pacing<'a> {
             futile: Vec::new(),
             progress: Vec::new(),
             margin: SETTLE,
+            overtime: Duration::ZERO,
         }
     }
 
@@ -193,10 +196,7 @@ impl<'a> Pacing<'a> {
         {
             takeover.observe(observer, now);
         }
-        if let Some(healed) = recovery
-            .since
-            .take_if(|healed| !observer.writers(*healed).is_empty())
-        {
+        if let Some(healed) = recovery.since.take_if(|healed| observer.has_served(*healed)) {
             recovery.slowest = recovery.slowest.max(Some(now - healed));
         }
     }
@@ -238,7 +238,7 @@ impl<'a> Pacing<'a> {
     }
 
     fn is_serving(&self, now: Duration) -> bool {
-        !self.observer.writers(now.saturating_sub(JUST_NOW)).is_empty()
+        self.observer.has_served(now.saturating_sub(JUST_NOW))
     }
 
     /// The nodes that can still form a quorum under the active faults.
@@ -298,22 +298,47 @@ impl<'a> Pacing<'a> {
 
     fn is_wanted(&self, turn: &Turn, now: Duration) -> bool {
         if turn.owed {
-            now < self.config.longest_load()
+            now < self.load_limit()
         } else {
             now + turn.lasting + self.schedule.calm / 2 <= self.config.time_limit
         }
     }
 
-    /// The load time that remains after reserving time for the faults that must still run.
-    fn spare_time(&self, now: Duration) -> Duration {
+    /// The latest end of the load.
+    pub(super) fn load_limit(&self) -> Duration {
+        self.config.longest_load() + self.overtime
+    }
+
+    /// When the load could end if it had only the first `count` of the faults that must still run.
+    fn earliest_end(&self, now: Duration, count: usize) -> Duration {
         let each = OVERHEAD + self.recovery.slowest.unwrap_or_default();
         let owed = self.schedule.turns.iter().filter(|turn| turn.owed);
-        let needed: Duration = owed.map(|turn| turn.period.max(turn.lasting) + each).sum();
+        let needed: Duration = owed
+            .take(count)
+            .map(|turn| turn.period.max(turn.lasting) + each)
+            .sum();
+        now + needed + self.schedule.calm
+    }
+
+    /// The load time that remains after reserving time for the faults that must still run.
+    fn spare_time(&self, now: Duration) -> Duration {
         let end = match self.config.ops {
             Some(_) => self.config.time_limit,
-            None => self.config.longest_load(),
+            None => self.load_limit(),
         };
-        end.saturating_sub(now + needed + self.schedule.calm)
+        end.saturating_sub(self.earliest_end(now, usize::MAX))
+    }
+
+    /// How much of the time for which audits have `waited` must be made up for, so that `count` more of the faults that
+    /// must run still fit.
+    pub(super) fn overtime_after(&self, waited: Duration, now: Duration, count: usize) -> Duration {
+        if !self.is_paced() || waited < QUICK || count == 0 {
+            return self.overtime;
+        }
+        let lacking = self
+            .earliest_end(now, count)
+            .saturating_sub(self.config.longest_load());
+        whole_millis(lacking.min(waited)).max(self.overtime)
     }
 
     /// Whether the next step of a given plan is due and only arms a trigger. Such a step must not wait for a recovery.
@@ -584,17 +609,19 @@ impl<'a> Pacing<'a> {
     /// How long after a heal the system may fail requests.
     pub(super) fn recovery_limit(&self) -> Duration {
         let least = self.config.least_recovery_limit();
-        let slowest = self.slowest().max(self.recovery.slowest_part.unwrap_or_default());
+        let slowest = self
+            .slowest()
+            .max(self.recovery.slowest_audit.unwrap_or_default());
         least.max(slowest.max(self.cluster.startup) * RECOVERY_FACTOR)
     }
 
-    /// Records that a function or a node has recovered after failing for the duration `after`.
-    pub(super) fn returned(&mut self, after: Option<Duration>) {
-        self.recovery.slowest_part = self.recovery.slowest_part.max(after);
+    /// Records that the system has passed an audit that took this long.
+    pub(super) fn audited(&mut self, took: Duration) {
+        self.recovery.slowest_audit = self.recovery.slowest_audit.max(Some(took));
     }
 
-    /// The time by which the system must recover. `None` if the system has served requests since the last heal, and no
-    /// function or node has missed its own deadline.
+    /// The time by which the system must recover. `None` if the system has served requests since the last heal, and has
+    /// failed no audit.
     pub(super) fn recovery_deadline(&self) -> Option<Duration> {
         (self.recovery.overdue).or_else(|| Some(self.deadline_after(self.recovery.since?)))
     }

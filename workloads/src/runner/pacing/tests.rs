@@ -288,3 +288,16 @@ fn a_search_tries_the_writer_first_and_gives_up_after_every_node() {
         expected.map(|(fault, goes_on)| (fault.to_owned(), goes_on))
     );
 }
+
+#[test]
+fn audit_delays_the_time_limit_only_for_required_faults() {
+    let config = settings("--time-limit 30s");
+    let pacing = Simulation::new(&config).pacing;
+    assert_eq!(
+        pacing.overtime_after(ms(8000), ms(10_000), 1),
+        ms(0),
+        "the fault still fits"
+    );
+    assert_eq!(pacing.overtime_after(ms(8000), ms(37_000), 0), ms(0));
+    assert_eq!(pacing.overtime_after(ms(8000), ms(37_000), 2), ms(8000));
+}

@@ -47,8 +47,7 @@ impl Generator for Shaped {
 
 impl Load for Shaped {
     fn retry(&mut self, retry: Retry<'_>) -> Option<Invocation> {
-        let is_allowed = self.duty(retry.context.worker).is_none_or(|duty| duty == retry.f);
-        is_allowed.then(|| self.load.lock().retry(retry))?
+        self.load.lock().retry(retry)
     }
 
     fn final_reads(&self, node: usize) -> Vec<Invocation> {

@@ -1,0 +1,106 @@
+//! One attempt to satisfy a requirement at one node: which requests to send, and how it ends.
+
+use checker::history::Nanos;
+
+use super::requirement::{Origin, Requirement};
+use super::{Options, reply_to};
+use crate::analysis::Reply;
+use crate::generator::Invocation;
+use crate::system::Outcome;
+use crate::workload::probe::{Script, Seen, Step};
+use crate::workload::{Load, Retry};
+
+/// How many operations of a user's own workload one attempt may try, while they mismatch or are refused.
+const DRAWS: usize = 12;
+
+pub(super) struct Attempt {
+    /// The index of its requirement. `None` once its audit has ended.
+    pub(super) requirement: Option<usize>,
+    pub(super) node: usize,
+    pub(super) began: Nanos,
+    pub(super) is_new_key: bool,
+    /// The step in flight or about to be sent, or else the last one.
+    pub(super) step: Invocation,
+    pub(super) outcomes: Vec<Outcome>,
+    pub(super) may_resend: bool,
+    request: Invocation,
+    is_suspect: bool,
+    uses_keys_once: bool,
+    number: i64,
+    seen: Seen,
+}
+
+impl Attempt {
+    pub(super) fn new(
+        options: &Options,
+        (place, requirement): (usize, &Requirement),
+        node: usize,
+        began: Nanos,
+        number: i64,
+        seen: Seen,
+    ) -> Self {
+        let is_suspect = matches!(requirement.origin, Origin::Suspect(_));
+        let once = options.using_keys_once(requirement.function);
+        let renewed = once
+            .filter(|_| !is_suspect)
+            .map(|it| it.on_new_keys(&requirement.request, number));
+        Self {
+            requirement: Some(place),
+            node,
+            began,
+            is_new_key: renewed.is_some() || requirement.origin == Origin::NewKey,
+            step: requirement.request.clone(),
+            outcomes: Vec::new(),
+            may_resend: requirement.may_resend,
+            request: renewed.unwrap_or_else(|| requirement.request.clone()),
+            is_suspect,
+            uses_keys_once: once.is_some(),
+            number,
+            seen,
+        }
+    }
+
+    /// What follows the steps so far. `None` if the request cannot be repeated.
+    pub(super) fn next_step(&self, options: &Options, load: &mut dyn Load) -> Option<Step> {
+        let Some(workload) = options.workload else {
+            return self.next_own_step(options, load);
+        };
+        if self.uses_keys_once && self.is_suspect && self.outcomes.is_empty() && !self.may_resend {
+            return None;
+        }
+        let script = Script {
+            workload,
+            request: &self.request,
+            number: self.number,
+            seen: self.seen,
+            is_new_key: self.is_new_key,
+            awaits_visibility: options.allows_stale_reads,
+            outcomes: self.outcomes.iter(),
+        };
+        Some(script.next_step())
+    }
+
+    /// Only a user's generator knows valid requests, so this takes its next ones. A mismatch is an answer, but a store
+    /// that cannot write may still give it, so the attempt looks for a success first.
+    fn next_own_step(&self, options: &Options, load: &mut dyn Load) -> Option<Step> {
+        let replies = Vec::from_iter(self.outcomes.iter().map(|it| reply_to(self.request.f, it, true)));
+        match replies.last() {
+            Some(Reply::Served) => return Some(Step::Served),
+            None | Some(Reply::Mismatch | Reply::Refused) => {}
+            Some(_) => return Some(Step::Failed),
+        }
+        if self.is_suspect && replies.is_empty() && !options.function_of(&self.request).writes {
+            return Some(Step::Send(self.request.clone()));
+        }
+        let wanted = Retry {
+            f: self.request.f,
+            key: self.is_suspect.then_some(self.request.key.as_str()),
+        };
+        match (replies.len() < DRAWS).then(|| load.retry(wanted)).flatten() {
+            Some(next) => Some(Step::Send(next)),
+            None if replies.is_empty() => self.may_resend.then(|| Step::Send(self.request.clone())),
+            None if self.is_suspect || replies.contains(&Reply::Mismatch) => Some(Step::Served),
+            None => Some(Step::Failed),
+        }
+    }
+}

@@ -1,0 +1,294 @@
+//! Audits of a simulated store of three nodes, on a virtual clock.
+
+use super::*;
+use crate::generator::{Generator, KeyChoice, Next, at_once};
+use crate::workload::{LoadOptions, Retry, Say};
+
+const LIMIT: Duration = Duration::from_secs(10);
+const WORKLOADS: [&str; 7] = ["kv", "set", "counter", "queue", "lock", "monotonic", "create"];
+
+/// Gets the node, the request and the seconds since the fault. Returns an outcome in place of the right one.
+type Habit<'a> = &'a dyn Fn(usize, &Invocation, Option<f64>) -> Option<Outcome>;
+
+/// A user's own workload, which buys five products in turn.
+struct Shop(i64);
+
+impl Generator for Shop {
+    fn next(&mut self, context: Context) -> Next {
+        at_once(
+            context,
+            self.retry(Retry { f: "buy", key: None }).expect("it is endless"),
+        )
+    }
+}
+
+impl Load for Shop {
+    fn retry(&mut self, Retry { f, key }: Retry<'_>) -> Option<Invocation> {
+        self.0 += 1;
+        Some(Invocation::new(
+            f,
+            key.map_or(format!("p{}", self.0 % 5), str::to_owned),
+            Value::Int(self.0),
+        ))
+    }
+
+    fn final_reads(&self, _: usize) -> Vec<Invocation> {
+        Vec::new()
+    }
+
+    fn shares(&self) -> Vec<(&'static str, f64)> {
+        vec![("buy", 1.0)]
+    }
+}
+
+struct Simulation<'a> {
+    auditor: Auditor,
+    load: Box<dyn Load>,
+    habit: Habit<'a>,
+    data: BTreeMap<String, Value>,
+    now: Nanos,
+}
+
+impl<'a> Simulation<'a> {
+    fn new(name: &str, habit: Habit<'a>) -> Self {
+        let options = LoadOptions {
+            seed: 1,
+            keys: 10,
+            choice: KeyChoice::Uniform,
+            operations_per_key: 400,
+            appends: true,
+            deletes: true,
+            repeats: false,
+            transactions: false,
+        };
+        let workload = Workload::named(name);
+        let load = workload.map_or(Box::new(Shop(0)) as Box<dyn Load>, |it| (it.load)(&options));
+        let auditor = Auditor::new(Options {
+            workload,
+            own_reads: Arc::default(),
+            functions: load.shares().into_iter().map(|(f, _)| f).collect(),
+            nodes: ["n1", "n2", "n3"].map(str::to_owned).into(),
+            workers: 3,
+            allows_new_keys: true,
+            allows_stale_reads: true,
+        });
+        Self {
+            auditor,
+            load,
+            habit,
+            data: BTreeMap::new(),
+            now: Nanos(0),
+        }
+    }
+
+    fn serve(&mut self, node: usize, request: &Invocation) -> Outcome {
+        let age = self
+            .auditor
+            .healed()
+            .map(|at| Nanos(self.now.0 - at.0).as_seconds());
+        if let Some(outcome) = (self.habit)(node, request, age) {
+            return outcome;
+        }
+        let stored = self.data.entry(request.key.clone()).or_default();
+        *stored = match (request.f, request.value.as_list()) {
+            ("get", _) => return Outcome::told(stored.clone()),
+            ("cas", Some([old, new])) if *old == *stored => new.clone(),
+            ("cas", _) => return Outcome::Mismatch { current: None },
+            ("append", _) => [&*stored, &request.value]
+                .map(|it| it.as_str().unwrap_or_default())
+                .concat()
+                .into(),
+            _ => request.value.clone(),
+        };
+        Outcome::DONE
+    }
+
+    fn perform(&mut self, node: usize, operation: &Invocation) -> Outcome {
+        let Some(workload) = self.auditor.options.workload else {
+            return self.serve(node, operation);
+        };
+        let mut answers = Vec::new();
+        loop {
+            match (workload.speak)(operation, &answers) {
+                Say::Ask(request) => answers.push(self.serve(node, &request)),
+                Say::Over(outcome) => return outcome,
+            }
+        }
+    }
+
+    /// Gives each worker one turn.
+    fn tick(&mut self) {
+        self.now.0 += 10_000_000;
+        for node in 0..3 {
+            let context = Context::at(self.now.0, node, node);
+            let (operation, is_load) = match self.auditor.turn(node, self.now, &mut *self.load) {
+                Turn::Probe(_, step) => (step, false),
+                Turn::Wait(_) => continue,
+                Turn::Load => match self.load.next(context) {
+                    Next::Invoke { invocation, .. } => (invocation, true),
+                    _ => continue,
+                },
+            };
+            let outcome = self.perform(node, &operation);
+            if is_load {
+                self.load.update(context, &operation, &outcome);
+            }
+            self.auditor
+                .completed(context, node, &operation, &outcome, &mut *self.load);
+        }
+    }
+
+    fn load_and_audit(&mut self, occasion: Occasion) -> Audit {
+        (0..100).for_each(|_| self.tick());
+        self.auditor.begin(occasion, self.now);
+        while self.auditor.progress(LIMIT) == Progress::Running {
+            assert!(self.now.as_seconds() < 100.0, "the audit never ends");
+            self.tick();
+        }
+        self.auditor.finish(self.now, LIMIT).expect("it has begun")
+    }
+}
+
+/// The audit that follows one fault.
+fn audit(workload: &str, habit: Habit<'_>) -> Audit {
+    let mut run = Simulation::new(workload, habit);
+    run.load_and_audit(Occasion::Baseline);
+    run.auditor.disturb();
+    run.auditor.heal(run.now);
+    run.load_and_audit(Occasion::BetweenFaults)
+}
+
+fn fail_if(condition: bool, error: &str) -> Option<Outcome> {
+    condition.then(|| Outcome::fail(error))
+}
+
+fn shard(request: &Invocation) -> usize {
+    request.key.bytes().map(usize::from).sum()
+}
+
+#[test]
+fn correct_stores_pass() {
+    let redirect = ErrorCode::Elsewhere.with("307");
+    let habits: [(&str, Habit<'_>); 5] = [
+        ("plain", &|_, _, _| None),
+        ("slow start", &|_, _, age| {
+            fail_if(age.is_some_and(|it| it < 10.0), "503 loading")
+        }),
+        ("new leader", &|node, it, age| {
+            fail_if(
+                it.f != "get" && node != usize::from(age.is_some()),
+                "503 follower",
+            )
+        }),
+        ("redirects", &|node, _, age| {
+            fail_if(node != usize::from(age.is_some()), &redirect)
+        }),
+        ("moved shards", &|node, it, age| {
+            fail_if(
+                node != (shard(it) + usize::from(age.is_some())) % 3,
+                "503 not mine",
+            )
+        }),
+    ];
+    for (name, habit) in habits {
+        for workload in WORKLOADS.into_iter().chain(["shop"]) {
+            let audit = audit(workload, habit);
+            assert!(
+                audit.requests > 0 && audit.failures.is_empty(),
+                "{name}, {workload}: {audit:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn node_that_stops_writing_fails_after_the_limit() {
+    for workload in WORKLOADS.into_iter().chain(["shop"]) {
+        let audit = audit(workload, &|node, it, age| {
+            fail_if(age.is_some() && node == 2 && it.f != "get", "503 read-only")
+        });
+        assert!(
+            audit.lasted_ms > audit.limit_ms && !audit.failures.is_empty(),
+            "{workload}: {audit:?}"
+        );
+        assert!(
+            audit.failures.iter().all(|it| it.writes && it.nodes == ["n3"]),
+            "{workload}: {audit:?}"
+        );
+    }
+}
+
+#[test]
+fn single_stuck_key_is_found_among_other_errors() {
+    for (workload, key) in [("kv", "k7"), ("set", "k7"), ("monotonic", "m3.1"), ("shop", "p3")] {
+        let audit = audit(workload, &|_, it, age| {
+            fail_if(age? < 0.3, "connection refused").or(fail_if(it.key == key, "500 corrupt"))
+        });
+        let keys = BTreeSet::from_iter(audit.failures.iter().map(|it| it.key.as_deref()));
+        assert_eq!(keys, [Some(key)].into(), "{workload}");
+    }
+}
+
+#[test]
+fn cas_that_always_mismatches_fails() {
+    for workload in ["kv", "queue", "lock", "monotonic", "create"] {
+        let audit = audit(workload, &|_, it, age| {
+            (age.is_some() && it.f == "cas").then_some(Outcome::Mismatch { current: None })
+        });
+        assert_eq!(
+            audit.failures.first().map(|it| it.reply),
+            Some(Reply::Mismatch),
+            "{workload}"
+        );
+    }
+}
+
+#[test]
+fn replica_that_shows_no_new_write_fails() {
+    let audit = audit("register", &|node, it, age| {
+        (age.is_some() && node == 1 && it.f == "get").then(|| Outcome::told(Value::Nil))
+    });
+    assert_eq!(
+        (audit.failures[0].reply, audit.failures[0].node.as_str()),
+        (Reply::Empty, "n2")
+    );
+}
+
+#[test]
+fn keys_that_were_always_rejected_are_not_required() {
+    assert_eq!(
+        audit("kv", &|_, it, _| fail_if(
+            shard(it).is_multiple_of(3),
+            "400 reserved key"
+        ))
+        .failures,
+        []
+    );
+}
+
+#[test]
+fn shop_that_sells_out_is_not_awaited() {
+    let marked = audit("shop", &|_, _, age| {
+        age.map(|_| Outcome::Mismatch { current: None })
+    });
+    let partly = audit("shop", &|_, it, age| {
+        fail_if(age.is_some() && it.key != "p1", "409 sold out")
+    });
+    let wholly = audit("shop", &|_, _, age| fail_if(age.is_some(), "409 sold out"));
+    assert!(marked.failures.is_empty() && partly.failures.is_empty());
+    assert_eq!(wholly.failures[0].reply, Reply::Refused);
+    assert!([marked, partly, wholly].iter().all(|it| it.lasted_ms < 2000));
+}
+
+#[test]
+fn audit_waits_for_the_requests_of_the_load() {
+    let mut run = Simulation::new("kv", &|_, _, _| None);
+    run.tick();
+    let Simulation {
+        auditor, load, now, ..
+    } = &mut run;
+    assert_eq!(auditor.turn(0, *now, &mut **load), Turn::Load);
+    auditor.begin(Occasion::BetweenFaults, *now);
+    assert!(matches!(auditor.turn(1, *now, &mut **load), Turn::Wait(_)));
+    assert!(matches!(auditor.turn(0, *now, &mut **load), Turn::Probe(0, _)));
+}
