@@ -258,6 +258,7 @@ impl Reader {
             | Note::TwoLeaders(_)
             | Note::Incomplete { .. }
             | Note::Delayed { .. }
+            | Note::Audit(_)
             | Note::Unrecovered { .. }
             | Note::Absent { .. }
             | Note::Unresponsive { .. } => {}

@@ -21,8 +21,9 @@ use super::observer::Observer;
 use super::progress::Tally;
 use super::scheduling;
 use super::signals::Signals;
+use super::steering::Steering;
 use super::timer::AlarmClock;
-use crate::analysis::{Reply, is_mutation};
+use crate::analysis::is_mutation;
 use crate::client::{Client, Router};
 use crate::generator::{Context, Generator, Invocation, Next};
 use crate::record::recorder::Recorder;
@@ -71,6 +72,8 @@ pub(super) struct Workers {
     pub(super) router: Option<Arc<Router>>,
     /// Paces the search for the leader.
     pub(super) backoff: Arc<Backoff>,
+    /// Replaces the load with probes during an audit. `None` if this phase has no audits.
+    pub(super) steering: Option<Steering>,
     /// The first process id that no worker used yet, for the next phase.
     pub(super) first_process: u64,
     /// Reports termination signals.
@@ -180,6 +183,7 @@ impl Workers {
         let (mut turn, mut leader) = (worker, worker);
         let mut seen = self.recorder.now();
         let mut process = self.first_process + worker as u64;
+        let mut previous = None;
         let interrupted = self.signals.first();
         tokio::pin!(interrupted);
         loop {
@@ -194,7 +198,9 @@ impl Workers {
                 worker,
                 node,
             };
-            let next = generator.lock().next(context);
+            let probe = self.steering.as_ref().and_then(|it| it.turn(context));
+            let is_probe = probe.is_some();
+            let (next, node) = probe.unwrap_or_else(|| (generator.lock().next(context), node));
             let (at, intended, invocation) = match next {
                 Next::Invoke {
                     at,
@@ -216,7 +222,7 @@ impl Workers {
                 break;
             }
             let is_write = is_mutation(invocation.f, &invocation.value);
-            let routed = match self.route_in_storm(is_write, is_sharded) {
+            let routed = match self.route_in_storm(is_write, is_sharded || is_probe) {
                 // A read that is due at once may be one that the run has added, and whose outcome it awaits.
                 Some(None) if is_write || at > context.now => {
                     tokio::task::yield_now().await;
@@ -227,7 +233,15 @@ impl Workers {
             let node = routed.unwrap_or(node);
             let (name, _) = &self.nodes[node];
             scheduling::invokes();
-            turn += step;
+            turn += if is_probe { 0 } else { step };
+            // A probe must not carry a session to another node, or move a consumer's position in a log.
+            let session = (node, is_probe && invocation.f == "poll");
+            if let Some((was_probe, last)) = previous.replace((is_probe, session))
+                && (is_probe || was_probe)
+                && (last != session || session.1)
+            {
+                process += stride;
+            }
             let invoked = self
                 .recorder
                 .invoke(ProcessId(process), name, &invocation, intended);
@@ -239,7 +253,10 @@ impl Workers {
             }
             let is_unseen = is_sharded && worker < self.nodes.len() && invoked.0 > seen.0 + UNSEEN_NS;
             // The router would take the many leaders of a storm for shards.
-            let router = self.router.as_deref().filter(|_| !is_unseen && routed.is_none());
+            let router = self
+                .router
+                .as_deref()
+                .filter(|_| !is_unseen && !is_probe && routed.is_none());
             let (outcome, answered) = tokio::select! {
                 biased;
                 said = self.recorder.responses.keep((process, invoked), self.perform(router, node, &invocation)) => said,
@@ -254,11 +271,6 @@ impl Workers {
             let completed = self
                 .recorder
                 .complete(ProcessId(process), name, &invocation, &outcome);
-            if let Outcome::Fail { error } = &outcome
-                && Reply::may_be_unsent(invocation.f, &invocation.value, error)
-            {
-                self.observer.discard(worker);
-            }
             self.observer
                 .completed(worker, answered, &outcome, invoked, completed);
             if answered == node {
@@ -271,9 +283,15 @@ impl Workers {
             );
             let context = Context {
                 now: completed,
-                ..context
+                node,
+                worker,
             };
-            generator.lock().update(context, &invocation, &outcome);
+            if !is_probe {
+                generator.lock().update(context, &invocation, &outcome);
+            }
+            if let Some(steering) = &self.steering {
+                steering.completed(context, answered, &invocation, &outcome);
+            }
             if let (Some(node), Some(traffic)) = (routed, &mut *self.observer.storm.lock()) {
                 traffic.completed(
                     node,
@@ -290,14 +308,14 @@ impl Workers {
             let follows_leader = follows_leader && routed.is_none();
             let is_redirected = follows_leader && is_elsewhere(error);
             let is_silent = ErrorCode::of(error).is_none() && !is_reply(error);
-            let moves = !stays && (is_redirected || follows_leader && is_silent);
+            let moves = !stays && !is_probe && (is_redirected || follows_leader && is_silent);
             leader += usize::from(moves);
             // Continue as a new process after an unknown outcome. Do so after a move too, because a session may not
             // carry over to another node.
             if moves || matches!(outcome, Outcome::Info { .. }) {
                 process += stride;
             }
-            if matches!(outcome, Outcome::Fail { .. }) {
+            if matches!(outcome, Outcome::Fail { .. }) && !is_probe {
                 let pause = if is_redirected && stays {
                     REDIRECTED_PAUSE.max(self.backoff.gap(completed))
                 } else {
@@ -306,7 +324,16 @@ impl Workers {
                 let until = Nanos(completed.0 + pause.as_nanos() as u64);
                 self.sleep_until(clock, until, &mut stop).await;
             }
-            while moves && !*stop.borrow() && !self.backoff.admits(completed, self.recorder.now()) {
+            let is_auditing = || {
+                self.steering
+                    .as_ref()
+                    .is_some_and(|it| it.auditor().is_auditing())
+            };
+            while moves
+                && !*stop.borrow()
+                && !is_auditing()
+                && !self.backoff.admits(completed, self.recorder.now())
+            {
                 let until = Nanos(self.recorder.now().0 + REFUSED_PAUSE.as_nanos() as u64);
                 self.sleep_until(clock, until, &mut stop).await;
             }
@@ -318,9 +345,9 @@ impl Workers {
     }
 
     /// The storm's choice of a node for a request, which may be none. Returns `None` if the worker chooses as usual.
-    fn route_in_storm(&self, is_write: bool, is_sharded: bool) -> Option<Option<usize>> {
+    fn route_in_storm(&self, is_write: bool, has_own_node: bool) -> Option<Option<usize>> {
         let mut storm = self.observer.storm.lock();
-        let traffic = storm.as_mut().filter(|_| self.follows_storms && !is_sharded)?;
+        let traffic = storm.as_mut().filter(|_| self.follows_storms && !has_own_node)?;
         Some(traffic.route(is_write, &self.observer.leaders()))
     }
 

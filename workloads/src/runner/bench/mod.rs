@@ -242,6 +242,7 @@ impl Bench<'_> {
             follows_storms: false,
             router: None,
             backoff: Arc::default(),
+            steering: None,
             first_process: 0,
             signals: self.signals.clone(),
         };
