@@ -93,9 +93,10 @@ pub(super) fn missed_writes<'a>(
 ) -> Vec<MissedWrite<'a>> {
     // A transaction counts once, with the worst fate of its writes.
     let mut by_id: BTreeMap<OpId, MissedWrite<'a>> = BTreeMap::new();
+    let load_end = super::liveness::final_reads_start(history, conduct);
     for key in keys(history) {
         for place in key.missed() {
-            let missed = trace(&key, place, timeline, conduct);
+            let missed = trace(&key, place, timeline, conduct, load_end);
             let id = missed.write.id();
             if by_id.get(&id).is_none_or(|known| missed.fate < known.fate) {
                 by_id.insert(id, missed);
@@ -152,8 +153,14 @@ pub(super) fn proved_divergence<'a>(
     if is_proved { all } else { Vec::new() }
 }
 
-fn trace<'a>(key: &Key<'a>, place: usize, timeline: &Timeline<'_>, conduct: &Conduct) -> MissedWrite<'a> {
-    let (write, load_end) = (key.writes[place].operation, Nanos(conduct.load_end_ns));
+fn trace<'a>(
+    key: &Key<'a>,
+    place: usize,
+    timeline: &Timeline<'_>,
+    conduct: &Conduct,
+    load_end: Nanos,
+) -> MissedWrite<'a> {
+    let write = key.writes[place].operation;
     let start = |read: &Read<'_>| read.operation.invoked_at();
     let is_connected = |read: &&Read<'_>| start(read) >= load_end || !timeline.is_isolated(read.operation);
     let all_misses: Vec<&Read<'a>> = key.reads.iter().filter(|read| key.misses(read, place)).collect();

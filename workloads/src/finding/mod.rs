@@ -140,7 +140,7 @@ impl Finding {
         // name. A known bug may have been written without the suffix, so also match the part before the `/`.
         let stem = own.frame.as_deref().and_then(|it| Some(it.split_once('/')?.0));
         let frames = [None, own.frame.as_deref(), stem, self.former_frame.as_deref()];
-        let has_frame = frames.contains(&bug.frame.as_deref());
+        let has_frame = frames.contains(&bug.frame.as_deref()) || own.is_stall_within(bug);
         let has_what = bug
             .what
             .split('|')

@@ -249,6 +249,14 @@ impl Brief {
             // up.
             let on_key = conduct.violated.as_ref().map(Violated::on_key);
             self.headline = capital(&shortened(&finding.kind, 40)) + &on_key.unwrap_or_default();
+            // A stall that release 0.4.0 stored has its headline at the start of its sentence.
+            if let Some((headline, _)) = finding
+                .sentence
+                .split_once("; ")
+                .filter(|_| finding.kind == "no-recovery")
+            {
+                self.headline = capital(headline);
+            }
             self.add(EXPLANATION, [finding.sentence.clone()]);
             let moments = Vec::from_iter(conduct.violated.map(|it| it.at()));
             return self.context(input, details, &moments, &BTreeSet::new());

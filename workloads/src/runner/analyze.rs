@@ -289,6 +289,7 @@ impl Checking<'_> {
         details.follow_up.notes.splice(..0, notes);
         if findings.is_empty() {
             (details.follow_up.notes).extend(node_logs::exception_note(dir, history));
+            (details.follow_up.notes).extend(sessions::pinned_note(history));
         }
         if let Some(simulation) = simulation {
             (details.follow_up.notes).push(simulation.note(!findings.is_empty()));

@@ -8,7 +8,7 @@ use super::{GREATEST_RATE, Run};
 use crate::analysis::consistency::Consistency;
 use crate::analysis::{
     DEPENDENCIES, FEWEST_OPERATIONS, FINAL, LOAD, Minimum, OPERATORS, OWN_NODES, Plan, consistency,
-    revision_order,
+    revision_order, sessions,
 };
 use crate::config::storm;
 use crate::record::notation;
@@ -62,6 +62,9 @@ impl Run<'_> {
         }
         if config.workload == AnyWorkload::Exercise {
             (header.other).insert(notation::READS.to_owned(), vec![crate::exercise::DUMP].into());
+        }
+        if sessions::are_pinned(&config.system, config.consistency.as_deref()) {
+            header.other.insert(sessions::PINNED.to_owned(), true.into());
         }
         if config.system.retention {
             (header.other).insert(checker::internal::RETENTION.to_owned(), true.into());

@@ -16,8 +16,8 @@ use super::signals::Signals;
 use super::steering::{Steered, Steering};
 use super::workers::{Workers, client_threads};
 use super::{BRIEF, Run, audit, checks, driver, leader_probe};
-use crate::analysis::Note;
 use crate::analysis::consistency::Consistency;
+use crate::analysis::{Note, sessions};
 use crate::client::{Client, Router};
 use crate::config::Settings;
 use crate::record::folder::write_whole;
@@ -49,6 +49,7 @@ impl Run<'_> {
             threads: client_threads(None),
             follows_leader: self.config.system.sends_on(),
             moves_sessions: Consistency::has_sessions(self.config.consistency.as_deref()),
+            pins_sessions: sessions::are_pinned(&self.config.system, self.config.consistency.as_deref()),
             follows_storms: self.config.workload.model() == "kv"
                 && Consistency::named(self.config.consistency.as_deref())
                     .is_ok_and(|it| it == Consistency::Linearizable),

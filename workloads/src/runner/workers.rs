@@ -66,6 +66,8 @@ pub(super) struct Workers {
     pub(super) follows_leader: bool,
     /// Whether every second worker switches nodes after each operation, which is needed to test session guarantees.
     pub(super) moves_sessions: bool,
+    /// Whether each process of a client program is a session of its own. This overrides `moves_sessions`.
+    pub(super) pins_sessions: bool,
     /// Whether a storm may send any request to any node. It may not if the workload or its check depends on sessions.
     pub(super) follows_storms: bool,
     /// Follows keys to their nodes, if the system has redirects.
@@ -172,7 +174,7 @@ impl Workers {
     ) -> u64 {
         let stride = self.concurrency as u64;
         // One worker stays at each node, but at least half of the workers follow the leader.
-        let roams = self.moves_sessions && worker % 2 == 1;
+        let roams = self.moves_sessions && !self.pins_sessions && worker % 2 == 1;
         let stays = roams || worker < self.nodes.len().min(self.concurrency / 2);
         // With fewer workers than nodes, workers rotate so that every node gets requests.
         let step = if roams {
@@ -184,6 +186,7 @@ impl Workers {
         let mut seen = self.recorder.now();
         let mut process = self.first_process + worker as u64;
         let mut previous = None;
+        let mut pinned = vec![None; self.nodes.len()];
         let interrupted = self.signals.first();
         tokio::pin!(interrupted);
         loop {
@@ -242,9 +245,12 @@ impl Workers {
             {
                 process += stride;
             }
-            let invoked = self
-                .recorder
-                .invoke(ProcessId(process), name, &invocation, intended);
+            if self.pins_sessions && pinned[node].is_none() {
+                pinned[node] = Some(process);
+                process += stride;
+            }
+            let id = ProcessId(pinned[node].unwrap_or(process));
+            let invoked = self.recorder.invoke(id, name, &invocation, intended);
             match self.client.is_own_write(invocation.f) {
                 None => self.observer.invoked(worker, node, &invocation, invoked),
                 writes => self
@@ -259,18 +265,16 @@ impl Workers {
                 .filter(|_| !is_unseen && !is_probe && routed.is_none());
             let (outcome, answered) = tokio::select! {
                 biased;
-                said = self.recorder.responses.keep((process, invoked), self.perform(router, node, &invocation)) => said,
+                said = self.recorder.responses.keep((id.0, invoked), self.perform(router, node, &invocation)) => said,
                 signal = &mut interrupted => {
                     let error = format!("interrupted by {signal} before a response");
                     let outcome = Outcome::Info { error };
-                    self.recorder.complete(ProcessId(process), name, &invocation, &outcome);
+                    self.recorder.complete(id, name, &invocation, &outcome);
                     break;
                 }
             };
             let (name, _) = &self.nodes[answered];
-            let completed = self
-                .recorder
-                .complete(ProcessId(process), name, &invocation, &outcome);
+            let completed = self.recorder.complete(id, name, &invocation, &outcome);
             self.observer
                 .completed(worker, answered, &outcome, invoked, completed);
             if answered == node {
@@ -314,6 +318,10 @@ impl Workers {
             // carry over to another node.
             if moves || matches!(outcome, Outcome::Info { .. }) {
                 process += stride;
+            }
+            // A client program that does not respond is restarted, and loses its session.
+            if is_silent || matches!(outcome, Outcome::Info { .. }) {
+                pinned[node] = None;
             }
             if matches!(outcome, Outcome::Fail { .. }) && !is_probe {
                 let pause = if is_redirected && stays {

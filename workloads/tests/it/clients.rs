@@ -72,6 +72,30 @@ fn for_each<T: Sync>(cases: &[T], test: impl Fn(&T) + Sync) {
     }
 }
 
+#[test]
+fn processes_of_a_client_share_a_session_only_if_the_file_allows_it() {
+    // Each process has a store of its own, so it sees exactly the writes of its own session.
+    for (moves, concurrency, code) in [(false, 3, 0), (false, 2, 0), (true, 3, 1)] {
+        let dir = folder();
+        let client = format!(
+            r#"command = ["python3", "{{mocks}}/private_client.py"]
+               operations = ["get", "set"]
+               move_sessions = {moves}"#
+        );
+        let flags = format!(
+            "run --nodes 3 --concurrency {concurrency} --nemesis none --seed 1 --workload register --keys 1 --ops 90 \
+             --rate 100 --time-limit 120s --consistency read-your-writes --system"
+        );
+        let output = workloads(dir.path())
+            .args(flags.split(' '))
+            .arg(system(dir.path(), 60, &client))
+            .output();
+        let (exit, out, errors) = said(&output.expect("starts"));
+        assert_eq!(exit, Some(code), "{out}{errors}");
+        assert_eq!(out.contains("Sessions were not moved"), !moves, "{out}");
+    }
+}
+
 fn latest(dir: &Path, name: &str) -> String {
     fs::read_to_string(dir.join("store/latest").join(name)).expect(name)
 }

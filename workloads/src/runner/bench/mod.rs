@@ -239,6 +239,7 @@ impl Bench<'_> {
             threads: client_threads(self.args.client_threads),
             follows_leader: false,
             moves_sessions: false,
+            pins_sessions: false,
             follows_storms: false,
             router: None,
             backoff: Arc::default(),
