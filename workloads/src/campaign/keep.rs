@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use super::Results;
 use crate::record::folder::{folders, is_run, links_named};
 use crate::record::results::Validity;
+use crate::record::traffic;
 
 /// The number of valid runs whose small files are kept. The oldest are deleted first.
 const VALID_RUNS: usize = 50;
@@ -31,6 +32,13 @@ pub(super) fn lighten(run: &Path) {
 pub(super) fn drop_data(run: &Path) {
     for node in folders(run) {
         let _ = fs::remove_dir_all(node.join("data"));
+    }
+}
+
+/// Removes a run's capture and its diagram.
+pub(super) fn drop_traffic(run: &Path) {
+    for name in [traffic::FILE, traffic::DIAGRAM] {
+        let _ = fs::remove_file(run.join(name));
     }
 }
 

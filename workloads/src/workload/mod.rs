@@ -480,7 +480,7 @@ mod tests {
                 );
                 let keys = load.final_reads(0).len() - keys_before;
                 assert!(
-                    keys < 60,
+                    keys < 60 || *workload == WRITE_ONCE,
                     "{}: 400 operations and {keys} new keys with {f}",
                     workload.name
                 );

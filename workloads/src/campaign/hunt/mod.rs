@@ -435,6 +435,9 @@ impl<'a> Session<'a> {
         let Some(folder) = entry.folder(self.out).filter(|_| !entry.is_finding()) else {
             return;
         };
+        if entry.has_passed() && self.hunt.space.config.capture.is_none() {
+            keep::drop_traffic(&folder);
+        }
         match entry.trial.verdict {
             Verdict::Illegal => {}
             Verdict::Unknown(_) | Verdict::Broken(_) => keep::drop_data(&folder),
@@ -647,6 +650,7 @@ impl Session<'_> {
             .filter(|it| summary.bugs.is_surplus(it, WHOLE_RUNS))
         {
             keep::lighten(&folder);
+            keep::drop_traffic(&folder);
             nemesis::say!(
                 "{:11}only its report is kept, since {WHOLE_RUNS} runs of this bug are kept whole",
                 ""

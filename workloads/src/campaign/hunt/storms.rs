@@ -11,8 +11,8 @@ use crate::config::storm::{ROUNDS, mix};
 
 /// The length of a hunt's first storm, which other runs may have to wait for.
 const FIRST: Duration = Duration::from_secs(12);
-/// The shortest and the longest of the others.
-const LATER: (Duration, Duration) = (Duration::from_secs(18), Duration::from_secs(45));
+/// The shortest and the longest of the others. A system that is slow to elect or to start gets longer ones.
+const LATER: (Duration, Duration) = (Duration::from_secs(18), Duration::from_secs(60));
 
 /// The first storm kills nodes, so that even a short hunt does. Later ones draw their parts.
 pub(super) fn storm(plan: &mut Timeline<'_>) -> Option<()> {
@@ -33,7 +33,9 @@ fn start(plan: &mut Timeline<'_>, mut with: Vec<StormPart>) -> Option<()> {
     with.contains(&Partition).then_some(())?;
     let lasting = match plan.pace.failover {
         _ if plan.past.is_empty() => FIRST,
-        Failover::After(took) if plan.round > 1 => (took * ROUNDS).clamp(LATER.0, LATER.1),
+        Failover::After(took) if plan.round > 1 => (took * ROUNDS)
+            .max(plan.pace.overhead * 3)
+            .clamp(LATER.0, LATER.1),
         _ => LATER.0,
     };
     plan.start(FaultKind::Storm { with }.into(), lasting);

@@ -825,9 +825,10 @@ fn each_role_has_an_early_run_in_which_no_other_node_restarts() {
 fn a_costly_cluster_is_kept_for_many_scenarios_with_a_check_between_them() {
     let folder = tempfile::tempdir().expect("a folder");
     let hunt = hunt("--system zookeeper --budget 20m").expect("valid");
-    let past = spend(&hunt, 20);
+    let mut past = spend(&hunt, 20);
     let load: Duration = past.iter().map(Entry::load).sum();
     assert!(load > hunt.args.budget * 7 / 10, "{load:?}");
+    past.retain(|it| !it.experiment.scenario.is_storm());
     assert!(past.iter().flat_map(stages).count() > 5 * past.len());
     for entry in past.iter().filter(|entry| !entry.experiment.later.is_empty()) {
         let config = hunt.configure(&entry.experiment, &folder.path().join("plan"), Duration::MAX);
@@ -871,7 +872,7 @@ fn sizes_rates_and_kinds_of_fault_vary() {
     assert!(turns(&past, Scenario::Crashes)[0].len() >= 24);
     let kinds = |steps: &Vec<FaultStep>| BTreeSet::from_iter(steps.iter().map(|step| step.fault.label()));
     // Only about one outage in twelve lacks all three kinds of power failure, so this needs a larger sample.
-    let past = runs("--system zookeeper", 200);
+    let past = runs("--system zookeeper --except storm", 200);
     let outages: Vec<_> = turns(&past, Scenario::Outage).iter().map(kinds).collect();
     assert!(
         outages

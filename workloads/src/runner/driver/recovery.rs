@@ -16,7 +16,7 @@ use crate::runner::audit::{Occasion, Progress};
 
 /// How long the first fault may be delayed to measure the widths. The delay is also capped at a sixth of the load's
 /// time limit.
-const CALM_START: Duration = Duration::from_secs(3);
+pub(super) const CALM_START: Duration = Duration::from_secs(3);
 /// If a plan restarts a node within this time after all nodes became ready, the plan is assumed to mean to interrupt
 /// the node while it catches up. Such a restart is therefore not delayed.
 const CATCH_UP: Duration = Duration::from_millis(500);
@@ -53,7 +53,7 @@ impl Driver<'_> {
     }
 
     /// Measures, until `end` at most, how many nodes serve each function. Does so once, when the system has served.
-    async fn measure_widths(&mut self, end: Duration) {
+    pub(super) async fn measure_widths(&mut self, end: Duration) {
         if self.run.observer.acknowledged() == 0 || !std::mem::take(&mut self.needs_baseline) {
             return;
         }
@@ -101,6 +101,7 @@ impl Driver<'_> {
                     | FaultKind::Downgrade { .. }
                     | FaultKind::Damage { .. }
                     | FaultKind::HoldFsync { .. }
+                    | FaultKind::Storm { .. }
             );
             stops || killed(&turn.fault).is_some()
         })

@@ -9,6 +9,7 @@ use nemesis::{FaultId, FaultKind, Span, Target};
 use parking_lot::Mutex;
 
 use super::Driver;
+use super::recovery::CALM_START;
 use crate::analysis::{Isolation, Note};
 use crate::config::schedule::Turn;
 use crate::config::storm::ROUNDS;
@@ -61,7 +62,10 @@ impl Storm {
 impl Driver<'_> {
     /// Runs the storm of `turn` to its end. No other fault starts or ends meanwhile.
     pub(super) async fn storm(&mut self, turn: &Turn, parts: &[StormPart]) {
-        self.await_writes(Duration::ZERO).await;
+        if self.executed.is_empty() && self.await_writes(Duration::ZERO).await {
+            self.measure_widths(self.now() + CALM_START.min(turn.lasting / 6))
+                .await;
+        }
         let (config, began, cluster) = (self.run.config, self.now(), &self.pacing.cluster);
         let mut storm = Storm {
             rounds: Rounds::new(parts, &cluster.nodes, config.seed ^ self.number.rotate_left(32)),
@@ -217,6 +221,10 @@ impl Driver<'_> {
     /// Waits for the progress that a round asks for, or until a node is caught while it saves.
     async fn await_progress(&self, storm: &mut Storm, round: &Round) {
         let (observer, since) = (&self.run.observer, storm.since);
+        let is_split = round
+            .faults
+            .iter()
+            .any(|it| matches!(it, FaultKind::Partition { .. }));
         let earlier_claims = observer.claims();
         let is_new_leader = |node: &usize| {
             round.majority.contains(node) && observer.claim(*node) != earlier_claims.get(node).copied()
@@ -225,7 +233,7 @@ impl Driver<'_> {
             observer
                 .writers(since)
                 .iter()
-                .any(|node| round.majority.contains(node))
+                .any(|node| !is_split || round.majority.contains(node))
         };
         let has_clients = round
             .majority

@@ -21,7 +21,8 @@ pub(in crate::runner) struct Traffic {
     open: Vec<[usize; 2]>,
     /// The nodes that served their last write. Where followers redirect, these are leaders even without `[leader]`.
     serving: Nodes,
-    turn: usize,
+    /// The number of reads and of writes so far.
+    turns: [usize; 2],
 }
 
 impl Traffic {
@@ -39,8 +40,9 @@ impl Traffic {
         if is_write && self.only_reads.is_some() {
             return None;
         }
-        self.turn += 1;
         let (count, kind) = (self.open.len(), usize::from(is_write));
+        self.turns[kind] += 1;
+        let turn = self.turns[kind];
         let leads =
             |node: &usize| leaders.contains(node) || self.has_redirects && self.serving.contains(node);
         // Reads have a share of their own, because a deposed leader may serve them while its writes hang.
@@ -51,11 +53,11 @@ impl Traffic {
         let any = Vec::from_iter((0..count).filter(has_room));
         let leading = Vec::from_iter(any.iter().copied().filter(leads));
         let every = if self.has_redirects { SCOUT_EVERY } else { 2 };
-        let (nodes, turn) = match self.turn.is_multiple_of(every) {
+        let (nodes, turn) = match turn.is_multiple_of(every) {
             // While the leaders are full, more redirects would show nothing.
-            _ if leading.is_empty() && (leaders.is_empty() || !self.has_redirects) => (any, self.turn),
-            true => (any, self.turn / every),
-            false => (leading, self.turn - self.turn / every),
+            _ if leading.is_empty() && (leaders.is_empty() || !self.has_redirects) => (any, turn),
+            true => (any, turn / every),
+            false => (leading, turn - turn / every),
         };
         let node = nodes[turn.checked_rem(nodes.len())?];
         self.open[node][kind] += 1;
