@@ -220,8 +220,12 @@ impl<'a> Script<'a> {
                 self.require(f, self.value(0))?;
             }
             (_, "dequeue") => {
-                self.send("enqueue", self.value(0))?;
-                self.require(f, Value::Nil)?;
+                let is_filled = result_of(self.send("enqueue", self.value(0))?).is_some();
+                // Even a node that cannot write may find a queue empty.
+                if self.require(f, Value::Nil)?.is_nil() && !is_filled {
+                    self.require("enqueue", self.value(1))?;
+                    self.require(f, Value::Nil)?;
+                }
             }
             (_, "acquire" | "release") => self.lock()?,
             (_, "transfer") => self.transfer()?,

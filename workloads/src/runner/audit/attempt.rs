@@ -2,7 +2,8 @@
 
 use checker::history::Nanos;
 
-use super::requirement::{Origin, Requirement};
+use super::requirement::{AtNode, Origin, Requirement, Setback, TRIES};
+use super::traffic::{Traffic, error_of};
 use super::{Options, reply_to};
 use crate::analysis::Reply;
 use crate::generator::Invocation;
@@ -10,6 +11,8 @@ use crate::system::Outcome;
 use crate::workload::probe::{Script, Seen, Step};
 use crate::workload::{Load, Retry};
 
+/// The shortest and the longest pause before a request is tried again at a node, in nanoseconds.
+const BACKOFF_NS: (u64, u64) = (20_000_000, 2_000_000_000);
 /// How many operations of a user's own workload one attempt may try, while they mismatch or are refused.
 const DRAWS: usize = 12;
 
@@ -26,7 +29,7 @@ pub(super) struct Attempt {
     request: Invocation,
     is_suspect: bool,
     uses_keys_once: bool,
-    number: i64,
+    pub(super) number: i64,
     seen: Seen,
 }
 
@@ -78,6 +81,64 @@ impl Attempt {
             outcomes: self.outcomes.iter(),
         };
         Some(script.next_step())
+    }
+
+    /// Records its `end` in its requirement.
+    pub(super) fn conclude(
+        &self,
+        it: &mut Requirement,
+        end: Option<Step>,
+        now: Nanos,
+        options: &Options,
+        traffic: &Traffic,
+    ) {
+        (it.may_resend, it.is_waived) = (self.may_resend, end.is_none());
+        let at = &mut it.nodes[self.node];
+        let backoff = if it.origin == Origin::Baseline {
+            BACKOFF_NS.0
+        } else {
+            (BACKOFF_NS.0 << (at.tries / 2).min(16)).min(BACKOFF_NS.1)
+        };
+        (at.tries, at.tried, at.due) = (at.tries + 1, self.began, Nanos(now.0 + backoff));
+        match (end, self.outcomes.last()) {
+            (Some(Step::Failed), Some(outcome)) => {
+                let error = error_of(outcome);
+                let reply = match reply_to(self.step.f, outcome, options.workload.is_none()) {
+                    Reply::Served => Reply::Empty,
+                    reply => reply,
+                };
+                let is_usual = traffic.is_usual(error);
+                at.responds |= reply == Reply::Redirected || reply == Reply::Refused && is_usual;
+                // A flaky store's usual error must not replace the one that shows what is stuck.
+                if !is_usual
+                    || at
+                        .setback
+                        .as_ref()
+                        .is_none_or(|it| it.is_usual || at.tries <= TRIES)
+                {
+                    at.setback = Some(Setback {
+                        step: self.step.clone(),
+                        reply,
+                        error: error.to_owned(),
+                        is_usual,
+                    });
+                }
+            }
+            (Some(_), _) => (at.is_served, at.responds) = (true, true),
+            (None, _) => {}
+        }
+        let is_by_design = |at: &AtNode| {
+            at.setback
+                .as_ref()
+                .is_some_and(|it| traffic.is_by_design(&it.error))
+        };
+        if it.origin != Origin::OldKey
+            && !it.is_served()
+            && it.fails(|at| at.tries >= TRIES)
+            && it.nodes.iter().any(is_by_design)
+        {
+            it.is_waived = true;
+        }
     }
 
     /// Only a user's generator knows valid requests, so this takes its next ones. A mismatch is an answer, but a store

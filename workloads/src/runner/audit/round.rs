@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use checker::history::Nanos;
 
+use super::Options;
 use super::attempt::Attempt;
-use super::requirement::{AtNode, Origin, Requirement, Setback, TRIES};
-use super::traffic::{Function, SAMPLES, Traffic, error_of};
-use super::{Options, reply_to};
+use super::requirement::{AtNode, Origin, Requirement, TRIES};
+use super::traffic::{Function, SAMPLES, Traffic};
 use crate::analysis::{Audit, FEWEST_FAILURES, Failure, Reply};
 use crate::generator::Invocation;
 use crate::system::is_reply;
 use crate::workload::probe::{NUMBERS, Step};
 
-/// The shortest and the longest pause before a request is tried again at a node, in nanoseconds.
-const BACKOFF_NS: (u64, u64) = (20_000_000, 2_000_000_000);
+/// The most new keys on which a failing function is tried.
+const NEW_KEYS: usize = 6;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::runner) enum Occasion {
@@ -207,54 +207,18 @@ impl Round {
         if it.is_settled() {
             return;
         }
-        (it.may_resend, it.is_waived) = (attempt.may_resend, end.is_none());
-        let at = &mut it.nodes[attempt.node];
-        let backoff = if it.origin == Origin::Baseline {
-            BACKOFF_NS.0
-        } else {
-            (BACKOFF_NS.0 << (at.tries / 2).min(16)).min(BACKOFF_NS.1)
-        };
-        (at.tries, at.tried, at.due) = (at.tries + 1, attempt.began, Nanos(now.0 + backoff));
-        match (end, attempt.outcomes.last()) {
-            (Some(Step::Failed), Some(outcome)) => {
-                let error = error_of(outcome);
-                let reply = match reply_to(attempt.step.f, outcome, options.workload.is_none()) {
-                    Reply::Served => Reply::Empty,
-                    reply => reply,
-                };
-                let is_usual = traffic.is_usual(error);
-                at.responds |= reply == Reply::Redirected || reply == Reply::Refused && is_usual;
-                // A flaky store's usual error must not replace the one that shows what is stuck.
-                if !is_usual
-                    || at
-                        .setback
-                        .as_ref()
-                        .is_none_or(|it| it.is_usual || at.tries <= TRIES)
-                {
-                    at.setback = Some(Setback {
-                        step: attempt.step.clone(),
-                        reply,
-                        error: error.to_owned(),
-                        is_usual,
-                    });
-                }
-            }
-            (Some(_), _) => (at.is_served, at.responds) = (true, true),
-            (None, _) => {}
-        }
-        let is_by_design = |at: &AtNode| {
-            at.setback
-                .as_ref()
-                .is_some_and(|it| traffic.is_by_design(&it.error))
-        };
-        if it.origin != Origin::OldKey
-            && !it.is_served()
-            && it.fails(|at| at.tries >= TRIES)
-            && it.nodes.iter().any(is_by_design)
-        {
-            it.is_waived = true;
-        }
+        attempt.conclude(it, end, now, options, traffic);
         if !it.is_settled() {
+            // Further keys show whether the whole function is stuck, or only some of its keys.
+            let is_failing = it.origin == Origin::NewKey && it.nodes[attempt.node].tries == 2 * TRIES;
+            let other = options
+                .workload
+                .filter(|_| is_failing)
+                .map(|workload| workload.on_new_keys(&it.request, attempt.number));
+            let alike = (it.function, Origin::NewKey);
+            if all.iter().filter(|it| (it.function, it.origin) == alike).count() < NEW_KEYS {
+                all.extend(other.map(|it| requirement(options, traffic, it, Origin::NewKey)));
+            }
             return;
         }
         let had_retries = it.nodes.iter().any(|at| at.tries > 1);
