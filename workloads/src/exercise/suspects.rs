@@ -1,4 +1,4 @@
-//! Collects the requests that get a new error after a fault, so that they can be repeated with their own keys and values.
+//! Collects the requests that get a new error after a fault, to repeat them with their own keys and values.
 //!
 //! A [witness](super::witness) shows only that some request of that name works, on new keys.
 

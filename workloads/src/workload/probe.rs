@@ -170,7 +170,7 @@ pub(crate) struct Script<'a> {
     pub(crate) number: i64,
     pub(crate) seen: Seen,
     pub(crate) is_new_key: bool,
-    /// Whether a write to a new key must be seen by a read. Set if the model allows stale reads, and so would not notice.
+    /// Whether a read must see a write to a new key. Set if the model allows stale reads, and so would not notice.
     pub(crate) awaits_visibility: bool,
     /// The outcomes of the steps so far.
     pub(crate) outcomes: std::slice::Iter<'a, Outcome>,
@@ -378,9 +378,9 @@ impl<'a> Script<'a> {
 
 /// Whether a healthy store may give this error however often the request is repeated.
 fn is_final_answer(f: &str, error: &str) -> bool {
+    let is_too_large = matches!(reply_status(error), Some((413 | 414 | 422 | 431, _)));
     is_unconfirmed_ack(f, error)
         || error == scan::EMPTY_PAGE
         || ErrorCode::of(error) == Some(ErrorCode::Compacted)
-        // The value has grown too large.
-        || !matches!(f, "get" | "set" | "cas" | "delete") && matches!(reply_status(error), Some((413 | 414 | 422 | 431, _)))
+        || is_too_large && !matches!(f, "get" | "set" | "cas" | "delete")
 }

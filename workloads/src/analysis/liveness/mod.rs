@@ -169,7 +169,8 @@ pub(crate) fn refused_keys_note(history: &History, conduct: &Conduct) -> Option<
         .into_iter()
         .find(|(_, (count, _))| *count >= FEWEST_FAILURES)?;
     Some(format!(
-        "Not checked: whether the store is right to keep refusing {f} of {}: {error}. If it is, give that response the outcome `mismatch`",
+        "Not checked: whether the store is right to keep refusing {f} of {}: {error}. If it is, give that \
+         response the outcome `mismatch`",
         key?
     ))
 }

@@ -1,6 +1,6 @@
 //! Turns a request that failed an audit into a finding or a doubt, and dates its outage.
 
-use checker::history::{History, Nanos, Operation, Outcome};
+use checker::history::{History, Nanos, Operation, Outcome, Value};
 
 use super::{FEWEST_FAILURES, audits, first_fault, starved_ms};
 use crate::analysis::audit::{Audit, Failure, Reply, error_kind};
@@ -78,7 +78,7 @@ impl<'a> Outage<'a> {
             Extent::Everything => true,
             Extent::Function => is_alike(it),
             Extent::Keys => {
-                is_alike(it) && it.key().as_ref().and_then(|it| it.as_str()) == failure.key.as_deref()
+                is_alike(it) && it.key().as_ref().and_then(Value::as_str) == failure.key.as_deref()
             }
         });
         let worked = all
@@ -145,7 +145,8 @@ impl<'a> Outage<'a> {
         );
         let advice = match reply {
             Reply::Refused => {
-                "If the store may refuse it for good, as when a product is sold out, give that response the outcome `mismatch`"
+                "If the store may refuse it for good, as when a product is sold out, give that response the \
+                 outcome `mismatch`"
             }
             Reply::Empty => "Check whether the node has stopped delivering new data",
             _ if matches!(status, Some(429 | 507)) || error.to_lowercase().contains("quota") => {

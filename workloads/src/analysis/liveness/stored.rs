@@ -23,7 +23,7 @@ pub(crate) fn keep_stored_recovery(
     let mut versions = header
         .other
         .get("versions")
-        .and_then(|it| it.as_array())
+        .and_then(serde_json::Value::as_array)
         .into_iter()
         .flatten();
     if !versions.any(|it| it[0] == "ordeal" && it[1] == "0.4.0")

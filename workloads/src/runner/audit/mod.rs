@@ -198,7 +198,7 @@ impl Auditor {
     /// Describes a request that the audit is retrying.
     pub(super) fn obstacle(&self) -> Option<String> {
         let mut requirements = self.round.as_ref()?.requirements.iter().flatten();
-        let (node, setback) = requirements.find_map(|it| it.worst_setback())?;
+        let (node, setback) = requirements.find_map(requirement::Requirement::worst_setback)?;
         Some(format!(
             "{} still fails at {}",
             setback.step.f, self.options.nodes[node]

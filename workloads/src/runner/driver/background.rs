@@ -91,6 +91,7 @@ impl Driver<'_> {
         let (began, mut is_quiet) = (self.now(), false);
         while !self.stopped() && (!(background.is_slow || is_unseen) || self.is_restart_next()) {
             let waited = self.observe() - began;
+            self.make_up_for(waited);
             if waited > QUIET_AFTER && !std::mem::replace(&mut is_quiet, true) {
                 self.say("waiting for background work to resume");
             }
@@ -114,6 +115,7 @@ impl Driver<'_> {
             self.sleep_until(self.now() + (waited / 4).clamp(PAUSES.0, PAUSES.1))
                 .await;
         }
+        self.waited += self.now() - began;
         Some(is_quiet)
     }
 

@@ -92,8 +92,8 @@ pub(super) struct Driver<'a> {
     background: Option<Background>,
     /// When all nodes were ready after the last heal.
     ready_since: Option<Duration>,
-    /// The time that audits have taken so far.
-    audited: Duration,
+    /// The time that audits and waits for background work have taken so far.
+    waited: Duration,
     /// Whether the widths of the functions are still to be measured.
     needs_baseline: bool,
     pub(super) check: checks::Request,
@@ -122,7 +122,7 @@ impl<'a> Driver<'a> {
             number: 0,
             announced: false,
             ready_since: None,
-            audited: Duration::ZERO,
+            waited: Duration::ZERO,
             needs_baseline: !config.families.is_empty() && config.ops.is_none(),
             check: checks::Request::default(),
         }

@@ -149,6 +149,14 @@ impl Driver<'_> {
         self.await_audit(false).await
     }
 
+    /// Postpones the end of the load if the waits for recovery, with the `current` one, would cost it a required fault.
+    pub(super) fn make_up_for(&mut self, current: Duration) {
+        let now = self.now();
+        self.pacing.overtime =
+            (self.pacing).overtime_after(self.waited + current, now, self.required_turns(now));
+        self.run.steering.set_delay(self.pacing.overtime);
+    }
+
     /// How many more of the schedule's faults must run for the run to be conclusive.
     fn required_turns(&self, now: Duration) -> usize {
         let mut tried = BTreeSet::from_iter(self.executed.iter().map(|step| step.fault.label()));
@@ -176,20 +184,16 @@ impl Driver<'_> {
                 break;
             }
             let now = self.observe();
-            let overtime =
-                self.pacing
-                    .overtime_after(self.audited + (now - began), now, self.required_turns(now));
-            match self.audit_progress() {
-                Progress::Running => {}
-                progress => {
-                    self.pacing.overtime = overtime;
-                    self.run.steering.set_delay(overtime);
-                    return self.end_audit(began, progress == Progress::Passed);
-                }
+            let progress = self.audit_progress();
+            if !is_last {
+                self.make_up_for(now - began);
+            }
+            if progress != Progress::Running {
+                return self.end_audit(began, progress == Progress::Passed);
             }
             if !is_last {
                 self.announce_extension(now);
-                if now > self.run.config.longest_load() + overtime {
+                if now > self.pacing.load_limit() {
                     self.run.stop.send_replace(true);
                 }
             }
@@ -210,7 +214,7 @@ impl Driver<'_> {
     /// Records the result of the audit, and returns `has_passed`.
     fn end_audit(&mut self, began: Duration, has_passed: bool) -> bool {
         let (now, limit) = (self.observe(), self.pacing.recovery_limit());
-        self.audited += now - began;
+        self.waited += now - began;
         if has_passed {
             self.pacing.audited(now - began);
             if self.pacing.recovery.since.take().is_some() {

@@ -148,7 +148,7 @@ pub(super) struct Pacing<'a> {
     progress: Vec<u64>,
     /// How long a stall is observed beyond the recovery limit and one timeout.
     pub(super) margin: Duration,
-    /// The time for which audits paused the load, as far as it is made up for.
+    /// How much later the load ends, to make up for waits for recovery.
     pub(super) overtime: Duration,
 }
 
@@ -329,7 +329,7 @@ impl<'a> Pacing<'a> {
         end.saturating_sub(self.earliest_end(now, usize::MAX))
     }
 
-    /// How much of the time for which audits have `waited` must be made up for, so that `count` more of the faults that
+    /// How much of the time that the run has `waited` must be made up for, so that `count` more of the faults that
     /// must run still fit.
     pub(super) fn overtime_after(&self, waited: Duration, now: Duration, count: usize) -> Duration {
         if !self.is_paced() || waited < QUICK || count == 0 {
