@@ -34,12 +34,19 @@ pub(super) fn check(config: &Settings) -> Result<()> {
 /// Why the run's cluster cannot observe the event that `fault` waits for, or cannot hold fsyncs for it.
 pub(crate) fn unsupported(config: &Settings, fault: &FaultSpec) -> Option<String> {
     let in_lab = config.cluster == ClusterKind::Lab && !config.placement.is_own();
-    let storm = super::storm::parts(fault);
+    let storm = match &fault.kind {
+        FaultKind::Storm { with } => Some(with),
+        _ => None,
+    };
     if storm.is_some() && config.nodes < 3 {
         return Some(format!(
             "a storm needs 3 nodes, and the cluster has {}; use --nodes",
             config.nodes
         ));
+    } else if storm.is_some() && config.system.scope.failover == Some(false) {
+        return Some(
+            "a storm needs failovers, and [scope] has `failover = false`; choose another fault".to_owned(),
+        );
     } else if storm.is_some() && fault.trigger.is_some() {
         return Some("a storm cannot wait for an event; remove `when`".to_owned());
     }

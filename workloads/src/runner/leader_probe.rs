@@ -55,7 +55,7 @@ pub(super) fn watch(prober: LeaderProber, config: &Settings, recording: &Recordi
 
 impl Poller {
     async fn poll(self: Arc<Self>, place: usize, node: NodeId) {
-        let mut last = None;
+        let (mut last, mut was_leader) = (None, false);
         loop {
             let report = self.prober.standing(place, TIMEOUT).await;
             let claim = report.as_ref().map(|report| Claim::of(&node, report));
@@ -72,14 +72,17 @@ impl Poller {
             if last.as_ref() != Some(&standing) {
                 Note::Standing(standing.clone()).record(&self.recorder, "standing");
                 last = Some(standing);
+                // A deposed leader may show its successor's term for a while before it shows its new role.
                 if let Some(Claim {
                     leads: true,
                     term: Some(term),
                 }) = claim
+                    && !was_leader
                 {
                     self.confirm(place, &node, term).await;
                 }
             }
+            was_leader = claim.map_or(was_leader, |claim| claim.leads);
             let in_storm = self
                 .observer
                 .storm

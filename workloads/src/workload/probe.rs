@@ -87,7 +87,7 @@ impl Workload {
     pub(crate) fn uses_keys_once(&self, f: &str, writes: bool) -> bool {
         match self.name {
             "lease" => true,
-            "create" | "long-fork" | "watch-delete" => writes,
+            "create" | "write-once" | "long-fork" | "watch-delete" => writes,
             "scan" => writes && f == "txn",
             _ => false,
         }
@@ -95,7 +95,7 @@ impl Workload {
 
     /// Whether a write that definitely failed may be sent again, even though its key is used only once.
     pub(crate) fn resends_failed_writes(&self) -> bool {
-        matches!(self.name, "create" | "long-fork")
+        matches!(self.name, "create" | "write-once" | "long-fork")
     }
 
     /// Whether `request` can also be probed on a key that the load does not know.

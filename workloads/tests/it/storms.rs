@@ -22,19 +22,20 @@ fn store(dir: &Path, system: &str, (old, new): (&str, &str)) -> String {
     format!("run --seed 1 --rate 100 --system {}/system.toml", dir.display())
 }
 
+/// Writes a plan of one storm, and returns the flags that run it.
+fn planned(dir: &Path, storm: &Value) -> String {
+    let plan = json!({"seed": 1, "length": "12s", "steps": [{"at": "1s", "lasting": "8s", "recovery": "0s", "fault": storm}]});
+    fs::write(dir.join("plan.json"), plan.to_string()).unwrap();
+    format!("--workload write-once --plan {}/plan.json", dir.display())
+}
+
 #[test]
 fn correct_store_passes_a_storm_and_two_leaders_are_a_note_by_default() {
     let dir = folder();
     let dir = dir.path();
     let run = store(dir, &SYSTEM.replace("exclusive_terms = true", ""), ONE_TERM);
     let storm = json!({"fault": "storm", "with": ["partition", "hold", "kill-all"]});
-    let plan = json!({"seed": 1, "length": "12s", "steps": [{"at": "1s", "lasting": "8s", "recovery": "0s", "fault": storm}]});
-    fs::write(dir.join("plan.json"), plan.to_string()).unwrap();
-    let out = expect(
-        dir,
-        &format!("{run} --workload write-once --plan {}/plan.json", dir.display()),
-        0,
-    );
+    let out = expect(dir, &format!("{run} {}", planned(dir, &storm)), 0);
     assert!(out.contains("both reported being the leader of term 7"), "{out}");
     assert!(
         out.matches("healed partition").count() >= 2 && out.contains("kill n1,n2,n3"),
@@ -84,4 +85,37 @@ fn kill_at_save_reaches_truncations_deletions_and_the_rare_rename_of_a_snapshot(
     ] {
         assert!(out.contains(step), "{step}: {out}");
     }
+}
+
+#[test]
+fn storm_is_refused_if_the_system_promises_no_failover() {
+    let dir = folder();
+    let system = SYSTEM.replace("[scope]", "[scope]\nfailover = false");
+    let run = store(dir.path(), &system, ONE_TERM);
+    let out = expect(dir.path(), &format!("{run} --nemesis storm"), 254);
+    assert!(out.contains("a storm needs failovers"), "{out}");
+}
+
+#[test]
+fn doctor_reports_exclusive_terms_that_cannot_be_read() {
+    let dir = folder();
+    store(dir.path(), &SYSTEM.replace("/term", "/epoch"), ONE_TERM);
+    let doctor = format!("doctor --system {}/system.toml", dir.path().display());
+    let out = expect(dir.path(), &doctor, 1);
+    assert!(out.contains("no node reports a term"), "{out}");
+}
+
+#[test]
+fn deposed_leader_that_reports_the_new_term_before_its_new_role_is_not_accused() {
+    let dir = folder();
+    // A node that has once reported being the leader never reports another role.
+    let stale = r#""term": self.raft.term, "role": (
+        vars(self.raft).setdefault("shown", "leader") if self.raft.role == "leader" else vars(self.raft).get("shown"))"#;
+    let run = store(dir.path(), SYSTEM, (ONE_TERM.0, stale));
+    let storm = json!({"fault": "storm", "with": ["partition"]});
+    let out = expect(dir.path(), &format!("{run} {}", planned(dir.path(), &storm)), 0);
+    assert!(
+        out.contains("healed partition") && !out.contains("both reported"),
+        "{out}"
+    );
 }

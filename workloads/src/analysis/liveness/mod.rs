@@ -160,7 +160,7 @@ pub(crate) fn refused_keys_note(history: &History, conduct: &Conduct) -> Option<
                 usual.insert(error_kind(error));
             }
             (Outcome::Fail, Some(error)) if !usual.contains(&error_kind(error)) => {
-                refused.entry(subject).or_insert((0, error)).0 += 1
+                refused.entry(subject).or_insert((0, error)).0 += 1;
             }
             _ => {}
         }

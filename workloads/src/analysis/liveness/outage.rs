@@ -1,5 +1,7 @@
 //! Turns a request that failed an audit into a finding or a doubt, and dates its outage.
 
+use std::collections::BTreeSet;
+
 use checker::history::{History, Nanos, Operation, Outcome, Value};
 
 use super::{FEWEST_FAILURES, audits, first_fault, starved_ms};
@@ -160,6 +162,9 @@ impl<'a> Outage<'a> {
             {
                 "If the value has grown too large, lower --ops-per-key"
             }
+            _ if matches!(status, Some(400 | 403 | 413 | 414 | 422)) && self.is_untried_request() => {
+                "If the store limits its keys or values, let it accept new keys of 9 characters and values of 10 digits"
+            }
             _ if !writes && self.extent == Extent::Keys && status == Some(404) => {
                 "If that means that the key is absent, add a rule with `missing = true`"
             }
@@ -175,6 +180,27 @@ impl<'a> Outage<'a> {
             }
         };
         Some(advice.to_owned())
+    }
+
+    /// Whether the function works for the load, and the error is given only to probes or to keys that never worked.
+    fn is_untried_request(&self) -> bool {
+        let (began, kind) = (self.span.0, error_kind(&self.failure.error));
+        let alike = || {
+            self.history
+                .operations()
+                .filter(|it| it.f() == self.failure.function)
+        };
+        let mut rejected = alike().filter(|it| it.error().is_some_and(|it| error_kind(it) == kind));
+        if let Some(last) = self.worked {
+            return Some(last.invoked_at()) > last_heal(self.conduct, began)
+                && rejected.all(|it| it.invoked_at() >= began);
+        }
+        let served = BTreeSet::from_iter(
+            alike()
+                .filter(|it| it.outcome() == Outcome::Ok)
+                .map(Operation::key),
+        );
+        self.extent == Extent::Keys && rejected.all(|it| !served.contains(&it.key()))
     }
 
     /// Advice about the rate, if the store may still have been working on requests that their clients had given up on.

@@ -210,6 +210,21 @@ fn verdict(history: &History) -> (Vec<Incident>, Option<Doubt>) {
 }
 
 #[test]
+fn rejection_of_only_the_probes_is_a_doubt() {
+    let error = "400 value too large";
+    let with_load = |result| {
+        let later = [
+            (5, "n2", "set", result),
+            (11, "n2", "get", None),
+            (12, "n2", "set", Some(error)),
+        ];
+        after_kill(&[failed_audit("failed", error)], &later)
+    };
+    assert_eq!(with_load(None), "doubt");
+    assert!(with_load(Some(error)).starts_with("No recovery of set"));
+}
+
+#[test]
 fn failed_audit_names_the_function_the_node_and_the_error() {
     let error = "503 read-only";
     for (served, subject, signature) in [

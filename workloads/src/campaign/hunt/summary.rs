@@ -361,7 +361,7 @@ pub(super) fn verdict(
             format!("ERROR: the runs failed; check the system with `workloads doctor`. The last had {why}")
         }
         Conclusion::Unfinished => {
-            "UNKNOWN: nothing was found so far, but the hunt is not finished".to_owned()
+            "UNKNOWN: no bug is confirmed so far, but the hunt is not finished".to_owned()
         }
         Conclusion::Unrecovered(run) => format!(
             "UNKNOWN: run {} ended while the system had not recovered; repeat it with a longer --extend-to or \

@@ -265,6 +265,7 @@ async fn examine(system: &SystemSpec, args: &DoctorArgs, cluster: &Cluster) -> R
         findings.extend(replication::examine(system, &client, cluster, node, others).await);
     }
     findings.extend(check_leader(system, &client, cluster, is_sharded).await);
+    findings.extend(check_terms(system, &client, cluster).await);
     findings.extend(check_state_digest(system, &client, node.client).await);
     if let Some(request) = cluster.replica_request(system) {
         let error = client.replica(system, request, node.client).await.err();
@@ -399,6 +400,16 @@ async fn check_leader(
     }
     let section = system.leader.as_ref().map_or("requests.leader", |_| "leader");
     (mark == "!").then(|| Finding::new(section, format!("{seen}. {advice}")))
+}
+
+/// `exclusive_terms` checks nothing unless the nodes report their terms.
+async fn check_terms(system: &SystemSpec, client: &Client, cluster: &Cluster) -> Option<Finding> {
+    system.has_exclusive_terms.then_some(())?;
+    let prober = cluster.leader_prober(system, client)?;
+    let advice = "`exclusive_terms` is set, but no node reports a term. Make `term` point to it";
+    let reports = prober.standings(ELECTED).await;
+    let mut terms = reports.into_iter().filter_map(|(_, report)| report?.term);
+    terms.next().is_none().then(|| Finding::new("leader", advice))
 }
 
 /// If the replicas expose a digest of their state, checks that it has both the applied index and the hash.

@@ -16,11 +16,19 @@ const BACKOFF_NS: (u64, u64) = (20_000_000, 2_000_000_000);
 /// How many operations of a user's own workload one attempt may try, while they mismatch or are refused.
 const DRAWS: usize = 12;
 
+fn backoff_ns(tries: u32) -> u64 {
+    (BACKOFF_NS.0 << (tries / 2).min(16)).min(BACKOFF_NS.1)
+}
+
 pub(super) struct Attempt {
     /// The index of its requirement. `None` once its audit has ended.
     pub(super) requirement: Option<usize>,
     pub(super) node: usize,
     pub(super) began: Nanos,
+    /// When its next step may be sent.
+    pub(super) due: Nanos,
+    /// The pause after each successful write.
+    pub(super) pause_ns: u64,
     pub(super) is_new_key: bool,
     /// The step in flight or about to be sent, or else the last one.
     pub(super) step: Invocation,
@@ -47,10 +55,15 @@ impl Attempt {
         let renewed = once
             .filter(|_| !is_suspect)
             .map(|it| it.on_new_keys(&requirement.request, number));
+        // A store may limit the rate of writes to a key, and a lock may expire, so late retries alternate their pace.
+        let tries = requirement.nodes[node].tries;
+        let is_slow = tries >= TRIES && !tries.is_multiple_of(2);
         Self {
             requirement: Some(place),
             node,
             began,
+            due: began,
+            pause_ns: if is_slow { backoff_ns(tries) } else { 0 },
             is_new_key: renewed.is_some() || requirement.origin == Origin::NewKey,
             step: requirement.request.clone(),
             outcomes: Vec::new(),
@@ -97,7 +110,7 @@ impl Attempt {
         let backoff = if it.origin == Origin::Baseline {
             BACKOFF_NS.0
         } else {
-            (BACKOFF_NS.0 << (at.tries / 2).min(16)).min(BACKOFF_NS.1)
+            backoff_ns(at.tries)
         };
         (at.tries, at.tried, at.due) = (at.tries + 1, self.began, Nanos(now.0 + backoff));
         match (end, self.outcomes.last()) {

@@ -223,6 +223,9 @@ impl Auditor {
         self.busy.remove(&worker);
         loop {
             if let Some(attempt) = self.attempts.get(&worker) {
+                if attempt.pause_ns > 0 && now < attempt.due {
+                    return Turn::Wait(attempt.due);
+                }
                 return Turn::Probe(attempt.node, attempt.step.clone());
             }
             let Some(round) = self.round.as_mut().filter(|_| !self.owing.contains(&worker)) else {
@@ -308,6 +311,9 @@ impl Auditor {
                 .read_of(request)
                 .filter(|it| attempt.is_new_key && may_have_written && !self.final_reads.contains(it));
             self.final_reads.extend(read);
+        }
+        if function.writes && reply == Reply::Served {
+            attempt.due = Nanos(context.now.0 + attempt.pause_ns);
         }
         attempt.may_resend &= !may_have_written;
         attempt.outcomes.push(outcome.clone());

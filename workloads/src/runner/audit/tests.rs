@@ -202,6 +202,24 @@ fn correct_stores_pass() {
 }
 
 #[test]
+fn stores_that_limit_the_writes_to_a_key_pass() {
+    for (workload, interval) in [("lock", 0.1), ("write-once", f64::INFINITY)] {
+        let written = std::cell::RefCell::new(BTreeMap::new());
+        let audit = audit(workload, &|_, it, age| {
+            let (now, mut written) = (age.unwrap_or(-1.0), written.borrow_mut());
+            let last = written.get(&it.key).filter(|_| age.is_some() && it.f != "get");
+            let is_early = last.is_some_and(|last| now - last < interval);
+            written.extend((it.f != "get" && !is_early).then(|| (it.key.clone(), now)));
+            fail_if(is_early, "409 busy")
+        });
+        assert!(
+            audit.requests > 0 && audit.failures.is_empty(),
+            "{workload}: {audit:?}"
+        );
+    }
+}
+
+#[test]
 fn node_that_stops_writing_fails_after_the_limit() {
     for workload in WORKLOADS.into_iter().chain(["shop"]) {
         let audit = audit(workload, &|node, it, age| {

@@ -109,7 +109,7 @@ impl Driver<'_> {
         }
         self.set_storm(None, false);
         let shortfall = match storm.rounds.count {
-            count @ ..FEWEST_ROUNDS => Some(format!("the storm had only {count} rounds. Increase or omit --time-limit, and check that the system fails over")),
+            count @ ..FEWEST_ROUNDS => Some(format!("the storm ended in round {count}. Check that the system fails over, or give a longer --time-limit")),
             _ if kills_at_saves && storm.save_kills == 0 => Some(
                 "no node renamed, truncated or deleted a file during the storm. Make the system take snapshots more often".to_owned(),
             ),
