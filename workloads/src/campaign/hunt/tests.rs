@@ -1356,7 +1356,7 @@ fn hunt_without_a_kill_passes_only_if_it_was_narrowed() {
     ] {
         let hunt = hunt(&format!("{RAFT} {flags}")).expect(flags);
         let past = simulate(&hunt, 2, |it| {
-            it.observation.faults = [("partition".to_owned(), 1)].into()
+            it.observation.faults = [("partition".to_owned(), 1)].into();
         });
         assert_eq!(summary(&hunt, &past).verdict, expected, "{flags}");
     }
@@ -1368,7 +1368,7 @@ fn rate_is_fitted_to_a_saturated_store_unless_it_was_typed() {
     for (flag, peak, expected) in [("", 50, 40.0), ("", 190, 200.0), ("--rate 200", 50, 200.0)] {
         let hunt = hunt(&format!("{RAFT} --nodes 3 {flag}")).expect(flag);
         let past = simulate(&hunt, 8, |it| {
-            (it.observation.peak_rate, it.observation.planned_rate) = (peak, 200)
+            (it.observation.peak_rate, it.observation.planned_rate) = (peak, 200);
         });
         for entry in &past[2..] {
             let config = hunt.configure(&entry.experiment, &dir.path().join("plan"), Duration::MAX);

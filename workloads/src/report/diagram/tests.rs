@@ -146,7 +146,7 @@ fn diagram_opens_at_the_write_folds_searches_and_keeps_payloads_inert() {
     let browser = Browser::start().expect("Chromium and its driver are installed");
     browser.open_file(&path);
     let has = |element: &str, text: &str| {
-        browser.wait_until(&format!("document.{element}.textContent.includes({text:?})"))
+        browser.wait_until(&format!("document.{element}.textContent.includes({text:?})"));
     };
     let enter = "\u{e007}";
     has("activeElement", &format!("{:.6} Operation", focus as f64 / 1e6));
