@@ -32,8 +32,8 @@ impl<'a> Operations<'a> {
 
 /// Checks that each acknowledged add is in at least one final read of its set, whatever earlier reads returned.
 ///
-/// Final reads are those after the run's `load-over` event. The verdict is unknown if a set has none. A lost add comes
-/// with a counterexample to linearizability; a valid verdict has no witness.
+/// Final reads are those after the run's `load-over` event and its last audit. The verdict is unknown if a set has
+/// none. A lost add comes with a counterexample to linearizability; a valid verdict has no witness.
 ///
 /// # Errors
 /// [`CheckError`] if the history is not one of sets.
@@ -49,7 +49,10 @@ pub fn durable(history: &History, options: &CheckOptions) -> Result<Analysis, Ch
     domain
         .validate(history)
         .map_err(|(op, flaw)| history.malformed(op, flaw))?;
-    let load_over = history.nemesis.iter().find(|event| event.f == "load-over");
+    let later = history.nemesis.iter().skip_while(|event| event.f != "load-over");
+    let load_over = later
+        .filter(|event| event.f == "load-over" || event.f == "audit")
+        .last();
     let mut sets: BTreeMap<Option<Value>, Operations<'_>> = BTreeMap::new();
     for operation in history.operations().filter(|op| op.outcome() == Outcome::Ok) {
         if operation.f() == "add" {

@@ -68,8 +68,12 @@ impl Reading {
                 twice.display()
             )));
         }
-        let parts = files.iter().map(|file| self.open_file(file, memory_limit));
-        merge(parts.collect::<Result<_, _>>()?)
+        let mut parts = Vec::from_iter(files.iter().map(|file| self.open_file(file, memory_limit)));
+        // An idle client leaves a table without rows.
+        if parts.iter().any(Result::is_ok) {
+            parts.retain(|part| !part.as_ref().is_err_and(Unread::is_empty_table));
+        }
+        merge(parts.into_iter().collect::<Result<_, _>>()?)
             .inspect(print_notes)
             .map_err(Unread::Refused)
     }

@@ -19,6 +19,10 @@ impl From<HistoryError> for Unread {
 }
 
 impl Unread {
+    pub(crate) fn is_empty_table(&self) -> bool {
+        matches!(self, Unread::Failed(error) if error.to_string().ends_with(": the table has no rows"))
+    }
+
     pub(crate) fn into_message(self) -> String {
         match self {
             Unread::Refused(message) => message,

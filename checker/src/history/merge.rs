@@ -48,7 +48,10 @@ impl Outline {
 /// `None` if the history has no times. In EDN, a missing time is 0.
 fn scale_of(history: &History) -> Option<TimeScale> {
     let has_times = history.is_empty() || history.margins.iter().any(|it| it.completed_at > Nanos(0));
-    history.scale.filter(|_| has_times)
+    // The reader of records moves the return of an indeterminate operation back, possibly to time 0.
+    let is_open =
+        history.form == Form::Ordeal && history.operations().all(|it| it.outcome() == Outcome::Info);
+    history.scale.filter(|_| has_times || is_open)
 }
 
 /// The events of a part in order, each with its time in the file and the line of its operation.
@@ -109,6 +112,12 @@ fn merged_header(parts: &[History]) -> Result<Header, String> {
 /// If a part has no times, or the parts do not fit together.
 pub fn merge(parts: Vec<History>) -> Result<History, String> {
     let name = Vec::from_iter(parts.iter().filter_map(History::file)).join(" + ");
+    let named = parts.iter().filter_map(|it| it.scale).filter(|it| it.is_named);
+    if BTreeSet::from_iter(named.map(|it| it.unit)).len() > 1 {
+        return Err(format!(
+            "{name}: cannot be merged, because their times have different units; use one unit"
+        ));
+    }
     let mut builder = Builder::new(merged_header(&parts)?, Form::Ordeal, Some(name));
     builder.history.lacks_sessions = parts.iter().find_map(|it| it.lacks_sessions.clone());
     let unit = parts.iter().filter_map(|it| Some(it.scale?.unit)).min();

@@ -71,19 +71,22 @@ pub enum Form {
     JepsenLog,
 }
 
-/// How the times of a history relate to those in its file. Both fields count billionths of the file's unit.
+/// How the times of a history relate to those in its file. Both numbers count billionths of the file's unit.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TimeScale {
     /// The file's time at the history's time 0.
     pub(crate) origin: i128,
     /// The length of one of the history's nanoseconds.
     pub(crate) unit: i128,
+    /// Whether the file names its unit, which is otherwise a guess.
+    pub(crate) is_named: bool,
 }
 
 impl TimeScale {
     const NANOSECONDS: TimeScale = TimeScale {
         origin: 0,
         unit: 1_000_000_000,
+        is_named: false,
     };
 }
 

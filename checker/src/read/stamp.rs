@@ -30,6 +30,7 @@ impl Unit {
         TimeScale {
             origin: origin.0,
             unit: self.0,
+            is_named: false,
         }
     }
 

@@ -520,7 +520,7 @@ fn recorded(model: &str, consistency: &str, script: &str) -> String {
         .map(|(line, at)| format!("{{\"index\":{at},\"time\":{at},{}\n", &line[1..]));
     let header = format!("{{\"ordeal\":1,\"model\":\"{model}\",\"consistency\":\"{consistency}\"}}\n");
     timed
-        .filter(|line| !line.contains("\"invoke\",\"f\":\"load-over\""))
+        .filter(|line| !line.contains(":9,\"type\":\"invoke\""))
         .fold(header, |text, line| text + &line)
 }
 
@@ -564,6 +564,8 @@ fn a_durable_run_is_checked_by_its_final_reads() {
     let lost = durable("0 do read nil -> [1]; 1 do read nil -> [1]");
     assert_proven(&lost, "", 1);
     assert_eq!(run(&lost, &["minimize -o m h", "check m"]).0, 1);
+    let audited = durable("0 do read nil -> [1 2]; 9 info audit nil; 1 do read nil -> [1]");
+    assert_check(&audited, "", 1, "");
     assert_check(&durable("0 info read nil"), "", 2, "no successful read after");
     assert_check(&edn("0 do write 1"), "-c durable", 254, "applies to model set");
 }

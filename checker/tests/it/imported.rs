@@ -223,3 +223,81 @@ fn refusal_names_the_limit() {
         assert_run(&[&history], "check a", 254, "65,534 different nodes");
     }
 }
+
+/// Records of a put of "a", an operation with `fields`, and a get of `read`.
+fn records(fields: &str, read: &str) -> String {
+    format!(
+        r#"{{"op":"put","value":"a","start":1,"end":2}}
+           {{{fields},"start":3,"end":4}}
+           {{"op":"get","value":"{read}","start":5,"end":6}}"#
+    )
+}
+
+#[test]
+fn booleans_of_records_may_be_strings() {
+    for (word, code) in [("false", 0), ("F", 0), ("0", 0), ("True", 1), ("t", 1)] {
+        for fields in [
+            r#""op":"cas","value":["b","c"],"swapped""#,
+            r#""op":"put","value":"b","ok""#,
+        ] {
+            assert_run(
+                &[&records(&format!("{fields}:{word:?}"), "a")],
+                "check a",
+                code,
+                "",
+            );
+        }
+        let table = format!("op,value,call,return,swapped\nput,3,1,2,\ncas,[4 5],3,4,{word}\n");
+        assert_run(&[&table], "check a", code, "");
+    }
+}
+
+#[test]
+fn unapplied_cas_record_names_the_flag() {
+    for (expected, read, code) in [("b", "a", 1), ("a", "c", 0)] {
+        let history = records(
+            &format!(r#""op":"cas","value":["{expected}","c"],"applied":false"#),
+            read,
+        );
+        assert_run(&[&history], "check a", code, "--mismatch-error 'applied=false'");
+        assert_run(
+            &[&history],
+            "check --mismatch-error applied=false a",
+            1 - code,
+            "",
+        );
+    }
+}
+
+#[test]
+fn ignored_responses_of_write_records_get_a_warning() {
+    let put = |field: &str| records(&format!(r#""op":"put","value":"b",{field}"#), "a");
+    for (field, warning) in [
+        (r#""output":"ErrMaybe""#, "count as acknowledged"),
+        (r#""applied":false"#, "count as acknowledged"),
+        (r#""error_message":"timeout""#, "ignored: error_message"),
+    ] {
+        assert_run(&[&put(field)], "check a", 1, warning);
+    }
+    for output in ["OK", "", "a", "b"] {
+        let history = put(&format!(r#""output":"{output}""#));
+        assert!(!assert_run(&[&history], "check a", 1, "").contains("warning"));
+    }
+}
+
+#[test]
+fn merge_refuses_different_units() {
+    let put = "op,value,start_ms,end_ms\nput,1,1,2";
+    for (unit, code, message) in [("us", 254, "different units"), ("millis", 0, "")] {
+        let get = format!("op,value,start_{unit},end_{unit}\nget,1,3,4");
+        assert_run(&[put, &get], "check --merge a b", code, message);
+    }
+}
+
+#[test]
+fn merge_accepts_idle_and_timed_out_clients() {
+    let idle = "op,value,call,return,status\n";
+    let (put, get) = (format!("{idle}put,1,0,27,info"), format!("{idle}get,1,3,4,ok"));
+    assert_run(&[idle, &put, &get], "check --merge a b c", 0, "");
+    assert_run(&[idle, idle], "check --merge a b", 254, "no rows");
+}

@@ -216,7 +216,13 @@ impl Columns {
         if missing.any(|role| {
             !matches!(
                 role,
-                Role::Error | Role::Node | Role::Rev | Role::Current | Role::Prefix | Role::Limit
+                Role::Error
+                    | Role::Applied
+                    | Role::Node
+                    | Role::Rev
+                    | Role::Current
+                    | Role::Prefix
+                    | Role::Limit
             )
         }) || cells.iter().skip(self.names.len()).any(|cell| !cell.is_empty())
         {

@@ -11,6 +11,7 @@ mod roles;
 mod texts;
 mod timeline;
 
+use std::collections::BTreeSet;
 use std::io::BufReader;
 
 use super::edn::parser::Parser;
@@ -23,6 +24,9 @@ use csv::{Columns, Rows, Stop};
 use operation::event_kind;
 use roles::{Role, Row};
 use timeline::Timeline;
+
+/// Names of ignored fields are collected until there are this many.
+const MOST_NAMED: usize = 20;
 
 /// Whether the first map of a text has a call time, and is neither a header nor an event.
 pub(super) fn begins_with_record(first: &[u8]) -> bool {
@@ -51,6 +55,7 @@ pub(super) fn read_maps(source: Source<'_>, name: Option<String>) -> Result<Hist
     let mut parser = Parser::new(source);
     let stopped = |stop| stopped(&name, stop);
     let close = parser.open_events().map_err(stopped)?;
+    let mut ignored = BTreeSet::new();
     while let Some(spot) = parser.next_event(close).map_err(stopped)? {
         let Value::Map(entries) = parser.value(0).map_err(stopped)? else {
             unreachable!("an event begins with a brace");
@@ -58,11 +63,23 @@ pub(super) fn read_maps(source: Source<'_>, name: Option<String>) -> Result<Hist
         if timeline.is_empty() {
             timeline.find_unit(entries.iter().filter_map(|(name, _)| name.as_str()));
         }
-        let row = Row::of_map(entries, &timeline.renames)
+        let mut unknown = Vec::new();
+        let row = Row::of_map(entries, &timeline.renames, &mut unknown)
             .map_err(|problem| timeline.refusal(spot.line, problem))?;
+        // Without a status, an ignored field might say that the operation failed.
+        if !row.has(Role::Status) && ignored.len() < MOST_NAMED {
+            ignored.extend(unknown.iter().take(MOST_NAMED).map(Value::to_string));
+        }
         timeline.add_operation(row, spot.line)?;
     }
-    timeline.finish()
+    let mut history = timeline.finish()?;
+    if !ignored.is_empty() {
+        let names = Vec::from_iter(ignored).join(", ");
+        history
+            .notes
+            .push(format!("these fields are ignored: {names:.300}"));
+    }
+    Ok(history)
 }
 
 /// Reads a table whose header was found.

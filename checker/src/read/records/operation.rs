@@ -29,6 +29,8 @@ pub(super) enum Assumption {
     FailedWrite,
     /// A delete returned false. It counts as having found no key, although the recorder may have meant that it failed.
     NothingDeleted,
+    /// A write has a response that may be an error. It counts as acknowledged.
+    IgnoredResponse,
 }
 
 impl Assumption {
@@ -46,6 +48,10 @@ impl Assumption {
             Assumption::FailedWrite => format!(
                 "operations that returned an error or false count as indeterminate {which}; if they certainly had \
                  no effect, record the status \"fail\""
+            ),
+            Assumption::IgnoredResponse => format!(
+                "writes with an unrecognized output or \"applied\": false count as acknowledged {which}; if they \
+                 failed, record the status \"fail\" or \"info\""
             ),
             Assumption::NothingDeleted => format!(
                 "deletes that returned false count as having found no key {which}; if they failed, record the status \
@@ -102,8 +108,11 @@ fn truth(value: &Value) -> Option<bool> {
     match value {
         Value::Bool(truth) => Some(*truth),
         Value::Int(number @ (0 | 1)) => Some(*number == 1),
-        Value::Str(word) if word.eq_ignore_ascii_case("yes") => Some(true),
-        Value::Str(word) if word.eq_ignore_ascii_case("no") => Some(false),
+        Value::Str(word) => match &*word.to_ascii_lowercase() {
+            "true" | "t" | "yes" | "y" | "1" => Some(true),
+            "false" | "f" | "no" | "n" | "0" => Some(false),
+            _ => None,
+        },
         _ => None,
     }
 }
@@ -227,9 +236,20 @@ impl Meaning {
         });
         let found_nothing = returned_false && is_delete(&f) && kind == EventKind::Ok && status.is_none();
         let assumption = assumption.or(found_nothing.then_some(Assumption::NothingDeleted));
+        let is_unapplied = kind == EventKind::Ok && is(Role::Applied, false);
+        if is_unapplied && is_cas(&f) {
+            // Keep the reply for --mismatch-error and its hint.
+            error.get_or_insert_with(|| "applied=false".to_owned());
+        }
         let is_decided =
             status.is_some() || row.has(Role::Success) || row.has(Role::Swapped) || kind != EventKind::Ok;
         let (input, output) = values(row, &f, kind, is_decided)?;
+        // A write may also return the new value or an earlier one.
+        let is_unknown = |it: &Value| {
+            it.as_str().is_some_and(|it| !it.is_empty()) && *it != output && pool.find(it).is_none()
+        };
+        let is_ignored = is_unapplied || !is_decided && row.get(Role::Output).is_some_and(is_unknown);
+        let assumption = assumption.or((is_ignored && writes(&f)).then_some(Assumption::IgnoredResponse));
         Ok(Meaning {
             f,
             kind,

@@ -26,6 +26,8 @@ pub(super) enum Role {
     Success,
     /// Whether a cas found the value that it expected.
     Swapped,
+    /// Whether a write took effect. False does not say why it did not.
+    Applied,
     Unknown,
     Exists,
     Error,
@@ -67,6 +69,7 @@ impl Role {
                 "status" | "outcome" | "state" => Role::Status,
                 "ok" | "success" | "succeeded" => Role::Success,
                 "swapped" => Role::Swapped,
+                "applied" => Role::Applied,
                 "unknown" | "indeterminate" | "timeout" | "timedout" => Role::Unknown,
                 "exists" | "found" => Role::Exists,
                 "error" | "err" | "exception" => Role::Error,
@@ -189,11 +192,17 @@ fn is_response(fields: &[(Value, Value)]) -> bool {
 pub(super) struct Row([Option<Value>; ROLES]);
 
 impl Row {
-    /// The fields of a map, and those of its `input` and `output` if they are structures as in Porcupine.
-    pub(super) fn of_map(entries: Vec<(Value, Value)>, renames: &Renames) -> Result<Row, String> {
+    /// The fields of a map, and those of its `input` and `output` if they are structures as in Porcupine. Adds the
+    /// names of the map's other fields to `unknown`.
+    pub(super) fn of_map(
+        entries: Vec<(Value, Value)>,
+        renames: &Renames,
+        unknown: &mut Vec<Value>,
+    ) -> Result<Row, String> {
         let mut row = Row::default();
         for (name, value) in entries {
             let Some(role) = name.as_str().and_then(Role::of) else {
+                unknown.push(name);
                 continue;
             };
             if row.has(role) {

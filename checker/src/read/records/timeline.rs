@@ -9,7 +9,7 @@ use super::roles::{Role, Row, unit_of};
 use super::texts::{self, Types, is_number};
 use crate::history::{
     Builder, Event, EventKind, Flaw, Form, Header, History, HistoryError, Nanos, Outcome, ProcessId,
-    RawEvent, Value, Word, is_scan, reads, request_of, writes,
+    RawEvent, TimeScale, Value, Word, is_scan, reads, request_of, writes,
 };
 use crate::read::stamp::{Stamp, Unit};
 use crate::read::{Renames, Source};
@@ -339,7 +339,10 @@ impl Timeline {
             texts[number as usize] = text;
         }
         let (origin, unit) = scale(&self.entries, self.unit);
-        self.builder.history.scale = (self.has_times == Some(true)).then(|| unit.counted_from(origin));
+        self.builder.history.scale = (self.has_times == Some(true)).then(|| TimeScale {
+            is_named: self.unit == Some(unit),
+            ..unit.counted_from(origin)
+        });
         for entry in &self.entries {
             let Entry { line, kind, .. } = *entry;
             let time = entry.time.since(origin).nanos(unit);
