@@ -31,12 +31,13 @@ pub(super) fn saves(plan: &mut Timeline<'_>) -> Option<()> {
 fn start(plan: &mut Timeline<'_>, mut with: Vec<StormPart>) -> Option<()> {
     with.retain(|part| plan.faults.storm.contains(part));
     with.contains(&Partition).then_some(())?;
-    let lasting = match plan.pace.failover {
-        _ if plan.past.is_empty() => FIRST,
-        Failover::After(took) if plan.round > 1 => (took * ROUNDS)
-            .max(plan.pace.overhead * 3)
-            .clamp(LATER.0, LATER.1),
-        _ => LATER.0,
+    let rounds = match plan.pace.failover {
+        Failover::After(took) if plan.round > 1 => took * ROUNDS,
+        _ => Duration::ZERO,
+    };
+    let lasting = match plan.past {
+        [] => FIRST,
+        _ => rounds.max(plan.pace.overhead * 3).clamp(LATER.0, LATER.1),
     };
     plan.start(FaultKind::Storm { with }.into(), lasting);
     Some(())
