@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 
 use serde_json::Value as Json;
 
-use super::{Client, Semantics};
+use super::Client;
+use super::operation::Semantics;
 use crate::system::{Bindings, Operation, Outcome, System};
 
 impl Client {

@@ -12,7 +12,8 @@ use parking_lot::Mutex;
 use serde_json::{Value as Json, json};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-use super::{Client, bind_params, lost_outcome};
+use super::operation::lost_outcome;
+use super::{Client, bind_params};
 use crate::exercise::{
     DUMP, Dump, DumpRules, KEYS, LARGEST_DUMP, Owner, Pattern, REQUEST, Sequences, Yield, abridged, render,
     round_prefix,

@@ -1,10 +1,11 @@
 //! Merges the flags with the system file, and refuses combinations that cannot run.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
 use nemesis::fault::MembershipChange;
-use nemesis::{FaultKind, FaultSpec};
+use nemesis::{FaultKind, FaultPlan, FaultSpec};
 use rand::RngExt;
 
 use super::args::{ClusterKind, RunArgs};
@@ -27,16 +28,7 @@ impl Settings {
             require_lab(args.cluster)?;
         }
         if options.simulate {
-            if args.cluster != ClusterKind::Lab
-                || options.placement.is_own()
-                || args.net == nemesis::lab::Net::Iptables
-            {
-                bail!(
-                    "--simulate runs local processes on the lab's switch: remove --cluster, --endpoints and --net"
-                );
-            }
-            system.require_file("--simulate")?;
-            simulation::kernel()?;
+            check_simulation(&system, args, options)?;
         }
         system.choose(&options.param)?;
         system.defaults.is_simulated = options.simulate;
@@ -44,21 +36,8 @@ impl Settings {
         if let Some(model) = &options.consistency {
             system.params.insert(CONSISTENCY_MODEL.to_owned(), model.clone());
         }
-        let consistency = options
-            .consistency
-            .clone()
-            .or(system.defaults.consistency.clone());
         let args = &options.with_usual_load(args, &system)?;
-        let [is_omitted, ..] = options.picks_load;
-        let workload = fitting_workload(
-            match options.script {
-                Some(_) if is_omitted => AnyWorkload::Exercise,
-                _ => AnyWorkload::from_released(args.workload).resolved(&system),
-            },
-            is_omitted,
-            consistency.as_deref(),
-            &system,
-        )?;
+        let workload = choose_workload(&system, args, options)?;
         let spec = options.placement.spec(args.cluster, args.net, &system)?;
         let mut args = placement::fitted(args, &spec)?;
         let is_alone = system.scope.nodes.is_empty() && !system.is_clustered();
@@ -67,118 +46,32 @@ impl Settings {
             args.nodes = system.sizes()[0];
         }
         let args = &args;
-        if system.is_embedded() && (args.nodes > 1 || !matches!(spec, ClusterSpec::Lab(_))) {
-            bail!("an embedded store is one process in the lab: remove --nodes, --cluster and --endpoints");
-        }
-        if !options.placement.is_own() {
-            system
-                .require_size(args.nodes.into())
-                .map_err(anyhow::Error::msg)?;
-        }
-        let plan = args
-            .plan
-            .as_deref()
-            .map(|path| planned(path, (!options.open_ended).then_some(args.time_limit)))
-            .transpose()?;
-        let (typed, mut left_out) = match &plan {
-            Some(_) => (Vec::new(), Vec::new()),
-            None if args.nemesis.is_empty() && spec.is_faultless() => (Vec::new(), vec![LeftOut::Everything]),
-            None if args.nemesis.is_empty() => usual(workload, args, &system, &spec),
-            None => (args.nemesis.clone(), Vec::new()),
-        };
-        let (mut families, at_once, leaderless) = match &plan {
-            Some((_, plan)) => (
-                vec![plan.steps.iter().map(|step| step.fault.clone()).collect()],
-                1,
-                Vec::new(),
-            ),
-            None => families(
-                &typed,
-                &system,
-                args.nodes.into(),
-                &spec.dependencies(&system, args.nodes.into()),
-            )?,
-        };
-        left_out.extend(leaderless);
-        left_out.extend(workload.ignored_key_life(args.ops_per_key).map(LeftOut::Note));
-        left_out.extend(
-            (system.scope.failover == Some(false) && !families.is_empty()).then(|| LeftOut::Fault {
-                name: "failover".to_owned(),
-                why: "excluded by [scope]".to_owned(),
-            }),
-        );
-        left_out.extend((picks_nodes && is_alone).then_some(LeftOut::OtherNodes));
-        if let (None, Some(names)) = (&plan, spec.nodes()) {
-            placement::rename_targets(&mut families, &names);
-        }
-        for fault in families.iter().flatten() {
-            if let Some(why) = spec.cannot(fault) {
-                bail!("cannot inject `{fault}` into the running cluster: {why}");
-            }
-        }
-        let removes = |fault: &FaultSpec| matches!(fault.kind, FaultKind::Membership { change, .. } if change != MembershipChange::Transfer);
-        if let Some(fault) = families
-            .iter()
-            .flatten()
-            .find(|it| removes(it) && !spec.can_rejoin(&system))
-        {
-            bail!(
-                "cannot inject `{fault}`: the node could not return, because `rejoin.params` of [node] works only in the lab"
-            );
-        }
-        let changes_members = |fault: &FaultSpec| matches!(fault.kind, FaultKind::Membership { .. });
-        if workload.is_about_members() && !families.iter().flatten().any(changes_members) {
-            let why = left_out.iter().find(|left| left.fault() == Some("membership"));
-            bail!(
-                "the {} workload needs membership changes, but the run has no such fault: {}",
-                workload.name(),
-                why.map_or(
-                    "add `membership` to --nemesis, or omit --nemesis".to_owned(),
-                    LeftOut::to_string
-                )
-            );
-        }
-        let at_once = args.at_once.map_or(at_once, usize::from);
+        check_size(&system, args, options, &spec)?;
+        let mut faults = ChosenFaults::of(workload, &system, args, options, &spec)?;
+        faults
+            .left_out
+            .extend((picks_nodes && is_alone).then_some(LeftOut::OtherNodes));
+        faults.check(workload, &system, &spec)?;
         if let Some(why) = unsupported_by(workload, &system) {
             bail!(why);
         }
         if matches!(spec, ClusterSpec::BuiltInCompose) {
-            if usize::from(args.nodes) != DOCKER_NODES {
-                bail!(
-                    "docker-compose.yml has {DOCKER_NODES} nodes: remove --nodes {}",
-                    args.nodes
-                );
-            }
-            if args.net != nemesis::lab::Net::Auto {
-                bail!("containers use Docker's network: remove --net {}", args.net);
-            }
-            if args.bug.is_some() {
-                bail!("the Docker image has no planted bugs: remove --bug or --cluster docker");
-            }
-            if system.name != "kvnode" {
-                bail!(
-                    "docker-compose.yml runs only kvnode: remove --system {}, or use --cluster compose with your own \
-                     --compose-file",
-                    args.system
-                );
-            }
+            check_built_in_compose(&system, args)?;
         }
-        if args.timeout >= Duration::from_secs(60) {
-            bail!(
-                "--timeout {:?} is too long: it must be less than a minute",
-                args.timeout
-            );
-        }
-        if args.bug.is_some() && system.node.cargo.is_none() {
-            bail!("--bug works only with kvnode, not with {}", system.name);
-        }
-        if let Some(bug) = args
-            .bug
-            .filter(|bug| bug.preset.is_sharded() && system.name == "kvnode")
-        {
-            bail!("{} shows only when slots move: use {}", bug.name, bug.preset);
-        }
-        let replayed = plan.as_ref().map(|(_, plan)| plan);
+        check_flags(&system, args)?;
+        let mut config = Self::from_flags(workload, system, args, options, faults)?;
+        config.complete(options, &spec)?;
+        Ok(config)
+    }
+
+    fn from_flags(
+        workload: AnyWorkload,
+        system: SystemSpec,
+        args: &RunArgs,
+        options: &RunOptions,
+        faults: ChosenFaults,
+    ) -> Result<Self> {
+        let replayed = faults.plan.as_ref().map(|(_, plan)| plan);
         let time_limit = match replayed {
             Some(plan) if options.open_ended && !plan.length.0.is_zero() => plan.length.0,
             _ => args.time_limit,
@@ -189,10 +82,10 @@ impl Settings {
         let seed = args
             .seed
             .or(recorded_seed.filter(|seed| u32::try_from(*seed).is_ok()));
-        let mut config = Self {
+        Ok(Self {
             own: None,
             script: options.script.as_ref().map(std::path::absolute).transpose()?,
-            consistency,
+            consistency: consistency(&system, options),
             fault_duration: options.fault_duration.or(system.defaults.fault_duration),
             recovery: options.recovery.or(system.defaults.recovery),
             known_bug: options.known_bug.clone(),
@@ -207,11 +100,11 @@ impl Settings {
             system_name: args.system.clone(),
             system,
             workload,
-            nemesis: typed.into_iter().filter(|name| *name != "none").collect(),
-            left_out,
-            families,
-            plan,
-            at_once,
+            nemesis: faults.names.into_iter().filter(|name| *name != "none").collect(),
+            left_out: faults.left_out,
+            families: faults.families,
+            plan: faults.plan,
+            at_once: args.at_once.map_or(faults.at_once, usize::from),
             cluster: args.cluster,
             net: args.net,
             time_limit,
@@ -237,19 +130,23 @@ impl Settings {
             bug: args.bug.map(|bug| bug.name.to_owned()),
             check_limit: args.check_limit,
             store: args.store.clone(),
-        };
-        config.mix_storms(&spec)?;
-        config.adapt_to_exercise()?;
-        config.bursts = config.largest_burst(options);
-        config.own = OwnWorkload::examine(config.workload, &config.system, config.seed)?;
-        if let Err(why) = config.load() {
+        })
+    }
+
+    /// Derives the settings that depend on the others, and checks that the load and the faults can be planned.
+    fn complete(&mut self, options: &RunOptions, spec: &ClusterSpec) -> Result<()> {
+        self.mix_storms(spec)?;
+        self.adapt_to_exercise()?;
+        self.bursts = self.largest_burst(options);
+        self.own = OwnWorkload::examine(self.workload, &self.system, self.seed)?;
+        if let Err(why) = self.load() {
             bail!(why);
         }
-        let actions = Vec::from_iter(config.system.deployment.faults.keys().map(String::as_str));
-        crate::finding::validate(&config.known_bugs(), &actions).map_err(anyhow::Error::msg)?;
-        triggers::check(&config)?;
-        Schedule::of(&config)?;
-        Ok(config)
+        let actions = Vec::from_iter(self.system.deployment.faults.keys().map(String::as_str));
+        crate::finding::validate(&self.known_bugs(), &actions).map_err(anyhow::Error::msg)?;
+        triggers::check(self)?;
+        Schedule::of(self)?;
+        Ok(())
     }
 
     /// The value of `--bursts`, or its default. Simulated runs use bursts by default. In the simulation's guest
@@ -262,4 +159,180 @@ impl Settings {
         let is_usual = options.simulate && options.picks_arrivals && self.arrivals == Arrivals::Even;
         options.bursts.unwrap_or(if is_usual { usual } else { 1 })
     }
+}
+
+/// The faults of a run: those of `--plan`, those of `--nemesis`, or the standard set.
+struct ChosenFaults {
+    plan: Option<(PathBuf, FaultPlan)>,
+    names: Vec<String>,
+    families: Vec<Vec<FaultSpec>>,
+    at_once: usize,
+    left_out: Vec<LeftOut>,
+}
+
+impl ChosenFaults {
+    fn of(
+        workload: AnyWorkload,
+        system: &SystemSpec,
+        args: &RunArgs,
+        options: &RunOptions,
+        spec: &ClusterSpec,
+    ) -> Result<Self> {
+        let plan = args
+            .plan
+            .as_deref()
+            .map(|path| planned(path, (!options.open_ended).then_some(args.time_limit)))
+            .transpose()?;
+        let (names, mut left_out) = match &plan {
+            Some(_) => (Vec::new(), Vec::new()),
+            None if args.nemesis.is_empty() && spec.is_faultless() => (Vec::new(), vec![LeftOut::Everything]),
+            None if args.nemesis.is_empty() => usual(workload, args, system, spec),
+            None => (args.nemesis.clone(), Vec::new()),
+        };
+        let (mut families, at_once, leaderless) = match &plan {
+            Some((_, plan)) => (
+                vec![plan.steps.iter().map(|step| step.fault.clone()).collect()],
+                1,
+                Vec::new(),
+            ),
+            None => families(
+                &names,
+                system,
+                args.nodes.into(),
+                &spec.dependencies(system, args.nodes.into()),
+            )?,
+        };
+        left_out.extend(leaderless);
+        left_out.extend(workload.ignored_key_life(args.ops_per_key).map(LeftOut::Note));
+        left_out.extend(
+            (system.scope.failover == Some(false) && !families.is_empty()).then(|| LeftOut::Fault {
+                name: "failover".to_owned(),
+                why: "excluded by [scope]".to_owned(),
+            }),
+        );
+        if let (None, Some(nodes)) = (&plan, spec.nodes()) {
+            placement::rename_targets(&mut families, &nodes);
+        }
+        Ok(Self {
+            plan,
+            names,
+            families,
+            at_once,
+            left_out,
+        })
+    }
+
+    /// Refuses a fault that the cluster cannot take, and a workload that lacks the faults that it needs.
+    fn check(&self, workload: AnyWorkload, system: &SystemSpec, spec: &ClusterSpec) -> Result<()> {
+        let faults = || self.families.iter().flatten();
+        for fault in faults() {
+            if let Some(why) = spec.cannot(fault) {
+                bail!("cannot inject `{fault}` into the running cluster: {why}");
+            }
+        }
+        let removes = |fault: &FaultSpec| matches!(fault.kind, FaultKind::Membership { change, .. } if change != MembershipChange::Transfer);
+        if let Some(fault) = faults().find(|it| removes(it) && !spec.can_rejoin(system)) {
+            bail!(
+                "cannot inject `{fault}`: the node could not return, because `rejoin.params` of [node] works only in the lab"
+            );
+        }
+        let changes_members = |fault: &FaultSpec| matches!(fault.kind, FaultKind::Membership { .. });
+        if workload.is_about_members() && !faults().any(changes_members) {
+            let why = self
+                .left_out
+                .iter()
+                .find(|left| left.fault() == Some("membership"));
+            bail!(
+                "the {} workload needs membership changes, but the run has no such fault: {}",
+                workload.name(),
+                why.map_or(
+                    "add `membership` to --nemesis, or omit --nemesis".to_owned(),
+                    LeftOut::to_string
+                )
+            );
+        }
+        Ok(())
+    }
+}
+
+fn consistency(system: &SystemSpec, options: &RunOptions) -> Option<String> {
+    let default = system.defaults.consistency.clone();
+    options.consistency.clone().or(default)
+}
+
+fn choose_workload(system: &SystemSpec, args: &RunArgs, options: &RunOptions) -> Result<AnyWorkload> {
+    let [is_omitted, ..] = options.picks_load;
+    let named = match options.script {
+        Some(_) if is_omitted => AnyWorkload::Exercise,
+        _ => AnyWorkload::from_released(args.workload).resolved(system),
+    };
+    fitting_workload(named, is_omitted, consistency(system, options).as_deref(), system)
+}
+
+fn check_simulation(system: &SystemSpec, args: &RunArgs, options: &RunOptions) -> Result<()> {
+    if args.cluster != ClusterKind::Lab
+        || options.placement.is_own()
+        || args.net == nemesis::lab::Net::Iptables
+    {
+        bail!("--simulate runs local processes on the lab's switch: remove --cluster, --endpoints and --net");
+    }
+    system.require_file("--simulate")?;
+    simulation::kernel()?;
+    Ok(())
+}
+
+fn check_size(system: &SystemSpec, args: &RunArgs, options: &RunOptions, spec: &ClusterSpec) -> Result<()> {
+    if system.is_embedded() && (args.nodes > 1 || !matches!(spec, ClusterSpec::Lab(_))) {
+        bail!("an embedded store is one process in the lab: remove --nodes, --cluster and --endpoints");
+    }
+    if !options.placement.is_own() {
+        system
+            .require_size(args.nodes.into())
+            .map_err(anyhow::Error::msg)?;
+    }
+    Ok(())
+}
+
+/// Refuses the flags that the shipped `docker-compose.yml` cannot honour.
+fn check_built_in_compose(system: &SystemSpec, args: &RunArgs) -> Result<()> {
+    if usize::from(args.nodes) != DOCKER_NODES {
+        bail!(
+            "docker-compose.yml has {DOCKER_NODES} nodes: remove --nodes {}",
+            args.nodes
+        );
+    }
+    if args.net != nemesis::lab::Net::Auto {
+        bail!("containers use Docker's network: remove --net {}", args.net);
+    }
+    if args.bug.is_some() {
+        bail!("the Docker image has no planted bugs: remove --bug or --cluster docker");
+    }
+    if system.name != "kvnode" {
+        bail!(
+            "docker-compose.yml runs only kvnode: remove --system {}, or use --cluster compose with your own \
+             --compose-file",
+            args.system
+        );
+    }
+    Ok(())
+}
+
+/// Checks `--timeout` and `--bug`.
+fn check_flags(system: &SystemSpec, args: &RunArgs) -> Result<()> {
+    if args.timeout >= Duration::from_secs(60) {
+        bail!(
+            "--timeout {:?} is too long: it must be less than a minute",
+            args.timeout
+        );
+    }
+    if args.bug.is_some() && system.node.cargo.is_none() {
+        bail!("--bug works only with kvnode, not with {}", system.name);
+    }
+    if let Some(bug) = args
+        .bug
+        .filter(|bug| bug.preset.is_sharded() && system.name == "kvnode")
+    {
+        bail!("{} shows only when slots move: use {}", bug.name, bug.preset);
+    }
+    Ok(())
 }

@@ -9,7 +9,8 @@ use serde_json::{Value as Json, json};
 
 use super::process::quote;
 use super::{Message, Owner, Programs};
-use crate::client::{Leader, Lost, Standing, lost_outcome, response};
+use crate::client::operation::lost_outcome;
+use crate::client::{Leader, Lost, Standing, response};
 use crate::generator::Invocation;
 use crate::system::{Encoding, ErrorCode, Outcome, is_read};
 

@@ -1,0 +1,169 @@
+//! The end of a run: checks its history, prints the verdict, writes the reports, and picks the exit code.
+//!
+//! A run that has just ended is checked by the same code as one that is analyzed again later, because all input comes
+//! from the run's folder: `history.jsonl`, the nodes' logs, and `control.json` and `simulation.json` if the run has
+//! them.
+
+mod examine;
+mod interruptible;
+mod metadata;
+mod run_info;
+mod save;
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use checker::ModelName;
+use checker::history::History;
+use nemesis::out::one_line;
+
+use super::signals::Signals;
+use crate::record::{program_copy, results};
+use crate::report::{Brief, ReportInput};
+use crate::system::ProgramCommand;
+use crate::verdict::{Grade, Validity};
+use examine::{Checking, Examined};
+pub(super) use metadata::{RunMetadata, kernel};
+use run_info::run_info;
+use save::{complain_unsaved, save};
+
+/// Checks the run in `dir`, prints the verdict and writes `results.json` and the reports there. Returns the exit code:
+/// 0 valid, 1 invalid, 2 unknown.
+///
+/// # Errors
+/// When the history cannot be read, or the files cannot be written. An invalid run stays invalid without its files.
+pub(super) fn conclude(
+    dir: &Path,
+    check_limit: Duration,
+    program: Option<&ProgramCommand>,
+    signals: Option<&Signals>,
+) -> Result<u8> {
+    let history = Arc::new(History::open(dir.join("history.jsonl"), &Default::default())?);
+    if program.is_none() && history.header().model.as_deref() == Some(ModelName::Program.as_str()) {
+        bail!(
+            "this run is checked by a program in its folder, `{}`. If you trust it, add --run-program",
+            program_copy::open(dir)?.words.join(" ")
+        );
+    }
+    let checking = Checking {
+        dir,
+        history: &history,
+        limit: check_limit,
+        program,
+        signals,
+        interrupted: None,
+    };
+    let mut examined = checking.examine()?;
+    let run = run_info(dir, &history, &examined);
+    let input = ReportInput {
+        history: &history,
+        analysis: examined.check.analysis(),
+        run: &run,
+    };
+    examined.details.exhibits = super::capture::exhibits(dir, &input, &examined.details, signals);
+    let (assessment, brief) = (&examined.assessment, Brief::with(&input, &examined.details));
+    // Print first, so that a full disk cannot suppress the verdict.
+    print(&brief, &examined);
+    match save(dir, input, &examined, &brief) {
+        Err(error) if assessment.validity() == Validity::Invalid => complain_unsaved(dir, &error),
+        saved => saved?,
+    }
+    Ok(assessment.grade().exit_code())
+}
+
+fn print(brief: &Brief, examined: &Examined) {
+    let outcome = examined.assessment.validity();
+    let verdict = Vec::from_iter(brief.lines().iter().map(|line| one_line(line))).join("\n");
+    let coverage = examined.coverage.summary().join("\n");
+    match outcome {
+        // End with the next command.
+        Validity::Invalid => nemesis::say!("\n{coverage}\n\n{verdict}"),
+        Validity::Valid | Validity::Unknown => nemesis::say!("\n{verdict}\n\n{coverage}"),
+    }
+    let again = &examined.metadata.again;
+    if !again.is_empty() && outcome != Validity::Valid && examined.details.follow_up.replay.is_none() {
+        nemesis::say!("reproduce with: {again}");
+    }
+}
+
+/// Jepsen's last line, which scripts look for.
+#[must_use]
+pub fn last_line(code: u8) -> &'static str {
+    Grade::of_exit_code(code).last_line()
+}
+
+/// The last line to print for the run in `dir`. A run exits with 0 both if it found nothing and if it found only known
+/// bugs, so for that exit code the stored results are read to tell the two cases apart.
+pub(crate) fn closing_line(code: u8, dir: &Path) -> &'static str {
+    let stored = || {
+        <results::Results>::read(dir)
+            .ok()
+            .map(|it| it.assessment().grade())
+    };
+    let grade = Grade::of_exit_code(code);
+    grade
+        .is_pass()
+        .then(stored)
+        .flatten()
+        .unwrap_or(grade)
+        .last_line()
+}
+
+/// Checks a recorded run again, given its directory or its `history.jsonl`.
+///
+/// # Errors
+/// When there is no history there, it cannot be read, or the files cannot be written.
+pub fn analyze(path: &Path, check_limit: Duration) -> Result<u8> {
+    analyze_with(path, check_limit, false)
+}
+
+/// Like [`analyze`]. With `runs_program`, a user's own workload is checked by the program in the run's folder.
+pub(crate) fn analyze_with(path: &Path, check_limit: Duration, runs_program: bool) -> Result<u8> {
+    let dir = if path.is_dir() {
+        path
+    } else {
+        path.parent().unwrap_or(Path::new("."))
+    };
+    if !dir.join("history.jsonl").is_file() || (path.is_file() && !path.ends_with("history.jsonl")) {
+        bail!(
+            "{} is not a run: give a run directory or its history.jsonl",
+            path.display()
+        );
+    }
+    let program = runs_program.then(|| program_copy::open(dir)).transpose()?;
+    let code = conclude(dir, check_limit, program.as_ref(), None)?;
+    report_is_in(dir);
+    nemesis::say!("{}", closing_line(code, dir));
+    Ok(code)
+}
+
+/// Prints the report's path, if the report exists.
+pub(super) fn report_is_in(folder: &Path) {
+    let report = folder.join("report.html");
+    if report.is_file() {
+        nemesis::say!("report: {}", report.display());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+    use crate::runner::suspicion;
+
+    #[test]
+    fn a_violation_is_reported_even_if_results_cannot_be_written() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let history = dir.path().join("history.jsonl");
+        // Make writing `results.json` fail, by putting a directory in the place of its temporary file.
+        fs::create_dir(dir.path().join("results.part")).expect("a folder");
+        fs::write(&history, suspicion::judged(&suspicion::STALE)).expect("written");
+        let limit = Duration::from_secs(60);
+        assert_eq!(conclude(dir.path(), limit, None, None).expect("a verdict"), 1);
+        fs::write(&history, suspicion::judged(&suspicion::STALE[..2])).expect("written");
+        assert!(conclude(dir.path(), limit, None, None).is_err());
+    }
+}

@@ -1,0 +1,125 @@
+//! Writes a run's `results.json` and reports.
+
+use std::io::ErrorKind;
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use checker::Analysis;
+use checker::history::Nanos;
+
+use super::examine::{Check, Examined, violation};
+use crate::analysis::{Conduct, Coverage, Diagnosis};
+use crate::exercise::script_file;
+use crate::record::folder::write_whole;
+use crate::record::results;
+use crate::record::results::Violation;
+use crate::report::{self, Brief, Details, ReportInput};
+use crate::runner::json;
+use crate::verdict::Validity;
+
+type Results<'a> = results::Results<report::Figures, &'a Check, &'a Conduct, &'a Coverage, &'a Diagnosis>;
+
+impl Violation {
+    fn of(analysis: &Analysis, conduct: &Conduct, diagnosis: Option<&Diagnosis>) -> Option<Self> {
+        let (_, at) = violation(analysis)?;
+        let mut earlier = conduct.faults.iter().filter(|fault| fault.from_ns <= at.0);
+        let blamed = diagnosis.and_then(|diagnosis| diagnosis.fault.as_ref());
+        let blamed = blamed.and_then(|blamed| earlier.clone().find(|fault| fault.from_ns == blamed.from_ns));
+        let fault = blamed.or_else(|| earlier.next_back());
+        Some(Self {
+            at_s: at.as_seconds(),
+            fault: fault.map(|fault| fault.description.clone()),
+            since_fault_s: fault.map(|fault| Nanos(at.0 - fault.from_ns).as_seconds()),
+        })
+    }
+}
+
+/// Writes `results.json` and the reports.
+pub(super) fn save(dir: &Path, input: ReportInput<'_>, examined: &Examined, brief: &Brief) -> Result<()> {
+    let Examined {
+        metadata,
+        check,
+        conduct,
+        coverage,
+        assessment,
+        anomalies,
+        details,
+        scripts,
+    } = examined;
+    for (index, script) in scripts.iter().enumerate() {
+        write_whole(&dir.join(script_file(index)), &serde_json::to_vec_pretty(script)?)?;
+    }
+    let (history, outcome) = (input.history, assessment.validity());
+    let header = history.header();
+    let mut notes = details.follow_up.notes.clone();
+    if let (Validity::Valid, Some(analysis)) = (outcome, check.analysis()) {
+        notes.extend(checker::internal::notes(history, analysis));
+    }
+    let results = Results {
+        ordeal: results::VERSION,
+        valid: outcome,
+        sentence: brief.sentence(),
+        proof: brief.proof(),
+        test: metadata.test.clone(),
+        started: header.started.clone(),
+        seed: header.seed,
+        settings: metadata.settings.iter().cloned().collect(),
+        versions: metadata.versions.iter().cloned().collect(),
+        anomalies: anomalies.clone(),
+        findings: assessment.findings.clone(),
+        doubts: assessment.listed_doubts(),
+        reasons: Some(assessment.doubts().to_vec()),
+        notes,
+        violation: check
+            .analysis()
+            .and_then(|it| Violation::of(it, conduct, details.diagnosis.as_ref())),
+        cause: input.run.cause.clone(),
+        diagnosis: details.diagnosis.as_ref(),
+        analysis: check,
+        conduct,
+        coverage,
+        situations: Some(coverage.situations.clone()),
+        figures: report::figures(&input),
+        again: metadata.again.clone(),
+    };
+    write(dir, &results, &input, details, brief)
+}
+
+pub(super) fn complain_unsaved(dir: &Path, error: &anyhow::Error) {
+    let causes = error
+        .chain()
+        .filter_map(|cause| cause.downcast_ref::<std::io::Error>());
+    let fix = match causes
+        .map(std::io::Error::kind)
+        .any(|kind| kind == ErrorKind::StorageFull)
+    {
+        true => "make room",
+        false => "fix that",
+    };
+    nemesis::complain!("{error:#}; {fix}, then run `workloads analyze {}`", dir.display());
+}
+
+/// Writes the results and every report format.
+fn write(
+    dir: &Path,
+    results: &Results<'_>,
+    input: &ReportInput<'_>,
+    details: &Details,
+    brief: &Brief,
+) -> Result<()> {
+    let results = json::to_vec(results).context("results.json")?;
+    write_whole(&dir.join("results.json"), &results)?;
+    write_whole(
+        &dir.join("report.html"),
+        report::html_with(input, details).as_bytes(),
+    )?;
+    write_whole(&dir.join("over-time.svg"), report::plot(input).as_bytes())?;
+    write_whole(
+        &dir.join("junit.xml"),
+        report::junit_with(input, brief).as_bytes(),
+    )?;
+    write_whole(
+        &dir.join("summary.md"),
+        report::summary_with(input, brief).as_bytes(),
+    )
+}
