@@ -132,13 +132,20 @@ fn a_damaged_directory_is_refused() {
         assert_eq!(cluster.get(1, &format!("/set?key=k{n}&value={n}")).status, 200);
     }
     let snapshots = cluster.data(1).join("snapshots");
-    let snapshot = crate::harness::eventually("a snapshot", || {
-        kvnode::env::fs::list(&snapshots)
-            .unwrap()
-            .into_iter()
-            .find(|path| path.extension().unwrap() == "kv")
-    });
+    let list = || {
+        let mut files = kvnode::env::fs::list(&snapshots).unwrap();
+        files.retain(|path| path.extension().unwrap() == "kv");
+        files.sort();
+        files
+    };
+    crate::harness::eventually("a snapshot", || list().pop());
     cluster.kill(1);
+    // The node may have written another snapshot just before the kill. It reads only the newest.
+    let mut older = list();
+    let snapshot = older.pop().unwrap();
+    for file in older {
+        kvnode::env::fs::remove(&file).unwrap();
+    }
     let whole = kvnode::env::fs::read_if_there(&snapshot).unwrap().unwrap();
     for (name, damage) in [
         (
