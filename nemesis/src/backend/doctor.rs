@@ -211,15 +211,23 @@ fn cuts_containers(here: &impl Host) -> Result<(), Unsupported> {
             "run it with sudo, or run the cluster in the lab",
         ));
     }
-    let folders = std::env::var("PATH").unwrap_or_default() + ":/usr/sbin:/sbin";
-    let there = |folder: PathBuf| here.exists(&folder.join("iptables-restore").to_string_lossy());
-    if std::env::split_paths(&folders).any(there) {
+    if finds_iptables(here) {
         return Ok(());
     }
     Err(Unsupported::new(
         "iptables-restore is not installed",
         "run: sudo apt-get install iptables",
     ))
+}
+
+pub(crate) fn has_iptables() -> bool {
+    finds_iptables(&ThisMachine::new())
+}
+
+fn finds_iptables(here: &impl Host) -> bool {
+    let folders = std::env::var("PATH").unwrap_or_default() + ":/usr/sbin:/sbin";
+    let there = |folder: PathBuf| here.exists(&folder.join("iptables-restore").to_string_lossy());
+    std::env::split_paths(&folders).any(there)
 }
 
 /// The result of checking one prerequisite.

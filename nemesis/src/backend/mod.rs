@@ -6,13 +6,14 @@ pub mod doctor;
 pub mod kubernetes;
 pub mod lab;
 pub(crate) mod linux;
+mod listener;
 pub(crate) mod proxy;
 pub mod ssh;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use crate::fault::link::LinkMatrix;
+use crate::fault::link::{Link, LinkMatrix};
 use crate::fault::node::{NodeId, NodeState};
 use crate::fault::probe::{LinkProbe, Probe};
 use crate::fault::{Ability, ClockFault, Damage, DiskFault, FilePattern, LostFile, Trigger};
@@ -36,6 +37,18 @@ pub trait Backend: Send {
     /// # Errors
     /// [`Unsupported`] gives the reason and a fix.
     fn can(&self, ability: Ability) -> Result<(), Unsupported>;
+
+    /// Like [`Backend::can`], for a backend that supports only some of the link faults that share an ability.
+    #[doc(hidden)]
+    fn can_degrade(&self, link: &Link) -> Result<(), Unsupported> {
+        self.can(link.needs())
+    }
+
+    /// A failed probe, if the nodes communicate in a way that link faults do not affect.
+    #[doc(hidden)]
+    fn bypass(&self) -> Option<Probe> {
+        None
+    }
 
     /// Sets all links to the settings in the matrix, at once.
     ///

@@ -4,17 +4,16 @@
 //! affects one of them at intervals, so that retries can succeed and few operations become indeterminate.
 
 use std::io::{self, Read, Write};
-use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::os::fd::AsFd;
+use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use nix::poll::{PollFd, PollFlags, poll};
 use nix::sys::socket::{setsockopt, sockopt};
 use parking_lot::Mutex;
 
+use super::listener::{self, Entrance, Upstream, proxy_thread};
 use crate::fault::ClientFault;
 
 /// The shortest time between two affected requests.
@@ -26,13 +25,9 @@ const LATE_INTERVAL: Duration = Duration::from_millis(500);
 /// before it sees that the client has gone.
 const LATE_GRACE: Duration = Duration::from_millis(200);
 /// How long a node may take to accept a connection.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often the listener checks whether it must close or open, in milliseconds.
-const POLL_MS: u8 = 10;
-/// The stack size of a connection's threads, in bytes.
-const STACK: usize = 128 * 1024;
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A running proxy on the loopback address. Dropping it closes its port.
+/// A running proxy on the loopback address. Its port closes once it is dropped and its connections have ended.
 #[derive(Debug)]
 pub(crate) struct Proxy {
     address: SocketAddr,
@@ -47,22 +42,19 @@ struct Shared {
     affected: AtomicU64,
     /// Whether the node has refused a connection, and accepted none since.
     is_down: AtomicBool,
-    is_stopped: AtomicBool,
 }
 
 impl Proxy {
     pub(crate) fn start(node: SocketAddr) -> io::Result<Self> {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-        let address = listener.local_addr()?;
+        let entrance = Entrance::bind((Ipv4Addr::LOCALHOST, 0).into())?;
+        let address = entrance.address;
         let shared = Arc::new(Shared {
             node,
             fault: Mutex::default(),
             affected: AtomicU64::new(0),
             is_down: AtomicBool::new(false),
-            is_stopped: AtomicBool::new(false),
         });
-        let listening = shared.clone();
-        proxy_thread().spawn(move || listening.listen(listener, address))?;
+        listener::start(vec![entrance], &shared)?;
         Ok(Self { address, shared })
     }
 
@@ -84,69 +76,25 @@ impl Proxy {
     }
 }
 
-impl Drop for Proxy {
-    fn drop(&mut self) {
-        self.shared.is_stopped.store(true, Ordering::Release);
+impl Upstream for Shared {
+    fn is_up(&self) -> bool {
+        !self.is_down.load(Ordering::Acquire) || self.connect().is_ok()
     }
-}
 
-fn proxy_thread() -> thread::Builder {
-    thread::Builder::new()
-        .name("client-proxy".into())
-        .stack_size(STACK)
+    fn serve(&self, _: usize, client: TcpStream) {
+        match self.connect() {
+            Ok(node) => Connection::serve(client, node, |connection, way| connection.copy(self, way)),
+            Err(_) => reset_on_close(&client),
+        }
+    }
 }
 
 impl Shared {
-    /// Accepts connections. The port is closed while the node refuses connections: a client must be able to tell that
-    /// its request was never sent, or every write to a dead node would be indeterminate.
-    fn listen(self: Arc<Self>, listener: TcpListener, address: SocketAddr) {
-        let mut listener = Some(listener);
-        while !self.is_stopped.load(Ordering::Acquire) {
-            if self.is_down.load(Ordering::Acquire) {
-                listener = None;
-            }
-            let Some(open) = &listener else {
-                thread::sleep(Duration::from_millis(POLL_MS.into()));
-                if self.connect().is_ok() {
-                    listener = TcpListener::bind(address).ok();
-                }
-                continue;
-            };
-            if poll(&mut [PollFd::new(open.as_fd(), PollFlags::POLLIN)], POLL_MS) != Ok(1) {
-                continue;
-            }
-            let shared = self.clone();
-            let served =
-                (open.accept()).and_then(|(client, _)| proxy_thread().spawn(move || shared.serve(client)));
-            if let Err(error) = served {
-                tracing::warn!(%error, "could not serve a client's connection");
-                thread::sleep(Duration::from_millis(POLL_MS.into()));
-            }
-        }
-    }
-
     fn connect(&self) -> io::Result<TcpStream> {
         let node = TcpStream::connect_timeout(&self.node, CONNECT_TIMEOUT);
         let is_down = matches!(&node, Err(error) if error.kind() == io::ErrorKind::ConnectionRefused);
         self.is_down.store(is_down, Ordering::Release);
         node
-    }
-
-    fn serve(&self, client: TcpStream) {
-        let Ok(node) = self.connect() else {
-            return reset_on_close(&client);
-        };
-        let _ = (client.set_nodelay(true), node.set_nodelay(true));
-        let connection = Connection {
-            client,
-            node,
-            is_reset: AtomicBool::new(false),
-        };
-        thread::scope(|scope| {
-            if (proxy_thread().spawn_scoped(scope, || connection.copy(self, Way::Request))).is_ok() {
-                connection.copy(self, Way::Response);
-            }
-        });
     }
 
     /// If the active fault is due and applies to the direction `way`, counts one more affected request. Returns the
@@ -171,29 +119,50 @@ impl Shared {
 
 /// The direction of some bytes.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Way {
+pub(super) enum Way {
     Request,
     Response,
 }
 
-struct Connection {
+/// A connection to a proxy, and the one that the proxy has opened for it.
+pub(super) struct Connection {
     client: TcpStream,
     node: TcpStream,
     is_reset: AtomicBool,
 }
 
 impl Connection {
-    /// Copies one direction until it ends.
-    fn copy(&self, shared: &Shared, way: Way) {
-        let (mut from, mut to) = match way {
+    /// Calls `copy` for both directions at once, and waits for both.
+    pub(super) fn serve(client: TcpStream, node: TcpStream, copy: impl Fn(&Self, Way) + Sync) {
+        let _ = (client.set_nodelay(true), node.set_nodelay(true));
+        let connection = Connection {
+            client,
+            node,
+            is_reset: AtomicBool::new(false),
+        };
+        thread::scope(|scope| {
+            if (proxy_thread().spawn_scoped(scope, || copy(&connection, Way::Request))).is_ok() {
+                copy(&connection, Way::Response);
+            }
+        });
+    }
+
+    /// The sockets that one direction reads from and writes to.
+    pub(super) fn ends(&self, way: Way) -> (&TcpStream, &TcpStream) {
+        match way {
             Way::Request => (&self.client, &self.node),
             Way::Response => (&self.node, &self.client),
-        };
+        }
+    }
+
+    /// Copies one direction until it ends.
+    fn copy(&self, shared: &Shared, way: Way) {
+        let (mut from, mut to) = self.ends(way);
         let mut buffer = vec![0; 16 * 1024];
         loop {
             let bytes = match from.read(&mut buffer) {
                 _ if self.is_reset.load(Ordering::Acquire) => return,
-                Ok(0) => return drop(to.shutdown(Shutdown::Write)),
+                Ok(0) => return self.finish(way),
                 Ok(length) => &buffer[..length],
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 Err(_) => return self.reset(),
@@ -222,7 +191,14 @@ impl Connection {
         }
     }
 
-    fn close(&self) {
+    /// Passes on the end of one direction. After a reset it does nothing, or a truncated message would look complete.
+    pub(super) fn finish(&self, way: Way) {
+        if !self.is_reset.load(Ordering::Acquire) {
+            let _ = self.ends(way).1.shutdown(Shutdown::Write);
+        }
+    }
+
+    pub(super) fn close(&self) {
         let _ = (
             self.client.shutdown(Shutdown::Both),
             self.node.shutdown(Shutdown::Both),
@@ -230,7 +206,7 @@ impl Connection {
     }
 
     /// Wakes both directions without sending a FIN, so that dropping the sockets resets them.
-    fn reset(&self) {
+    pub(super) fn reset(&self) {
         self.is_reset.store(true, Ordering::Release);
         for socket in [&self.client, &self.node] {
             reset_on_close(socket);
@@ -250,6 +226,8 @@ pub(super) fn reset_on_close(socket: &TcpStream) {
 
 #[cfg(test)]
 mod tests {
+    use std::net::TcpListener;
+
     use super::*;
     use crate::Span;
 

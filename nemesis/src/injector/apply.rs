@@ -58,6 +58,9 @@ impl Nemesis {
             let mut effect = self.effect_of(id);
             effect.processes.retain(|_, change| !is_to_come(change));
             seen.extend(self.look(&effect)?);
+            if !effect.links.is_empty() {
+                seen.extend(self.backend.bypass());
+            }
             Ok(seen)
         });
         if let Some(active) = self.find_mut(id) {

@@ -51,6 +51,7 @@ impl Nemesis {
             FaultKind::Clients { clients, .. } => self.can_reach_clients(*clients),
             FaultKind::Stop { .. } => self.can_stop(1),
             FaultKind::Upgrade { .. } | FaultKind::Downgrade { .. } => self.can_stop(2),
+            FaultKind::Links { link, .. } => self.backend.can_degrade(link),
             kind => self.can(kind.needs()),
         }
     }

@@ -113,6 +113,12 @@ impl ProcessTree {
         ) && self.members(Some(leader)).iter().all(Member::is_stopped)
     }
 
+    /// The inodes of the sockets that the processes have open.
+    pub(crate) fn sockets(&self, leader: Option<i32>) -> Vec<u64> {
+        let members = self.members(leader).into_iter();
+        members.flat_map(|member| sockets_of(member.shown)).collect()
+    }
+
     fn members(&self, leader: Option<i32>) -> Vec<Member> {
         let us = numbers("self").first().copied();
         let leader = leader.map(Pid::from_raw);
@@ -232,6 +238,22 @@ pub(crate) fn with_descendants(is_root: impl Fn(&Process) -> bool) -> Vec<Member
         next += 1;
     }
     family.iter().filter_map(Process::member).collect()
+}
+
+/// The live descendants of this process, without the children in `except` and their own descendants.
+pub(crate) fn descendants(except: &[Member]) -> Vec<Member> {
+    let us = numbers("self").first().copied();
+    with_descendants(|it| Some(it.parent) == us && except.iter().all(|other| other.shown != it.shown))
+}
+
+/// The inodes of the sockets that an entry of `/proc` has open.
+pub(crate) fn sockets_of(shown: Pid) -> impl Iterator<Item = u64> {
+    let files = fs::read_dir(format!("/proc/{shown}/fd")).into_iter().flatten();
+    files.flatten().filter_map(|file| {
+        let target = fs::read_link(file.path()).ok()?;
+        let inode = target.to_str()?.strip_prefix("socket:[")?;
+        inode.trim_end_matches(']').parse().ok()
+    })
 }
 
 /// The entry of `/proc` for a thread of our pid namespace. `likely` is tried before all threads are searched.
@@ -373,6 +395,7 @@ mod tests {
 
     /// As in a container that may not mount a `/proc` of its own.
     #[test]
+    #[ignore = "needs user namespaces"]
     fn workers_are_found_where_proc_has_other_ids() {
         let apart = |program: &std::path::Path, arguments: &[&str]| {
             let mut unshare = Command::new("unshare");

@@ -6,6 +6,7 @@ use nemesis::backend::kubernetes::PodFlags;
 
 use super::doctor::DoctorArgs;
 use super::jobs;
+use crate::cluster::Isolation;
 use crate::config::{Placement, RunOptions};
 
 /// The flags of a command, read by a function that sees all of them together. Clap's derive cannot express this.
@@ -64,6 +65,8 @@ impl<A: Args> Flags for WithOptions<A> {
         if options.jobs.is_some() {
             // With `--on kubernetes`, the pod flags describe the Job, so they must not apply to each run's cluster.
             options.placement.pods = PodFlags::default();
+            // What this machine allows says nothing about the pods.
+            options.placement.isolation.get_or_insert(Isolation::Lab);
         }
         let args = A::from_arg_matches(matches)?;
         Ok(Self { args, options })
@@ -82,7 +85,7 @@ impl Flags for DoctorFlags {
         let cluster = clap::Arg::new("cluster")
             .long("cluster")
             .value_name("CLUSTER")
-            .value_parser(["lab", "compose"])
+            .value_parser(["lab", "loopback", "compose"])
             .help("Where the cluster runs. Default: lab")
             .help_heading("Cluster");
         let placement = Placement::augment_args(clap::Command::new("placement").next_display_order(100));
@@ -97,7 +100,7 @@ impl Flags for DoctorFlags {
         let mut args = DoctorArgs::from_arg_matches(matches)?;
         args.picks_nodes = matches.value_source("nodes") == Some(ValueSource::DefaultValue);
         let placement = placement(matches)?;
-        if args.simulate && placement.is_own() {
+        if args.simulate && (placement.is_own() || placement.isolation == Some(Isolation::Loopback)) {
             let message = "--simulate runs local processes: remove --cluster, --compose-file and --endpoints";
             return Err(clap::Error::raw(
                 clap::error::ErrorKind::ArgumentConflict,
@@ -110,7 +113,7 @@ impl Flags for DoctorFlags {
 
 /// The [`Placement`] of a command that also has `--nodes`.
 pub(super) fn placement(matches: &ArgMatches) -> Result<Placement, clap::Error> {
-    let mut placement = Placement::from_arg_matches(matches)?;
+    let mut placement = Placement::read(matches)?;
     // Read the raw value, because `ClusterKind` has one variant for both Kubernetes and Docker.
     let names_kubernetes = matches
         .get_raw("cluster")

@@ -90,9 +90,12 @@ impl HuntFlags {
         pins.retain(|name, _| is_passed_on(name));
         let all = HuntArgs::augment_args(clap::Command::new("hunt")).args(run_flags());
         let all: Vec<Arg> = all.get_arguments().cloned().collect();
-        let flags = typed(matches, &all)
-            .into_iter()
-            .filter(|(name, _)| is_passed_on(name));
+        let mut flags = typed(matches, &all);
+        // A pod that forbids the lab must fail, and not test less.
+        for flags in [&mut pins, &mut flags] {
+            flags.entry("cluster".to_owned()).or_insert("lab".to_owned());
+        }
+        let flags = flags.into_iter().filter(|(name, _)| is_passed_on(name));
         let words = flags.flat_map(|(name, value)| [format!("--{name}"), value]);
         let flags = words.filter(|word| !word.is_empty()).collect();
         let mut hunt = Hunt::new(args, &pins, store)?;

@@ -1,5 +1,6 @@
-//! A cluster of local processes in the lab's namespaces.
+//! A cluster of local processes in the lab's namespaces, or on loopback.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -7,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use nemesis::cluster_file::BackendKind;
 use nemesis::internal::{lose_replies_with, supervise};
+use nemesis::lab::internal::{Addresses, Reservation};
 use nemesis::lab::{self, Forwarding, Lab, LabOptions, Launch, NodeExtras, NodeSpec, Seat};
 use nemesis::{Ability, FaultSpec, NodeId, NodeState};
 use regex_lite::Regex;
@@ -15,21 +17,14 @@ use tokio::runtime::Runtime;
 use super::assertion_output;
 use super::binary;
 use super::binary::Binary;
-use super::placeholders::{self, endpoint};
+use super::network::{LabNetwork, with_loopback_advice};
+use super::placeholders::{self, Viewer, endpoint};
 use super::provisioner::{Provisioned, Provisioner, StartPlan};
 use super::roles::{LivenessProbe, Probe, Roles};
 use super::shell::{self, Script};
 use super::{Cluster, Member};
 use crate::simulation::HINT;
 use crate::system::{ARGS, Bindings, Deployment, Role, SystemSpec, Template};
-
-/// Enters the lab; see [`lab::enter`]. To be called before any thread is started.
-///
-/// # Errors
-/// If this machine does not support the lab. The message says how to enable it.
-pub fn enter() -> Result<Seat> {
-    lab::enter().with_context(|| format!("cannot set up the lab (run `nemesis doctor` for details; {HINT})"))
-}
 
 /// Starts local processes, as `[node]` says.
 pub(super) struct LabProvisioner {
@@ -38,19 +33,19 @@ pub(super) struct LabProvisioner {
     upgrades: Vec<(PathBuf, String)>,
     package: Option<String>,
     bug: Option<String>,
-    net: lab::Net,
+    network: LabNetwork,
     seat: Option<Seat>,
 }
 
 impl LabProvisioner {
-    pub(super) fn new(system: &SystemSpec, bug: Option<&str>, net: lab::Net) -> Result<Self> {
+    pub(super) fn new(system: &SystemSpec, bug: Option<&str>, network: LabNetwork) -> Result<Self> {
         let hashed = |path: PathBuf| anyhow::Ok((path.clone(), binary::sha256(&path)?));
         Ok(Self {
             binary: Binary::of(system, bug)?,
             upgrades: upgrades(system)?.into_iter().map(hashed).collect::<Result<_>>()?,
             package: binary::installed_package(system),
             bug: bug.map(str::to_owned),
-            net,
+            network,
             seat: None,
         })
     }
@@ -80,8 +75,8 @@ impl Provisioner for LabProvisioner {
     }
 
     /// The caller's process stays outside the lab, and exits with the code of the one inside.
-    fn enter(&mut self) -> Result<()> {
-        self.seat = Some(enter()?);
+    fn enter(&mut self, system: &SystemSpec) -> Result<()> {
+        self.seat = Some(self.network.enter(system)?);
         Ok(())
     }
 
@@ -90,7 +85,10 @@ impl Provisioner for LabProvisioner {
             start: *plan,
             binary: &self.binary,
             bug: self.bug.as_deref(),
-            net: self.net,
+            net: match self.network {
+                LabNetwork::Namespaces(net) => net,
+                LabNetwork::Loopback => lab::Net::Auto,
+            },
             host_port: None,
         };
         Cluster::launch(
@@ -143,8 +141,28 @@ impl Cluster {
     /// # Errors
     /// When the machine lacks something or a node does not start.
     pub(super) fn in_lab(seat: Seat, plan: &LabSpec<'_>) -> Result<Self> {
-        let deployment = &plan.start.system.deployment;
         (plan.start.system.require_size(plan.start.nodes)).map_err(anyhow::Error::msg)?;
+        if lab::internal::has_namespaces(&seat) {
+            return Self::start_nodes(seat, plan, None);
+        }
+        let mut system = plan.start.system.clone();
+        let ports =
+            (0..plan.start.nodes).map(|place| Vec::from_iter(BTreeSet::from_iter(system.ports_of(place))));
+        let reservation = Addresses::reserve(
+            ports.collect(),
+            system.deployment.startup.localhost,
+            system.advertises(),
+        )?;
+        system.deployment.startup.addresses = Some(reservation.addresses.clone());
+        let start = StartPlan {
+            system: &system,
+            ..plan.start
+        };
+        Self::start_nodes(seat, &LabSpec { start, ..*plan }, Some(reservation))
+    }
+
+    fn start_nodes(seat: Seat, plan: &LabSpec<'_>, loopback: Option<Reservation>) -> Result<Self> {
+        let deployment = &plan.start.system.deployment;
         let specs = (0..plan.start.nodes).map(|place| spec(plan, deployment, place));
         let specs = specs.collect::<Result<Vec<_>>>()?;
         // Simulated disks and fake clocks have overhead, so enable them only if a fault needs them.
@@ -170,8 +188,14 @@ impl Cluster {
             fake_clocks: wants(&[Ability::Clock]),
             ..LabOptions::default()
         };
-        let lab = Lab::start_with(seat, &options, specs).map_err(|error| match error {
-            lab::LabError::Unsupported(_) => anyhow::anyhow!("{error} ({HINT})"),
+        let started = match loopback {
+            Some(reservation) => lab::internal::start_on_loopback(seat, reservation, options.seed, specs),
+            None => Lab::start_with(seat, &options, specs),
+        };
+        let lab = started.map_err(|error| match error {
+            lab::LabError::Unsupported(_) => {
+                with_loopback_advice(&anyhow::anyhow!("{error} ({HINT})"), plan.start.system)
+            }
             error => error.into(),
         })?;
         let mut places: Vec<usize> = (0..plan.start.nodes).collect();
@@ -322,7 +346,12 @@ pub(super) fn spec(
             1 => arguments(bootstrap, &bound),
             _ => arguments(
                 join,
-                &placeholders::with_first(system, bound.clone(), usize::from(place == 0)),
+                &placeholders::with_first(
+                    system,
+                    bound.clone(),
+                    Viewer::Node(place),
+                    usize::from(place == 0),
+                ),
             ),
         };
         let later = versions(&bound, once)?;
@@ -417,21 +446,32 @@ pub(super) fn roles(plan: &LabSpec<'_>, deployment: &Deployment) -> Result<Roles
     let has = |f: &str| system.operation.contains_key(f);
     let mut roles = Roles {
         allows_extra_key: has("set") && !has("scan") && system.setup.is_none() && system.workloads.is_empty(),
+        is_on_loopback: deployment.startup.addresses.is_some(),
         ..Roles::default()
     };
     for place in 0..plan.start.nodes {
-        let (id, address) = (NodeId::numbered(place + 1), placeholders::address(system, place));
-        roles.ports.insert(id.clone(), system.ports_of(place));
+        let id = NodeId::numbered(place + 1);
+        let socket = |viewer, port| placeholders::socket(system, viewer, place, port);
+        let own = system
+            .ports_of(place)
+            .into_iter()
+            .map(|port| socket(Viewer::Node(place), port));
+        roles.sockets.insert(id.clone(), own.collect());
         if deployment.startup.in_turn && place > 0 {
             roles.deferred.get_mut().push(id.clone());
         }
         roles.internal += usize::from(!deployment.serves_clients(place));
         let ports = deployment.roles_at(place).filter_map(|role| role.port);
-        (roles.probes).extend(ports.map(|port| (id.clone(), Probe::Port((address, port).into()))));
+        (roles.probes).extend(ports.map(|port| (id.clone(), Probe::Port(socket(Viewer::Client, port)))));
         let dir = plan.start.dir.node(id.as_str())?;
         let policy = deployment.roles_at(place).filter_map(|role| role.restart).max();
         roles.supervised.extend(policy.map(|policy| (id.clone(), policy)));
-        for part in parts(plan, deployment, place, &bindings(plan, place, &dir)) {
+        for part in parts(
+            plan,
+            deployment,
+            place,
+            &bindings(plan, Viewer::Client, place, &dir),
+        ) {
             let script = |text: &Template, env| Script {
                 text: text.fill_shell(&part.bound),
                 dir: dir.clone(),
@@ -477,7 +517,7 @@ pub(super) fn create_node_dir<'a>(plan: &'a LabSpec<'_>, place: usize) -> Result
         .dir
         .node(id.as_str())
         .with_context(|| format!("cannot create the directory of node {id}"))?;
-    let mut bound = bindings(plan, place, &dir);
+    let mut bound = bindings(plan, Viewer::Node(place), place, &dir);
     if plan.start.system.is_embedded() {
         bound = bound.text(
             "here",
@@ -501,16 +541,16 @@ pub(super) fn stops(plan: &LabSpec<'_>) -> Result<Vec<Vec<String>>> {
     };
     let each = (0..plan.start.nodes).map(|place| {
         let dir = plan.start.dir.node(NodeId::numbered(place + 1).as_str())?;
-        let bound = bindings(plan, place, &dir);
+        let bound = bindings(plan, Viewer::Client, place, &dir);
         Ok(words.iter().map(|word| word.fill(&bound)).collect())
     });
     each.collect()
 }
 
 /// The placeholder bindings for a node's templates.
-fn bindings<'a>(plan: &'a LabSpec<'_>, place: usize, dir: &Path) -> Bindings<'a> {
+fn bindings<'a>(plan: &'a LabSpec<'_>, viewer: Viewer, place: usize, dir: &Path) -> Bindings<'a> {
     let here = plan.start.system.here.as_deref().unwrap_or(Path::new("."));
-    placeholders::of_node(plan.start.system, plan.start.nodes, place)
+    placeholders::of_node(plan.start.system, plan.start.nodes, viewer, place)
         .text("here", here.to_string_lossy())
         .text("program", plan.binary.path.to_string_lossy())
         .text("data", dir.join(DATA).to_string_lossy())

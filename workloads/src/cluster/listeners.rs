@@ -1,8 +1,11 @@
 //! Inspects the addresses on which a node of the lab listens, to explain why the node cannot be reached.
 
 use std::net::SocketAddr;
+use std::sync::atomic::Ordering;
 
-use nemesis::NodeId;
+use anyhow::{Result, bail};
+use nemesis::fault::probe::Probe;
+use nemesis::{Backend, NodeId};
 
 use super::Cluster;
 
@@ -14,10 +17,57 @@ impl Cluster {
     /// listens and which key of the system file to change.
     pub(crate) fn listening_advice(&self, node: &NodeId, tried: SocketAddr) -> Option<String> {
         let listening = nemesis::lab::internal::listening(&self.lab()?, node).ok()?;
-        let fix = fix(&listening, tried, self.roles.ports.get(node)?)?;
-        let addresses = Vec::from_iter(listening.iter().map(SocketAddr::to_string));
-        Some(format!("{node} listens on {}: {fix}", addresses.join(" and ")))
+        let declared = self.roles.sockets.get(node)?;
+        if self.roles.is_on_loopback {
+            return loopback_advice(node, &listening, declared);
+        }
+        let ports = Vec::from_iter(declared.iter().map(SocketAddr::port));
+        let fix = fix(&listening, tried, &ports)?;
+        Some(format!("{node} listens on {}: {fix}", listed(&listening)))
     }
+
+    /// Fails if a node without a namespace can be reached from other machines. Checks only until the cluster is ready.
+    pub(super) fn require_private(&self) -> Result<()> {
+        let is_due = self.roles.is_on_loopback && !self.was_ready.load(Ordering::Relaxed);
+        let Some(lab) = self.lab().filter(|_| is_due) else {
+            return Ok(());
+        };
+        for node in lab.nodes() {
+            let listening = nemesis::lab::internal::listening(&lab, node)?;
+            if let Some(address) = listening.iter().find(|it| !it.ip().is_loopback()) {
+                bail!(
+                    "node {node} listens on {address}, which other machines may reach: make it listen on {{address}}, or use the full lab"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// How the nodes avoid the link faults, if they do.
+    pub(crate) fn bypass(&self) -> Option<String> {
+        match self.lab()?.backend().bypass()? {
+            Probe::Trial { seen, .. } => Some(seen),
+            other => Some(other.to_string()),
+        }
+    }
+}
+
+fn listed(addresses: &[SocketAddr]) -> String {
+    Vec::from_iter(addresses.iter().map(SocketAddr::to_string)).join(" and ")
+}
+
+/// The advice for a node without a namespace, whose proxies lead only to the `declared` addresses.
+fn loopback_advice(node: &NodeId, listening: &[SocketAddr], declared: &[SocketAddr]) -> Option<String> {
+    if let Some(missing) = declared.iter().find(|it| !listening.contains(it)) {
+        return Some(format!(
+            "Without namespaces, {node} must listen on exactly {missing}, not on 0.0.0.0: pass it {{address}} and its ports as placeholders"
+        ));
+    }
+    let port = listening.iter().find(|it| !declared.contains(it))?.port();
+    Some(format!(
+        "{node} listens on {}: if other nodes connect to its port {port}, add that to `ports` in [node]",
+        listed(listening)
+    ))
 }
 
 /// Suggests a change that would make a node reachable. `tried` is the address that clients use, and `declared` holds

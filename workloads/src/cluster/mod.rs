@@ -17,6 +17,7 @@ mod leader;
 mod listeners;
 mod maelstrom;
 mod membership;
+mod network;
 mod placeholders;
 mod preparation;
 mod programs;
@@ -50,9 +51,10 @@ pub(crate) use compose::Project;
 pub use compose::{NODES as DOCKER_NODES, image};
 pub(crate) use external::{External, parse_endpoint};
 pub(crate) use lab::LabSpec;
-pub use lab::enter;
 pub(crate) use leader::LeaderProber;
 use leader::ProberSlot;
+pub use network::enter;
+pub(crate) use network::{Isolation, LabNetwork, NOT_ON_LOOPBACK, loopback_reason};
 pub(crate) use programs::programs_folder;
 use provisioner::Provisioned;
 pub(crate) use provisioner::{Provisioner, StartPlan};
@@ -297,6 +299,9 @@ impl Cluster {
             self.absent.lock().remove(&member.id);
         }
         self.absent.lock().clear();
+        self.require_private()?;
+        // The search for a bypass must see the nodes' connections to themselves before a kill closes them.
+        self.bypass();
         self.was_ready.store(true, Ordering::Relaxed);
         Ok(())
     }
@@ -324,6 +329,7 @@ impl Cluster {
             let is_due = looked.is_none_or(|looked: Instant| looked.elapsed() >= DEATH_EVERY);
             if is_due {
                 looked = Some(Instant::now());
+                self.require_private()?;
                 self.require_internal_alive().await?;
             }
             if is_due && self.has_exited(&member.id).await? {

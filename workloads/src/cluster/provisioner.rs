@@ -37,7 +37,7 @@ pub(crate) trait Provisioner {
     fn fingerprint(&self) -> String;
 
     /// Prepares this process. Called once, before `start` and before any thread is started.
-    fn enter(&mut self) -> Result<()> {
+    fn enter(&mut self, _system: &SystemSpec) -> Result<()> {
         Ok(())
     }
 

@@ -39,8 +39,10 @@ pub(super) struct Roles {
     /// Whether startup may send a `set` to test whether the cluster has a leader. This is allowed only if the write
     /// needs no `[setup]`, and no workload can see the extra key that it creates.
     pub(super) allows_extra_key: bool,
-    /// The ports that the system file assigns to each node.
-    pub(super) ports: BTreeMap<NodeId, Vec<u16>>,
+    /// Where the system file tells each node to listen.
+    pub(super) sockets: BTreeMap<NodeId, Vec<SocketAddr>>,
+    /// Whether the nodes share the machine's network.
+    pub(super) is_on_loopback: bool,
 }
 
 /// A condition for a node to be ready.

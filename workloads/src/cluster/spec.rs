@@ -9,13 +9,14 @@ use super::compose::{ComposeProvisioner, Project};
 use super::external::External;
 use super::kubernetes::Kubernetes;
 use super::lab::LabProvisioner;
+use super::network::{LabNetwork, needs_namespaces};
 use super::provisioner::Provisioner;
 use crate::system::{Dependency, SystemSpec};
 
 /// Where the nodes of a run come from.
 pub(crate) enum ClusterSpec {
     /// Local processes, started as `[node]` says.
-    Lab(nemesis::lab::Net),
+    Lab(LabNetwork),
     /// The containers of our own `docker-compose.yml`.
     BuiltInCompose,
     /// The containers of the user's compose file.
@@ -54,6 +55,9 @@ impl ClusterSpec {
             FaultKind::Stop { .. } | FaultKind::Upgrade { .. } | FaultKind::Downgrade { .. }
         );
         match self {
+            Self::Lab(LabNetwork::Loopback) if needs_namespaces(fault) => {
+                Some("it needs the full lab".to_owned())
+            }
             Self::Kubernetes(_) if is_of_clients => Some("the clients of pods have no proxy".to_owned()),
             _ if is_of_clients => None,
             _ if stops && !matches!(self, Self::Lab(_)) => Some("it needs the lab".to_owned()),
@@ -68,6 +72,11 @@ impl ClusterSpec {
     pub(crate) fn can_rejoin(&self, system: &SystemSpec) -> bool {
         let rejoin = system.deployment.rejoin.as_ref();
         matches!(self, Self::Lab(_)) || rejoin.is_none_or(|it| it.params.is_empty())
+    }
+
+    /// Whether the nodes are local processes without namespaces.
+    pub(crate) fn is_on_loopback(&self) -> bool {
+        matches!(self, Self::Lab(LabNetwork::Loopback))
     }
 
     /// Whether the user has given no way to inject any fault.

@@ -28,16 +28,21 @@ pub enum ClusterKind {
 }
 
 /// Parses `--cluster`. `compose` and `kubernetes` map to [`ClusterKind::Docker`], and use the user's own containers.
+/// [`Placement`](super::Placement) tells them apart, and `loopback` from `lab`.
 fn cluster_kind() -> impl TypedValueParser<Value = ClusterKind> {
     let compose =
         PossibleValue::new("compose").help("The containers of your own --compose-file; needs the same");
     let kubernetes = PossibleValue::new("kubernetes")
         .help("The existing pods of --namespace and --selector; needs kubectl");
+    let loopback = PossibleValue::new("loopback")
+        .help("Plain processes behind TCP proxies; needs no namespaces, and has fewer faults");
     let kinds = ClusterKind::value_variants()
         .iter()
         .filter_map(ValueEnum::to_possible_value);
-    PossibleValuesParser::new(kinds.chain([compose, kubernetes]))
-        .map(|name| ClusterKind::from_str(&name, false).unwrap_or(ClusterKind::Docker))
+    PossibleValuesParser::new(kinds.chain([loopback, compose, kubernetes])).map(|name| match name.as_str() {
+        "lab" | "loopback" => ClusterKind::Lab,
+        _ => ClusterKind::Docker,
+    })
 }
 
 /// Flags of `run`.
@@ -110,7 +115,8 @@ pub struct RunArgs {
     #[arg(long, default_value = "2s", value_parser = duration, value_name = "TIME", help_heading = LOAD)]
     pub timeout: Duration,
 
-    /// Where the cluster runs
+    /// Where the cluster runs. Without this flag, a machine that forbids the lab uses loopback, if the system file allows
+    /// that and ORDEAL_REQUIRE_LAB=1 is not set
     #[arg(long, value_parser = cluster_kind(), default_value = "lab", help_heading = CLUSTER)]
     pub cluster: ClusterKind,
     /// The lab's network: switch (in user space), iptables (a kernel bridge) or auto

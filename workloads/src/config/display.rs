@@ -94,7 +94,7 @@ impl Settings {
             KeyChoice::Uniform => String::new(),
             choice => format!(", {choice}"),
         };
-        let cluster = self.placement.name(self.cluster);
+        let cluster = self.cluster_name();
         let mut settings = vec![
             ("system", self.system.name.clone()),
             ("workload", self.workload.name().to_owned()),
@@ -140,6 +140,14 @@ impl Settings {
             .chain(self.options())
             .map(|(name, value)| (name.replace('-', " "), value))
             .collect()
+    }
+
+    /// The kind of cluster, as `--cluster` and the reports name it.
+    fn cluster_name(&self) -> &'static str {
+        match self.is_on_loopback() {
+            true => "loopback",
+            false => self.placement.name(self.cluster),
+        }
     }
 
     /// The flags of `RunOptions` that have a value, by name.
@@ -194,7 +202,7 @@ impl Settings {
             None => option("nemesis", self.nemesis.join(",")),
         }
         if self.placement.endpoints.is_empty() {
-            option("cluster", self.placement.name(self.cluster).to_owned());
+            option("cluster", self.cluster_name().to_owned());
         }
         if !self.open_ended {
             option("time-limit", format!("{}s", self.time_limit.as_secs_f64()));
@@ -270,7 +278,7 @@ impl Settings {
             workload: self.workload.name(),
             nemesis: &self.nemesis,
             plan: self.plan.as_ref().map(|(path, _)| path.as_path()),
-            cluster: self.placement.name(self.cluster),
+            cluster: self.cluster_name(),
             time_limit_s: self.time_limit.as_secs_f64(),
             open_ended: self.open_ended,
             consistency: self.consistency.as_deref(),

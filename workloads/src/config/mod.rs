@@ -24,8 +24,8 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use nemesis::{FaultPlan, FaultSpec};
 
-use crate::cluster::Provisioner;
 use crate::cluster::kubernetes::Link;
+use crate::cluster::{LabNetwork, Provisioner};
 use crate::finding::KnownBug;
 use crate::generator::{Arrivals, KeyChoice, Pace};
 use crate::record::traffic::Keep;
@@ -226,6 +226,12 @@ impl Settings {
     /// Whether the nodes are processes that the run starts on this machine.
     pub(crate) fn is_in_lab(&self) -> bool {
         self.cluster == ClusterKind::Lab && !self.placement.is_own()
+    }
+
+    /// Whether those processes run without namespaces.
+    pub(crate) fn is_on_loopback(&self) -> bool {
+        self.is_in_lab()
+            && LabNetwork::choose(self.placement.isolation, self.net, &self.system) == LabNetwork::Loopback
     }
 
     /// Whether a fault should wait for other nodes to take over.

@@ -124,6 +124,7 @@ impl RunOptions {
             picks_nodes: is_omitted("nodes"),
             picks_arrivals: is_omitted("arrivals"),
             picks_load: ["workload", "rate", "concurrency"].map(is_omitted),
+            placement: Placement::read(matches)?,
             ..Self::from_arg_matches(matches)?
         })
     }

@@ -3,14 +3,15 @@
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
-use clap::Args;
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args, FromArgMatches, ValueEnum};
 use nemesis::backend::kubernetes::PodFlags;
 use nemesis::lab::Net;
 use nemesis::{FaultKind, FaultSpec, NodeId, Shape, Target};
 
 use super::args::{CLUSTER, ClusterKind, RunArgs};
 use crate::cluster::kubernetes::Kubernetes;
-use crate::cluster::{ClusterSpec, External, Project, parse_endpoint};
+use crate::cluster::{ClusterSpec, External, Isolation, LabNetwork, Project, parse_endpoint};
 use crate::system::{DriverKind, System, SystemSpec};
 
 /// Flags of `run`, `soak`, `matrix` and `doctor` that name a cluster of the user's own.
@@ -40,9 +41,26 @@ pub struct Placement {
     /// The value of `--nodes`, if it was given together with these flags, which must agree with it.
     #[arg(skip)]
     pub expected_nodes: Option<u8>,
+    /// The value of `--cluster`, if it was given and starts local processes.
+    #[arg(skip)]
+    pub(crate) isolation: Option<Isolation>,
 }
 
 impl Placement {
+    /// Reads the flags of a command that also has `--cluster`.
+    pub(crate) fn read(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let is_given = matches.value_source("cluster") == Some(ValueSource::CommandLine);
+        let mut words = matches
+            .get_raw("cluster")
+            .filter(|_| is_given)
+            .into_iter()
+            .flatten();
+        Ok(Self {
+            isolation: words.find_map(|word| Isolation::from_str(word.to_str()?, false).ok()),
+            ..Self::from_arg_matches(matches)?
+        })
+    }
+
     /// Whether the run uses a cluster of the user's own.
     pub(crate) fn is_own(&self) -> bool {
         !self.endpoints.is_empty() || self.compose_file.is_some() || self.pods.selector.is_some()
@@ -87,7 +105,7 @@ impl Placement {
             (None, ClusterKind::Docker) => ClusterSpec::BuiltInCompose,
             (None, ClusterKind::Lab) => {
                 system.require_command()?;
-                ClusterSpec::Lab(net)
+                ClusterSpec::Lab(LabNetwork::checked(self.isolation, net, system)?)
             }
         };
         if let (Some(nodes), Some(expected)) = (spec.nodes(), self.expected_nodes)

@@ -2,7 +2,6 @@
 
 use anyhow::{Result, bail};
 use nemesis::fault::StormPart;
-use nemesis::lab::Net;
 use nemesis::plan::specs_named;
 use nemesis::{FaultKind, FaultSpec};
 use rand::rngs::ChaCha8Rng;
@@ -76,7 +75,7 @@ pub(crate) fn allowed(config: &Settings, cluster: &ClusterSpec) -> Vec<StormPart
     };
     let is_supported = |part: &StormPart| match part {
         StormPart::Hold | StormPart::Delay => {
-            matches!(cluster, ClusterSpec::Lab(net) if *net != Net::Iptables)
+            cluster.is_on_loopback() || matches!(cluster, ClusterSpec::Lab(network) if network.has_switch())
         }
         // Most nodes written for Maelstrom keep everything in memory.
         StormPart::Kill | StormPart::KillAll | StormPart::KillAtSave => {

@@ -15,7 +15,7 @@ use super::jobs::require_lab;
 use super::options::RunOptions;
 use super::schedule::Schedule;
 use super::{Settings, placement, schedule, triggers};
-use crate::cluster::{ClusterSpec, DOCKER_NODES};
+use crate::cluster::{ClusterSpec, DOCKER_NODES, loopback_reason};
 use crate::generator::{Arrivals, Pace};
 use crate::simulation;
 use crate::system::{CONSISTENCY_MODEL, SystemSpec};
@@ -227,6 +227,9 @@ impl ChosenFaults {
         let faults = || self.families.iter().flatten();
         for fault in faults() {
             if let Some(why) = spec.cannot(fault) {
+                if spec.is_on_loopback() {
+                    bail!("cannot inject `{fault}`: {}", loopback_reason());
+                }
                 bail!("cannot inject `{fault}` into the running cluster: {why}");
             }
         }

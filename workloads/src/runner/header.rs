@@ -10,6 +10,7 @@ use crate::analysis::{
     DEPENDENCIES, FEWEST_OPERATIONS, FINAL, LOAD, Minimum, OPERATORS, OWN_NODES, Plan, consistency,
     revision_order, sessions,
 };
+use crate::cluster::{NOT_ON_LOOPBACK, loopback_reason};
 use crate::config::storm;
 use crate::record::notation;
 use crate::system::{Clients, Revisions};
@@ -65,6 +66,10 @@ impl Run<'_> {
         }
         if sessions::are_pinned(&config.system, config.consistency.as_deref()) {
             header.other.insert(sessions::PINNED.to_owned(), true.into());
+        }
+        if config.is_on_loopback() {
+            let note = format!("This run did not test {NOT_ON_LOOPBACK}: {}", loopback_reason());
+            header.other.insert(analyze::NOT_TESTED.to_owned(), note.into());
         }
         if config.system.retention {
             (header.other).insert(checker::internal::RETENTION.to_owned(), true.into());

@@ -125,7 +125,7 @@ pub(crate) fn execute(config: &Settings) -> Result<u8> {
     file_limit::make_room(config.concurrency)?;
     let mut provisioner = config.provisioner()?;
     let named = config.named_faults()?;
-    provisioner.enter()?;
+    provisioner.enter(&config.system)?;
     file_limit::reserve(config.concurrency)?;
     let dir = create_folder(config)?;
     let runtime = runtime()?;

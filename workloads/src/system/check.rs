@@ -39,11 +39,21 @@ const NODE_PLACEHOLDERS: &[&str] = &[
     "port",
     "peers",
     "first.port",
+    "advertise",
+    "advertise.port",
 ];
 /// Names of the placeholders in the leader request. They describe the node that is queried.
 pub(super) const LEADER_PLACEHOLDERS: &[&str] = &["node", "address", "port", "index", "index0"];
 /// Names of the placeholders in the `member` template.
-const MEMBER_PLACEHOLDERS: &[&str] = &["node", "address", "index", "index0", "port"];
+const MEMBER_PLACEHOLDERS: &[&str] = &[
+    "node",
+    "address",
+    "index",
+    "index0",
+    "port",
+    "advertise",
+    "advertise.port",
+];
 
 /// Names of the placeholders in the requests that change the membership.
 const REQUEST_PLACEHOLDERS: &[&str] = &["url", "node", "node_url", "address"];

@@ -57,6 +57,8 @@ pub(super) struct RawNode {
     #[serde(default)]
     localhost: bool,
     #[serde(default)]
+    loopback: bool,
+    #[serde(default)]
     run_in_data: bool,
     #[serde(default)]
     args: StartArgs,
@@ -110,6 +112,8 @@ impl RawNode {
     pub(super) fn startup(&self) -> Startup {
         Startup {
             localhost: self.localhost,
+            loopback: self.loopback,
+            addresses: None,
             port: Some(self.port.clone()).filter(|port| !matches!(port, Port::Same(_))),
             ports: self.ports.clone(),
             run_in_data: self.run_in_data,

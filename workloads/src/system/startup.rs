@@ -43,6 +43,10 @@ impl StartArgs {
 pub(crate) struct Startup {
     /// Whether the nodes reach each other at 127.0.0.1, each on its own ports.
     pub(crate) localhost: bool,
+    /// Whether the nodes may run as plain processes on a machine without namespaces.
+    pub(crate) loopback: bool,
+    /// The addresses that were reserved for the nodes, once they start as plain processes.
+    pub(crate) addresses: Option<nemesis::lab::internal::Addresses>,
     /// The port for clients, if it differs from node to node.
     pub(super) port: Option<Port>,
     /// Further ports, by name.

@@ -27,6 +27,7 @@ mod jobs;
 mod known;
 mod loads;
 mod localhost;
+mod loopback;
 mod main_uses;
 mod many;
 mod pacing;

@@ -6,6 +6,7 @@ use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 
 use crate::backend::lab::disk::Disk;
+use crate::backend::lab::loopback::{needs_full_lab, works_on_loopback};
 use crate::backend::lab::machine::Machine;
 use crate::backend::lab::{Lab, Network};
 use crate::backend::linux::damage;
@@ -35,6 +36,10 @@ impl LabBackend {
 
     fn network(&self) -> &Network {
         &self.lab.inner.network
+    }
+
+    fn is_on_loopback(&self) -> bool {
+        matches!(self.network(), Network::Loopback(_))
     }
 
     fn damage_data(
@@ -68,6 +73,10 @@ impl LabBackend {
             Network::Bridge(bridge) => bridge
                 .lay(&self.lab.inner.machines, links)
                 .map_err(BackendError::system("installing iptables rules in the lab")),
+            Network::Loopback(loopback) => {
+                loopback.links().lay(links);
+                Ok(())
+            }
         }
     }
 }
@@ -113,9 +122,10 @@ impl Backend for LabBackend {
 
     fn can(&self, ability: Ability) -> Result<(), Unsupported> {
         match ability {
+            _ if self.is_on_loopback() && !works_on_loopback(ability, None) => Err(needs_full_lab()),
             Ability::Partition | Ability::Links | Ability::Loss | Ability::Bandwidth => {
                 match self.network() {
-                    Network::Switch { .. } => Ok(()),
+                    Network::Switch { .. } | Network::Loopback(_) => Ok(()),
                     Network::Bridge(bridge) => bridge.means.can(ability),
                 }
             }
@@ -131,6 +141,20 @@ impl Backend for LabBackend {
         }
     }
 
+    fn can_degrade(&self, link: &Link) -> Result<(), Unsupported> {
+        if self.is_on_loopback() && !works_on_loopback(link.needs(), Some(link)) {
+            return Err(needs_full_lab());
+        }
+        self.can(link.needs())
+    }
+
+    fn bypass(&self) -> Option<Probe> {
+        match self.network() {
+            Network::Loopback(loopback) => loopback.bypass(),
+            _ => None,
+        }
+    }
+
     fn set_links(&mut self, links: &LinkMatrix) -> Result<(), BackendError> {
         self.lay(links)
     }
@@ -143,6 +167,10 @@ impl Backend for LabBackend {
         let probes = match self.network() {
             Network::Switch { switch, prober } => prober.lock().probe(wanted, links, Some(switch.board())),
             Network::Bridge(bridge) => bridge.probe(&self.lab.inner.machines, wanted, links),
+            Network::Loopback(loopback) => {
+                let probe = |(from, to): &(NodeId, NodeId)| loopback.links().probe(wanted, from, to);
+                Ok(links.iter().filter_map(probe).collect())
+            }
         };
         probes.map_err(BackendError::system("probing links of the lab"))
     }
@@ -188,6 +216,7 @@ impl Backend for LabBackend {
         let laid = match self.network() {
             Network::Switch { switch, .. } => switch.board().matrix(self.lab.nodes()),
             Network::Bridge(bridge) => bridge.laid(),
+            Network::Loopback(loopback) => loopback.links().laid(),
         };
         self.lay(&without(&laid, node))?;
         // A process that is blocked in fsync exits only once the fsync fails.

@@ -105,7 +105,7 @@ impl Bridge {
         let lay = |machine: &Arc<Machine>| {
             let node = &machine.spec.id;
             netfilter::lay(
-                machine.namespace(),
+                machine.namespace()?,
                 node,
                 links,
                 &self.addresses,
@@ -136,7 +136,7 @@ impl Bridge {
             .map(|machine| (&machine.spec.id, machine))
             .collect();
         netfilter::count_in(&mut probes, &self.addresses, |node| {
-            netfilter::counts(by_node[node].namespace())
+            netfilter::counts(by_node[node].namespace()?)
         })?;
         Ok(probes)
     }

@@ -1,18 +1,14 @@
 //! Forwards a port on the host's loopback to a node.
 
 use std::io::copy;
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use crate::backend::proxy::reset_on_close;
-
-/// How long a node may take to accept a connection.
-const CONNECT: Duration = Duration::from_secs(5);
-/// The stack size of a forwarding thread in bytes: enough to copy between two sockets.
-const STACK: usize = 128 * 1024;
+use crate::backend::listener::proxy_thread;
+use crate::backend::proxy::{CONNECT_TIMEOUT, Connection, reset_on_close};
 
 /// A forwarded port. Dropping it stops the listener; open connections last until a peer closes them.
 #[derive(Debug)]
@@ -33,10 +29,7 @@ impl Forward {
     ) -> std::io::Result<Forward> {
         let stop = Arc::new(AtomicBool::new(false));
         let (accepting, stopped) = (listener.try_clone()?, Arc::clone(&stop));
-        let thread = std::thread::Builder::new()
-            .name("lab-forward".into())
-            .stack_size(STACK)
-            .spawn(move || accept(&accepting, node, &stopped))?;
+        let thread = proxy_thread().spawn(move || accept(&accepting, node, &stopped))?;
         Ok(Forward {
             host,
             listener,
@@ -68,10 +61,7 @@ fn accept(listener: &TcpListener, node: SocketAddr, stop: &AtomicBool) {
         match listener.accept() {
             Ok((client, _)) => {
                 // If the thread cannot start, the connection is dropped, which closes it.
-                let served = std::thread::Builder::new()
-                    .name("lab-forward".into())
-                    .stack_size(STACK)
-                    .spawn(move || serve(&client, node));
+                let served = proxy_thread().spawn(move || serve(client, node));
                 if let Err(error) = served {
                     tracing::warn!(%error, "could not serve a forwarded connection");
                 }
@@ -86,32 +76,15 @@ fn accept(listener: &TcpListener, node: SocketAddr, stop: &AtomicBool) {
     }
 }
 
-fn serve(client: &TcpStream, node: SocketAddr) {
-    let Ok(server) = TcpStream::connect_timeout(&node, CONNECT) else {
-        reset_on_close(client);
-        return;
+fn serve(client: TcpStream, node: SocketAddr) {
+    let Ok(server) = TcpStream::connect_timeout(&node, CONNECT_TIMEOUT) else {
+        return reset_on_close(&client);
     };
-    let _ = client.set_nodelay(true);
-    let _ = server.set_nodelay(true);
-    std::thread::scope(|scope| {
-        let up = std::thread::Builder::new()
-            .name("lab-forward".into())
-            .stack_size(STACK)
-            .spawn_scoped(scope, || pump(client, &server));
-        if up.is_ok() {
-            pump(&server, client);
+    Connection::serve(client, server, |connection, way| {
+        let (mut from, mut to) = connection.ends(way);
+        match copy(&mut from, &mut to) {
+            Ok(_) => connection.finish(way),
+            Err(_) => connection.close(),
         }
     });
-}
-
-/// Copies in one direction until EOF, and then forwards the EOF.
-fn pump(mut from: &TcpStream, mut to: &TcpStream) {
-    match copy(&mut from, &mut to) {
-        Ok(_) => drop(to.shutdown(Shutdown::Write)),
-        // One side failed: shut down both directions so that the other side notices.
-        Err(_) => {
-            let _ = from.shutdown(Shutdown::Both);
-            let _ = to.shutdown(Shutdown::Both);
-        }
-    }
 }

@@ -4,24 +4,44 @@ use std::ffi::OsString;
 use std::io;
 use std::net::SocketAddr;
 use std::process::{Command, Output};
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 pub use super::disk::CallKind;
 use super::disk::Disk;
 pub use super::disk::caller::calling_thread;
 pub use super::disk::gate::{Call as GatedCall, CallStep, Catcher};
+pub use super::enter::plain::enter_without_namespaces;
 use super::error_hook::ErrorHook;
 pub use super::error_hook::PendingCall;
 pub use super::exchanges::{ExchangeTrap, OnExchange};
+pub use super::loopback::{Addresses, Reservation, start_on_loopback, works_on_loopback};
 pub use super::replies::{Replies, split_tcp};
 pub use super::tap::{Fate, OnPacket, TappedPacket};
-use super::{Lab, Launch, Network, NodeExtras};
-use crate::backend::DiskTrap;
+use super::{Lab, LabHandle, LabOptions, Launch, Network, NodeExtras};
+use crate::backend::{DiskTrap, Unsupported, doctor};
 use crate::disk::internal::AtomicWrite;
 use crate::fault::FilePattern;
 use crate::fault::node::NodeId;
+
+/// Why this machine cannot run the lab in namespaces, if it cannot. Without TUN, the lab needs iptables, which does not
+/// serve a cluster that `needs_switch`.
+pub fn why_unavailable(needs_switch: bool) -> Option<Unsupported> {
+    static NO_NAMESPACES: OnceLock<Option<Unsupported>> = OnceLock::new();
+    let no_network = || {
+        let tun = LabOptions::default().tun;
+        let error = super::open_tun(&tun).err()?;
+        (needs_switch || !doctor::has_iptables()).then(|| doctor::why_no_tun(&tun, &error))
+    };
+    let no_namespaces = NO_NAMESPACES.get_or_init(super::enter::why_no_namespaces);
+    no_namespaces.clone().or_else(no_network)
+}
+
+/// Whether the handle is that of a lab in namespaces.
+pub fn has_namespaces(handle: &LabHandle) -> bool {
+    handle.has_namespaces
+}
 
 /// Sets the size of the blocks that a node's disk writes atomically.
 pub fn set_atomic_write(extras: &mut NodeExtras, unit: AtomicWrite) {
@@ -76,7 +96,11 @@ pub fn defer_start(extras: &mut NodeExtras) {
 /// The addresses on which a node accepts TCP connections.
 pub fn listening(lab: &Lab, node: &NodeId) -> io::Result<Vec<SocketAddr>> {
     let machine = lab.machine(node).map_err(io::Error::other)?;
-    machine.namespace().inside(|| Ok(super::net::listening()))
+    if let Ok(namespace) = machine.namespace() {
+        return namespace.inside(|| Ok(super::sockets::listening(|_| true)));
+    }
+    let own = machine.sockets();
+    Ok(super::sockets::listening(|inode| own.contains(&inode)))
 }
 
 /// Removes and returns the first of a node's processes, so that it can become the program of the node's `NodeSpec`. A
@@ -88,19 +112,19 @@ pub fn take_main_process(extras: &mut NodeExtras) -> Launch {
     main
 }
 
-/// The filter of the lab's switch that loses or withholds replies between nodes; `None` on a kernel bridge.
+/// The filter of the lab's switch that loses or withholds replies between nodes; `None` on another network.
 pub fn replies(lab: &Lab) -> Option<Arc<Replies>> {
     match &lab.inner.network {
         Network::Switch { switch, .. } => Some(Arc::clone(&switch.replies)),
-        Network::Bridge(_) => None,
+        _ => None,
     }
 }
 
-/// Shows the packets between nodes to `observer` from now on. Returns false on a kernel bridge, or for a second observer.
+/// Shows the packets between nodes to `observer` from now on. Returns false without the switch, or for a second observer.
 pub fn tap(lab: &Lab, observer: OnPacket) -> bool {
     match &lab.inner.network {
         Network::Switch { switch, prober } => switch.tap.attach(observer, prober.lock().addresses.clone()),
-        Network::Bridge(_) => false,
+        _ => false,
     }
 }
 
@@ -159,7 +183,7 @@ pub fn run_in_node(lab: &Lab, node: &NodeId, command: &mut Command) -> io::Resul
     command.current_dir(&machine.spec.dir);
     command.envs(lab.address(node).map(|address| ("ADDRESS", address.to_string())));
     command.envs(machine.pid().map(|pid| ("PID", pid.to_string())));
-    machine.namespace().inside(|| command.output())
+    machine.namespace()?.inside(|| command.output())
 }
 
 /// Brings up the loopback device of this network namespace.

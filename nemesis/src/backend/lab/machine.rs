@@ -92,7 +92,8 @@ pub(crate) struct Machine {
     /// See [`NodeExtras`].
     prepare_within: Duration,
     prepared: AtomicBool,
-    namespace: Namespace,
+    /// `None` on the loopback network.
+    namespace: Option<Namespace>,
     tree: ProcessTree,
     process: Mutex<Process>,
     ended: Condvar,
@@ -137,7 +138,7 @@ impl Machine {
     pub(crate) fn new(
         spec: NodeSpec,
         extras: NodeExtras,
-        namespace: Namespace,
+        namespace: Option<Namespace>,
         disk: Option<Disk>,
         clock: Option<Clock>,
     ) -> Arc<Machine> {
@@ -158,7 +159,9 @@ impl Machine {
             version: AtomicUsize::new(0),
             prepare_within: extras.prepare_within,
             prepared: AtomicBool::new(false),
-            tree: ProcessTree::in_network(namespace.file()),
+            tree: namespace
+                .as_ref()
+                .map_or_else(ProcessTree::default, |it| ProcessTree::in_network(it.file())),
             namespace,
             disk: Mutex::new(disk),
             disk_spawner: Mutex::new(None),
@@ -317,11 +320,15 @@ impl Machine {
             clock.starting()?;
             command.envs(clock.env());
         }
-        let namespace = self.namespace.file().try_clone()?;
+        let namespace = self
+            .namespace
+            .as_ref()
+            .map(|it| it.file().try_clone())
+            .transpose()?;
         let runner = nix::unistd::getpid();
         // SAFETY: between fork and exec only system calls are made, no memory is
         // allocated and no lock is taken.
-        unsafe { command.pre_exec(move || prepare(&namespace, runner)) };
+        unsafe { command.pre_exec(move || prepare(namespace.as_ref(), runner)) };
         if let Some(user) = &launch.user {
             super::user::run_as(&mut command, user)?;
         }
@@ -368,8 +375,14 @@ impl Machine {
     }
 
     /// Its network namespace.
-    pub(crate) fn namespace(&self) -> &Namespace {
-        &self.namespace
+    pub(crate) fn namespace(&self) -> std::io::Result<&Namespace> {
+        let missing = || std::io::Error::other("the node has no network namespace");
+        self.namespace.as_ref().ok_or_else(missing)
+    }
+
+    /// The inodes of the sockets that its processes have open.
+    pub(super) fn sockets(&self) -> Vec<u64> {
+        self.tree.sockets(self.pid().map(Pid::as_raw))
     }
 
     pub(crate) fn pid(&self) -> Option<Pid> {
@@ -625,8 +638,10 @@ impl Machine {
 }
 
 /// Sets up the child process between fork and exec.
-fn prepare(namespace: &File, runner: Pid) -> std::io::Result<()> {
-    setns(namespace.as_fd(), CloneFlags::CLONE_NEWNET)?;
+fn prepare(namespace: Option<&File>, runner: Pid) -> std::io::Result<()> {
+    if let Some(namespace) = namespace {
+        setns(namespace.as_fd(), CloneFlags::CLONE_NEWNET)?;
+    }
     set_pdeathsig(Signal::SIGKILL)?;
     // The runner may have died before the parent-death signal was set.
     if getppid() != runner {

@@ -40,11 +40,13 @@ mod forward;
 pub mod internal;
 mod launch;
 mod localhost;
+mod loopback;
 mod machine;
 mod net;
 mod netlink;
 mod recording;
 pub(crate) mod replies;
+mod sockets;
 mod switch;
 mod tap;
 mod user;
@@ -220,6 +222,7 @@ enum Network {
         prober: Mutex<Prober>,
     },
     Bridge(Box<bridge::Bridge>),
+    Loopback(Box<loopback::Loopback>),
 }
 
 impl Lab {
@@ -255,7 +258,7 @@ impl Lab {
         let mut ports = Vec::new();
         let mut sockets = Vec::new();
         let mut machines = Vec::new();
-        let mut wanted = Vec::new();
+        let is_localhost = localhost.is_some();
         if net == Net::Iptables {
             bridge::create(RUNNER).map_err(|errno| no_bridge(errno.into()))?;
         }
@@ -284,13 +287,6 @@ impl Lab {
                 .inside(|| probe_socket(address))
                 .map_err(system(format!("opening a probe socket on node {}", spec.id)))?;
             sockets.push(socket);
-            let id = spec.id.clone();
-            let listens_on = localhost.as_ref().map_or(address, |_| Ipv4Addr::LOCALHOST);
-            wanted.extend(
-                spec.forward
-                    .iter()
-                    .map(|forward| (id.clone(), listens_on, *forward)),
-            );
             let disk = if options.simulated_disks {
                 Some(mount_disk(
                     &spec.data,
@@ -307,7 +303,7 @@ impl Lab {
                 ),
                 None => None,
             };
-            machines.push(machine::Machine::new(spec, extras, namespace, disk, clock));
+            machines.push(machine::Machine::new(spec, extras, Some(namespace), disk, clock));
         }
         let network = if net == Net::Iptables {
             let bridge =
@@ -332,12 +328,28 @@ impl Lab {
                 prober: Mutex::new(prober),
             }
         };
+        Lab::launch(handle, machines, network, |place| match is_localhost {
+            true => Ipv4Addr::LOCALHOST,
+            false => address_of(place),
+        })
+    }
+
+    /// Opens the forwarded ports, and starts the nodes. `address` gives the address at which the runner reaches a node.
+    fn launch(
+        handle: LabHandle,
+        machines: Vec<Arc<machine::Machine>>,
+        network: Network,
+        address: impl Fn(usize) -> Ipv4Addr,
+    ) -> Result<Lab, LabError> {
+        let nodes = Vec::from_iter(machines.iter().map(|machine| machine.spec.id.clone()));
         let spawner = machine::Spawner::start(|| ())
             .map_err(system("starting the thread that launches nodes".into()))?;
         let mut forwards = BTreeMap::new();
-        for (node, address, forwarding) in wanted {
-            let forward = open_forward(&handle, &node, address, forwarding)?;
-            forwards.insert((node, forwarding.port), forward);
+        for (place, node) in nodes.iter().enumerate() {
+            for forwarding in &machines[place].spec.forward {
+                let forward = open_forward(&handle, node, address(place), *forwarding)?;
+                forwards.insert((node.clone(), forwarding.port), forward);
+            }
         }
         let lab = Lab {
             inner: Arc::new(Inner {
@@ -443,6 +455,8 @@ impl Lab {
         match &self.inner.network {
             Network::Switch { .. } => Net::Switch,
             Network::Bridge(_) => Net::Iptables,
+            // The public API cannot start such a lab.
+            Network::Loopback(_) => Net::Auto,
         }
     }
 
@@ -453,7 +467,7 @@ impl Lab {
                 packets: switch.board().passed(),
                 busy: switch.busy(),
             }),
-            Network::Bridge(_) => None,
+            _ => None,
         }
     }
 

@@ -1,7 +1,7 @@
-//! Configures network devices with ioctls, and lists listening sockets.
+//! Configures network devices with ioctls.
 
 use std::fs::File;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 use std::os::fd::{AsRawFd, OwnedFd};
 
 use nix::errno::Errno;
@@ -97,38 +97,4 @@ pub(crate) fn tun(tun_device: &File, address: Ipv4Addr) -> Result<(), Errno> {
     // SAFETY: the request outlives the call, which reads its name and flags.
     unsafe { tun_set_iff_ioctl(tun_device.as_raw_fd(), (&raw const request).addr() as u64)? };
     configure(DEVICE, address, 0)
-}
-
-/// The addresses of the listening TCP sockets in the current namespace, in order.
-pub(super) fn listening() -> Vec<SocketAddr> {
-    // Treat a missing file as empty, because a kernel without IPv6 has no `tcp6`.
-    let read = |name| std::fs::read_to_string(format!("/proc/thread-self/net/{name}")).unwrap_or_default();
-    let mut addresses = Vec::from_iter((read("tcp") + &read("tcp6")).lines().filter_map(listener));
-    addresses.sort();
-    addresses.dedup();
-    addresses
-}
-
-/// The local address in a line of `/proc/net/tcp` or `tcp6`, if that socket is listening.
-fn listener(line: &str) -> Option<SocketAddr> {
-    let [_, local, _, "0A", ..] = Vec::from_iter(line.split_whitespace())[..] else {
-        return None;
-    };
-    let (address, port) = local.split_once(':')?;
-    // The kernel prints an address as 32-bit words in the machine's byte order.
-    let word = |at: usize| {
-        Some(
-            u32::from_str_radix(address.get(8 * at..8 * at + 8)?, 16)
-                .ok()?
-                .to_ne_bytes(),
-        )
-    };
-    let address = match address.len() {
-        8 => IpAddr::from(word(0)?),
-        _ => IpAddr::from(<[u8; 16]>::try_from([word(0)?, word(1)?, word(2)?, word(3)?].concat()).ok()?),
-    };
-    Some(SocketAddr::new(
-        address.to_canonical(),
-        u16::from_str_radix(port, 16).ok()?,
-    ))
 }

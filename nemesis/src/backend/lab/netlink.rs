@@ -1,4 +1,4 @@
-//! Requests to the kernel's routing subsystem (rtnetlink(7)).
+//! Requests to the kernel (netlink(7)).
 
 use std::os::fd::AsRawFd;
 
@@ -18,9 +18,25 @@ pub(super) fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// Sends one request in the current network namespace, and waits for its acknowledgement.
+/// Sends one routing request in the current network namespace, and waits for its acknowledgement.
 pub(super) fn request(kind: u16, flags: libc::c_int, body: &[u8]) -> Result<(), Errno> {
-    let flags = libc::NLM_F_REQUEST | libc::NLM_F_ACK | flags;
+    let response = exchange(SockProtocol::NetlinkRoute, kind, libc::NLM_F_ACK | flags, body)?;
+    // The response has a header of 16 bytes, followed by a negative error number, or zero on success.
+    let code = response.get(16..20).ok_or(Errno::EBADMSG)?;
+    match i32::from_ne_bytes(code.try_into().expect("four bytes")) {
+        0 => Ok(()),
+        code => Err(Errno::from_raw(-code)),
+    }
+}
+
+/// Sends one request, and returns the first message of the response.
+pub(super) fn exchange(
+    protocol: SockProtocol,
+    kind: u16,
+    flags: libc::c_int,
+    body: &[u8],
+) -> Result<Vec<u8>, Errno> {
+    let flags = libc::NLM_F_REQUEST | flags;
     let length = u32::try_from(16 + body.len()).expect("messages are short");
     let mut message = length.to_ne_bytes().to_vec();
     message.extend_from_slice(&kind.to_ne_bytes());
@@ -31,15 +47,10 @@ pub(super) fn request(kind: u16, flags: libc::c_int, body: &[u8]) -> Result<(), 
         AddressFamily::Netlink,
         SockType::Raw,
         SockFlag::SOCK_CLOEXEC,
-        SockProtocol::NetlinkRoute,
+        protocol,
     )?;
     send(kernel.as_raw_fd(), &message, MsgFlags::empty())?;
     let mut response = [0u8; 1024];
     let length = recv(kernel.as_raw_fd(), &mut response, MsgFlags::empty())?;
-    // The response has a header of 16 bytes, followed by a negative error number, or zero on success.
-    let code = response[..length].get(16..20).ok_or(Errno::EBADMSG)?;
-    match i32::from_ne_bytes(code.try_into().expect("four bytes")) {
-        0 => Ok(()),
-        code => Err(Errno::from_raw(-code)),
-    }
+    Ok(response[..length].to_vec())
 }

@@ -441,7 +441,7 @@ fn usual_delay(latency_us: u64, now: Instant) -> Delay {
 }
 
 /// Samples one delay from the distribution.
-fn draw(delay: &Delay, rng: &mut ChaCha8Rng) -> Duration {
+pub(super) fn draw(delay: &Delay, rng: &mut ChaCha8Rng) -> Duration {
     let (mean, jitter) = (delay.mean.0.as_secs_f64(), delay.jitter.0.as_secs_f64());
     if jitter == 0.0 {
         return delay.mean.0;

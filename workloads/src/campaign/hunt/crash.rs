@@ -76,7 +76,10 @@ impl Planned {
                     .iter()
                     .any(|it| it.kind.needs() == Ability::PowerFailure)
             });
-        let is_possible = has_single_node && config.is_in_lab() && unsupported(&config.system).is_none();
+        let is_possible = has_single_node
+            && config.is_in_lab()
+            && !config.is_on_loopback()
+            && unsupported(&config.system).is_none();
         // Pass `--skip-creation` to match the hunt's other runs, which inject no fault before the store has been created.
         let flags = [
             "crash".to_owned(),

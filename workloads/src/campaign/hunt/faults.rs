@@ -5,7 +5,6 @@
 
 use anyhow::Result;
 use nemesis::fault::{DiskFault, Event, MembershipChange, Side, StormPart, Trigger};
-use nemesis::lab::Net;
 use nemesis::plan::{FaultStep, specs_named};
 use nemesis::{Ability, FaultKind, FaultSpec, NodeId, Shape, Target};
 
@@ -87,7 +86,9 @@ impl FaultSet {
         let is_observed = |event: &&Event| {
             let fault = FaultSpec::from(FaultKind::Pause { target: Target::All })
                 .when(Trigger::new((*event).clone()));
-            triggers && unsupported(config, &fault).is_none()
+            triggers
+                && unsupported(config, &fault).is_none()
+                && !(spec.is_on_loopback() && spec.cannot(&fault).is_some())
         };
         if triggers
             && !chosen
@@ -333,7 +334,7 @@ fn further(config: &Settings, spec: &ClusterSpec, nodes: &[NodeId], usual: &[Fau
         faults.extend(named("membership").into_iter().filter(can_change));
     }
     let deployment = &config.system.deployment;
-    if matches!(spec, ClusterSpec::Lab(net) if *net != Net::Iptables) {
+    if matches!(spec, ClusterSpec::Lab(network) if network.has_switch()) {
         let servers = deployment
             .dependencies(config.nodes)
             .into_iter()

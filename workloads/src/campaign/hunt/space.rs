@@ -11,6 +11,7 @@ use nemesis::{Ability, FaultSpec};
 use super::args::{Flags, HuntArgs, configure};
 use super::experiment::Scenario;
 use super::faults::{FaultSet, is_damage, killed};
+use crate::cluster::{NOT_ON_LOOPBACK, loopback_reason};
 use crate::config::{LeftOut, Settings, duration, of_a_dependency, prefers_write_once};
 use crate::system::{SystemSpec, nearest};
 use crate::verdict::search::Minimum;
@@ -140,7 +141,12 @@ impl Space {
         let notes = is_alone
             .then(|| ("several nodes".to_owned(), alone.to_owned()))
             .into_iter()
-            .chain(notes);
+            .chain(notes)
+            .chain(
+                config
+                    .is_on_loopback()
+                    .then(|| (NOT_ON_LOOPBACK.to_owned(), loopback_reason())),
+            );
         let mut pins = typed.clone();
         pins.remove("nemesis");
         Ok(Self {
@@ -247,7 +253,10 @@ fn is_workload(name: &str, system: &SystemSpec) -> bool {
 
 /// The values of `--nodes` to try; `None` leaves the flag unchanged.
 fn sizes(typed: &Flags, system: &SystemSpec) -> Vec<Option<u8>> {
-    let elsewhere = typed.get("cluster").is_some_and(|kind| kind != "lab") || typed.contains_key("endpoints");
+    let elsewhere = typed
+        .get("cluster")
+        .is_some_and(|kind| kind != "lab" && kind != "loopback")
+        || typed.contains_key("endpoints");
     if elsewhere || typed.contains_key("nodes") {
         return vec![None];
     }

@@ -139,7 +139,9 @@ pub(super) fn examine_system(args: &DoctorArgs, system: &SystemSpec, placement: 
             .chain(unfilled(system));
         return Ok(report(args, system, &findings.collect::<Vec<_>>()));
     }
-    let mut provisioner = placement.spec_alone(system)?.provisioner(system, None)?;
+    let spec = placement.spec_alone(system)?;
+    let is_on_loopback = spec.is_on_loopback();
+    let mut provisioner = spec.provisioner(system, None)?;
     let mut nodes = args.nodes;
     if args.picks_nodes && !placement.is_own() {
         match system.sizes()[..] {
@@ -160,9 +162,14 @@ pub(super) fn examine_system(args: &DoctorArgs, system: &SystemSpec, placement: 
         target: Target::All,
         torn: false,
     };
-    let faults = Vec::from_iter((!placement.is_own() && simulates_disk(system)).then(|| power.into()));
+    let faults = Vec::from_iter(
+        (!placement.is_own() && !is_on_loopback && simulates_disk(system)).then(|| power.into()),
+    );
+    if is_on_loopback {
+        nemesis::say!("{}", crate::cluster::loopback_reason());
+    }
     let owner = std::process::id();
-    provisioner.enter()?;
+    provisioner.enter(system)?;
     let name = format!("{}-doctor", system.name);
     let dir = RunDir::create(&args.store, &name, jiff::Timestamp::now())?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -265,6 +272,7 @@ async fn examine(system: &SystemSpec, args: &DoctorArgs, cluster: &Cluster) -> R
         findings.extend(replication::examine(system, &client, cluster, node, others).await);
     }
     findings.extend(check_leader(system, &client, cluster, is_sharded).await);
+    findings.extend(cluster.bypass().map(|seen| Finding::new(NODE, seen)));
     findings.extend(check_terms(system, &client, cluster).await);
     findings.extend(check_state_digest(system, &client, node.client).await);
     if let Some(request) = cluster.replica_request(system) {

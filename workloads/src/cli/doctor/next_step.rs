@@ -1,6 +1,7 @@
 //! The `run` command that the doctor suggests for a system.
 
 use super::DoctorArgs;
+use crate::cluster::Isolation;
 use crate::config::{Placement, unsupported_by};
 use crate::system::{SystemSpec, quoted};
 use crate::workload::AnyWorkload;
@@ -19,6 +20,8 @@ pub(super) fn suggest(args: &DoctorArgs, system: &SystemSpec, nodes: u8, placeme
     command.extend(args.simulate.then_some(" --simulate"));
     if placement.compose_file.is_some() {
         command += " --cluster compose";
+    } else if placement.isolation == Some(Isolation::Loopback) {
+        command += " --cluster loopback";
     }
     let nodes_flag = ("nodes", (!placement.is_own()).then(|| nodes.to_string()));
     for (flag, value) in placement.values().chain([nodes_flag]) {

@@ -20,7 +20,7 @@ const ACTION_PLACEHOLDERS: &[&str] = &["node", "address", "port", "here"];
 /// The names of the placeholders that the file defines through its roles and its additional named ports.
 pub(super) fn placeholders(deployment: &Deployment) -> Vec<String> {
     let of_role = |role| ["members", "first", "nodes"].map(|part| format!("{role}.{part}"));
-    let ports = ["", "first."].map(|prefix| startup::placeholders(&deployment.startup, prefix));
+    let ports = ["", "first.", "advertise."].map(|prefix| startup::placeholders(&deployment.startup, prefix));
     (deployment.roles.keys().flat_map(of_role).chain(ports.concat())).collect()
 }
 
@@ -52,7 +52,9 @@ pub(super) fn check(
             "a stdin-json node runs as you: remove `user`",
         ));
     }
-    let ports = startup::placeholders(&deployment.startup, "");
+    let ports = ["", "advertise."]
+        .map(|prefix| startup::placeholders(&deployment.startup, prefix))
+        .concat();
     let ports: Vec<&str> = ports.iter().map(String::as_str).collect();
     if let Some(member) = &system.node.member {
         known("node", member, &[MEMBER_PLACEHOLDERS, &ports, params])?;

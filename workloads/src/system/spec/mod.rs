@@ -1,6 +1,7 @@
 //! [`SystemSpec`]: everything that a system file says, read and checked once.
 
 mod file;
+mod loopback;
 mod sizes;
 
 use std::collections::BTreeMap;

@@ -16,6 +16,8 @@
 //! process, which forwards it once. Nodes have their own groups and never receive it: the runner decides what
 //! happens to them.
 
+pub(super) mod plain;
+
 use std::io::{IoSlice, IoSliceMut, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
@@ -65,6 +67,7 @@ pub enum EnterError {
 pub struct LabHandle {
     line: OwnedFd,
     unprivileged: bool,
+    pub(super) has_namespaces: bool,
 }
 
 /// Enters the lab. Call it at the start of `main`, before any other thread exists.
@@ -76,36 +79,10 @@ pub struct LabHandle {
 /// # Errors
 /// An [`EnterError`], returned in the calling process, that explains how to fix the problem.
 pub fn enter() -> Result<LabHandle, EnterError> {
-    let threads = std::fs::read_dir("/proc/self/task").map_or(1, Iterator::count);
-    if threads != 1 {
-        return Err(EnterError::Threads(threads));
-    }
-    // Otherwise both processes would write the buffered output.
-    let _ = std::io::stdout().flush();
-    let pair = socketpair(
-        AddressFamily::Unix,
-        SockType::SeqPacket,
-        None,
-        SockFlag::SOCK_CLOEXEC,
-    );
-    let (outer_line, inner_line) = pair.map_err(failed("socketpair"))?;
-    let plain = CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWPID;
+    let (outer_line, inner_line) = open_line()?;
     // Read the ids now: inside a new user namespace they are unavailable until mapped.
     let ids = (geteuid().as_raw(), getegid().as_raw());
-    let mut unprivileged = !doctor::can_administer();
-    let clone = |unprivileged: bool| {
-        clone_process(if unprivileged {
-            plain | CloneFlags::CLONE_NEWUSER
-        } else {
-            plain
-        })
-    };
-    let mut cloned = clone(unprivileged);
-    if !unprivileged && cloned == Err(Errno::EPERM) {
-        // Even root may be refused inside a container. Retry with a user namespace, which may still be allowed.
-        unprivileged = true;
-        cloned = clone(unprivileged);
-    }
+    let (cloned, unprivileged) = clone_into_namespaces();
     match cloned {
         Err(errno) => Err(EnterError::Refused(doctor::why_no_namespaces(errno))),
         Ok(None) => {
@@ -115,7 +92,7 @@ pub fn enter() -> Result<LabHandle, EnterError> {
         Ok(Some(init)) => {
             drop(inner_line);
             match receive(outer_line.as_fd()) {
-                Some(Message::Ready) => supervise(init, outer_line.as_fd()),
+                Some(Message::Ready) => std::process::exit(supervise(init, outer_line.as_fd())),
                 Some(Message::Failed { step, errno }) => {
                     let _ = waitpid(init, None);
                     let errno = Errno::from_raw(errno);
@@ -138,6 +115,56 @@ pub fn enter() -> Result<LabHandle, EnterError> {
     }
 }
 
+/// Why this process could not enter the lab, if it could not. It tries in a child process, and may have threads.
+pub(super) fn why_no_namespaces() -> Option<Unsupported> {
+    let errno = match clone_into_namespaces().0 {
+        // AppArmor allows the namespaces, and denies their use.
+        Ok(None) => quit(
+            make_mounts_private()
+                .and_then(|()| net::loopback_up())
+                .is_err()
+                .into(),
+        ),
+        Ok(Some(child)) => {
+            matches!(waitpid(child, None), Ok(WaitStatus::Exited(_, 1))).then_some(Errno::EPERM)?
+        }
+        Err(errno) => errno,
+    };
+    Some(doctor::why_no_namespaces(errno))
+}
+
+/// Checks that this process can fork, and returns the outer and the inner end of the line between the processes.
+fn open_line() -> Result<(OwnedFd, OwnedFd), EnterError> {
+    let threads = std::fs::read_dir("/proc/self/task").map_or(1, Iterator::count);
+    if threads != 1 {
+        return Err(EnterError::Threads(threads));
+    }
+    // Otherwise both processes would write the buffered output.
+    let _ = std::io::stdout().flush();
+    let pair = socketpair(
+        AddressFamily::Unix,
+        SockType::SeqPacket,
+        None,
+        SockFlag::SOCK_CLOEXEC,
+    );
+    pair.map_err(failed("socketpair"))
+}
+
+/// Forks into the lab's namespaces. Also returns whether they include a user namespace.
+fn clone_into_namespaces() -> (Result<Option<Pid>, Errno>, bool) {
+    let plain = CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWPID;
+    match doctor::can_administer().then(|| clone_process(plain)) {
+        // Even root may be refused inside a container, where a user namespace may still be allowed.
+        None | Some(Err(Errno::EPERM)) => (clone_process(plain | CloneFlags::CLONE_NEWUSER), true),
+        Some(cloned) => (cloned, false),
+    }
+}
+
+fn make_mounts_private() -> Result<(), Errno> {
+    let private = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
+    mount(None::<&str>, "/", None::<&str>, private, None::<&str>)
+}
+
 fn failed(step: &str) -> impl FnOnce(Errno) -> EnterError {
     let step = step.to_owned();
     move |errno| EnterError::Failed { step, errno }
@@ -147,8 +174,8 @@ fn failed(step: &str) -> impl FnOnce(Errno) -> EnterError {
 fn clone_process(flags: CloneFlags) -> Result<Option<Pid>, Errno> {
     let flags = libc_long(flags.bits()) | libc_long(nix::libc::SIGCHLD);
     // SAFETY: without CLONE_VM and without a stack this is a fork: the child continues here with a copy of
-    // everything. The caller has checked that there is one thread, so no lock is held by a thread that the
-    // child lacks. glibc's cached thread id is stale in the child, but that is only init: it starts the
+    // everything. Either there is one thread, or the child takes no lock, which a thread that it lacks
+    // might hold. glibc's cached thread id is stale in the child, but that is only init: it starts the
     // runner with glibc's own fork, which corrects the id there.
     let pid = unsafe { nix::libc::syscall(nix::libc::SYS_clone, flags, 0, 0, 0, 0) };
     match Errno::result(pid)? {
@@ -236,8 +263,8 @@ const PASSED_ON: [Signal; 6] = [
     Signal::SIGUSR2,
 ];
 
-/// Supervises the lab from outside, and exits with its exit code.
-fn supervise(init: Pid, line: BorrowedFd<'_>) -> ! {
+/// Supervises the lab from outside, and returns its exit code.
+fn supervise(init: Pid, line: BorrowedFd<'_>) -> i32 {
     let mut set = SigSet::empty();
     set.add(Signal::SIGCHLD);
     // A signalfd receives even ignored signals. Respect an ignored SIGHUP, which `nohup` sets on purpose. Do
@@ -253,7 +280,7 @@ fn supervise(init: Pid, line: BorrowedFd<'_>) -> ! {
         // Check before polling: init may have exited before the signals were blocked.
         pass_signals_on(&signals, init);
         if let Some(code) = ended(init) {
-            std::process::exit(code);
+            return code;
         }
         let mut fds = vec![PollFd::new(signals.as_fd(), PollFlags::POLLIN)];
         if line_open {
@@ -346,9 +373,7 @@ fn init(line: OwnedFd, map: Option<(u32, u32)>) -> LabHandle {
             map_user(uid, gid).map_err(|errno| ("mapping the user into its namespace", errno))?;
         }
         setpgid(Pid::from_raw(0), Pid::from_raw(0)).map_err(|errno| ("creating a process group", errno))?;
-        let private = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
-        mount(None::<&str>, "/", None::<&str>, private, None::<&str>)
-            .map_err(|errno| ("making mounts private", errno))?;
+        make_mounts_private().map_err(|errno| ("making mounts private", errno))?;
         // Programs that look themselves up by pid need a /proc for this pid namespace. Containers forbid
         // mounting one, but the host's /proc works for almost everything.
         let quiet = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
@@ -391,6 +416,7 @@ fn init(line: OwnedFd, map: Option<(u32, u32)>) -> LabHandle {
             LabHandle {
                 line,
                 unprivileged: map.is_some(),
+                has_namespaces: true,
             }
         }
     }

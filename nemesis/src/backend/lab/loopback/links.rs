@@ -1,0 +1,180 @@
+//! Applies link faults to byte streams.
+//!
+//! A stream cannot lose a part, so a cut holds the bytes back until it ends, as TCP's retransmissions would.
+
+use std::collections::VecDeque;
+use std::io::{self, Read, Write};
+use std::net::TcpStream;
+use std::os::fd::AsFd;
+use std::time::{Duration, Instant};
+
+use nix::poll::{PollFd, PollFlags, ppoll};
+use parking_lot::{Condvar, Mutex};
+use rand::SeedableRng;
+use rand::rngs::ChaCha8Rng;
+
+use crate::backend::lab::switch::draw;
+use crate::fault::link::LinkMatrix;
+use crate::fault::node::NodeId;
+use crate::fault::probe::LinkProbe;
+
+/// The most reads that a delayed stream keeps in memory.
+const IN_FLIGHT: usize = 1024;
+/// How often a connection that waits for a cut to end checks whether its sender has given up.
+const HANG_UP_POLL: Duration = Duration::from_millis(250);
+
+/// The state of all links. A link from a node to itself is always healthy.
+#[derive(Debug)]
+pub(in crate::backend::lab) struct Links {
+    matrix: Mutex<LinkMatrix>,
+    changed: Condvar,
+    random: Mutex<ChaCha8Rng>,
+}
+
+impl Links {
+    pub(super) fn new(nodes: &[NodeId], seed: u64) -> Self {
+        Self {
+            matrix: Mutex::new(LinkMatrix::good(nodes)),
+            changed: Condvar::new(),
+            random: Mutex::new(ChaCha8Rng::seed_from_u64(seed)),
+        }
+    }
+
+    pub(in crate::backend::lab) fn lay(&self, matrix: &LinkMatrix) {
+        self.matrix.lock().clone_from(matrix);
+        self.changed.notify_all();
+    }
+
+    pub(in crate::backend::lab) fn laid(&self) -> LinkMatrix {
+        self.matrix.lock().clone()
+    }
+
+    /// Reports what a link would do to one message now. Nothing is sent, because the node would receive it.
+    pub(in crate::backend::lab) fn probe(
+        &self,
+        wanted: &LinkMatrix,
+        from: &NodeId,
+        to: &NodeId,
+    ) -> Option<LinkProbe> {
+        let (link, wanted) = (*self.matrix.lock().get(from, to)?, *wanted.get(from, to)?);
+        Some(LinkProbe {
+            from: from.clone(),
+            to: to.clone(),
+            wanted,
+            sent: 1,
+            arrived: (!link.cut).into(),
+            mean_us: None,
+            rate: None,
+            stopped: None,
+            as_wanted: link == wanted,
+        })
+    }
+
+    /// Waits until both directions are open, which a TCP handshake needs. Returns false if `client` gives up first.
+    pub(super) fn await_handshake(&self, from: usize, to: usize, client: &TcpStream) -> bool {
+        let mut matrix = self.matrix.lock();
+        while matrix.at(from, to).cut || matrix.at(to, from).cut {
+            self.changed.wait_for(&mut matrix, HANG_UP_POLL);
+            if is_ready(
+                client,
+                PollFlags::from_bits_retain(nix::libc::POLLRDHUP),
+                Duration::ZERO,
+            ) {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Copies one direction of a connection over the link from node `from` to node `to`, until it ends or fails.
+    pub(super) fn carry(
+        &self,
+        from: usize,
+        to: usize,
+        mut source: &TcpStream,
+        mut sink: &TcpStream,
+    ) -> io::Result<()> {
+        let mut buffer = vec![0; 32 * 1024];
+        // The results of reads, each with its time of arrival. The end of the stream is delayed like its bytes.
+        let mut in_flight: VecDeque<(Instant, io::Result<Vec<u8>>)> = VecDeque::new();
+        let mut has_ended = false;
+        loop {
+            while let Some((_, read)) = in_flight.pop_front_if(|(due, _)| *due <= Instant::now()) {
+                self.changed
+                    .wait_while(&mut self.matrix.lock(), |matrix| matrix.at(from, to).cut);
+                match &read?[..] {
+                    [] => return Ok(()),
+                    bytes => sink.write_all(bytes)?,
+                }
+            }
+            match in_flight
+                .front()
+                .map(|(due, _)| due.saturating_duration_since(Instant::now()))
+            {
+                Some(wait) if has_ended || in_flight.len() == IN_FLIGHT => std::thread::sleep(wait),
+                Some(wait) if !is_ready(source, PollFlags::POLLIN, wait) => {}
+                _ => {
+                    let read = source.read(&mut buffer);
+                    has_ended = !matches!(read, Ok(1..));
+                    let bytes = read.map(|length| buffer[..length].to_vec());
+                    in_flight.push_back((Instant::now() + self.delay(from, to), bytes));
+                }
+            }
+        }
+    }
+
+    fn delay(&self, from: usize, to: usize) -> Duration {
+        let delay = self.matrix.lock().at(from, to).delay;
+        delay.map_or(Duration::ZERO, |delay| draw(&delay, &mut self.random.lock()))
+    }
+}
+
+fn is_ready(socket: &TcpStream, events: PollFlags, within: Duration) -> bool {
+    ppoll(
+        &mut [PollFd::new(socket.as_fd(), events)],
+        Some(within.into()),
+        None,
+    ) == Ok(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{Shutdown, TcpListener};
+
+    use super::*;
+    use crate::fault::link::Link;
+
+    fn connection() -> (TcpStream, TcpStream) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        (
+            TcpStream::connect(listener.local_addr().unwrap()).unwrap(),
+            listener.accept().unwrap().0,
+        )
+    }
+
+    #[test]
+    fn one_way_cut_holds_one_direction_until_it_ends() {
+        let nodes = [NodeId::numbered(1), NodeId::numbered(2)];
+        let (links, mut cut) = (Links::new(&nodes, 1), LinkMatrix::good(&nodes));
+        cut.worsen(&nodes[0], &nodes[1], &Link::CUT);
+        links.lay(&cut);
+        let ((first, near), (far, second)) = (connection(), connection());
+        for mut node in [&first, &second] {
+            node.write_all(b"hello").unwrap();
+            node.shutdown(Shutdown::Write).unwrap();
+        }
+        let has_passed_early = std::thread::scope(|scope| {
+            scope.spawn(|| links.carry(0, 1, &near, &far).unwrap());
+            links.carry(1, 0, &far, &near).unwrap();
+            let has_passed = is_ready(&second, PollFlags::POLLIN, Duration::from_millis(100));
+            links.lay(&LinkMatrix::good(&nodes));
+            has_passed
+        });
+        assert!(!has_passed_early);
+        drop((near, far));
+        assert_eq!(
+            [first, second].map(|node| io::read_to_string(node).unwrap()),
+            ["hello"; 2]
+        );
+    }
+}

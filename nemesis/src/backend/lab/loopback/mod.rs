@@ -1,0 +1,115 @@
+//! The lab's network on a machine without namespaces: nodes listen on loopback, behind TCP proxies.
+//!
+//! Each port of a node has a proxy with one entrance for clients, and one for each other node. The entrance tells the
+//! proxy which link a connection belongs to. Systems such as etcd replicate one address for each member, so all nodes
+//! share an entrance there, and the proxy looks up the process that connects.
+
+mod addresses;
+mod bypass;
+mod links;
+mod port;
+
+use std::net::TcpListener;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+
+use parking_lot::Mutex;
+
+pub use addresses::{Addresses, Reservation};
+
+use super::machine::Machine;
+use super::{Lab, LabError, LabHandle, Network, NodeExtras, NodeSpec, check_nodes, system};
+use crate::backend::{Unsupported, listener};
+use crate::fault::Ability;
+use crate::fault::link::Link;
+use crate::fault::probe::Probe;
+use links::Links;
+use port::PortProxy;
+
+/// The running proxies.
+#[derive(Debug)]
+pub(super) struct Loopback {
+    shared: Arc<Shared>,
+    detector: Mutex<bypass::Detector>,
+    _proxies: Vec<Arc<PortProxy>>,
+    _guards: Vec<TcpListener>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    addresses: Addresses,
+    machines: Vec<Arc<Machine>>,
+    links: Links,
+    /// Whether any node has connected to another through a proxy.
+    is_used: AtomicBool,
+}
+
+impl Loopback {
+    pub(super) fn links(&self) -> &Links {
+        &self.shared.links
+    }
+
+    /// A failed probe, if link faults do not apply to all traffic between the nodes.
+    pub(super) fn bypass(&self) -> Option<Probe> {
+        self.detector.lock().check(&self.shared)
+    }
+}
+
+/// Like [`Lab::start_with`], for nodes whose commands use the addresses of `reservation`.
+pub fn start_on_loopback(
+    handle: LabHandle,
+    reservation: Reservation,
+    seed: u64,
+    specs: Vec<(NodeSpec, NodeExtras)>,
+) -> Result<Lab, LabError> {
+    let nodes = Vec::from_iter(specs.iter().map(|(spec, _)| spec.id.clone()));
+    check_nodes(&nodes)?;
+    let machines = specs
+        .into_iter()
+        .map(|(spec, extras)| Machine::new(spec, extras, None, None, None));
+    let shared = Arc::new(Shared {
+        addresses: reservation.addresses,
+        machines: machines.collect(),
+        links: Links::new(&nodes, seed),
+        is_used: AtomicBool::new(false),
+    });
+    let mut proxies = Vec::new();
+    for ((node, port), entrances) in shared.addresses.all_ports().zip(reservation.entrances) {
+        let proxy = Arc::new(PortProxy {
+            shared: Arc::clone(&shared),
+            node,
+            address: shared.addresses.seen_by(node, node, port),
+            verified: AtomicU64::new(0),
+        });
+        listener::start(entrances, &proxy).map_err(system("starting a proxy".into()))?;
+        proxies.push(proxy);
+    }
+    let network = Network::Loopback(Box::new(Loopback {
+        shared: Arc::clone(&shared),
+        detector: Mutex::new(bypass::Detector::new()),
+        _proxies: proxies,
+        _guards: reservation.guards,
+    }));
+    Lab::launch(handle, shared.machines.clone(), network, |node| {
+        *shared.addresses.public(node, 0).ip()
+    })
+}
+
+/// Whether plain processes and proxies can inject a fault that needs `ability`, and that makes links behave as `link`.
+pub fn works_on_loopback(ability: Ability, link: Option<&Link>) -> bool {
+    match ability {
+        Ability::Partition | Ability::Kill | Ability::Pause | Ability::Damage | Ability::Membership => true,
+        Ability::Links => link.is_none_or(|link| Link { delay: None, ..*link }.is_good()),
+        // A killed node would leave libfaketime's shared memory behind on the machine.
+        Ability::Clock => false,
+        Ability::Loss | Ability::Bandwidth | Ability::PowerFailure | Ability::Disk => false,
+    }
+}
+
+/// The error for a fault that does not work on loopback.
+pub(super) fn needs_full_lab() -> Unsupported {
+    Unsupported::new(
+        "the nodes are plain processes behind TCP proxies",
+        "start the cluster in the full lab; `nemesis doctor` says what that needs",
+    )
+}

@@ -1,0 +1,98 @@
+//! Reads the kernel's table of the TCP sockets in this network namespace.
+
+use std::net::{IpAddr, SocketAddr, SocketAddrV4};
+
+use nix::libc;
+use nix::sys::socket::SockProtocol;
+
+use super::netlink::exchange;
+
+/// From linux/sock_diag.h.
+const SOCK_DIAG_BY_FAMILY: u16 = 20;
+
+/// One end of a connection, or a listener.
+#[derive(Debug)]
+pub(super) struct Socket {
+    pub(super) local: SocketAddr,
+    pub(super) remote: SocketAddr,
+    pub(super) is_listening: bool,
+    /// Zero if no process has the socket open.
+    pub(super) inode: u64,
+}
+
+/// All sockets, including those of connections that were closed in the last minute.
+pub(super) fn all() -> Vec<Socket> {
+    // Treat a missing file as empty, because a kernel without IPv6 has no `tcp6`.
+    let read = |name| std::fs::read_to_string(format!("/proc/thread-self/net/{name}")).unwrap_or_default();
+    (read("tcp") + &read("tcp6")).lines().filter_map(parse).collect()
+}
+
+/// The addresses of the listeners whose inodes are `wanted`, in order.
+pub(super) fn listening(wanted: impl Fn(u64) -> bool) -> Vec<SocketAddr> {
+    let listeners = all().into_iter().filter(|it| it.is_listening && wanted(it.inode));
+    let mut addresses = Vec::from_iter(listeners.map(|it| it.local));
+    addresses.sort();
+    addresses.dedup();
+    addresses
+}
+
+/// The inode of the open socket that would receive a packet from `remote` to `local` (sock_diag(7)). It is much faster
+/// than [`all`].
+pub(super) fn inode(local: SocketAddrV4, remote: SocketAddrV4) -> Option<u64> {
+    // The request is a `struct inet_diag_req_v2`, for any state and any cookie.
+    let mut request = vec![
+        libc::AF_INET as u8,
+        libc::IPPROTO_TCP as u8,
+        0,
+        0,
+        0xff,
+        0xff,
+        0xff,
+        0xff,
+    ];
+    request.extend([local, remote].iter().flat_map(|end| end.port().to_be_bytes()));
+    for end in [local, remote] {
+        request.extend(end.ip().octets().into_iter().chain([0; 12]));
+    }
+    request.extend([0; 4].into_iter().chain([0xff; 8]));
+    let response = exchange(SockProtocol::NetlinkSockDiag, SOCK_DIAG_BY_FAMILY, 0, &request).ok()?;
+    // After the header comes a `struct inet_diag_msg`, which ends with the inode, or else an error.
+    let inode = u32::from_ne_bytes(response.get(84..88)?.try_into().ok()?);
+    (response[4..6] == SOCK_DIAG_BY_FAMILY.to_ne_bytes() && inode != 0).then_some(inode.into())
+}
+
+/// The inode of the listener that would accept a connection to `address`.
+pub(super) fn listener_at(address: SocketAddrV4) -> Option<u64> {
+    inode(address, SocketAddrV4::new(0.into(), 0))
+}
+
+/// Parses a line of `/proc/net/tcp` or `tcp6`.
+fn parse(line: &str) -> Option<Socket> {
+    let mut fields = line.split_ascii_whitespace().skip(1);
+    Some(Socket {
+        local: address(fields.next()?)?,
+        remote: address(fields.next()?)?,
+        is_listening: fields.next()? == "0A",
+        inode: fields.nth(5)?.parse().ok()?,
+    })
+}
+
+fn address(text: &str) -> Option<SocketAddr> {
+    let (address, port) = text.split_once(':')?;
+    // The kernel prints an address as 32-bit words in the machine's byte order.
+    let word = |at: usize| {
+        Some(
+            u32::from_str_radix(address.get(8 * at..8 * at + 8)?, 16)
+                .ok()?
+                .to_ne_bytes(),
+        )
+    };
+    let address = match address.len() {
+        8 => IpAddr::from(word(0)?),
+        _ => IpAddr::from(<[u8; 16]>::try_from([word(0)?, word(1)?, word(2)?, word(3)?].concat()).ok()?),
+    };
+    Some(SocketAddr::new(
+        address.to_canonical(),
+        u16::from_str_radix(port, 16).ok()?,
+    ))
+}

@@ -1,0 +1,37 @@
+"""A node that calls others on request. Usage: callers.py HOST:PORT MEMBER,...
+
+GET /N calls member N, counted from 1, and returns `reached` or `failed`. GET /to/HOST:PORT calls that address.
+GET /address returns where the node listens.
+"""
+
+import http.client
+import http.server
+import sys
+
+address, members = sys.argv[1], sys.argv[2].split(",")
+
+
+def call(target: str, timeout: float) -> str:
+    connection = http.client.HTTPConnection(target, timeout=timeout)
+    try:
+        connection.request("GET", "/address")
+        connection.getresponse().read()
+    except OSError:
+        return "failed"
+    finally:
+        connection.close()
+    return "reached"
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self) -> None:
+        name, body = self.path.split("/")[-1], address
+        if name != "address":
+            body = call(members[int(name) - 1] if name.isdigit() else name, float(self.headers["Timeout"]))
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(body.encode())
+
+
+host, port = address.split(":")
+http.server.ThreadingHTTPServer((host, int(port)), Handler).serve_forever()
