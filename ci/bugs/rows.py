@@ -54,8 +54,9 @@ class Row:
         # Without a bug, that of a true finding which is tolerated.
         self.signature = Signature(**fields.get("signature", {})) if has_bug or "signature" in fields else None
         self.causes: list[str] | None = fields.get("causes")
-        self.is_known_miss: bool = fields.get("known_miss", False)
-        self.has_faulty_control: bool = fields.get("faulty_control", False)
+        # The control can show the row's signature too, for an unknown reason. So no finding counts, on either side.
+        self.is_untraced: bool = fields.get("untraced", False)
+        self.is_known_miss: bool = fields.get("known_miss", self.is_untraced)
         self.is_held_out = name in TABLE["held_out"]
 
 

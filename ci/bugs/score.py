@@ -41,10 +41,10 @@ class Score:
         self.control = [it for it in searches if (it.side, it.subject) == ("control", row.control)]
         firsts = [it.first_of(row) for it in self.affected]
         self.findings = list(filter(None, firsts))
-        times = [it.seconds if it else inf for it in firsts] or [inf]
+        times = [it.seconds if it and not row.is_untraced else inf for it in firsts] or [inf]
         # Infinite unless most searches found the bug. With `--retry`, either of the two searches is enough.
         self.seconds = min(times) if any(it.args.retry for it in self.affected) else median(times)
-        self.causes = [] if row.causes is None else self.findings
+        self.causes = [] if row.causes is None or row.is_untraced else self.findings
         self.wrong = [it for it in self.causes if it.cause not in (CANNOT_TELL, *(row.causes or ()))]
 
     def accepts(self, control: Search) -> bool:
@@ -56,8 +56,7 @@ class Score:
         matching = [control.matches(row, it) for it in result.findings]
         if not row.affected:
             return all(matching) if matching else result.verdict == "valid"
-        may_have_others = control.method == "crash" or row.has_faulty_control and result.verdict == "invalid"
-        return not any(matching) and (result.verdict == "valid" or may_have_others)
+        return row.is_untraced or not any(matching) and (result.verdict == "valid" or control.method == "crash")
 
     def has_failed(self) -> bool:
         is_missed = self.affected and self.seconds == inf and not self.row.is_known_miss
@@ -70,6 +69,7 @@ class Score:
             return [row.name, *control, "; ".join(it.result().extent for it in self.control)]
         incomplete = [it for it in self.affected if not it.is_done() or it.result().verdict == "error"]
         found = f"{len(self.findings)} of {len(self.affected)}" + (f" ({verdicts(incomplete)})" if incomplete else "")
+        found += ", not counted" if row.is_untraced else ""
         is_clean = row.affected.bug or {it.result().verdict for it in self.control} == {"valid"}
         return [
             row.title + ("" if is_clean else " †"),

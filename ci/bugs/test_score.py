@@ -96,6 +96,27 @@ class RealBugs(unittest.TestCase):
         self.assertIn("| mariadb, `galera` | 1 of 1 | 10 s |", output)
         self.assertIn("| mariadb, `galera` | 1 invalid |", output)
 
+    def test_an_untraced_row_is_not_counted_and_its_control_may_be_invalid(self):
+        (self.folder / "debian12-mariadb-server-core").mkdir()
+        (self.folder / "debian12-mariadb-server-core/versions.txt").write_text("mariadb")
+        row, flags = "galera-lost-commits", ["--seeds", "1"]
+        self.run_with({"galera 1": ["lost-write"], "galera:lazy-flush 1": ["lost-write"]}, *flags, row=row)
+        crash = {"event": "applied", "effect": {"processes": {"n1": {}, "n2": {}}}}
+        events = [
+            {"time": 1, "f": "txn", "type": "ok", "value": [["append", "k", 7]]},
+            {"time": 2, "f": "kill", "value": crash},
+            {"time": 3, "f": "txn", "type": "ok", "value": [["r", "k", None]]},
+        ]
+        (self.folder / "history.jsonl").write_text("\n".join(map(json.dumps, events)))
+        for file in self.folder.rglob("hunt.json"):
+            hunt = json.loads(file.read_text())
+            hunt["findings"][0] |= {"workload": "list-append", "folder": str(self.folder)}
+            file.write_text(json.dumps(hunt))
+        code, output, _ = self.run_with({}, *flags, "--report", row=row)
+        self.assertEqual(code, 0, output)
+        self.assertIn("| 1 of 1, not counted | - | mariadb, `galera` | 1 invalid |", output)
+        self.assertIn("All bugs: found 0 of 1.", output)
+
     def test_a_baseline_hunts_in_the_controls_and_its_faults_are_compared(self):
         output = self.run_with(FOUND)[1]
         self.assertIn("| nats 2, `nats:safe` | 3 | 30 | 6 | 3 | 10 (2) | - | - |", output)
