@@ -56,7 +56,7 @@ class Row:
         self.causes: list[str] | None = fields.get("causes")
         # The control can show the row's signature too, for an unknown reason. So no finding counts, on either side.
         self.is_untraced: bool = fields.get("untraced", False)
-        self.is_known_miss: bool = fields.get("known_miss", self.is_untraced)
+        self.is_known_miss: bool = self.is_untraced or fields.get("known_miss", False)
         self.is_held_out = name in TABLE["held_out"]
 
 
