@@ -237,17 +237,12 @@ pub fn check_model<M: Model>(
             of: completed(history),
         };
         Ok(Analysis {
-            verdict: Verdict::Unknown(Limit::ModelPanicked { message, stand }),
-            question: Asked::Linearizable,
-            consistency_models: Vec::new(),
-            model: domain.name.to_owned(),
-            init: Value::Nil,
-            init_guessed: false,
-            operations: history.len(),
-            subhistories: 1,
-            streamed: false,
-            illegal_keys: Vec::new(),
             elapsed: budget.elapsed(),
+            ..Analysis::new(
+                Verdict::Unknown(Limit::ModelPanicked { message, stand }),
+                domain.name,
+                history.len(),
+            )
         })
     })
 }

@@ -40,20 +40,16 @@ pub fn check(history: &History, options: &CheckOptions) -> Result<BrokerAnalysis
 }
 
 fn unknown_function(operation: Operation<'_>, model: ModelName, known: &[&str]) -> HistoryError {
-    let flaw = Flaw::UnknownFunction {
-        f: operation.f().to_owned(),
-        model: model.to_string(),
-        known: known.join(", "),
-    };
+    let flaw = Flaw::unknown_function(operation.f(), model, known.join(", "));
     operation.history.malformed(operation.id(), flaw)
 }
 
 fn wrong_value(operation: Operation<'_>, wanted: &'static str) -> HistoryError {
-    let flaw = Flaw::WrongValue {
-        f: operation.f().to_owned(),
+    let flaw = Flaw::wrong_value(
+        operation.f(),
         wanted,
-        found: format!("{} -> {}", operation.input(), operation.output()),
-    };
+        format!("{} -> {}", operation.input(), operation.output()),
+    );
     operation.history.malformed(operation.id(), flaw)
 }
 

@@ -75,17 +75,10 @@ pub fn durable(history: &History, options: &CheckOptions) -> Result<Analysis, Ch
         Verdict::Linearizable(Witness::default())
     };
     Ok(Analysis {
-        verdict,
         question: Asked::SetFull,
-        consistency_models: Vec::new(),
-        model: model.as_str().to_owned(),
-        init: Value::Nil,
-        init_guessed: false,
-        operations: history.len(),
         subhistories: sets.len(),
-        streamed: false,
-        illegal_keys: Vec::new(),
         elapsed: started.elapsed(),
+        ..Analysis::new(verdict, model.as_str(), history.len())
     })
 }
 

@@ -8,11 +8,7 @@ use crate::verdict::{Analysis, Anomaly, Limit, ModelName, Verdict, Witness};
 
 pub(super) fn check(history: &History) -> Result<Analysis, HistoryError> {
     if let Some(other) = history.operations().find(|operation| operation.f() != "generate") {
-        let flaw = Flaw::UnknownFunction {
-            f: other.f().to_owned(),
-            model: ModelName::UniqueIds.to_string(),
-            known: "generate".to_owned(),
-        };
+        let flaw = Flaw::unknown_function(other.f(), ModelName::UniqueIds, "generate");
         return Err(history.malformed(other.id(), flaw));
     }
     let mut holders = FxHashMap::default();

@@ -40,11 +40,7 @@ struct Explainer<'t, 'h, D> {
 const MOST_NAMED: usize = 5;
 
 fn explanation(sentence: String, anomaly: Anomaly, concerned: Vec<OpId>) -> Option<Explanation> {
-    Some(Explanation {
-        sentence,
-        anomaly,
-        concerned,
-    })
+    Some(Explanation::new(anomaly, sentence).concerning(concerned))
 }
 
 fn role(operation: Operation<'_>) -> Role {

@@ -60,11 +60,7 @@ pub(super) fn tell<D: Domain>(history: &History, domain: &D, story: &Story<'_>) 
     if !given.is_empty() {
         sentence += &format!("{GIVEN}{}", given.join(" and "));
     }
-    Explanation {
-        sentence,
-        anomaly: Anomaly::NoOrder,
-        concerned: Vec::new(),
-    }
+    Explanation::new(Anomaly::NoOrder, sentence)
 }
 
 /// The first operation that no linearization can get past, and why the model rejects it in each state that is

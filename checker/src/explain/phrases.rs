@@ -15,6 +15,20 @@ pub(crate) struct Explanation {
     pub(crate) concerned: Vec<OpId>,
 }
 
+impl Explanation {
+    pub(super) fn new(anomaly: Anomaly, sentence: String) -> Explanation {
+        Explanation {
+            sentence,
+            anomaly,
+            concerned: Vec::new(),
+        }
+    }
+
+    pub(super) fn concerning(self, concerned: Vec<OpId>) -> Explanation {
+        Explanation { concerned, ..self }
+    }
+}
+
 pub(super) struct Explainer<'a> {
     pub(super) core: Vec<Fact<'a>>,
     /// All operations on the key, in the whole history.

@@ -58,11 +58,7 @@ fn list(operations: impl Iterator<Item = String>, count: usize) -> Explanation {
             count - LONGEST_LIST
         ),
     };
-    Explanation {
-        sentence,
-        anomaly: Anomaly::NoOrder,
-        concerned: Vec::new(),
-    }
+    Explanation::new(Anomaly::NoOrder, sentence)
 }
 
 impl<'a> Explainer<'a> {
@@ -131,11 +127,7 @@ impl<'a> Explainer<'a> {
                 self.did(second)
             );
             let concerned = makers.iter().map(|maker| maker.operation.id()).collect();
-            return Some(Explanation {
-                sentence,
-                anomaly,
-                concerned,
-            });
+            return Some(Explanation::new(anomaly, sentence).concerning(concerned));
         }
         None
     }
@@ -184,11 +176,7 @@ impl<'a> Explainer<'a> {
             self.did(cas),
             self.did(other)
         );
-        Some(Explanation {
-            sentence,
-            anomaly: Anomaly::NonAtomicCas,
-            concerned: Vec::new(),
-        })
+        Some(Explanation::new(Anomaly::NonAtomicCas, sentence))
     }
 
     /// A cycle of a cas and another write: the write replaced the expected value after the cas had compared, but
@@ -216,11 +204,7 @@ impl<'a> Explainer<'a> {
             self.did(cas),
             self.did(other)
         );
-        Some(Explanation {
-            sentence,
-            anomaly: Anomaly::NonAtomicCas,
-            concerned: Vec::new(),
-        })
+        Some(Explanation::new(Anomaly::NonAtomicCas, sentence))
     }
 
     /// One observation that is impossible by itself.
@@ -231,19 +215,14 @@ impl<'a> Explainer<'a> {
         let what = self.did(victim);
         if let Some(missed) = &victim.missed {
             let sentence = format!("{what}, but nothing had written anything but {missed} by then");
-            return Some(Explanation {
-                sentence,
-                anomaly: Anomaly::WrongMismatch,
-                concerned: Vec::new(),
-            });
+            return Some(Explanation::new(Anomaly::WrongMismatch, sentence));
         }
         let value = victim.saw.as_ref()?;
         if victim.contradicts_itself() {
-            return Some(Explanation {
-                sentence: format!("{what}, which is what it had expected"),
-                anomaly: Anomaly::WrongMismatch,
-                concerned: Vec::new(),
-            });
+            return Some(Explanation::new(
+                Anomaly::WrongMismatch,
+                format!("{what}, which is what it had expected"),
+            ));
         }
         let makers = self.facts.makers(value);
         let first = makers.min_by_key(|maker| maker.operation.record().invoked);
@@ -256,11 +235,7 @@ impl<'a> Explainer<'a> {
                     false => self.facts.never_made(value, &self.init),
                 };
                 let sentence = format!("{what}, but {why}");
-                Explanation {
-                    sentence,
-                    anomaly: Anomaly::PhantomValue,
-                    concerned: Vec::new(),
-                }
+                Explanation::new(Anomaly::PhantomValue, sentence)
             }
             (Some(maker), _) if maker.operation.record().invoked > victim.operation.record().completed => {
                 let sentence = format!(
@@ -268,11 +243,7 @@ impl<'a> Explainer<'a> {
                     maker.operation.process(),
                     self.words.earliest(maker.operation)
                 );
-                Explanation {
-                    sentence,
-                    anomaly: Anomaly::ReadFromTheFuture,
-                    concerned: vec![maker.operation.id()],
-                }
+                Explanation::new(Anomaly::ReadFromTheFuture, sentence).concerning(vec![maker.operation.id()])
             }
             (Some(_), _) => return None,
         })
@@ -300,11 +271,7 @@ impl<'a> Explainer<'a> {
                 Anomaly::FailedWriteVisible,
             ),
         };
-        Explanation {
-            sentence,
-            anomaly,
-            concerned: vec![refused.operation.id()],
-        }
+        Explanation::new(anomaly, sentence).concerning(vec![refused.operation.id()])
     }
 
     /// A string that was read lacks an earlier append, or does not extend an earlier read.
@@ -331,11 +298,7 @@ impl<'a> Explainer<'a> {
                 named(&piece),
                 self.did(lost)
             );
-            return Some(Explanation {
-                sentence,
-                anomaly: Anomaly::LostWrite,
-                concerned: Vec::new(),
-            });
+            return Some(Explanation::new(Anomaly::LostWrite, sentence));
         }
         let other = self
             .core
@@ -371,11 +334,7 @@ impl<'a> Explainer<'a> {
             }
             _ => sentence,
         };
-        Some(Explanation {
-            sentence,
-            anomaly,
-            concerned: Vec::new(),
-        })
+        Some(Explanation::new(anomaly, sentence))
     }
 
     /// The observed value had been replaced before the observation began, and nothing wrote it again.
@@ -420,11 +379,7 @@ impl<'a> Explainer<'a> {
         let sentence = format!(
             "{what}, but {other}, before the former began, and nothing wrote {value} after it{before}{meaning}"
         );
-        Some(Explanation {
-            sentence,
-            anomaly,
-            concerned: self.ids_of_makers(value),
-        })
+        Some(Explanation::new(anomaly, sentence).concerning(self.ids_of_makers(value)))
     }
 
     /// Classifies and explains what happened to the value that `blocker` wrote or saw, given that `victim` later
@@ -508,11 +463,7 @@ impl<'a> Explainer<'a> {
             self.did(victim),
             self.did(maker)
         );
-        Some(Explanation {
-            sentence,
-            anomaly: Anomaly::WrongMismatch,
-            concerned: Vec::new(),
-        })
+        Some(Explanation::new(Anomaly::WrongMismatch, sentence))
     }
 
     /// The observed value had been replaced by another observed value, in any order of the concurrent operations.
@@ -540,11 +491,7 @@ impl<'a> Explainer<'a> {
             self.did(victim),
             self.did(witness)
         );
-        Some(Explanation {
-            sentence,
-            anomaly,
-            concerned: self.ids_of_makers(value),
-        })
+        Some(Explanation::new(anomaly, sentence).concerning(self.ids_of_makers(value)))
     }
 
     /// Joins further conditions with `and that`. A long list is cut short and ends with a count.

@@ -137,6 +137,24 @@ pub enum Flaw {
     MemoryLimit(u64),
 }
 
+impl Flaw {
+    pub(crate) fn unknown_function(f: impl ToString, model: impl ToString, known: impl ToString) -> Flaw {
+        Flaw::UnknownFunction {
+            f: f.to_string(),
+            model: model.to_string(),
+            known: known.to_string(),
+        }
+    }
+
+    pub(crate) fn wrong_value(f: &str, wanted: &'static str, found: impl ToString) -> Flaw {
+        Flaw::WrongValue {
+            f: f.to_owned(),
+            wanted,
+            found: found.to_string(),
+        }
+    }
+}
+
 /// Escapes line breaks, which names quoted from the file may contain, and shortens long values.
 fn one_line(flaw: &Flaw) -> String {
     abridged(flaw.to_string()).replace('\n', "\\n")

@@ -47,11 +47,7 @@ pub(super) fn audit_some<'a>(
     let (mut checked_count, mut violation_count, mut violations) = (0, 0, Vec::new());
     for operation in history.operations() {
         if !functions.contains(&operation.f()) {
-            let flaw = Flaw::UnknownFunction {
-                f: operation.f().to_owned(),
-                model: question.to_owned(),
-                known: functions.join(", "),
-            };
+            let flaw = Flaw::unknown_function(operation.f(), question, functions.join(", "));
             return Err(history.malformed(operation.id(), flaw));
         }
         if operation.f() != functions[0] || operation.outcome() != Outcome::Ok || !selected(operation) {
@@ -84,11 +80,7 @@ fn describe(operation: Operation<'_>) -> String {
 }
 
 fn wrong_result(operation: Operation<'_>, wanted: &'static str) -> HistoryError {
-    let flaw = Flaw::WrongValue {
-        f: operation.f().to_owned(),
-        wanted,
-        found: operation.output().to_string(),
-    };
+    let flaw = Flaw::wrong_value(operation.f(), wanted, operation.output());
     operation.history.malformed(operation.id(), flaw)
 }
 

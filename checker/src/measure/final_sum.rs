@@ -80,11 +80,7 @@ fn final_reads(history: &History) -> impl Fn(Operation<'_>) -> bool {
 
 fn integer(operation: Operation<'_>, value: &Value) -> Result<i128, HistoryError> {
     value.as_int().map(i128::from).ok_or_else(|| {
-        let flaw = Flaw::WrongValue {
-            f: operation.f().to_owned(),
-            wanted: "an integer",
-            found: value.to_string(),
-        };
+        let flaw = Flaw::wrong_value(operation.f(), "an integer", value);
         operation.history.malformed(operation.id(), flaw)
     })
 }

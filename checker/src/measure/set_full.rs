@@ -127,11 +127,7 @@ pub fn set_full(history: &History, stale: Stale) -> Result<SetFull, HistoryError
             "add" | "broadcast" => set.add(operation),
             "read" => set.read(operation)?,
             other => {
-                let flaw = Flaw::UnknownFunction {
-                    f: other.to_owned(),
-                    model: "set-full".to_owned(),
-                    known: "add (broadcast), read".to_owned(),
-                };
+                let flaw = Flaw::unknown_function(other, "set-full", "add (broadcast), read");
                 return Err(history.malformed(operation.id(), flaw));
             }
         }
@@ -202,11 +198,7 @@ impl Set {
             Value::Nil => &[][..],
             Value::List(elements) => elements,
             other => {
-                let flaw = Flaw::WrongValue {
-                    f: "read".to_owned(),
-                    wanted: "no argument and returns a list",
-                    found: other.to_string(),
-                };
+                let flaw = Flaw::wrong_value("read", "no argument and returns a list", other);
                 return Err(operation.history.malformed(operation.id(), flaw));
             }
         };

@@ -147,11 +147,7 @@ impl Domain for Registers {
         for operation in history.operations() {
             match functions[usize::from(operation.record().f)] {
                 None => {
-                    let flaw = Flaw::UnknownFunction {
-                        f: operation.f().to_owned(),
-                        model: self.name.to_owned(),
-                        known: FUNCTIONS.to_owned(),
-                    };
+                    let flaw = Flaw::unknown_function(operation.f(), self.name, FUNCTIONS);
                     return Err((operation.id(), flaw));
                 }
                 Some(Function::Cas) if !operation.record().input.is_pair() => {

@@ -87,11 +87,7 @@ impl<M: Model> Domain for General<M> {
     fn validate(&self, history: &History) -> Result<(), (OpId, Flaw)> {
         for operation in history.operations() {
             if !self.functions.is_empty() && !self.functions.contains(&operation.f()) {
-                let flaw = Flaw::UnknownFunction {
-                    f: operation.f().to_owned(),
-                    model: self.name.to_owned(),
-                    known: self.functions.join(", "),
-                };
+                let flaw = Flaw::unknown_function(operation.f(), self.name, self.functions.join(", "));
                 return Err((operation.id(), flaw));
             }
             if let Ok(Some(call)) = self.call(operation, true)

@@ -58,11 +58,8 @@ pub(crate) fn register_call(
     rules: &RegisterRules,
     complete: bool,
 ) -> Result<Option<Invocation>, Flaw> {
-    let function = Function::named(operation.f()).ok_or_else(|| Flaw::UnknownFunction {
-        f: operation.f().to_owned(),
-        model: "register".to_owned(),
-        known: FUNCTIONS.to_owned(),
-    })?;
+    let function = Function::named(operation.f())
+        .ok_or_else(|| Flaw::unknown_function(operation.f(), "register", FUNCTIONS))?;
     let asked_rev = operation.asked_rev().filter(|_| function == Function::Cas);
     let mut input = operation.input();
     match function {
@@ -72,11 +69,7 @@ pub(crate) fn register_call(
         }
         Function::Cas if input.as_list().is_none_or(|pair| pair.len() != 2) => {
             let wanted = "a pair [expected, new]";
-            return Err(Flaw::WrongValue {
-                f: operation.f().to_owned(),
-                wanted,
-                found: input.to_string(),
-            });
+            return Err(Flaw::wrong_value(operation.f(), wanted, &input));
         }
         _ => {}
     }

@@ -196,19 +196,11 @@ fn cas(history: &mut History, op: OpId, record: &Record, reported_rev: Option<i6
 pub(super) fn validate(history: &History, op: OpId, model: &str) -> Result<(), HistoryError> {
     let operation = history.operation(op);
     let flaw = match Function::named(operation.f()) {
-        None => Flaw::UnknownFunction {
-            f: operation.f().to_owned(),
-            model: model.to_owned(),
-            known: FUNCTIONS.to_owned(),
-        },
+        None => Flaw::unknown_function(operation.f(), model, FUNCTIONS),
         Some(Function::Cas)
             if operation.asked_rev().is_none() && history.pool.pair(operation.record().input).is_none() =>
         {
-            Flaw::WrongValue {
-                f: operation.f().to_owned(),
-                wanted: "a pair [expected, new]",
-                found: operation.input().to_string(),
-            }
+            Flaw::wrong_value(operation.f(), "a pair [expected, new]", operation.input())
         }
         Some(_) => return Ok(()),
     };

@@ -331,17 +331,15 @@ impl Online {
 
     fn analysis(&self, verdict: Verdict) -> Analysis {
         Analysis {
-            verdict,
-            question: Asked::Linearizable,
-            consistency_models: Vec::new(),
-            model: self.domain.name.to_owned(),
             init: self.domain.rules.init.clone(),
-            init_guessed: false,
-            operations: usize::try_from(self.invoked).unwrap_or(usize::MAX),
             subhistories: self.lanes.len(),
             streamed: true,
-            illegal_keys: Vec::new(),
             elapsed: self.budget.elapsed(),
+            ..Analysis::new(
+                verdict,
+                self.domain.name,
+                usize::try_from(self.invoked).unwrap_or(usize::MAX),
+            )
         }
     }
 

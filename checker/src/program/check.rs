@@ -65,11 +65,7 @@ impl Program {
         let Some(other) = history.operations().find(|op| !known.iter().any(|f| f == op.f())) else {
             return Ok(());
         };
-        let flaw = Flaw::UnknownFunction {
-            f: other.f().to_owned(),
-            model: ModelName::Program.to_string(),
-            known: known.join(", "),
-        };
+        let flaw = Flaw::unknown_function(other.f(), ModelName::Program, known.join(", "));
         Err(CheckError::from(history.malformed(other.id(), flaw)).into())
     }
 

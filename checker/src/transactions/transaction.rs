@@ -336,11 +336,7 @@ impl<'p> Parser<'p> {
         };
         let malformed = |flaw| history.malformed(operation.id(), flaw);
         let wrong = |wanted: &'static str, found: Packed<'_>| {
-            malformed(Flaw::WrongValue {
-                f: "txn".to_owned(),
-                wanted,
-                found: found.to_value().to_string(),
-            })
+            malformed(Flaw::wrong_value("txn", wanted, found.to_value()))
         };
         let offset = values.offset(recorded);
         let list = values.get(offset);
@@ -355,11 +351,11 @@ impl<'p> Parser<'p> {
             let (f, key, value) =
                 parts(step).ok_or_else(|| wrong("steps of the form [f, key, value]", step))?;
             let kind = kind_of(f, form).ok_or_else(|| {
-                malformed(Flaw::UnknownFunction {
-                    f: f.to_value().to_string(),
-                    model: form.as_str().to_owned(),
-                    known: format!("r, {}", form.write_name()),
-                })
+                malformed(Flaw::unknown_function(
+                    f.to_value(),
+                    form.as_str(),
+                    format!("r, {}", form.write_name()),
+                ))
             })?;
             let key = self.number(key);
             let write = match kind {

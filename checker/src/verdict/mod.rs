@@ -349,17 +349,26 @@ impl Analysis {
     /// The result of a check that looks for anomalies in the whole history, without a search.
     pub(crate) fn of_invariants(history: &History, model: ModelName, verdict: Verdict) -> Analysis {
         Analysis {
-            verdict,
             question: Asked::Transactions,
+            ..Analysis::new(verdict, model.as_str(), history.len())
+        }
+    }
+
+    /// The result of a linearizability check of a whole history that starts from nil. Other checks override the fields
+    /// that differ.
+    pub(crate) fn new(verdict: Verdict, model: &str, operations: usize) -> Analysis {
+        Analysis {
+            verdict,
+            model: model.to_owned(),
+            operations,
             consistency_models: Vec::new(),
-            model: model.to_string(),
             init: Value::Nil,
             init_guessed: false,
-            operations: history.len(),
             subhistories: 1,
             streamed: false,
             illegal_keys: Vec::new(),
             elapsed: Duration::ZERO,
+            question: Asked::Linearizable,
         }
     }
 }

@@ -109,8 +109,7 @@ impl Edition {
 /// directory.
 fn files(system: &SystemSpec) -> Vec<PathBuf> {
     let here = system.here.as_deref().unwrap_or(Path::new("/"));
-    let params = system.params.iter();
-    let bound = params.fold(Bindings::new(), |bound, (name, text)| bound.text(name, text));
+    let bound = Bindings::of(&system.params);
     let bound = bound.text("here", here.to_string_lossy());
     let client = system.client.iter().flat_map(|client| &client.command);
     let client = client.chain(system.workloads.values().flat_map(|workload| &workload.command));

@@ -12,12 +12,7 @@ use crate::system::{Bindings, Operation, System, VERBATIM};
 pub(super) const STREAM: &str = "{stream}";
 
 pub(super) fn bind_params(system: &System) -> Bindings<'_> {
-    system
-        .params
-        .iter()
-        .fold(Bindings::new(), |bindings, (name, text)| {
-            bindings.text(name, text)
-        })
+    Bindings::of(&system.params)
 }
 
 pub(super) fn bind<'a>(

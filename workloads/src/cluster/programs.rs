@@ -59,9 +59,7 @@ pub(super) fn launches(system: &SystemSpec, members: &[Member], dir: &RunDir) ->
     let here = system.here.as_deref().unwrap_or(&files);
     let addresses: Vec<String> = members.iter().map(|member| member.client.to_string()).collect();
     let launch = |member: &Member| {
-        let params = system.params.iter();
-        let bound = params
-            .fold(Bindings::new(), |bound, (name, text)| bound.text(name, text))
+        let bound = Bindings::of(&system.params)
             .text("here", here.to_string_lossy())
             .text("address", member.client.to_string())
             .text("host", member.client.ip().to_string())

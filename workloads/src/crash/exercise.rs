@@ -123,13 +123,7 @@ fn blame(
 }
 
 fn violation(symptom: Symptom, what: &str, Change { path, from, to }: Change) -> Violation {
-    Violation {
-        symptom,
-        text: format!("{what}: {path} was {from}, and is now {to}"),
-        is_delayed: false,
-        check: None,
-        request: None,
-    }
+    Violation::new(symptom, format!("{what}: {path} was {from}, and is now {to}"))
 }
 
 impl Workload for Exercise {

@@ -211,13 +211,10 @@ fn check_from(
     let differing = differing.map(|(((_, key, _), found), (_, expected))| {
         format!("{key} is {} instead of {}", show(found), show(expected))
     });
-    Some(Violation {
-        check: None,
-        request: None,
-        is_delayed: false,
+    Some(Violation::new(
         symptom,
-        text: format!("{summary}: {}", Vec::from_iter(differing.take(3)).join(", ")),
-    })
+        format!("{summary}: {}", Vec::from_iter(differing.take(3)).join(", ")),
+    ))
 }
 
 fn apply(state: &mut Observed, write: &Invocation) {

@@ -133,15 +133,8 @@ impl Own {
                 break;
             }
         }
-        Ok(
-            (promise != Durability::Prefix || symptom != Symptom::LostWrite).then(|| Violation {
-                check: None,
-                request: None,
-                symptom,
-                text: format!("{summary}: {objection}"),
-                is_delayed: false,
-            }),
-        )
+        Ok((promise != Durability::Prefix || symptom != Symptom::LostWrite)
+            .then(|| Violation::new(symptom, format!("{summary}: {objection}"))))
     }
 }
 

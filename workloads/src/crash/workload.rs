@@ -87,6 +87,16 @@ impl Violation {
         (check.map(|check| (check.status.clone(), check.words.clone())))
             .or_else(|| Some((self.request.clone()?, String::new())))
     }
+
+    pub(super) fn new(symptom: Symptom, text: String) -> Self {
+        Self {
+            symptom,
+            text,
+            is_delayed: false,
+            check: None,
+            request: None,
+        }
+    }
 }
 
 /// How the command of `--check` failed.

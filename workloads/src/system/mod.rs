@@ -362,8 +362,7 @@ impl System {
     /// The name or path of a program, with `{here}` and the params filled in.
     pub(crate) fn fill_program(&self, word: &Template) -> PathBuf {
         let here = self.here.as_deref().unwrap_or(Path::new("."));
-        let params = self.params.iter();
-        let bound = params.fold(Bindings::new(), |bound, (name, text)| bound.text(name, text));
+        let bound = Bindings::of(&self.params);
         word.fill(&bound.text("here", here.to_string_lossy())).into()
     }
 

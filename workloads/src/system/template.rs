@@ -49,6 +49,12 @@ impl<'a> Bindings<'a> {
         Self::default()
     }
 
+    /// Binds each of a system file's `params`.
+    pub(crate) fn of(params: impl IntoIterator<Item = (&'a String, &'a String)>) -> Self {
+        let bind = |bound: Self, (name, text): (&'a String, _)| bound.text(name, text);
+        params.into_iter().fold(Self::new(), bind)
+    }
+
     /// Binds `name` to a string.
     #[must_use]
     pub fn text(self, name: &'a str, text: impl Into<String>) -> Self {

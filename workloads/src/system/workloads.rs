@@ -75,9 +75,7 @@ impl WorkloadProgram {
     /// The command, to be run in the folder of the system file.
     pub(crate) fn command(&self, system: &System) -> ProgramCommand {
         let dir = system.here.as_deref().unwrap_or(Path::new("."));
-        let bound = (system.params.iter())
-            .fold(Bindings::new(), |bound, (name, text)| bound.text(name, text))
-            .text("here", dir.to_string_lossy());
+        let bound = Bindings::of(&system.params).text("here", dir.to_string_lossy());
         let fill = |(name, text): (&String, &Template)| (name.clone(), text.fill(&bound));
         ProgramCommand {
             words: self.command.iter().map(|word| word.fill(&bound)).collect(),

@@ -94,11 +94,7 @@ fn current(operation: Operation<'_>) -> Option<Word> {
 }
 
 pub(super) fn wrong(f: &str, wanted: &'static str, found: Packed<'_>) -> Flaw {
-    Flaw::WrongValue {
-        f: f.to_owned(),
-        wanted,
-        found: found.to_value().to_string(),
-    }
+    Flaw::wrong_value(f, wanted, found.to_value())
 }
 
 /// Calls `add` with each step of an operation and its key. Without a result, an operation has only its writes.
@@ -149,11 +145,11 @@ fn parse<'a>(
             None if is_scan(f) && is_ok => add(key, Step::Scan(required()?)),
             None if is_scan(f) => {}
             _ => {
-                return Err(Flaw::UnknownFunction {
-                    f: f.to_owned(),
-                    model: "scan".to_owned(),
-                    known: "get, set, cas, delete, scan (range), and txn of r, w, delete and scan".to_owned(),
-                });
+                return Err(Flaw::unknown_function(
+                    f,
+                    "scan",
+                    "get, set, cas, delete, scan (range), and txn of r, w, delete and scan",
+                ));
             }
         }
         Ok(())

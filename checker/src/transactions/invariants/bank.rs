@@ -334,14 +334,10 @@ fn seen(history: &History, operation: Operation<'_>) -> Result<Option<Vec<Balanc
         "transfer" => false,
         "txn" => is_read(operation),
         other => {
-            return Err(HistoryError::Malformed {
-                place: history.place(operation),
-                flaw: Flaw::UnknownFunction {
-                    f: other.to_owned(),
-                    model: "bank".to_owned(),
-                    known: "read, transfer, txn".to_owned(),
-                },
-            });
+            return Err(history.malformed(
+                operation.id(),
+                Flaw::unknown_function(other, "bank", "read, transfer, txn"),
+            ));
         }
     };
     match read && operation.outcome() == Outcome::Ok {
@@ -366,13 +362,15 @@ type Balance = (Value, Option<Amount>);
 /// What a read saw, sorted by account.
 fn balances(history: &History, operation: Operation<'_>) -> Result<Vec<Balance>, HistoryError> {
     let output = operation.output();
-    let wrong = || HistoryError::Malformed {
-        place: history.place(operation),
-        flaw: Flaw::WrongValue {
-            f: operation.f().to_owned(),
-            wanted: "numeric balances by account, such as {\"0\": 10, \"1\": 0.5}",
-            found: output.to_string(),
-        },
+    let wrong = || {
+        history.malformed(
+            operation.id(),
+            Flaw::wrong_value(
+                operation.f(),
+                "numeric balances by account, such as {\"0\": 10, \"1\": 0.5}",
+                &output,
+            ),
+        )
     };
     let balance = |value: &Value| match value {
         Value::Nil => Ok(None),

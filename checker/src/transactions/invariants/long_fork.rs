@@ -129,11 +129,11 @@ fn groups(
             false => operation.input(),
         };
         let wrong = || {
-            let flaw = Flaw::WrongValue {
-                f: operation.f().to_owned(),
-                wanted: "either reads such as [[\"r\", 1, null], [\"r\", 2, null]] or one write, [[\"w\", 1, 1]]",
-                found: recorded.to_string(),
-            };
+            let flaw = Flaw::wrong_value(
+                operation.f(),
+                "either reads such as [[\"r\", 1, null], [\"r\", 2, null]] or one write, [[\"w\", 1, 1]]",
+                &recorded,
+            );
             history.malformed(operation.id(), flaw)
         };
         let mut reads: Vec<(Value, Value)> = Vec::new();

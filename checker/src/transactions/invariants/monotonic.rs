@@ -169,11 +169,7 @@ impl<'a> Numbers<'a> {
                 }
                 "read" => {}
                 other => {
-                    let flaw = Flaw::UnknownFunction {
-                        f: other.to_owned(),
-                        model: "monotonic".to_owned(),
-                        known: "inc, read".to_owned(),
-                    };
+                    let flaw = Flaw::unknown_function(other, "monotonic", "inc, read");
                     return Err(history.malformed(operation.id(), flaw));
                 }
             }
@@ -499,10 +495,10 @@ fn are_of_the_store(by_key: &BTreeMap<&Value, Vec<(i64, i64, OpId)>>) -> bool {
 }
 
 fn wrong(history: &History, operation: Operation<'_>, found: &Value) -> HistoryError {
-    let flaw = Flaw::WrongValue {
-        f: operation.f().to_owned(),
-        wanted: "a key, or else returns a map of numbers such as {\"k0\": 3}",
-        found: found.to_string(),
-    };
+    let flaw = Flaw::wrong_value(
+        operation.f(),
+        "a key, or else returns a map of numbers such as {\"k0\": 3}",
+        found,
+    );
     history.malformed(operation.id(), flaw)
 }

@@ -156,22 +156,14 @@ fn function(history: &History, operation: Operation<'_>) -> Result<Option<Functi
         ("watch", _) => Ok(None),
         (_, Some(function @ (Function::Get | Function::Set | Function::Cas))) => Ok(Some(function)),
         (other, _) => {
-            let flaw = Flaw::UnknownFunction {
-                f: other.to_owned(),
-                model: "watch".to_owned(),
-                known: "watch, get, set, cas".to_owned(),
-            };
+            let flaw = Flaw::unknown_function(other, "watch", "watch, get, set, cas");
             Err(history.malformed(operation.id(), flaw))
         }
     }
 }
 
 fn wrong(history: &History, operation: Operation<'_>, wanted: &'static str, found: &Value) -> HistoryError {
-    let flaw = Flaw::WrongValue {
-        f: operation.f().to_owned(),
-        wanted,
-        found: found.to_string(),
-    };
+    let flaw = Flaw::wrong_value(operation.f(), wanted, found);
     history.malformed(operation.id(), flaw)
 }
 

@@ -60,17 +60,14 @@ pub(crate) fn check(history: &History, options: &TransactionOptions) -> Result<A
         .ran_out(history, &budget)
         .unwrap_or_else(|| too_hard.to_owned());
     Ok(Analysis {
-        verdict: verdict.unwrap_or(Verdict::Unknown(Limit::GivenUp { why })),
         question: Asked::Transactions,
         consistency_models: models.clone(),
-        model: ModelName::Scan.to_string(),
-        init: Value::Nil,
-        init_guessed: false,
-        operations: history.len(),
-        subhistories: 1,
-        streamed: false,
-        illegal_keys: Vec::new(),
         elapsed: budget.elapsed(),
+        ..Analysis::new(
+            verdict.unwrap_or(Verdict::Unknown(Limit::GivenUp { why })),
+            ModelName::Scan.as_str(),
+            history.len(),
+        )
     })
 }
 

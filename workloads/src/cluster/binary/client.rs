@@ -13,10 +13,7 @@ use crate::system::{Bindings, ClientProgram, System};
 /// When there is no such file.
 pub(crate) fn client_program(system: &System, client: &ClientProgram) -> Result<PathBuf> {
     let here = system.here.as_deref();
-    let params = system.params.iter();
-    let bound = params
-        .fold(Bindings::new(), |bound, (name, text)| bound.text(name, text))
-        .text("here", here.unwrap_or(Path::new(".")).to_string_lossy());
+    let bound = Bindings::of(&system.params).text("here", here.unwrap_or(Path::new(".")).to_string_lossy());
     let word = client.command[0].fill(&bound);
     match word == drivers::NAME {
         true => drivers(),

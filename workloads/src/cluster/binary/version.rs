@@ -40,9 +40,7 @@ fn isolated(path: &Path, system: &System) -> io::Result<String> {
     ));
     std::fs::create_dir(&scratch)?;
     let here = system.here.as_deref().unwrap_or(&scratch);
-    let params = system.params.iter();
-    let bound = params
-        .fold(Bindings::new(), |bound, (name, text)| bound.text(name, text))
+    let bound = Bindings::of(&system.params)
         .text("here", here.to_string_lossy())
         .text("data", scratch.to_string_lossy());
     let mut command = Command::new("unshare");

@@ -173,8 +173,7 @@ impl CommandBackend {
                 (to, ["to", "to_index", "to_host", "to_port"]),
             ],
         };
-        let mut bound =
-            (self.params.iter()).fold(Bindings::new(), |bound, (name, text)| bound.text(name, text));
+        let mut bound = Bindings::of(&self.params);
         for (place, [node, index, host, port]) in roles {
             let endpoint = &self.endpoints[place];
             bound = bound
