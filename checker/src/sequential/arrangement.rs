@@ -61,6 +61,7 @@ struct Mark {
     passed: usize,
 }
 
+#[derive(Default)]
 struct Arrangement {
     graph: Graph,
     /// By key.
@@ -91,9 +92,6 @@ impl Arrangement {
     fn of(mut graph: Graph) -> Arrangement {
         let count = graph.ops.len();
         let mut arrangement = Arrangement {
-            lanes: Vec::new(),
-            writes: Vec::new(),
-            passed: 0,
             keys: vec![None; count],
             sources: vec![None; count],
             lane_of: vec![None; count],
@@ -101,10 +99,7 @@ impl Arrangement {
             following: vec![Vec::new(); count],
             changed: (0..count).collect(),
             waiting: vec![true; count],
-            old_counts: Vec::new(),
-            steps: Vec::new(),
-            placed: Vec::new(),
-            graph: Graph::default(),
+            ..Arrangement::default()
         };
         for (at, preceding) in std::mem::take(&mut graph.preceding).into_iter().enumerate() {
             for before in preceding {

@@ -548,6 +548,7 @@ impl<'a> Registers<'a> {
 }
 
 /// What is known of one key while going through a transaction.
+#[derive(Default)]
 struct Known<'a> {
     key: u32,
     /// The version that the transaction read first, if its first step on the key was a read.
@@ -564,10 +565,7 @@ impl Known<'_> {
     fn nothing(key: u32) -> Self {
         Known {
             key,
-            read: None,
-            replaces: None,
-            written: None,
-            now: None,
+            ..Known::default()
         }
     }
 }

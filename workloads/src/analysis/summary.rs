@@ -142,6 +142,7 @@ fn part(operation: Operation<'_>) -> Option<&'static str> {
 }
 
 /// Builds a summary from the nemesis events.
+#[derive(Default)]
 struct Reader {
     conduct: Conduct,
     nodes: Vec<NodeId>,
@@ -168,16 +169,8 @@ impl Reader {
             .filter_map(|name| name.parse().ok())
             .collect();
         let mut reader = Self {
-            conduct: Conduct::default(),
             nodes,
-            faults: FaultLog::default(),
-            recovering: Vec::new(),
-            reach: Reach::default(),
-            gone: Reach::default(),
-            struck: None,
-            led: false,
-            load_over: false,
-            over: false,
+            ..Self::default()
         };
         reader.changed(Nanos(0));
         reader

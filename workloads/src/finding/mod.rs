@@ -35,7 +35,7 @@ use words::{constant_words, named_file, tokens};
 pub(crate) const EXPLAINED: &str = "reduced/finding.json";
 
 /// One occurrence of a bug.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Default)]
 pub(crate) struct Finding {
     pub(crate) signature: Signature,
     /// The results of experiments, one sentence each.
@@ -84,15 +84,7 @@ impl From<Signature> for Finding {
     fn from(signature: Signature) -> Self {
         Self {
             signature,
-            evidence: Vec::new(),
-            symptoms: Vec::new(),
-            known: None,
-            messages: Vec::new(),
-            not_checked: Vec::new(),
-            hides: BTreeSet::new(),
-            may_be: BTreeSet::new(),
-            former_frame: None,
-            circumstances: Circumstances::default(),
+            ..Self::default()
         }
     }
 }

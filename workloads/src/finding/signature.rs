@@ -17,7 +17,7 @@ const LOST_WRITE: &str = "lost-write";
 const SOME_KEYS: &str = "some-keys";
 const NO_FAULT: &str = "no fault";
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(try_from = "String", into = "String")]
 pub(crate) struct Signature {
     /// What broke, such as `lost-write` or `crash`. A known bug may list alternatives: `lost-write|crash`.
@@ -46,11 +46,7 @@ impl Signature {
         };
         Self {
             what: what.to_owned(),
-            needs: None,
-            file: None,
-            frame: None,
-            sites: BTreeSet::new(),
-            line: None,
+            ..Self::default()
         }
     }
 

@@ -56,7 +56,7 @@ pub(super) enum Timed {
 }
 
 /// The statistics of a run.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Series {
     /// The run's clock at the right edge, in nanoseconds; above 0.
     pub(super) end: u64,
@@ -191,13 +191,7 @@ impl Series {
         let mut series = Self {
             end,
             width,
-            buckets: Vec::new(),
-            all: Group::default(),
-            by_f: BTreeMap::new(),
-            by_node: BTreeMap::new(),
-            errors: Vec::new(),
-            under_load: 0,
-            longest_silence: None,
+            ..Self::default()
         };
         let mut errors = BTreeMap::new();
         let mut answers = Vec::new();

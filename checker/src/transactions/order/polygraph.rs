@@ -25,7 +25,7 @@ const WORDS_PER_NODE: usize = 64;
 const STEPS_PER_LOOK: usize = 1 << 16;
 
 /// A transaction, its snapshot or its commit, or a relay of the dependency graph.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Node {
     /// When its transaction was invoked and completed. Times only guide the search.
     pub(super) invoked: u32,
@@ -78,13 +78,8 @@ pub(super) struct Polygraph {
 impl Polygraph {
     pub(super) fn new(nodes: usize, keys: usize, versions: usize) -> Polygraph {
         let node = Node {
-            invoked: 0,
             completed: NEVER,
-            is_estimated: false,
-            is_late: false,
-            finds: Vec::new(),
-            leaves: Vec::new(),
-            predecessors: Vec::new(),
+            ..Node::default()
         };
         Polygraph {
             nodes: vec![node; nodes],

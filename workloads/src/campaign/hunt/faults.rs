@@ -30,7 +30,7 @@ const LINKS: [&str; 5] = ["delay", "slow-leader", "loss", "duplicate", "reorder"
 const OF_CLIENTS: [&str; 4] = ["lost-reply", "hang-up", "connection-reset", "late-request"];
 
 /// The faults for one cluster size.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct FaultSet {
     pub(super) nodes: u8,
     /// The names of the nodes.
@@ -101,12 +101,8 @@ impl FaultSet {
             events: events.iter().filter(is_observed).map(Event::name).collect(),
             nodes: config.nodes as u8,
             names,
-            standard: Vec::new(),
-            faults: Vec::new(),
-            stops: Vec::new(),
-            roles: Vec::new(),
-            storm: Vec::new(),
             excluded,
+            ..Self::default()
         };
         // A worker without files does not notice its disk, so such faults go to each of the other nodes.
         let roles = Vec::from_iter(partial_roles(config));
