@@ -8,6 +8,7 @@ use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser};
+use short_help::one_line;
 
 /// Checks recorded histories for linearizability and transactional anomalies, and proves the verdict.
 ///
@@ -46,19 +47,6 @@ fn main() -> ExitCode {
         commands::complain("internal error (see above); please report it");
         commands::INTERNAL
     }))
-}
-
-/// Formats a clap error as one line, without the usage text.
-fn one_line(error: &clap::Error) -> String {
-    let text = error.to_string();
-    let parts = text
-        .lines()
-        .map(str::trim)
-        .take_while(|line| !line.starts_with("Usage:") && !line.starts_with("For more information"))
-        .filter(|line| !line.is_empty());
-    let line = parts.collect::<Vec<_>>().join("; ");
-    // Clap introduces a multi-line list with a colon, which needs no separator after it.
-    line.trim_start_matches("error: ").replace(":; ", ": ")
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Renders `-h` for Ordeal's programs: the flags that a new user needs, one line each, and a few examples.
+//! Renders `-h` for Ordeal's programs: the flags that a new user needs, one line each, and a few examples. Also
+//! shortens their usage errors to one line.
 //!
 //! `--help` is rendered by clap, and lists every flag. Both `-h` and `--help` use the help texts of the clap
 //! definitions.
@@ -211,4 +212,17 @@ fn summary(help: &str, room: usize) -> Option<&str> {
         .or(before(". ").max(before("; ")))
         .or(before(", such as").or(before(", as in")));
     Some(&help[..end?])
+}
+
+/// Formats a clap error as one line, without the usage text.
+pub fn one_line(error: &clap::Error) -> String {
+    let text = error.to_string();
+    let parts = text
+        .lines()
+        .map(str::trim)
+        .take_while(|line| !line.starts_with("Usage:") && !line.starts_with("For more information"))
+        .filter(|line| !line.is_empty());
+    let line = parts.collect::<Vec<_>>().join("; ");
+    // Clap introduces a multi-line list with a colon, which needs no separator after it.
+    line.trim_start_matches("error: ").replace(":; ", ": ")
 }

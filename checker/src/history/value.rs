@@ -3,7 +3,6 @@
 use std::fmt;
 use std::hash::{Hash, Hasher};
 
-use serde::ser::{SerializeMap, SerializeSeq};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
 
@@ -266,19 +265,9 @@ impl Serialize for Value {
             Value::Int(number) => serializer.serialize_i64(*number),
             Value::Float(_) | Value::Big(_) => self.to_json().serialize(serializer),
             Value::Str(text) => serializer.serialize_str(text),
-            Value::List(elements) => {
-                let mut list = serializer.serialize_seq(Some(elements.len()))?;
-                for element in elements {
-                    list.serialize_element(element)?;
-                }
-                list.end()
-            }
+            Value::List(elements) => serializer.collect_seq(elements),
             Value::Map(entries) => {
-                let mut map = serializer.serialize_map(Some(entries.len()))?;
-                for (key, value) in entries {
-                    map.serialize_entry(&key.key_text(), value)?;
-                }
-                map.end()
+                serializer.collect_map(entries.iter().map(|(key, value)| (key.key_text(), value)))
             }
         }
     }

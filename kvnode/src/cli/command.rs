@@ -130,19 +130,6 @@ impl Args for BenchFlags {
     }
 }
 
-/// Clap's message about a wrong command line, in one line and without the usage.
-pub(super) fn one_line(error: &clap::Error) -> String {
-    let text = error.to_string();
-    let lines = text
-        .lines()
-        .map(str::trim)
-        .take_while(|line| !line.starts_with("Usage:") && !line.starts_with("For more information"))
-        .filter(|line| !line.is_empty());
-    let line = lines.collect::<Vec<_>>().join("; ");
-    // clap introduces a multi-line list with a colon, so drop the separator that was inserted after it.
-    line.trim_start_matches("error: ").replace(":; ", ": ")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -171,7 +158,7 @@ mod tests {
             ("kvnode --prot 7", "unexpected argument '--prot'"),
             ("kvnode frobnicate", "unrecognized subcommand 'frobnicate'"),
         ] {
-            let line = one_line(&parse(typed).expect_err("refused"));
+            let line = short_help::one_line(&parse(typed).expect_err("refused"));
             assert!(line.contains(expected), "{line}");
             assert!(!line.contains('\n') && !line.contains("Usage"), "{line}");
         }

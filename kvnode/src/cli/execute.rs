@@ -6,9 +6,10 @@ use std::time::Duration;
 use clap::error::ErrorKind;
 use clap::{ArgMatches, CommandFactory, FromArgMatches};
 use clap_complete::Shell;
+use short_help::one_line;
 use tokio::runtime::Runtime;
 
-use super::command::{Admin, Arguments, BenchFlags, Command, one_line};
+use super::command::{Admin, Arguments, BenchFlags, Command};
 use super::short::SHORT_HELP;
 use super::{LogFormat, NodeArgs, NodePlan, console, health, inspect};
 use crate::backup::args::{backup, restore};

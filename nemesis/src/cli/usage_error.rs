@@ -5,14 +5,7 @@
 #[must_use]
 pub fn one_line(error: &clap::Error, program: &str) -> String {
     let text = error.to_string();
-    let parts = text
-        .lines()
-        .map(str::trim)
-        .take_while(|line| !line.starts_with("Usage:") && !line.starts_with("For more information"))
-        .filter(|line| !line.is_empty());
-    let line = parts.collect::<Vec<_>>().join("; ");
-    // clap introduces a multi-line list with a colon.
-    let line = line.trim_start_matches("error: ").replace(":; ", ": ");
+    let line = short_help::one_line(error);
     let usage = text.lines().find_map(|line| line.trim().strip_prefix("Usage: "));
     let command = usage
         .into_iter()

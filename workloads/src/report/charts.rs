@@ -230,11 +230,7 @@ fn draw_node_states(svg: &mut String, states: &[NodeState], nodes: &[&str], time
         );
         for state in states.iter().filter(|state| state.node == *node) {
             let (left, right) = (time.x(state.from.0), time.x(state.to.0));
-            let role = match state.role {
-                Role::Leader => "leader",
-                Role::Follower => "follower",
-                Role::Silent => "silent",
-            };
+            let role = state.role.name();
             let width = (right - left).max(1.0);
             let _ = write!(
                 svg,

@@ -170,6 +170,16 @@ pub enum Role {
     Silent,
 }
 
+impl Role {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Leader => "leader",
+            Self::Follower => "follower",
+            Self::Silent => "silent",
+        }
+    }
+}
+
 /// One fault, from its injection until it was healed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FaultSpan {

@@ -2,8 +2,8 @@
 
 use checker::history::Nanos;
 
+use super::ReportInput;
 use super::details::Details;
-use super::{ReportInput, Role};
 use crate::analysis::{Conduct, Timeline, disk_losses};
 
 /// The most marks of one kind in a lane. The last roles and faults are kept, and the first files.
@@ -79,11 +79,7 @@ pub(super) fn node_lanes(
     let roles = |node: &str| {
         let states = input.run.node_states.iter().filter(|state| state.node == node);
         let marks = states.map(|state| {
-            let role = match state.role {
-                Role::Leader => "leader",
-                Role::Follower => "follower",
-                Role::Silent => "silent",
-            };
+            let role = state.role.name();
             Mark {
                 class: format!("state {role}"),
                 from: state.from,

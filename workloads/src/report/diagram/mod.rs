@@ -13,12 +13,12 @@ use checker::history::Nanos;
 use nemesis::lab::internal::Fate;
 use serde_json::{Value, json};
 
+use super::ReportInput;
 use super::counterexample::moments;
 use super::escape::{script_json, shortened};
 use super::exhibits::Exhibits;
 use super::shell::{STYLE, document, head};
 use super::subject::Subject;
-use super::{ReportInput, Role};
 use crate::record::traffic::{Traffic, describe};
 use messages::{Kind, Message, reassemble};
 
@@ -132,11 +132,7 @@ fn context(input: &ReportInput<'_>, subject: &Subject, exhibits: &Exhibits) -> V
         })
     });
     let roles = input.run.node_states.iter().map(|it| {
-        let role = match it.role {
-            Role::Leader => "leader",
-            Role::Follower => "follower",
-            Role::Silent => "silent",
-        };
+        let role = it.role.name();
         json!({ "node": it.node, "at": micros(it.from), "role": role, "term": it.note })
     });
     let faults = (input.run.faults.iter().filter(|it| it.was_injected()))
