@@ -21,7 +21,8 @@ pub(super) const RESPONSE_LIMIT: Duration = Duration::from_secs(1800);
 const FLAGS: &str = "flags.json";
 
 /// The pods that a warden works on.
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, derive_more::Display)]
+#[display("the pods {}", self.flags.selector.as_deref().unwrap_or_default())]
 pub(super) struct PodSite {
     flags: PodFlags,
     /// The pods that the user was shown.
@@ -86,16 +87,6 @@ impl PodSite {
         nemesis.abandon()?;
         nemesis.define_action(DELETE_POD, move |node| pods.delete(node));
         Ok(nemesis)
-    }
-}
-
-impl std::fmt::Display for PodSite {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(
-            f,
-            "the pods {}",
-            self.flags.selector.as_deref().unwrap_or_default()
-        )
     }
 }
 

@@ -75,15 +75,17 @@ impl DiskFault {
 }
 
 /// How the files of a dead node are damaged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Damage {
     /// One file loses its last bytes. A shorter file becomes empty.
+    #[display("{bytes} bytes off a file's end")]
     Truncate {
         /// Number of bytes to remove.
         bytes: u64,
     },
     /// Random bits of the files are flipped.
+    #[display("{bits} bits flipped")]
     BitFlip {
         /// Number of bits to flip.
         bits: u32,
@@ -91,20 +93,23 @@ pub enum Damage {
 }
 
 /// How a wall clock is skewed.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, derive_more::Display)]
 #[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
 pub enum ClockFault {
     /// The clock is shifted by a fixed offset.
+    #[display("{offset_ms:+} ms")]
     Jump {
         /// Milliseconds ahead (or behind, if negative) of the true time.
         offset_ms: i64,
     },
     /// The clock runs faster or slower.
+    #[display("rate x{rate}")]
     Rate {
         /// Clock seconds per real second; 1 is a correct clock.
         rate: f64,
     },
     /// The clock alternates between an offset and the true time.
+    #[display("strobe {offset_ms:+} ms every {period}")]
     Strobe {
         /// The offset in milliseconds, applied in every other period.
         offset_ms: i64,
@@ -142,25 +147,6 @@ impl fmt::Display for DiskFault {
             }
             DiskFault::Slow { fsync } => write!(f, "fsync {fsync} slower"),
             DiskFault::BitFlip { bits } => write!(f, "{bits} bits flipped"),
-        }
-    }
-}
-
-impl fmt::Display for Damage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Damage::Truncate { bytes } => write!(f, "{bytes} bytes off a file's end"),
-            Damage::BitFlip { bits } => write!(f, "{bits} bits flipped"),
-        }
-    }
-}
-
-impl fmt::Display for ClockFault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ClockFault::Jump { offset_ms } => write!(f, "{offset_ms:+} ms"),
-            ClockFault::Rate { rate } => write!(f, "rate x{rate}"),
-            ClockFault::Strobe { offset_ms, period } => write!(f, "strobe {offset_ms:+} ms every {period}"),
         }
     }
 }

@@ -53,14 +53,16 @@ pub enum Event {
 
 /// Whether a trapped disk call waits for the fault before or after the disk performs it. In both cases the call has not
 /// returned to the node.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Side {
     /// The disk has not performed the call.
     #[default]
+    #[display("before")]
     Before,
     /// The disk has performed the call.
+    #[display("after")]
     After,
 }
 
@@ -237,15 +239,6 @@ impl fmt::Display for Trigger {
             1 => Ok(()),
             nth => write!(f, ", occurrence {nth}"),
         }
-    }
-}
-
-impl fmt::Display for Side {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Side::Before => "before",
-            Side::After => "after",
-        })
     }
 }
 

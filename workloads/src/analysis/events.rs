@@ -1,7 +1,5 @@
 //! The nemesis events of a history: the injector's records and the runner's own notes.
 
-use std::fmt;
-
 use checker::history::{Event, History, Nanos, Value};
 use nemesis::FaultSpec;
 use nemesis::internal::Record;
@@ -39,7 +37,8 @@ impl Entry {
 }
 
 /// A violation reported by the online checker. The final check must confirm it.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, derive_more::Display)]
+#[display("a violation was found{}", self.on_key())]
 pub struct Violated {
     /// The key, in histories with keys.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -70,12 +69,6 @@ impl Violated {
     /// When it was seen.
     pub(crate) fn at(&self) -> Nanos {
         Nanos(self.at_ns)
-    }
-}
-
-impl fmt::Display for Violated {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "a violation was found{}", self.on_key())
     }
 }
 

@@ -1,7 +1,6 @@
 //! Known bugs: findings that the user has accepted.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::str::FromStr;
 
 use nemesis::plan::{FAULT_NAMES, LATER_FAULT_NAMES, specs_named};
@@ -24,8 +23,9 @@ const ANOMALIES: &str = "stale-read phantom-value read-from-the-future lost-writ
     int-send-skip state-differs";
 
 /// A `[[known_bug]]` of a system file, or a value of `--known-bug`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(deny_unknown_fields)]
+#[display("{signature}={reason}")]
 pub(crate) struct KnownBug {
     pub(crate) signature: Signature,
     #[serde(deserialize_with = "reason")]
@@ -52,12 +52,6 @@ impl FromStr for KnownBug {
             signature,
             reason: reason.trim().to_owned(),
         })
-    }
-}
-
-impl fmt::Display for KnownBug {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}={}", self.signature, self.reason)
     }
 }
 

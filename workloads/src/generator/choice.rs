@@ -1,6 +1,5 @@
 //! Key distributions: which key in use an operation gets.
 
-use std::fmt;
 use std::str::FromStr;
 
 use rand::{Rng, RngExt};
@@ -13,12 +12,14 @@ const LAW: f64 = 1.0;
 const STEEPEST: f64 = 10.0;
 
 /// How operations are distributed over the keys in use.
-#[derive(Debug, Clone, Copy, Default, PartialEq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, derive_more::Display)]
 pub enum KeyChoice {
     /// All keys are equally likely.
     #[default]
+    #[display("uniform")]
     Uniform,
     /// The `n`-th key has a probability proportional to 1 / n^s, so a few keys are hot and most are cold.
+    #[display("zipf:{_0}")]
     Zipf(f64),
 }
 
@@ -34,15 +35,6 @@ impl KeyChoice {
             Self::Uniform => Drawn::Evenly(places),
             Self::Zipf(exponent) => Drawn::Unevenly(Zipf::new(places, exponent)),
         })
-    }
-}
-
-impl fmt::Display for KeyChoice {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Uniform => f.write_str("uniform"),
-            Self::Zipf(exponent) => write!(f, "zipf:{exponent}"),
-        }
     }
 }
 

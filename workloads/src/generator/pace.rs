@@ -1,6 +1,5 @@
 //! Pacing: when each operation is scheduled to start.
 
-use std::fmt;
 use std::str::FromStr;
 
 use checker::history::Nanos;
@@ -21,25 +20,18 @@ pub enum Pace {
 }
 
 /// How operations are spaced at a given rate.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, derive_more::Display)]
 pub enum Arrivals {
     /// At equal intervals.
     #[default]
+    #[display("even")]
     Even,
     /// At random intervals, from zero to twice the mean.
+    #[display("stagger")]
     Stagger,
     /// In bursts of this size, which is at least 1.
+    #[display("burst:{_0}")]
     Burst(u32),
-}
-
-impl fmt::Display for Arrivals {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Even => f.write_str("even"),
-            Self::Stagger => f.write_str("stagger"),
-            Self::Burst(size) => write!(f, "burst:{size}"),
-        }
-    }
 }
 
 impl FromStr for Arrivals {

@@ -87,7 +87,6 @@ pub(crate) use tls::Tls;
 pub(crate) use workloads::{ProgramCommand, is_workload_name};
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -95,8 +94,9 @@ use checker::history::Value;
 use serde::Deserialize;
 
 /// A system under test, as its system file describes it.
-#[derive(Debug, Clone, Deserialize)]
+#[derive(Debug, Clone, Deserialize, derive_more::Display)]
 #[serde(from = "RawSystem")]
+#[display("{name}: {about}")]
 pub struct System {
     /// The name used in histories, reports and folders.
     pub name: String,
@@ -403,12 +403,6 @@ pub(crate) fn unmatched(reads_only: bool, answer: &Answer) -> Outcome {
         Outcome::Fail { error }
     } else {
         Outcome::Info { error }
-    }
-}
-
-impl fmt::Display for System {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.name, self.about)
     }
 }
 

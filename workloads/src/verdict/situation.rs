@@ -3,30 +3,37 @@
 //! Their names appear in `results.json` and on command lines, so they must not change.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize};
 
 /// Something that happened in a run. It names no key, node or time, so that runs can be compared.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, derive_more::Display)]
 #[serde(try_from = "String", into = "String")]
 pub(crate) enum Situation {
     /// `fault:kill`: a fault of this family took effect.
+    #[display("fault:{_0}")]
     Fault(String),
     /// Another node took over the keys of a node that a fault had removed.
+    #[display("failover")]
     Failover,
     /// The nodes that a fault had stopped or cut off responded again.
+    #[display("recovery")]
     Recovery,
     /// A node logged the line that the system file gives for the receipt of a snapshot.
+    #[display("snapshot-transfer")]
     SnapshotTransfer,
     /// A power failure discarded data that had not been synced.
+    #[display("unsynced-data-lost")]
     UnsyncedDataLost,
     /// A write overlapped another operation on its key.
+    #[display("overlap")]
     Overlap,
     /// `result:book:true`: a function had this kind of result.
+    #[display("result:{f}:{kind}")]
     Result { f: String, kind: String },
     /// `crash-state:NAME`: `workloads crash` checked a disk state of this kind.
+    #[display("crash-state:{_0}")]
     CrashState(String),
 }
 
@@ -77,21 +84,6 @@ impl Situation {
             Self::Overlap => "operations on one key no longer overlap".to_owned(),
             Self::Result { f, kind } => format!("`{f}` no longer returns {kind}"),
             Self::CrashState(name) => format!("the crash state {name} is no longer checked"),
-        }
-    }
-}
-
-impl fmt::Display for Situation {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Fault(family) => write!(out, "fault:{family}"),
-            Self::Failover => out.write_str("failover"),
-            Self::Recovery => out.write_str("recovery"),
-            Self::SnapshotTransfer => out.write_str("snapshot-transfer"),
-            Self::UnsyncedDataLost => out.write_str("unsynced-data-lost"),
-            Self::Overlap => out.write_str("overlap"),
-            Self::Result { f, kind } => write!(out, "result:{f}:{kind}"),
-            Self::CrashState(name) => write!(out, "crash-state:{name}"),
         }
     }
 }

@@ -23,11 +23,13 @@ pub(crate) struct DataFile {
 }
 
 /// One change to one file.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
 pub(crate) enum Wound {
     /// Truncates the file from `was` to `length` bytes.
+    #[display("{} truncated from {was} to {length} bytes", path.display())]
     Cut { path: PathBuf, length: u64, was: u64 },
     /// Flips bit `bit` (0 is the lowest) of the byte at `offset`.
+    #[display("{}: bit {bit} of byte {offset} flipped", path.display())]
     Flip { path: PathBuf, offset: u64, bit: u8 },
 }
 
@@ -36,19 +38,6 @@ impl Wound {
     pub(crate) fn path(&self) -> &Path {
         match self {
             Wound::Cut { path, .. } | Wound::Flip { path, .. } => path,
-        }
-    }
-}
-
-impl std::fmt::Display for Wound {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Wound::Cut { path, length, was } => {
-                write!(f, "{} truncated from {was} to {length} bytes", path.display())
-            }
-            Wound::Flip { path, offset, bit } => {
-                write!(f, "{}: bit {bit} of byte {offset} flipped", path.display())
-            }
         }
     }
 }

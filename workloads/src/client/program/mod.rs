@@ -8,7 +8,6 @@ mod process;
 mod session;
 
 use std::collections::HashMap;
-use std::fmt;
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -43,21 +42,14 @@ const TEARDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) type Message = Map<String, Json>;
 
 /// The owner of a process.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, derive_more::Display)]
 pub(crate) enum Owner {
     /// The runner, for `ready`, `setup`, `leader` and the doctor.
+    #[display("runner")]
     Runner,
     /// The client with this number.
+    #[display("client {_0}")]
     Client(usize),
-}
-
-impl fmt::Display for Owner {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Runner => f.write_str("runner"),
-            Self::Client(number) => write!(f, "client {number}"),
-        }
-    }
 }
 
 /// Holds one process, which serves one request at a time.

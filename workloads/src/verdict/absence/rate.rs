@@ -1,6 +1,5 @@
 //! How often a bug shows, and what follows from that. Runs are assumed to be independent.
 
-use std::fmt;
 use std::ops::RangeInclusive;
 
 use serde::{Deserialize, Serialize};
@@ -21,7 +20,8 @@ const EXPECTED_FAILURES: usize = 3;
 const SIGNIFICANCE: f64 = 0.02;
 
 /// Failures among the runs that either failed or passed.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
+#[display("{failed} of {runs}")]
 pub(crate) struct Rate {
     pub(crate) failed: usize,
     pub(crate) runs: usize,
@@ -94,12 +94,6 @@ impl Rate {
 impl std::iter::Sum for Rate {
     fn sum<I: Iterator<Item = Self>>(rates: I) -> Self {
         rates.fold(Self::default(), Self::plus)
-    }
-}
-
-impl fmt::Display for Rate {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} of {}", self.failed, self.runs)
     }
 }
 

@@ -1,6 +1,5 @@
 //! `--reserve`: clients dedicated to one operation, like Jepsen's `reserve`.
 
-use std::fmt;
 use std::str::FromStr;
 
 use super::shaped::{Shaped, operation};
@@ -8,18 +7,13 @@ use crate::generator::{AnyGenerator, Only, Reserve, Shared};
 use crate::workload::Load;
 
 /// A number of clients dedicated to one operation.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("{clients}:{f}")]
 pub struct Reserved {
     /// The number of clients; at least 1.
     pub clients: usize,
     /// The operation, by its name in histories.
     pub f: String,
-}
-
-impl fmt::Display for Reserved {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{}:{}", self.clients, self.f)
-    }
 }
 
 impl FromStr for Reserved {

@@ -1,6 +1,5 @@
 //! `--weights`: the relative frequency of each operation.
 
-use std::fmt;
 use std::str::FromStr;
 
 use super::shaped::{Shaped, operation};
@@ -8,18 +7,13 @@ use crate::generator::{AnyGenerator, Mix, Only, Shared};
 use crate::workload::Load;
 
 /// The relative frequency of one operation.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("{f}:{weight}")]
 pub struct Weighed {
     /// The operation, by its name in histories.
     pub f: String,
     /// Its weight; at least 1.
     pub weight: u16,
-}
-
-impl fmt::Display for Weighed {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{}:{}", self.f, self.weight)
-    }
 }
 
 impl FromStr for Weighed {
