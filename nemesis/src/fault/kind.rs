@@ -324,7 +324,23 @@ impl FaultKind {
             Self::Partition { shape, .. } | Self::Flap { shape, .. } => *shape == Shape::Leader,
             Self::Links { from, to, .. } => from.needs_leader() || to.needs_leader(),
             Self::KillElection => true,
-            _ => self.target().is_some_and(Target::needs_leader),
+            Self::Storm { .. } => false,
+            Self::Kill { target }
+            | Self::Pause { target }
+            | Self::Restart { target, .. }
+            | Self::CrashLoop { target, .. }
+            | Self::PowerFailure { target, .. }
+            | Self::Disk { target, .. }
+            | Self::HoldFsync { target }
+            | Self::Damage { target, .. }
+            | Self::Clock { target, .. }
+            | Self::Membership { target, .. }
+            | Self::Clients { target, .. }
+            | Self::Stop { target }
+            | Self::Upgrade { target }
+            | Self::Downgrade { target }
+            | Self::Wipe { target }
+            | Self::Action { target, .. } => target.needs_leader(),
         }
     }
 
