@@ -13,7 +13,7 @@ use crate::read::Sink;
 use crate::search::{Budget, Lead, is_illegal};
 use crate::sort::ColdSort;
 use crate::verdict::{
-    Analysis, Anomaly, Asked, CheckOptions, Counterexample, Limit, ModelName, Prefix, Stand, Verdict, Witness,
+    Analysis, Anomaly, CheckOptions, Counterexample, Limit, ModelName, Prefix, Stand, Verdict, Witness,
 };
 
 /// The lanes of all keys, and the events that they still need.
