@@ -13,7 +13,7 @@ use crate::read::Sink;
 use crate::search::{Budget, Lead, is_illegal};
 use crate::sort::ColdSort;
 use crate::verdict::{
-    Analysis, Anomaly, Asked, CheckOptions, Counterexample, Limit, ModelName, Prefix, Stand, Verdict, Witness,
+    Analysis, Anomaly, CheckOptions, Counterexample, Limit, ModelName, Prefix, Stand, Verdict, Witness,
 };
 
 /// The lanes of all keys, and the events that they still need.
@@ -331,17 +331,15 @@ impl Online {
 
     fn analysis(&self, verdict: Verdict) -> Analysis {
         Analysis {
-            verdict,
-            question: Asked::Linearizable,
-            consistency_models: Vec::new(),
-            model: self.domain.name.to_owned(),
             init: self.domain.rules.init.clone(),
-            init_guessed: false,
-            operations: usize::try_from(self.invoked).unwrap_or(usize::MAX),
             subhistories: self.lanes.len(),
             streamed: true,
-            illegal_keys: Vec::new(),
             elapsed: self.budget.elapsed(),
+            ..Analysis::new(
+                verdict,
+                self.domain.name,
+                usize::try_from(self.invoked).unwrap_or(usize::MAX),
+            )
         }
     }
 
