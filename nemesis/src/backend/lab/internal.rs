@@ -73,6 +73,21 @@ pub fn defer_start(extras: &mut NodeExtras) {
     extras.is_deferred = true;
 }
 
+/// The arguments of a node's main process at its first start, if they differ from the usual ones.
+pub fn first_args(extras: &mut NodeExtras) -> Option<&mut Vec<OsString>> {
+    extras.first_args.as_mut()
+}
+
+/// Makes a node's first start like a restart: it is not deferred, and has the usual arguments.
+pub fn start_as_restarted(extras: &mut NodeExtras) {
+    extras.is_deferred = false;
+    extras.first_args = None;
+    extras
+        .processes
+        .iter_mut()
+        .for_each(|launch| launch.first_args = None);
+}
+
 /// The addresses on which a node accepts TCP connections.
 pub fn listening(lab: &Lab, node: &NodeId) -> io::Result<Vec<SocketAddr>> {
     let machine = lab.machine(node).map_err(io::Error::other)?;
