@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use checker::history::Value;
 use nemesis::{Backend, NodeId};
 
-use super::{Cluster, LeaderProber};
+use super::{Cluster, LeaderProber, Member};
 use crate::client::Client;
 use crate::generator::Invocation;
 use crate::system::{Outcome, System};
@@ -33,10 +33,7 @@ impl Cluster {
                     anyhow::anyhow!("{error:#}\n{node} was waiting for it; if a node is ready only once the others run, set `start_in_turn = false` in [node]")
                 })?;
             }
-            let deadline = Instant::now() + ELECTION;
-            while !self.may_have_leader(system, client).await && Instant::now() < deadline {
-                tokio::time::sleep(POLL).await;
-            }
+            await_leader(system, client, &self.members, self.roles.allows_extra_key).await;
             self.lab()
                 .context("only the lab starts nodes in turn")?
                 .backend()
@@ -45,22 +42,30 @@ impl Cluster {
         }
         Ok(())
     }
+}
 
-    /// Whether the cluster appears to have a leader. Asks the nodes if the system file defines a leader request, and
-    /// otherwise tries a write. Returns true if neither check is possible.
-    async fn may_have_leader(&self, system: &System, client: &Client) -> bool {
-        if let Some(prober) = LeaderProber::of(system, client, &self.members) {
-            return prober
-                .leaders(ELECTION)
-                .await
-                .iter()
-                .any(|(_, leader)| leader.is_ok());
-        }
-        let write = Invocation::new("set", "ordeal-start", Value::Int(0));
-        !self.roles.allows_extra_key
-            || matches!(
-                client.invoke(system, self.members[0].client, &write).await,
-                Outcome::Ok { .. }
-            )
+/// Waits for a leader that a node can join. `may_write` says whether the workload tolerates a write of an extra key.
+pub(super) async fn await_leader(system: &System, client: &Client, members: &[Member], may_write: bool) {
+    let deadline = Instant::now() + ELECTION;
+    while !may_have_leader(system, client, members, may_write).await && Instant::now() < deadline {
+        tokio::time::sleep(POLL).await;
     }
+}
+
+/// Whether the cluster appears to have a leader. Asks the nodes if the system file defines a leader request, and
+/// otherwise tries a write. Returns true if neither check is possible.
+async fn may_have_leader(system: &System, client: &Client, members: &[Member], may_write: bool) -> bool {
+    if let Some(prober) = LeaderProber::of(system, client, members) {
+        return prober
+            .leaders(ELECTION)
+            .await
+            .iter()
+            .any(|(_, leader)| leader.is_ok());
+    }
+    let write = Invocation::new("set", "ordeal-start", Value::Int(0));
+    !may_write
+        || matches!(
+            client.invoke(system, members[0].client, &write).await,
+            Outcome::Ok { .. }
+        )
 }

@@ -58,7 +58,7 @@ use provisioner::Provisioned;
 pub(crate) use provisioner::{Provisioner, StartPlan};
 pub use released::LabPlan;
 pub use replicas::{ReplicaState, divergences};
-pub(crate) use restartable::Restartable;
+pub(crate) use restartable::{Boot, Restartable};
 pub(crate) use roles::LivenessProbe;
 pub(crate) use spec::ClusterSpec;
 

@@ -6,10 +6,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use nemesis::disk::{Image, Trace};
+use nemesis::lab::internal::start_as_restarted;
 use nemesis::lab::{Lab, LabHandle, LabOptions, NodeExtras, NodeSpec};
 use nemesis::{Backend, NodeId, NodeState};
 use nix::mount::{MntFlags, umount2};
 
+use super::joining::await_leader;
 use super::lab::{DATA, LabSpec, roles, spec, stops};
 use super::placeholders::endpoint;
 use super::shell::Script;
@@ -18,10 +20,20 @@ use crate::client::Client;
 use crate::client::embedded::{FORKS, python_script};
 use crate::client::grpc::Grpc;
 use crate::client::program::Programs;
-use crate::system::embedded;
+use crate::system::{SystemSpec, embedded};
 
 /// The log of a node, in its directory.
 const LOG: &str = "node.log";
+
+/// How the nodes are started on their data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Boot {
+    /// As a new cluster, with `args.bootstrap` and `args.join`. It needs a new lab, and [`Restartable::start_in_turn`].
+    First,
+    Restart,
+    /// A restart in which the program runs under a fork server.
+    Forked,
+}
 
 /// What the nodes run, and how one thread reaches them.
 pub(crate) struct Restartable {
@@ -31,6 +43,7 @@ pub(crate) struct Restartable {
     pub(crate) members: Vec<Member>,
     pub(crate) client: Client,
     after_start: Vec<(NodeId, Script)>,
+    allows_extra_key: bool,
     stops: Vec<Vec<String>>,
     /// Files that replace those of a restored directory.
     pinned: Vec<(PathBuf, Vec<u8>)>,
@@ -77,11 +90,13 @@ impl Restartable {
             None => Client::with_tls(system.driver, system.login.clone(), &system.tls, timeout)?
                 .with_grpc(grpc.as_ref()),
         };
+        let roles = roles(plan, deployment)?;
         Ok(Self {
             specs,
             members,
             client,
-            after_start: roles(plan, deployment)?.after_start.into_inner(),
+            after_start: roles.after_start.into_inner(),
+            allows_extra_key: roles.allows_extra_key,
             stops: stops(plan)?,
             programs,
             pinned: Vec::new(),
@@ -90,24 +105,56 @@ impl Restartable {
     }
 
     /// Starts the nodes for the first time, on disks that each record up to `limit` bytes. From then on, the cluster
-    /// belongs to the calling thread. Returns what each node's directory holds besides its data and its log.
-    pub(crate) fn start_recording(&mut self, handle: &LabHandle, limit: u64) -> Result<Vec<Image>> {
+    /// belongs to the calling thread.
+    pub(crate) fn start_recording(&mut self, handle: &LabHandle, limit: u64) -> Result<()> {
         let handle = handle.isolate_thread(&[]).context("cannot create namespaces")?;
-        self.start_lab(handle, Some(limit))?;
+        self.start_lab(handle, Boot::First, Some(limit))
+    }
+
+    /// Starts the deferred nodes of a new cluster, each once the node before it is ready and there is a leader. A node
+    /// that never becomes ready is left for the caller to report.
+    pub(crate) async fn start_in_turn(&self, system: &SystemSpec) -> Result<()> {
+        if !system.deployment.startup.in_turn {
+            return Ok(());
+        }
+        let lab = self.lab()?;
+        for (previous, node) in lab.nodes().iter().zip(&lab.nodes()[1..]) {
+            let deadline = Instant::now() + system.ready_within();
+            if let Some(member) = self.members.iter().find(|member| member.id == *previous) {
+                while self.client.is_ready(system, member.client).await.is_err() && Instant::now() < deadline
+                {
+                    if matches!(lab.state(previous)?, NodeState::Dead { .. }) {
+                        return Ok(());
+                    }
+                    tokio::time::sleep(READY_EVERY).await;
+                }
+            }
+            await_leader(system, &self.client, &self.members, self.allows_extra_key).await;
+            lab.backend().start(node)?;
+        }
+        Ok(())
+    }
+
+    /// What each node's directory holds besides its data and its log.
+    pub(crate) fn load_dirs(&self) -> Result<Vec<Image>> {
         // Try twice, because a node that is starting may remove a file while its directory is being read.
         let load = |dir: &PathBuf| Image::load(dir, &[DATA, LOG]).or_else(|_| Image::load(dir, &[DATA, LOG]));
         Ok(self.dirs().iter().map(load).collect::<Result<_, _>>()?)
     }
 
-    fn start_lab(&mut self, handle: LabHandle, record_limit: Option<u64>) -> Result<()> {
-        for (_, extras) in &mut self.specs {
+    fn start_lab(&mut self, handle: LabHandle, boot: Boot, record_limit: Option<u64>) -> Result<()> {
+        let mut specs = self.specs.clone();
+        for (_, extras) in &mut specs {
             extras.record_limit = record_limit;
+            if boot != Boot::First {
+                start_as_restarted(extras);
+            }
         }
         let options = LabOptions {
             simulated_disks: record_limit.is_some(),
             ..LabOptions::default()
         };
-        self.lab = Some(Lab::start_with(handle, &options, self.specs.clone())?);
+        self.lab = Some(Lab::start_with(handle, &options, specs)?);
         Ok(())
     }
 
@@ -175,8 +222,7 @@ impl Restartable {
             .context("cannot write a state of the disk to memory")
     }
 
-    /// Starts each node with its entry of `dirs` as its directory and its entry of `data` as its data. If `forks` is
-    /// set, the program runs under a fork server.
+    /// Starts each node with its entry of `dirs` as its directory and its entry of `data` as its data.
     ///
     /// If there is no lab, the calling thread gets one whose directories are in memory. With `record_limit`, that lab's
     /// disks record their calls.
@@ -185,7 +231,7 @@ impl Restartable {
         handle: &LabHandle,
         dirs: &[Image],
         data: &[Image],
-        forks: bool,
+        boot: Boot,
         record_limit: Option<u64>,
     ) -> Result<()> {
         self.kill()?;
@@ -202,7 +248,7 @@ impl Restartable {
             written
                 .filter(|path| path.is_symlink())
                 .try_for_each(std::fs::remove_file)?;
-            if forks {
+            if boot == Boot::Forked {
                 std::fs::write(spec.dir.join(FORKS), "")?;
             }
         }
@@ -211,7 +257,7 @@ impl Restartable {
             .try_for_each(|(path, bytes)| std::fs::write(path, bytes))?;
         self.replace_data(data)?;
         match handle {
-            Some(handle) => self.start_lab(handle, record_limit),
+            Some(handle) => self.start_lab(handle, boot, record_limit),
             None => self.start(),
         }
     }

@@ -259,14 +259,17 @@ impl Shell<'_> {
         if is_unbuffered {
             spec.env.extend(unbuffered_variables());
         }
-        if let Some(tracer) = self.tracer.as_ref().filter(|_| records) {
-            tracer.wrap(&mut spec);
-        }
         let (mut extras, mut options) = (NodeExtras::default(), LabOptions::default());
+        if let Some(tracer) = self.tracer.as_ref().filter(|_| records) {
+            tracer.wrap(&mut spec, &mut extras);
+        }
         (extras.disk_rules, extras.record_limit) = (self.subject.rules, Some(LIMIT));
         if let Some(injection) = self.injection.as_ref().filter(|_| records) {
             injection.attach(0, &mut extras);
-            injection.tracer.iter().for_each(|tracer| tracer.wrap(&mut spec));
+            injection
+                .tracer
+                .iter()
+                .for_each(|tracer| tracer.wrap(&mut spec, &mut extras));
         }
         options.simulated_disks = records;
         Ok(Lab::start_with(handle, &options, vec![(spec, extras)])?)

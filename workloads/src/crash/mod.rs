@@ -190,7 +190,7 @@ impl Crash {
             writes.unwrap_or_default()
         );
 
-        let first = timeline.acknowledged.first().filter(|_| args.skip_creation);
+        let first = timeline.acknowledged.first().filter(|_| self.skips_creation());
         let growth = load.growth.as_ref();
         let [grows_from, last] = growth.map_or([calls; 2], |time| {
             [time.start, time.end].map(|at| timeline.point_of(at))
@@ -417,6 +417,10 @@ impl Crash {
         )
     }
 
+    fn skips_creation(&self) -> bool {
+        self.args.skip_creation || self.subject.skips_creation()
+    }
+
     fn check_states(&self, plan: Plan<'_>, dir: &RunDir, handle: &LabHandle) -> Result<Explored> {
         let testers = (0..plan.jobs).map(|_| self.subject.tester(dir, handle));
         let testers = testers.collect::<Result<Vec<_>>>()?;
@@ -438,7 +442,7 @@ impl Crash {
             if !self.args.errors {
                 return second.work(explorer.get_or_init(|| Explorer::new(start())), tester);
             }
-            let errors = errors.get_or_init(|| ErrorExplorer::new(start(), tester, self.args.skip_creation));
+            let errors = errors.get_or_init(|| ErrorExplorer::new(start(), tester, self.skips_creation()));
             errors.as_ref().map_or(Ok(()), |errors| errors.work(tester))
         };
         let work = |worker, tester: &mut dyn Tester| {

@@ -16,6 +16,7 @@ use super::store::{CLIENTS, REFUSED, Store, Unusable};
 use super::subject::Rerun;
 use super::timeline::Timeline;
 use super::workload::{Observed, Past, Step};
+use crate::cluster::Boot;
 use crate::generator::Invocation;
 use crate::system::{Durability, Outcome};
 
@@ -85,9 +86,11 @@ pub(super) fn record(store: &mut Store<'_>, size: Size, rerun: Option<&Rerun>) -
             .cluster
             .specs
             .iter_mut()
-            .for_each(|(spec, _)| tracer.wrap(spec));
+            .for_each(|(spec, extras)| tracer.wrap(spec, extras));
     }
-    let dirs = store.cluster.start_recording(store.handle, LIMIT)?;
+    store.cluster.start_recording(store.handle, LIMIT)?;
+    store.start_in_turn()?;
+    let dirs = store.cluster.load_dirs()?;
     let monitor = Arc::new(Monitor::default());
     let hook = monitor.clone();
     before_each_call(
@@ -154,13 +157,17 @@ pub(super) fn record_with(
     let (specs, start) = (store.cluster.specs.clone(), first.state(&first.at(0), &[], 0));
     for (node, (spec, extras)) in store.cluster.specs.iter_mut().enumerate() {
         injection.attach(node, extras);
-        injection.tracer.iter().for_each(|tracer| tracer.wrap(spec));
+        injection
+            .tracer
+            .iter()
+            .for_each(|tracer| tracer.wrap(spec, extras));
     }
     let earlier = &first.recording.load;
     let sent = earlier
         .sent
         .partition_point(|at| earlier.growth.as_ref().is_none_or(|growth| *at < growth.end));
-    let recorded = store.recording(&start, |store| {
+    let recorded = store.recording(&start, Boot::First, |store| {
+        store.start_in_turn()?;
         let mut recorder = Recorder {
             store,
             monitor: Arc::default(),

@@ -15,7 +15,7 @@ use super::workload::{Observed, Past, Read, Symptom, Violation, Workload};
 use crate::client::Client;
 use crate::client::embedded::{NOT_RUNNING, RESET};
 use crate::client::exercise::Exerciser;
-use crate::cluster::Restartable;
+use crate::cluster::{Boot, Restartable};
 use crate::exercise::{DUMP, Dump};
 use crate::generator::Invocation;
 use crate::system::{Clients, Durability, Outcome, SystemSpec};
@@ -108,14 +108,6 @@ pub(super) struct Store<'a> {
     is_parked: bool,
 }
 
-/// How the store's process is started.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Start {
-    Fresh,
-    /// From a process that has already imported its libraries.
-    Forked,
-}
-
 /// A request.
 #[derive(Clone, Copy)]
 enum Request<'a> {
@@ -155,13 +147,13 @@ impl<'a> Store<'a> {
         state: &CrashState<'_>,
         reads: &[Read],
         limit: Duration,
-        start: Start,
+        start: Boot,
     ) -> Result<Recovery> {
-        if self.is_parked && start == Start::Forked {
+        if self.is_parked && start == Boot::Forked {
             self.cluster.replace_data(&state.data)?;
         } else {
             self.cluster
-                .start_on(self.handle, state.dirs, &state.data, start == Start::Forked, None)?;
+                .start_on(self.handle, state.dirs, &state.data, start, None)?;
         }
         let first = self.open(reads, limit);
         let deadline = Instant::now() + limit;
@@ -183,8 +175,9 @@ impl<'a> Store<'a> {
     /// Starts the store on `state` and returns its calls until it has been read. `None` if it does not open.
     pub(super) fn record_recovery(&mut self, state: &CrashState<'_>) -> Result<Option<Vec<Trace>>> {
         let reads = self.workload.reads(state.past)?;
-        let (has_opened, traces) =
-            self.recording(state, |store| store.open(&reads, state.generous_limit()).is_ok())?;
+        let (has_opened, traces) = self.recording(state, Boot::Restart, |store| {
+            store.open(&reads, state.generous_limit()).is_ok()
+        })?;
         Ok((has_opened && traces.iter().all(Trace::is_complete)).then_some(traces))
     }
 
@@ -192,12 +185,13 @@ impl<'a> Store<'a> {
     pub(super) fn recording<T>(
         &mut self,
         state: &CrashState<'_>,
+        start: Boot,
         work: impl FnOnce(&mut Self) -> T,
     ) -> Result<(T, Vec<Trace>)> {
         self.is_parked = false;
         self.cluster.discard_lab()?;
         self.cluster
-            .start_on(self.handle, state.dirs, &state.data, false, Some(LIMIT))?;
+            .start_on(self.handle, state.dirs, &state.data, start, Some(LIMIT))?;
         let result = work(self);
         self.cluster.kill()?;
         let traces = self.cluster.take_traces();
@@ -206,9 +200,9 @@ impl<'a> Store<'a> {
     }
 
     /// Kills the store, but keeps a fork server that still responds.
-    fn kill(&mut self, start: Start, failure: Option<&Unusable>, limit: Duration) -> Result<()> {
+    fn kill(&mut self, start: Boot, failure: Option<&Unusable>, limit: Duration) -> Result<()> {
         let reset = Invocation::new(RESET, "", Value::Nil);
-        self.is_parked = start == Start::Forked
+        self.is_parked = start == Boot::Forked
             && failure.is_none_or(|unusable| !unusable.timed_out)
             && self
                 .attempt(Request::Idempotent(&reset), Instant::now() + limit)
@@ -218,6 +212,11 @@ impl<'a> Store<'a> {
         } else {
             self.cluster.kill()
         }
+    }
+
+    /// See [`Restartable::start_in_turn`].
+    pub(super) fn start_in_turn(&self) -> Result<()> {
+        self.runtime.block_on(self.cluster.start_in_turn(self.system))
     }
 
     /// Waits until every node is ready and `[setup]` has succeeded.

@@ -52,6 +52,11 @@ pub(super) struct Rerun {
 pub(super) trait Subject: Sync {
     fn profile(&self) -> Profile;
 
+    /// Whether the states before the first acknowledged write cannot be tested.
+    fn skips_creation(&self) -> bool {
+        false
+    }
+
     /// Finds or builds its programs. Called once, outside the lab.
     fn prepare(&self) -> Result<()> {
         Ok(())

@@ -19,13 +19,13 @@ use super::own::Own;
 use super::record::{Size, record, record_with};
 use super::recording::{CrashState, Recording};
 use super::saved::{SavedWorkload, Source};
-use super::store::{Recovery, Start, Store};
+use super::store::{Recovery, Store};
 use super::subject::{Attempt, Cache, Place, Profile, Rerun, Subject, Tester};
 use super::timeline::Timeline;
 use super::workload::{Past, Violation, Workload};
 use crate::client::exercise::Exerciser;
 use crate::cluster::binary::Binary;
-use crate::cluster::{LabSpec, Restartable, StartPlan};
+use crate::cluster::{Boot, LabSpec, Restartable, StartPlan};
 use crate::exercise::EXERCISE;
 use crate::record::folder::RunDir;
 use crate::record::system_files::SystemFiles;
@@ -55,7 +55,7 @@ pub(super) struct SystemSubject {
     /// The distinct recoveries. Most recoveries are equal and each holds large values, so equal ones share memory.
     distinct: Mutex<HashSet<Arc<Recovery>>>,
     /// How the store is started, except to confirm a failure.
-    start: OnceLock<Start>,
+    start: OnceLock<Boot>,
     hangs: AtomicBool,
     doubt: Mutex<Option<String>>,
 }
@@ -66,13 +66,6 @@ pub(crate) fn unsupported(system: &SystemSpec) -> Option<String> {
     if system.driver == DriverKind::StdinJson || !system.uses_disk() {
         return Some(format!(
             "system {name} keeps no files in {{data}}, so a power failure has nothing to lose"
-        ));
-    }
-    let startup = &system.deployment.startup;
-    if startup.args.has_first_start() || startup.in_turn {
-        return Some(format!(
-            "`crash` cannot know whether a node of system {name} must bootstrap or join again after a crash: use \
-             `args.first` and `args.others` in [node], without `start_in_turn`"
         ));
     }
     lacks_key_values(system).filter(|_| system.workloads.is_empty() && system.exercise.is_none())
@@ -214,6 +207,10 @@ impl Subject for SystemSubject {
         }
     }
 
+    fn skips_creation(&self) -> bool {
+        self.system.deployment.startup.has_first_start()
+    }
+
     fn prepare(&self) -> Result<()> {
         if self.binary.get().is_none() {
             let binary = Binary::of(&self.system, self.source.bug.as_deref())?;
@@ -306,11 +303,17 @@ impl StoreTester<'_> {
         let (subject, store) = (self.subject, &mut self.store);
         let reads = &subject.workload.reads(state.past)?;
         subject.cache.get(&state.data, reads, attempt, || {
+            if subject.skips_creation() && state.past.writes.is_empty() {
+                // The calibration's empty store may wait to be bootstrapped, which is not a hang.
+                return store
+                    .recover(state, reads, state.limit(), Boot::Restart)
+                    .map(Arc::new);
+            }
             let start = subject.start.get().filter(|_| attempt == Attempt::Cached);
             let quick = start.map(|start| store.recover(state, reads, state.limit(), *start));
             let recovery = Arc::new(match quick.transpose()? {
                 Some(recovery) if !recovery.timed_out() || subject.hangs.load(Relaxed) => recovery,
-                _ => store.recover(state, reads, state.generous_limit(), Start::Fresh)?,
+                _ => store.recover(state, reads, state.generous_limit(), Boot::Restart)?,
             });
             subject.hangs.fetch_or(recovery.timed_out(), Relaxed);
             let mut distinct = subject.distinct.lock();
@@ -325,7 +328,7 @@ impl StoreTester<'_> {
             self.recover(state, Attempt::Cached)?,
             self.subject.workload.reads(state.past)?,
         );
-        Ok(self.store.recover(state, &reads, state.limit(), Start::Forked)? == *fresh)
+        Ok(self.store.recover(state, &reads, state.limit(), Boot::Forked)? == *fresh)
     }
 
     /// How the store differs on a copy of `state` from what it was on the original.
@@ -336,7 +339,7 @@ impl StoreTester<'_> {
                 .workload
                 .check(state.past, found, Durability::Acknowledged)?)
             .map(|violation| violation.text),
-            // A new store may need `after_start`, which is not run on a copy.
+            // A new store may need `after_start` or `args.bootstrap`, which a copy does not get.
             Err(_) if state.past.writes.is_empty() => None,
             Err(unusable) => Some(format!("the store does not open: {}", unusable.why)),
         })
@@ -371,6 +374,11 @@ impl Tester for StoreTester<'_> {
         if self.subject.injects_errors && self.subject.workload.own_reads().is_some() {
             let note =
                 "not tested, because only the built-in load continues after an error: later reads and writes";
+            recording.load.notes.push(note.to_owned());
+        }
+        if self.subject.skips_creation() {
+            let note = "not tested, because a node might have to bootstrap or join again: failures before the first \
+                        acknowledged write";
             recording.load.notes.push(note.to_owned());
         }
         Ok(recording)
@@ -428,9 +436,9 @@ impl Tester for StoreTester<'_> {
             if self.store.cluster.can_fork()
                 && ends.all(|state| self.forks_faithfully(state).unwrap_or(false))
             {
-                Start::Forked
+                Boot::Forked
             } else {
-                Start::Fresh
+                Boot::Restart
             }
         });
         Ok(())
@@ -438,6 +446,10 @@ impl Tester for StoreTester<'_> {
 
     fn test(&mut self, state: &CrashState<'_>, attempt: Attempt) -> Result<Option<Violation>> {
         let SystemSubject { system, workload, .. } = self.subject;
+        // The search for a cause may go back this far.
+        if self.subject.skips_creation() && state.past.acknowledged == 0 && !self.subject.is_replay {
+            return Ok(None);
+        }
         self.recover(state, attempt)?
             .check(&**workload, state.past, system.defaults.durability)
     }

@@ -61,6 +61,11 @@ impl Startup {
             && self.args.templates().next().is_none()
     }
 
+    /// Whether a new cluster is started differently from one that restarts.
+    pub(crate) fn has_first_start(&self) -> bool {
+        self.args.has_first_start() || self.in_turn
+    }
+
     fn all_ports(&self) -> impl Iterator<Item = (String, &Port)> {
         let further = self
             .ports

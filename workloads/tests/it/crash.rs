@@ -899,3 +899,37 @@ fn msync_range_is_seen_through_the_proc_of_an_outer_namespace() {
     let container = ["unshare", "--map-root-user", "--mount", "sh", "-c", mask, "-"];
     wrapped(&container, SHORT_MSYNC, HAS_BOTH_PAGES, 1);
 }
+
+const FOUNDED: &str = "--system workloads/tests/mocks/founded.toml";
+
+#[test]
+#[ignore = "needs FUSE"]
+fn nodes_bootstrap_and_join_only_at_their_first_start() {
+    for flags in ["--nodes 2", "--nodes 1 --errors"] {
+        let out = expect(
+            folder().path(),
+            &format!("crash {FOUNDED} --writes 1 --budget 10m {flags}"),
+            0,
+        );
+        assert!(
+            out.contains("failures before the first acknowledged write"),
+            "{out}"
+        );
+    }
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn lost_write_of_a_bootstrapped_store_is_found_and_replays() {
+    let dir = folder();
+    let out = expect(
+        dir.path(),
+        &format!("crash {FOUNDED}:unsynced --nodes 1 --writes 3"),
+        1,
+    );
+    assert!(out.contains("lost write") && !out.contains("a member"), "{out}");
+    assert!(out.contains("founded.py:"), "the finding names its code: {out}");
+    let finding = dir.path().join("store/latest/findings/1");
+    let out = expect(dir.path(), &format!("crash --replay {}", finding.display()), 1);
+    assert!(!out.contains("a member"), "{out}");
+}

@@ -116,7 +116,7 @@ fn stack_of(file: &str, source: &str, build: &str, run: &str) -> String {
         forward: Vec::new(),
     };
     let tracer = Tracer::new().expect("a tracer");
-    tracer.wrap(&mut node);
+    tracer.wrap(&mut node, &mut nemesis::lab::NodeExtras::default());
     let mut command = Command::new(node.program);
     command.args(node.args).envs(node.env).current_dir(dir);
     let mut child = command

@@ -16,8 +16,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use jiff::Timestamp;
 use nemesis::NodeId;
-use nemesis::lab::NodeSpec;
-use nemesis::lab::internal::{CallKind, calling_thread};
+use nemesis::lab::internal::{CallKind, calling_thread, first_args};
+use nemesis::lab::{NodeExtras, NodeSpec};
 use nix::errno::Errno;
 use parking_lot::Mutex;
 
@@ -79,7 +79,7 @@ impl Tracer {
     }
 
     /// Prepares a node for being traced.
-    pub(in crate::crash) fn wrap(&self, node: &mut NodeSpec) {
+    pub(in crate::crash) fn wrap(&self, node: &mut NodeSpec, extras: &mut NodeExtras) {
         let program = std::mem::replace(&mut node.program, "/bin/sh".into());
         let words = [
             "-c".into(),
@@ -87,7 +87,9 @@ impl Tracer {
             self.folder.join(node.id.as_str()),
             program,
         ];
-        node.args.splice(..0, words.map(OsString::from));
+        for args in first_args(extras).into_iter().chain([&mut node.args]) {
+            args.splice(..0, words.iter().map(OsString::from));
+        }
         let mut variables = std::env::vars_os()
             .chain(node.env.clone())
             .collect::<BTreeMap<_, _>>();
