@@ -9,6 +9,10 @@ use crate::backend::Unsupported;
 use crate::backend::linux::netfilter::Means;
 use crate::fault::Ability;
 
+/// The flags of `docker run` that allow the whole lab. The dev container has the same.
+const CONTAINER_FLAGS: &str = "--security-opt seccomp=unconfined --security-opt apparmor=unconfined \
+                               --security-opt systempaths=unconfined --device /dev/net/tun --device /dev/fuse";
+
 /// The machine under examination: the real one, or a mock in tests.
 trait Host {
     /// The contents of a file.
@@ -152,13 +156,34 @@ fn no_namespaces(here: &impl Host, errno: Errno) -> Unsupported {
                 "this container is not allowed to create namespaces ({})",
                 errno.desc()
             ),
-            "start it with: docker run --privileged (or --security-opt seccomp=unconfined --security-opt apparmor=unconfined)",
+            container_advice(),
         ),
         _ => Unsupported::new(
             format!("cannot create namespaces ({})", errno.desc()),
             "run as root, or enable unprivileged user namespaces",
         ),
     }
+}
+
+fn container_advice() -> String {
+    format!("start the container with: docker run {CONTAINER_FLAGS} (or docker run --privileged)")
+}
+
+/// Why the lab cannot change the settings of its own network namespaces.
+pub(crate) fn why_no_sysctls() -> Unsupported {
+    Unsupported::new(
+        "/proc/sys is read-only, so the lab cannot route between nodes on localhost",
+        container_advice(),
+    )
+}
+
+/// Docker mounts /proc/sys read-only, and only an administrator may then mount another /proc for the lab.
+fn writes_sysctls(here: &impl Host) -> Result<(), Unsupported> {
+    let mounts = here.read("/proc/self/mounts").unwrap_or_default();
+    if mounts.contains(" /proc/sys proc ro,") && !administers(here) {
+        return Err(why_no_sysctls());
+    }
+    Ok(())
 }
 
 fn in_container(here: &impl Host) -> bool {
@@ -259,6 +284,7 @@ fn examined(here: &impl Host) -> Vec<Finding> {
             "simulated disks in the lab (without it: nemesis damage)",
             device("/dev/fuse", why_no_fuse),
         ),
+        finding("/proc/sys", "nodes on localhost in the lab", writes_sysctls(here)),
         finding("libfaketime", "clock faults in the lab", faketime(here).map(drop)),
         finding("docker", "compose clusters", docker(here)),
         finding(
@@ -512,6 +538,34 @@ mod tests {
             let message = without_namespaces(machine);
             assert!(message.contains("docker run --privileged"), "{mark}: {message}");
         }
+    }
+
+    #[test]
+    fn read_only_sysctls_are_reported_unless_the_lab_can_mount_its_own() {
+        for (status, is_reported) in [(USER, true), (ROOT, false)] {
+            let mut machine = MockMachine::new(status);
+            machine.file("/proc/self/mounts", "proc /proc/sys proc ro,nosuid 0 0\n");
+            let mut lacks = machine.lacks().into_iter();
+            assert_eq!(
+                lacks.any(|(_, why)| why.contains("systempaths=unconfined")),
+                is_reported
+            );
+        }
+    }
+
+    #[test]
+    fn advised_flags_are_those_of_the_dev_container() {
+        let file = include_str!("../../../.devcontainer/devcontainer.json");
+        let mut file: serde_json::Value = serde_json::from_str(file).expect("JSON");
+        let flags: Vec<String> = serde_json::from_value(file["runArgs"].take()).expect("strings");
+        let mut machine = MockMachine::new(USER);
+        machine.file("/.dockerenv", "");
+        let message = without_namespaces(machine);
+        assert!(
+            message.contains(&format!("docker run {} (or", flags.join(" "))),
+            "{message}"
+        );
+        assert!(include_str!("../../../docs/install.md").contains(CONTAINER_FLAGS));
     }
 
     #[test]

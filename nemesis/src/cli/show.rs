@@ -227,6 +227,15 @@ pub(super) fn findings(findings: &[Finding], json: bool) {
             Some(why) => crate::say!("no  {:<28} {}; {}", finding.what, why.reason, why.mend),
         }
     }
+    if findings
+        .iter()
+        .any(|it| it.what == "namespaces" && it.why_not.is_some())
+    {
+        crate::say!(
+            "without the lab, `workloads run --cluster loopback` runs plain processes, with no disk or packet faults; \
+             see docs/clusters.md#without-namespaces"
+        );
+    }
     let is_privilege = |what: &str| what.contains("namespaces") || what.starts_with("/dev/");
     if findings
         .iter()

@@ -185,3 +185,30 @@ fn localhost_is_refused_without_the_switch() {
     let out = expect(dir.path(), &run, 255);
     assert!(out.contains("nodes on localhost do not work"), "{out}");
 }
+
+/// Runs `workloads` with Docker's flags `$@`, in an image that borrows this machine's programs.
+const IN_CONTAINER: &str = r#"
+root=$(mktemp -d -p .) && mkdir "$root/tmp"
+for name in bin lib lib64; do ln -s usr/$name "$root"; done
+image=$(tar -C "$root" -c . | docker import -)
+trap 'docker rmi "$image"' EXIT
+docker run --rm --network none "$@" -v /usr:/usr:ro -v "$0:/workloads:ro" -v "$PWD/mine:/mine:ro" "$image" \
+    /workloads run --system /mine/system.toml --nemesis power-failure --rate 50 --concurrency 3 --seed 1 --time-limit 12s
+"#;
+
+#[test]
+#[ignore = "needs Docker and FUSE"]
+fn dev_container_flags_allow_nodes_on_localhost() {
+    let dir = folder();
+    expect(dir.path(), &format!("init raft {}/mine", dir.path().display()), 0);
+    let file = include_str!("../../../.devcontainer/devcontainer.json");
+    let mut file: serde_json::Value = serde_json::from_str(file).unwrap();
+    let flags: Vec<String> = serde_json::from_value(file["runArgs"].take()).unwrap();
+    let output = std::process::Command::new("sh")
+        .args(["-ec", IN_CONTAINER, env!("CARGO_BIN_EXE_workloads")])
+        .args(flags)
+        .current_dir(dir.path())
+        .output();
+    let (code, out, errors) = crate::program::said(&output.unwrap());
+    assert_eq!(code, Some(0), "{out}{errors}");
+}

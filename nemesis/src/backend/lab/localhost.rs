@@ -19,6 +19,7 @@ use nix::mount::{MsFlags, mount};
 
 use super::net::DEVICE;
 use super::netlink::{CREATE, attribute, request};
+use crate::backend::doctor::why_no_sysctls;
 
 /// The ephemeral ports, used for outgoing connections. Port 65535 is excluded because a routing rule cannot name it.
 const OUTGOING: RangeInclusive<u16> = 32768..=65534;
@@ -112,12 +113,15 @@ impl Localhost {
             ("ip_local_reserved_ports", &reserved.join(",")),
         ] {
             let path = format!("/proc/sys/net/ipv4/{name}");
-            fs::write(&path, value)
-                .map_err(|error| io::Error::other(format!("cannot write {path}: {error}")))?;
+            fs::write(&path, value).map_err(|error| match error.kind() {
+                io::ErrorKind::ReadOnlyFilesystem => io::Error::other(why_no_sysctls().to_string()),
+                _ => io::Error::other(format!("cannot write {path}: {error}")),
+            })?;
         }
         route(&self.foreign_ports(owner)).map_err(|errno| match errno {
             Errno::EOPNOTSUPP | Errno::EAFNOSUPPORT => io::Error::other(
-                "this kernel has no policy routing (CONFIG_IP_MULTIPLE_TABLES), which nodes on localhost need",
+                "this kernel has no policy routing (CONFIG_IP_MULTIPLE_TABLES), which nodes on localhost need; \
+                 with --simulate, update the guest kernel with nemesis/kernel/build",
             ),
             errno => errno.into(),
         })
