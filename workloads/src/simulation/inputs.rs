@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use nemesis::FaultPlan;
 use regex_lite::{NoExpand, Regex};
 
@@ -39,11 +39,6 @@ pub(crate) struct Inputs {
 impl Inputs {
     /// `programs` are Ordeal's other programs that the run needs, by name.
     pub(crate) fn new(system: &SystemSpec, name: &str, programs: Vec<(String, PathBuf)>) -> Result<Self> {
-        ensure!(
-            !system.deployment.startup.localhost,
-            "the guest kernel of --simulate cannot route `localhost` between nodes: remove --simulate, or make the nodes \
-             listen on {{address}}"
-        );
         let mut inputs = Self {
             given_name: name.to_owned(),
             ..Self::default()

@@ -361,3 +361,17 @@ fn signals_leave_no_process() {
         );
     }
 }
+
+#[test]
+#[ignore = "needs the guest kernel"]
+fn nodes_on_localhost_replicate_and_repeat() {
+    let dir = folder();
+    expect(dir.path(), "init raft mine", 0);
+    let run = "run --simulate --system mine/system.toml --nemesis partition-leader --rate 20 --concurrency 3 \
+               --time-limit 8s --seed 1";
+    let [first, second] = [(); 2].map(|()| {
+        expect(dir.path(), run, 0);
+        read(dir.path(), "history.jsonl")
+    });
+    assert!(first == second, "the histories differ");
+}
