@@ -366,9 +366,13 @@ pub(crate) fn behaves(
         _ => true,
     };
     let may_be_underway = wanted.delay.is_some_and(|delay| delay.upper() > LONGEST_FLIGHT);
+    // A bandwidth limit stops every probe if its queue is full, or if one large packet takes longer than a probe waits.
+    let may_be_congested = wanted
+        .bandwidth
+        .is_some_and(|bits| stopped != Some(0) || (LARGEST * 8) as f64 > bits as f64 * TIMEOUT.as_secs_f64());
     late_enough
         && is_plausible(sent - arrived, sent, lost_share)
-        && (arrived > 0 || lost_share > 0.3 || may_be_underway)
+        && (arrived > 0 || lost_share > 0.3 || may_be_underway || may_be_congested)
 }
 
 /// False if the chance of losing at most `lost` of `sent` packets at this probability is less than one in a
@@ -397,6 +401,23 @@ mod tests {
         assert_eq!(flight(&link), LONGEST_FLIGHT);
         assert!(behaves(&link, 20, 0, None, Some(0)));
         assert!(!behaves(&link, 20, 20, Some(Duration::from_millis(1)), Some(0)));
+    }
+
+    #[test]
+    fn bandwidth_limit_that_stops_every_probe_took_effect() {
+        let limited = |bits| Link {
+            bandwidth: Some(bits),
+            ..Link::default()
+        };
+        assert!(behaves(&limited(1000), 4, 0, None, Some(0)), "still queued");
+        assert!(
+            behaves(&limited(1_000_000), 20, 0, None, Some(20)),
+            "the queue is full"
+        );
+        assert!(
+            !behaves(&limited(1_000_000), 20, 0, None, Some(0)),
+            "the limit cannot explain this"
+        );
     }
 
     #[test]
