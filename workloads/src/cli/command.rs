@@ -73,7 +73,13 @@ Examples:
   workloads run --plan store/latest/plan.json")]
     Run(Parsed<WithOptions<RunArgs>>),
     /// Start a cluster for manual testing, print its addresses and leave it running
-    Up(UpArgs),
+    Up {
+        #[command(flatten)]
+        args: UpArgs,
+        /// Keep the nodes' data on simulated disks, for `nemesis disk` and `nemesis power-failure`
+        #[arg(long)]
+        disks: bool,
+    },
     /// Stop the cluster that `up` started
     Down(StoreArgs),
     /// Show the nodes and active faults of the running cluster

@@ -10,6 +10,7 @@ use anyhow::{Context, Result, bail};
 use clap::Args;
 use nemesis::cluster_file::ClusterFile;
 use nemesis::control::{Answer, Client, ClientError, Question};
+use nemesis::{FaultKind, FaultSpec, Target};
 use nix::sys::signal::{Signal, kill};
 
 use crate::cluster::binary::Binary;
@@ -60,13 +61,19 @@ pub struct UpArgs {
 /// # Errors
 /// When a cluster is running already, or this one does not come up.
 pub fn up(args: &UpArgs, system: &System) -> Result<()> {
-    start(args, &SystemSpec::from_released(system)?)
+    start(args, &SystemSpec::from_released(system)?, false)
 }
 
-/// See [`up`].
-pub(super) fn start(args: &UpArgs, system: &SystemSpec) -> Result<()> {
+/// See [`up`]. With `has_disks`, the nodes get simulated disks.
+pub(super) fn start(args: &UpArgs, system: &SystemSpec, has_disks: bool) -> Result<()> {
     if system.driver == DriverKind::StdinJson {
         bail!("stdin-json nodes have no ports to connect to: use `run`, not `up`");
+    }
+    if has_disks && !system.uses_disk() {
+        bail!(
+            "system {} keeps no files in {{data}}: remove --disks",
+            system.name
+        );
     }
     if let Ok((folder, running)) = find(&args.store) {
         if is_run(&folder) {
@@ -83,7 +90,7 @@ pub(super) fn start(args: &UpArgs, system: &SystemSpec) -> Result<()> {
     // Build here, so that cargo's output reaches the terminal.
     Binary::of(system, args.bug.map(|bug| bug.name))?;
     if args.foreground {
-        return supervise(args, system);
+        return supervise(args, system, has_disks);
     }
     system.require_file("`up` without --foreground")?;
     std::fs::create_dir_all(&args.store)
@@ -131,7 +138,7 @@ pub(super) fn start(args: &UpArgs, system: &SystemSpec) -> Result<()> {
 /// The environment variable that tells a supervisor to detach from the terminal.
 const DETACHED: &str = "ORDEAL_DETACHED";
 
-fn supervise(args: &UpArgs, system: &SystemSpec) -> Result<()> {
+fn supervise(args: &UpArgs, system: &SystemSpec, has_disks: bool) -> Result<()> {
     let detached = std::env::var_os(DETACHED).is_some();
     if detached {
         // Start a new session, so that the supervisor survives when the terminal closes.
@@ -147,14 +154,20 @@ fn supervise(args: &UpArgs, system: &SystemSpec) -> Result<()> {
         &format!("{}-up", system.name),
         jiff::Timestamp::now(),
     )?;
+    // The lab has real disks and clocks, unless it is told to expect a fault that needs simulated ones.
+    let expected = has_disks.then(|| {
+        FaultSpec::from(FaultKind::PowerFailure {
+            target: Target::All,
+            torn: false,
+        })
+    });
     let plan = LabSpec {
         start: StartPlan {
             system,
             nodes: usize::from(args.nodes),
             dir: &dir,
             seed: 0,
-            // A cluster for manual testing uses real disks and real clocks.
-            faults: &[],
+            faults: expected.as_slice(),
             owner,
         },
         binary: &binary,

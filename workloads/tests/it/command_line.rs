@@ -393,6 +393,22 @@ fn a_cluster_goes_up_serves_and_goes_down() {
     refused(dir.path(), &["down"], 255, "no cluster is running");
 }
 
+#[test]
+#[ignore = "needs FUSE"]
+fn up_with_disks_allows_disk_faults() {
+    let dir = folder();
+    crate::services::expect(dir.path(), "up --nodes 1 --disks", 0);
+    let nemesis = Path::new(env!("CARGO_BIN_EXE_workloads")).with_file_name("nemesis");
+    let fault = std::process::Command::new(nemesis)
+        .args(["disk", "n1", "slow", "--fsync-time", "50ms", "--cluster"])
+        .arg(dir.path().join("store/current"))
+        .output();
+    crate::services::expect(dir.path(), "down", 0);
+    let (code, out, errors) = said(&fault.expect("the workspace is built"));
+    assert_eq!(code, Some(0), "{out}{errors}");
+    all_gone(dir.path());
+}
+
 /// Both start before either can see the other running.
 #[test]
 fn of_two_clusters_that_come_up_at_once_one_does() {
