@@ -123,7 +123,7 @@ impl Backend for LabBackend {
             Ability::PowerFailure | Ability::Disk if self.lab.has_disks() => Ok(()),
             Ability::PowerFailure | Ability::Disk => Err(Unsupported::new(
                 "this lab has no simulated disks",
-                "start one with them: nemesis lab --disks, or workloads run --nemesis power-failure",
+                "start one with them: workloads up --disks, nemesis lab --disks, or workloads run --nemesis power-failure",
             )),
             Ability::Clock => self.lab.can_fake_clocks(),
             // Membership changes go through the system's admin API, not the backend.
