@@ -218,7 +218,8 @@ pub(super) fn command_here(checker: &Path, file: &Path, time: Duration, memory: 
         wall,
         processor: used.processor,
         user: used.user,
-        peak: usage.max_rss() as u64 * 1024,
+        // macOS counts in bytes, and Linux in kibibytes.
+        peak: usage.max_rss() as u64 * if cfg!(target_os = "macos") { 1 } else { 1024 },
         explained: None,
     };
     writeln!(io::stdout(), "{}", serde_json::to_string(&measured)?)

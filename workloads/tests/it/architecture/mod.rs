@@ -143,7 +143,7 @@ fn crate_arrows_point_one_way() {
         ("checker", BTreeSet::from(["short-help"])),
         ("kvnode", BTreeSet::from(["shared-features", "short-help"])),
         ("nemesis", BTreeSet::from(["shared-features", "short-help"])),
-        ("ordeal-drivers", BTreeSet::new()),
+        ("ordeal-drivers", BTreeSet::from(["shared-features"])),
         ("shared-features", BTreeSet::new()),
         ("short-help", BTreeSet::new()),
         (
