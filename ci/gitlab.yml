@@ -12,7 +12,8 @@
 # ORDEAL_ARCHIVE to the URL of a release archive, which needs no compiling.
 #
 # The lab uses user namespaces and a TUN device, so the runner needs `privileged = true`, or the
-# shell executor on a machine that has both. See docs/ci.md.
+# shell executor on a machine that has both. Without namespaces the job fails, unless you set
+# ORDEAL_REQUIRE_LAB to "0", which allows a test with fewer faults. See docs/ci.md.
 .ordeal:
   image: rust:1.95-bookworm
   variables:

@@ -14,6 +14,7 @@ permissions:
 
 env:
   CARGO_TERM_COLOR: always
+  ORDEAL_REQUIRE_LAB: ${{ vars.ORDEAL_REQUIRE_LAB || '1' }}
 
 jobs:
   check:

@@ -7,6 +7,9 @@ on:
 permissions:
   contents: read
 
+env:
+  ORDEAL_REQUIRE_LAB: ${{ vars.ORDEAL_REQUIRE_LAB || '1' }}
+
 jobs:
   archive:
     strategy:

@@ -44,6 +44,8 @@ runs:
   steps:
     - name: Allow user namespaces, which Ubuntu's AppArmor forbids, and the TUN device
       shell: bash
+      # The run itself says what is missing, and fails unless ORDEAL_REQUIRE_LAB is 0.
+      continue-on-error: true
       run: |
         sysctl=/proc/sys/kernel/apparmor_restrict_unprivileged_userns
         if [ -e $sysctl ] && [ "$(cat $sysctl)" = 1 ]; then sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0; fi

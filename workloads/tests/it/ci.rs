@@ -247,3 +247,47 @@ fn crash_finding_is_annotated_and_its_bundle_replays_without_the_originals() {
     let (code, out, errors) = replay(&["--run-program"]);
     assert!(code == Some(1) && !out.contains("Traceback"), "{out}{errors}");
 }
+
+#[test]
+fn hunt_report_leads_the_summary_and_is_bundled() {
+    let dir = folder();
+    let hunt = "-- hunt --system tests/mocks/founded.toml --nodes 1 --nemesis kill --budget 10s --no-reduce";
+    let said = call(dir.path(), &Vec::from_iter(hunt.split(' ')));
+    assert!(
+        said.summary.starts_with("### Hunt in "),
+        "{}{}",
+        said.out,
+        said.errors
+    );
+    let mut hunts = fs::read_dir(out(dir.path()).join("hunt")).expect("bundled");
+    let hunt = hunts.next().expect("one hunt").expect("readable").path();
+    let report = fs::read_to_string(hunt.join("hunt.md")).expect("bundled");
+    assert!(
+        report.starts_with("### Hunt in ") && hunt.join("hunt.json").is_file(),
+        "{report}"
+    );
+}
+
+#[test]
+fn lab_is_required_unless_the_user_has_chosen() {
+    let dir = folder();
+    // With `sh` as the program, this script answers the wrapper's `bundle --help`.
+    fs::write(dir.path().join("bundle"), "").expect("written");
+    for (given, expected) in [(None, "[1]"), (Some("0"), "[0]"), (Some(""), "[]")] {
+        let output = Command::new(Path::new(ROOT).join("ci/action/run"))
+            .args([
+                "--program",
+                "/bin/sh",
+                "--",
+                "-c",
+                "echo \"[$ORDEAL_REQUIRE_LAB]\"",
+            ])
+            .current_dir(dir.path())
+            .env_remove("GITHUB_OUTPUT")
+            .env_remove("ORDEAL_REQUIRE_LAB")
+            .envs(given.map(|value| ("ORDEAL_REQUIRE_LAB", value)))
+            .output();
+        let (_, out, errors) = said(&output.expect("the script starts"));
+        assert!(out.starts_with(expected), "{out}{errors}");
+    }
+}

@@ -146,6 +146,23 @@ impl Contents {
         Ok(contents)
     }
 
+    /// The report of the hunt in `folder`, if there is one, without the credentials of any of `runs`.
+    pub(super) fn of_hunt(folder: &Path, runs: &[Self]) -> Self {
+        let group = |(kind, name): (Kind, &str)| {
+            let text = fs::read_to_string(folder.join(name)).ok()?;
+            let text = runs
+                .iter()
+                .fold(text, |text, run| run.credentials.scrub_output(&text));
+            Some((kind, vec![(name.into(), Source::Text(text))]))
+        };
+        let files = [(Kind::Results, "hunt.md"), (Kind::Report, "hunt.json")];
+        Self {
+            place: packed_name(&Path::new("hunt").join(folder.file_name().unwrap_or_default())),
+            groups: files.into_iter().filter_map(group).collect(),
+            ..Self::default()
+        }
+    }
+
     /// Collects the credentials in the environment, the commands and the files. Then leaves out each file that contains
     /// a credential but must not be modified, and finds the lines that the user should review.
     fn search_for_credentials(&mut self, run: &Found) {

@@ -94,7 +94,21 @@ pub(crate) fn bundle_with(args: &BundleArgs, has_traffic: bool) -> Result<()> {
             runs.push(run);
         }
     }
+    let mut hunts = Vec::new();
+    for path in &args.paths {
+        let hunt = Contents::of_hunt(&path.canonicalize()?, &contents);
+        if hunts.iter().all(|other: &Contents| other.place != hunt.place) {
+            hunts.push(hunt);
+        }
+    }
     let mut groups = Vec::new();
+    for hunt in &hunts {
+        groups.extend(
+            hunt.groups
+                .iter()
+                .map(|(kind, group)| ((false, *kind), hunt, group)),
+        );
+    }
     for (run, contents) in runs.iter().zip(&contents) {
         tally.notes.extend(contents.notes.iter().cloned());
         tally
