@@ -79,6 +79,9 @@ Examples:
         /// Keep the nodes' data on simulated disks, for `nemesis disk` and `nemesis power-failure`
         #[arg(long)]
         disks: bool,
+        /// Where the nodes run. Default: the lab, or loopback if the machine forbids the lab and the system file allows it
+        #[arg(long)]
+        cluster: Option<crate::cluster::Isolation>,
     },
     /// Stop the cluster that `up` started
     Down(StoreArgs),

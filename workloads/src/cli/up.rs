@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use nemesis::cluster_file::ClusterFile;
 use nemesis::control::{Answer, Client, ClientError, Question};
@@ -14,7 +14,7 @@ use nemesis::{FaultKind, FaultSpec, Target};
 use nix::sys::signal::{Signal, kill};
 
 use crate::cluster::binary::Binary;
-use crate::cluster::{self, Cluster, LabSpec, StartPlan};
+use crate::cluster::{Cluster, Isolation, LabNetwork, LabSpec, StartPlan, loopback_reason};
 use crate::record::folder::{RunDir, is_run};
 use crate::system::planted_bugs::Bug;
 use crate::system::{DriverKind, System, SystemSpec};
@@ -61,11 +61,16 @@ pub struct UpArgs {
 /// # Errors
 /// When a cluster is running already, or this one does not come up.
 pub fn up(args: &UpArgs, system: &System) -> Result<()> {
-    start(args, &SystemSpec::from_released(system)?, false)
+    start(args, &SystemSpec::from_released(system)?, false, None)
 }
 
 /// See [`up`]. With `has_disks`, the nodes get simulated disks.
-pub(super) fn start(args: &UpArgs, system: &SystemSpec, has_disks: bool) -> Result<()> {
+pub(super) fn start(
+    args: &UpArgs,
+    system: &SystemSpec,
+    has_disks: bool,
+    isolation: Option<Isolation>,
+) -> Result<()> {
     if system.driver == DriverKind::StdinJson {
         bail!("stdin-json nodes have no ports to connect to: use `run`, not `up`");
     }
@@ -74,6 +79,13 @@ pub(super) fn start(args: &UpArgs, system: &SystemSpec, has_disks: bool) -> Resu
             "system {} keeps no files in {{data}}: remove --disks",
             system.name
         );
+    }
+    let network = LabNetwork::checked(isolation, args.net, system)?;
+    if network == LabNetwork::Loopback {
+        ensure!(!has_disks, "--disks is not possible: {}", loopback_reason());
+        if std::env::var_os(DETACHED).is_none() {
+            nemesis::complain!("{}", loopback_reason());
+        }
     }
     if let Ok((folder, running)) = find(&args.store) {
         if is_run(&folder) {
@@ -90,7 +102,7 @@ pub(super) fn start(args: &UpArgs, system: &SystemSpec, has_disks: bool) -> Resu
     // Build here, so that cargo's output reaches the terminal.
     Binary::of(system, args.bug.map(|bug| bug.name))?;
     if args.foreground {
-        return supervise(args, system, has_disks);
+        return supervise(args, system, has_disks, network);
     }
     system.require_file("`up` without --foreground")?;
     std::fs::create_dir_all(&args.store)
@@ -138,7 +150,7 @@ pub(super) fn start(args: &UpArgs, system: &SystemSpec, has_disks: bool) -> Resu
 /// The environment variable that tells a supervisor to detach from the terminal.
 const DETACHED: &str = "ORDEAL_DETACHED";
 
-fn supervise(args: &UpArgs, system: &SystemSpec, has_disks: bool) -> Result<()> {
+fn supervise(args: &UpArgs, system: &SystemSpec, has_disks: bool, network: LabNetwork) -> Result<()> {
     let detached = std::env::var_os(DETACHED).is_some();
     if detached {
         // Start a new session, so that the supervisor survives when the terminal closes.
@@ -146,7 +158,7 @@ fn supervise(args: &UpArgs, system: &SystemSpec, has_disks: bool) -> Result<()> 
     }
     let owner = std::process::id();
     let binary = Binary::of(system, args.bug.map(|bug| bug.name))?;
-    let seat = cluster::enter()?;
+    let seat = network.enter(system)?;
     // A cluster is not visible to other commands until it runs, so only a lock keeps two from starting at once.
     let _taken = take(&args.store)?;
     let dir = RunDir::create(

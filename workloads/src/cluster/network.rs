@@ -12,7 +12,7 @@ use crate::system::SystemSpec;
 /// The environment variable that has the effect of `--cluster lab`.
 const REQUIRE_LAB: &str = "ORDEAL_REQUIRE_LAB";
 /// What a run on loopback never tests.
-pub(crate) const NOT_ON_LOOPBACK: &str = "power failures, and faults of disks, clocks and single packets";
+pub(crate) const NOT_ON_LOOPBACK: &str = "power failures, disk faults, clock faults or packet loss";
 
 /// A value of `--cluster` that starts local processes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
