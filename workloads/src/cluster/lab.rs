@@ -194,7 +194,7 @@ impl Cluster {
         };
         let lab = started.map_err(|error| match error {
             lab::LabError::Unsupported(_) => {
-                with_loopback_advice(&anyhow::anyhow!("{error} ({HINT})"), plan.start.system)
+                with_loopback_advice(&format!("{error} ({HINT})"), plan.start.system)
             }
             error => error.into(),
         })?;

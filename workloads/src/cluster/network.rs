@@ -35,7 +35,11 @@ pub(crate) enum LabNetwork {
 /// # Errors
 /// If this machine does not support the lab. The message says how to enable it.
 pub fn enter() -> Result<Seat> {
-    lab::enter().with_context(|| format!("cannot set up the lab (run `nemesis doctor` for details; {HINT})"))
+    lab::enter().with_context(refusal)
+}
+
+fn refusal() -> String {
+    format!("cannot set up the lab (run `nemesis doctor` for details; {HINT})")
 }
 
 impl LabNetwork {
@@ -78,20 +82,22 @@ impl LabNetwork {
     pub(crate) fn enter(self, system: &SystemSpec) -> Result<Seat> {
         match self {
             Self::Loopback => Ok(enter_without_namespaces()?),
-            Self::Namespaces(_) => enter().map_err(|error| with_loopback_advice(&error, system)),
+            Self::Namespaces(_) => lab::enter()
+                .map_err(|error| with_loopback_advice(&error.to_string(), system))
+                .with_context(refusal),
         }
     }
 }
 
 /// Adds the second remedy to an error that says how to enable the lab.
-pub(super) fn with_loopback_advice(error: &anyhow::Error, system: &SystemSpec) -> anyhow::Error {
+pub(super) fn with_loopback_advice(error: &str, system: &SystemSpec) -> anyhow::Error {
     let how = match system.deployment.startup.loopback {
         true => "use --cluster loopback in a new run",
         false => {
             "set `loopback = true` in [node], if the nodes listen only on {address} (see docs/clusters.md)"
         }
     };
-    anyhow::anyhow!("{error:#}. Or, to test plain processes with fewer faults, {how}")
+    anyhow::anyhow!("{error}. Or, to test plain processes with fewer faults, {how}")
 }
 
 /// Says that the nodes have no namespaces, and how to get the full lab.

@@ -133,11 +133,15 @@ fn faults_affect_only_their_links_with_each_kind_of_address() {
         }
         up.assert_reaches(2, "3");
         up.nemesis("heal");
-        up.nemesis("delay 200ms");
+        up.nemesis("links all all --delay 200ms");
         let started = Instant::now();
         up.assert_reaches(1, "2");
         assert!(started.elapsed() >= Duration::from_millis(400));
-        for fault in ["loss 5%", "duplicate 5%", "power-failure n1"] {
+        for fault in [
+            "links all all --loss 5%",
+            "links all all --duplicate 5%",
+            "power-failure n1",
+        ] {
             let (has_succeeded, out) = up.try_nemesis(fault);
             assert!(!has_succeeded && out.contains("full lab"), "{fault}: {out}");
         }
@@ -283,10 +287,10 @@ fn unfit_systems_are_refused_without_namespaces() {
 #[test]
 #[ignore = "needs iptables and TUN"]
 fn finding_is_replayed_only_on_its_own_kind_of_cluster() {
-    for (cluster, code, expected) in [("loopback", 1, "REPRODUCED"), ("lab", 255, "namespaces")] {
+    for (cluster, code, expected) in [("loopback", 1, "REPRODUCED"), ("lab", 2, "could not be tested")] {
         let dir = folder();
         let lossy = callers(dir.path(), &[ON_LOCALHOST, ("\"fail\"", "\"ok\"")]);
-        let flags = "--workload register --rate 50 --concurrency 3 --nemesis none --seed 1";
+        let flags = "--workload register --rate 50 --concurrency 3 --nemesis none --time-limit 3s --seed 1";
         expect(dir.path(), &format!("run {lossy} {flags} --cluster {cluster}"), 1);
         let out = without_namespaces(dir.path(), "", "replay store/latest --quick", code);
         assert!(out.contains(expected), "{out}");

@@ -30,7 +30,7 @@ use run_info::run_info;
 use save::{complain_unsaved, save};
 
 /// The field of a history's header that says what the kind of cluster could not test.
-pub(super) const NOT_TESTED: &str = "not_tested";
+pub(super) const NOT_TESTED: &str = "not-tested";
 
 /// Checks the run in `dir`, prints the verdict and writes `results.json` and the reports there. Returns the exit code:
 /// 0 valid, 1 invalid, 2 unknown.
