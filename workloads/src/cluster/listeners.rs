@@ -60,7 +60,7 @@ fn listed(addresses: &[SocketAddr]) -> String {
 fn loopback_advice(node: &NodeId, listening: &[SocketAddr], declared: &[SocketAddr]) -> Option<String> {
     if let Some(missing) = declared.iter().find(|it| !listening.contains(it)) {
         return Some(format!(
-            "Without namespaces, {node} must listen on exactly {missing}, not on 0.0.0.0: pass it {{address}} and its ports as placeholders"
+            "Without namespaces, requests go through a proxy, and {node} must listen on exactly {missing}, not on 0.0.0.0: pass it {{address}} and its ports as placeholders"
         ));
     }
     let port = listening.iter().find(|it| !declared.contains(it))?.port();

@@ -8,7 +8,6 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use crate::leftovers::all_gone;
-use crate::patience::wait_until;
 use crate::program::{folder, said, workloads};
 use crate::services::{expect, read, results};
 
@@ -161,10 +160,7 @@ fn partition_does_not_count_if_nodes_avoid_the_proxies() {
     assert!(!is_refuted(""));
     let real = up.get(2, "address", 1).unwrap();
     up.assert_reaches(1, &format!("to/{real}"));
-    wait_until(
-        || is_refuted(&format!("{real} bypasses")),
-        || "the bypass was not seen".to_owned(),
-    );
+    assert!(is_refuted(&format!("{real} bypasses")));
 }
 
 #[test]

@@ -74,7 +74,7 @@ impl LabBackend {
                 .lay(&self.lab.inner.machines, links)
                 .map_err(BackendError::system("installing iptables rules in the lab")),
             Network::Loopback(loopback) => {
-                loopback.links().lay(links);
+                loopback.lay(links);
                 Ok(())
             }
         }

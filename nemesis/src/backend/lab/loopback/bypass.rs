@@ -10,14 +10,14 @@ use super::addresses::PROXY_SOURCE;
 use crate::backend::lab::sockets::{self, Socket};
 use crate::fault::probe::Probe;
 
-/// The shortest time between two searches. A storm changes its links far more often.
+/// The shortest time between two searches while the links stay faulty. A storm changes them far more often.
 const INTERVAL: Duration = Duration::from_secs(1);
-const FIX: &str = "list each port that nodes connect to in `ports` of [node], and write {advertise} and {advertise.port} \
-                   where a node tells others its address; or use the full lab";
+const FIX: &str = "list all `ports` in [node], and let nodes learn only {advertise} (see docs/clusters.md)";
 
 #[derive(Debug, Default)]
 pub(super) struct Detector {
-    searched: Option<Instant>,
+    /// The time of the last search since the links were healthy.
+    pub(super) searched: Option<Instant>,
     found: Option<Probe>,
     /// The addresses at which a node has connected to itself, as etcd does.
     self_connected: HashSet<SocketAddr>,
@@ -42,10 +42,12 @@ impl Detector {
             self.found = self.search(shared).map(|(node, address)| {
                 failed(
                     node,
-                    &format!("a connection to {address} bypasses the proxy that injects link faults"),
+                    &format!(
+                        "a connection to {address} bypasses the proxies, unless the node itself made it"
+                    ),
                 )
             });
-            self.searched = Some(Instant::now());
+            self.searched = (!shared.links.laid().is_good()).then(Instant::now);
         }
         let is_unused = shared.machines.len() > 1 && !shared.is_used.load(Ordering::Relaxed);
         let unused = is_unused.then(|| failed(0, "no node has connected to another through the TCP proxies"));
@@ -80,10 +82,10 @@ impl Detector {
 
         // A short connection is rarely seen while it is open, but the kernel lists it for another minute, without its
         // owner. It counts unless the node is known to connect to itself there.
-        let closed = table
+        let connections = table
             .iter()
-            .filter(|it| it.inode == 0 && !self.earlier.contains(&(it.local, it.remote)));
-        closed
+            .filter(|it| !it.is_listening && !self.earlier.contains(&(it.local, it.remote)));
+        connections
             .flat_map(|it| [(it.local, it.remote), (it.remote, it.local)])
             .filter(|(to, from)| from.ip() != PROXY_SOURCE && !self.self_connected.contains(to))
             .find_map(|(to, _)| Some((*listeners.get(&to)?, to)))

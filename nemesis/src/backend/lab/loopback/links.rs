@@ -40,7 +40,7 @@ impl Links {
         }
     }
 
-    pub(in crate::backend::lab) fn lay(&self, matrix: &LinkMatrix) {
+    pub(super) fn lay(&self, matrix: &LinkMatrix) {
         self.matrix.lock().clone_from(matrix);
         self.changed.notify_all();
     }

@@ -21,7 +21,7 @@ use super::machine::Machine;
 use super::{Lab, LabError, LabHandle, Network, NodeExtras, NodeSpec, check_nodes, system};
 use crate::backend::{Unsupported, listener};
 use crate::fault::Ability;
-use crate::fault::link::Link;
+use crate::fault::link::{Link, LinkMatrix};
 use crate::fault::probe::Probe;
 use links::Links;
 use port::PortProxy;
@@ -47,6 +47,13 @@ struct Shared {
 impl Loopback {
     pub(super) fn links(&self) -> &Links {
         &self.shared.links
+    }
+
+    pub(super) fn lay(&self, links: &LinkMatrix) {
+        self.shared.links.lay(links);
+        if links.is_good() {
+            self.detector.lock().searched = None;
+        }
     }
 
     /// A failed probe, if link faults do not apply to all traffic between the nodes.
