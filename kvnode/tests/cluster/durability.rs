@@ -92,23 +92,24 @@ fn a_follower_far_behind_is_caught_up_by_a_snapshot() {
 /// memory, is intact.
 #[test]
 fn a_damaged_snapshot_is_not_handed_on() {
-    let mut cluster = Cluster::started(3, &["--snapshot-every", "50", "--log-keep", "0"]);
+    // The test requests each snapshot, because an automatic one could replace the damaged file.
+    let mut cluster = Cluster::started(3, &["--snapshot-every", "0", "--log-keep", "0"]);
     let away = cluster.leader() % 3 + 1;
     cluster.kill(away);
     let leader = cluster.leader();
+    let others: Vec<_> = cluster.numbers().filter(|node| *node != away).collect();
     let write = |cluster: &Cluster, round: &str| {
-        (0..200).for_each(|n| done(cluster, leader, &format!("/set?key=k{n}&value={round}"), b""));
+        for n in 1..=200 {
+            done(cluster, leader, &format!("/set?key=k{n}&value={round}"), b"");
+            for node in others.iter().filter(|_| n % 50 == 0) {
+                assert_eq!(cluster.ask(*node, "POST", "/cluster/snapshot", b"").status, 200);
+            }
+        }
     };
     write(&cluster, "first");
-    let others: Vec<_> = cluster.numbers().filter(|node| *node != away).collect();
-    for node in others {
-        let snapshots = kvnode::raft::snapshot::SnapshotDir::look(&cluster.data(node).join("snapshots"));
-        // A later snapshot would replace the damaged one.
-        let snapshot = crate::harness::eventually("a snapshot after which no other is due", || {
-            let last = cluster.status(leader)?["last"].as_u64()?;
-            let newest = snapshots.newest().ok()??;
-            (newest.0.last_log_id?.index + 50 > last).then_some(newest.1.path)
-        });
+    for node in &others {
+        let snapshots = kvnode::raft::snapshot::SnapshotDir::look(&cluster.data(*node).join("snapshots"));
+        let snapshot = snapshots.newest().unwrap().unwrap().1.path;
         let mut bytes = kvnode::env::fs::read_if_there(&snapshot).unwrap().unwrap();
         let middle = bytes.len() / 2;
         bytes[middle] ^= 1;
