@@ -39,6 +39,7 @@ jobs:
           - scorecard-preset
           - scorecard-default
           - scorecard-clean
+          - guest-tests
           - guest-planted
           - guest-clean
         include:
