@@ -291,8 +291,10 @@ async fn a_change_that_added_a_learner_is_not_reported_as_not_applied() {
     let cluster = Cluster::begun(3, 1).await;
     let leader = cluster.leader().await;
     let adding = in_background(&leader, cluster.add(4));
-    eventually("it is a learner", || {
-        (cluster.sent.load(Ordering::SeqCst) > 0).then_some(())
+    // The leader refuses another change until this one is committed.
+    eventually("the learner is committed", || {
+        let committed = leader.metrics().committed_membership_config;
+        committed.membership().get_node(&name(4)).map(drop)
     })
     .await;
     assert_eq!(carry_out(&leader, removal(leader.id())).await, Ok(()));

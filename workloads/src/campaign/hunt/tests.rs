@@ -1,4 +1,6 @@
 //! Tests of the search, with made-up results in place of real runs.
+//!
+//! A hunt plans disk faults only where FUSE is available, so the tests that expect them need it.
 
 use std::collections::BTreeSet;
 
@@ -185,6 +187,7 @@ fn run_accepts_every_experiment() {
 }
 
 #[test]
+#[ignore = "needs FUSE"]
 fn the_sweep_reaches_every_feature_and_operator_action() {
     let past = runs("--system etcd", 31);
     let of_run = |entry: &Entry| {
@@ -257,6 +260,7 @@ fn sweep_gives_every_workload_and_scenario_a_turn_before_it_tries_harder() {
 }
 
 #[test]
+#[ignore = "needs FUSE"]
 fn pass_says_how_much_was_not_tested() {
     let hunt = hunt("--system etcd").expect("valid");
     let sentence = summary(&hunt, &simulate(&hunt, 2, |_| {})).sentence;
@@ -311,6 +315,7 @@ fn keep_going_continues_when_its_only_workload_fails_without_faults() {
 }
 
 #[test]
+#[ignore = "needs FUSE"]
 fn cluster_gets_a_crash_stage_on_one_node_with_few_writes_if_it_starts_slowly() {
     let limits = |flags: &str, left, width, startup: Option<u64>| {
         let (left, startup) = (Duration::from_secs(left), startup.map(Duration::from_secs));
@@ -569,6 +574,7 @@ fn a_hunt_that_tested_little_is_no_pass() {
 }
 
 #[test]
+#[ignore = "needs FUSE"]
 fn a_fault_that_was_in_no_conclusive_run_is_not_tested() {
     let hunt = hunt("").expect("the default");
     let mut past = simulate(&hunt, 4, |_| {});
@@ -621,6 +627,7 @@ fn default_run_gets_at_most_a_third_of_the_budget() {
 }
 
 #[test]
+#[ignore = "needs FUSE"]
 fn second_run_has_each_family_that_the_default_run_missed_and_a_stop() {
     let second = |flags: &str| {
         let past = simulate(
@@ -759,6 +766,7 @@ fn long_simulated_fault_lowers_the_rate_unless_it_was_typed() {
 }
 
 #[test]
+#[ignore = "needs FUSE"]
 fn disk_faults_go_to_the_role_with_files() {
     let mut all = faults(&runs("--system templates/jobs/system.toml", 30));
     all.retain(|(it, _)| matches!(it.kind, FaultKind::Disk { .. }));
@@ -782,6 +790,7 @@ fn a_time_limit_that_prevents_long_faults_is_named() {
 }
 
 #[test]
+#[ignore = "needs FUSE"]
 fn each_role_has_an_early_run_in_which_no_other_node_restarts() {
     let folder = tempfile::tempdir().expect("a folder");
     let (path, plan) = (folder.path().join("jobs.toml"), folder.path().join("plan"));
@@ -1048,6 +1057,7 @@ fn the_budget_is_kept_and_a_short_one_is_reported_after_the_first_run() {
 }
 
 #[test]
+#[ignore = "needs FUSE"]
 fn a_trigger_needs_a_sign_that_it_can_fire() {
     let hunt = hunt("--workload mix").expect("valid");
     let past = simulate(&hunt, 120, |entry| {
@@ -1089,6 +1099,7 @@ fn runs_with_known_bugs_neither_fail_a_hunt_nor_pass_it() {
 }
 
 #[test]
+#[ignore = "needs FUSE"]
 fn hunt_that_ends_at_a_finding_lists_the_rest_of_its_sweep_as_not_tested() {
     let hunt = hunt("").expect("the default");
     let past = simulate(&hunt, 1, |entry| {
@@ -1101,6 +1112,7 @@ fn hunt_that_ends_at_a_finding_lists_the_rest_of_its_sweep_as_not_tested() {
 }
 
 #[test]
+#[ignore = "needs FUSE"]
 fn keep_going_works_around_the_fault_of_a_finding() {
     let hunt = hunt("--system zookeeper --keep-going").expect("valid");
     let past = simulate(&hunt, 40, |entry| {
@@ -1328,6 +1340,7 @@ fn store_with_a_leader_gets_storms_on_both_sizes_and_a_kill_first() {
 }
 
 #[test]
+#[ignore = "needs FUSE"]
 fn storms_leave_out_what_is_excluded() {
     let parts = |flags: &str| storm_parts(&runs(&format!("{RAFT} {flags}"), 40));
     let harsh = [

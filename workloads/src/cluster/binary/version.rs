@@ -86,6 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs user namespaces"]
     fn a_script_is_not_run_and_a_program_is_asked() {
         let folder = tempfile::tempdir().expect("a folder");
         let (script, mark) = (folder.path().join("start.sh"), folder.path().join("ran"));
