@@ -6,13 +6,14 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::usage::Process;
+use crate::cluster::binary::CACHE_LOCK;
 use crate::record::folder::is_run;
 
 /// The most entries that are searched below a folder, those nearest to it first.
 const MOST_ENTRIES: usize = 2000;
 
 /// The regular files that a process has open for writing. Each comes with its device, since a path may lead to another
-/// file in another mount namespace.
+/// file in another mount namespace. The lock of Ordeal's program cache is left out, because every run takes it.
 pub(super) fn open_for_writing(process: u64) -> impl Iterator<Item = (PathBuf, u64)> {
     let descriptors = fs::read_dir(format!("/proc/{process}/fd"))
         .into_iter()
@@ -22,7 +23,7 @@ pub(super) fn open_for_writing(process: u64) -> impl Iterator<Item = (PathBuf, u
         // Files that only the cluster can see are its own. Asking a simulated disk about them might block.
         let path = fs::read_link(link.path())
             .ok()
-            .filter(|it| it.is_absolute() && it.is_file())?;
+            .filter(|it| it.is_absolute() && it.is_file() && !it.ends_with(CACHE_LOCK))?;
         // The link's permissions are the mode in which the file was opened.
         let is_written = !link.metadata().ok()?.permissions().readonly() && !path.ancestors().any(is_run);
         is_written.then(|| Some((path, fs::metadata(link.path()).ok()?.dev())))?
@@ -67,6 +68,16 @@ pub(super) fn changed_below(folder: &Path, time: Duration, store: &Path) -> Opti
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn program_cache_lock_is_ignored_but_a_stores_lock_is_not() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let here = folder.path().canonicalize().expect("it exists");
+        let _open = [CACHE_LOCK, ".lock"].map(|name| fs::File::create(here.join(name)).expect("created"));
+        let written = open_for_writing(std::process::id().into()).map(|it| it.0);
+        let written = Vec::from_iter(written.filter(|it| it.starts_with(&here)));
+        assert_eq!(written, [here.join(".lock")]);
+    }
 
     #[test]
     fn written_file_is_seen_while_it_is_open_and_after_it_is_closed() {

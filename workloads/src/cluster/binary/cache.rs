@@ -17,6 +17,8 @@ use anyhow::{Context, Result, bail};
 use super::cargo::HEARTBEAT;
 use super::sha256;
 
+/// The name of the lock file. It differs from any that a store would use, so that it can be told from the nodes' files.
+pub(crate) const CACHE_LOCK: &str = ".ordeal-cache-lock";
 /// How long an unused copy is kept. Frequent rebuilds leave many copies.
 const UNUSED: Duration = Duration::from_secs(3600);
 /// The number of hash digits in a file name.
@@ -62,7 +64,7 @@ impl Cache {
     /// # Errors
     /// If the lock file cannot be opened or locked.
     pub(super) fn alone(&self, holder: &str) -> Result<CacheLock> {
-        let path = self.0.join(".lock");
+        let path = self.0.join(CACHE_LOCK);
         let lock = || {
             let file = File::options().create(true).append(true).open(&path)?;
             let mut reported: Option<Instant> = None;

@@ -22,6 +22,7 @@ use anyhow::{Context, Result, bail};
 use sha2::{Digest, Sha256};
 
 use crate::system::{System, SystemSpec};
+pub(crate) use cache::CACHE_LOCK;
 pub(crate) use client::client_program;
 pub(crate) use drivers::drivers;
 use package::Package;
