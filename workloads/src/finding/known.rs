@@ -20,7 +20,8 @@ const ANOMALIES: &str = "stale-read phantom-value read-from-the-future lost-writ
     wrong-total negative-value nil-balance unexpected-key watch-gap watch-duplicate watch-order watch-disagreement \
     revision-order inconsistent-offsets unexpected redelivered-after-ack redelivered out-of-order precommitted-read \
     int-nonmonotonic-poll int-poll-skip nonmonotonic-poll poll-skip int-nonmonotonic-send nonmonotonic-send \
-    int-send-skip state-differs";
+    int-send-skip state-differs fractured-read missed-own-write writes-out-of-order causality-violation missing-key \
+    resurrected-key repeated-key misordered-keys unrequested-key torn-scan phantom wrong-delete";
 
 /// A `[[known_bug]]` of a system file, or a value of `--known-bug`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]

@@ -231,3 +231,22 @@ fn accepted_assertion_accepts_no_other() {
         "{note}"
     );
 }
+
+/// `Anomaly` is not exhaustive, so the compiler cannot report a new variant. The test reads its source instead.
+#[test]
+fn each_anomaly_of_the_checker_can_be_a_known_bug() {
+    let source = include_str!("../../../checker/src/verdict/mod.rs");
+    let lines = source.lines().skip_while(|line| *line != "pub enum Anomaly {");
+    let variants: Vec<&str> = lines
+        .take_while(|line| *line != "}")
+        .filter_map(|line| line.trim().strip_suffix(','))
+        .filter(|name| name.chars().all(char::is_alphanumeric))
+        .collect();
+    assert!(variants.contains(&"TornScan"), "{variants:?}");
+    let word_boundary = regex_lite::Regex::new("([a-z])([A-Z])").expect("a pattern");
+    for variant in variants {
+        let name = word_boundary.replace_all(variant, "${1}-${2}").to_lowercase();
+        let typed = format!("{}=reported", Signature::new(&name));
+        assert_eq!(typed.parse::<KnownBug>().err(), None);
+    }
+}
