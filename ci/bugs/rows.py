@@ -23,15 +23,16 @@ class Subject:
     jars: tuple[str, ...]
     # The values of `--known-bug`, for a control that has another bug than its row.
     known_bugs: tuple[str, ...]
-    # The values of `--except`, for a control whose other bug no signature describes narrowly enough.
+    # The values of `--except` and `--param`, for a control whose other bug no signature describes narrowly enough.
     excepted: tuple[str, ...]
+    params: tuple[str, ...]
 
     @staticmethod
     def parse(fields: Json) -> "Subject":
         build = Build.parse(fields["install"]) if "install" in fields else None
         system, nodes, bug = (str(fields.get(key, "")) for key in ("system", "nodes", "bug"))
-        jars, known_bugs, excepted = (tuple(fields.get(key, ())) for key in ("jars", "known_bugs", "except"))
-        return Subject(build, system, nodes, bug, jars, known_bugs, excepted)
+        lists = (tuple(fields.get(key, ())) for key in ("jars", "known_bugs", "except", "params"))
+        return Subject(build, system, nodes, bug, *lists)
 
     def flags(self) -> list[str]:
         values = {"--system": self.system, "--nodes": self.nodes, "--bug": self.bug}

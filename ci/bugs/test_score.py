@@ -72,6 +72,13 @@ class RealBugs(unittest.TestCase):
         done = subprocess.run(command, capture_output=True, text=True)
         return done.returncode, done.stdout + done.stderr, (self.folder / "calls").read_text().splitlines()
 
+    def test_only_the_control_is_told_of_its_other_bugs(self):
+        _, _, calls = self.run_with(FOUND)
+        controls = [call for call in calls if "nats:safe" in call]
+        self.assertEqual(len(controls), 3)
+        for flag in ["--known-bug=failed-write-visible", "--except=exercise", "--param=compression=none"]:
+            self.assertEqual([call for call in calls if flag in call], controls)
+
     def test_two_of_three_is_found_and_a_second_call_runs_nothing(self):
         code, output, calls = self.run_with(FOUND)
         self.assertEqual((code, len(calls)), (0, 6), output)
