@@ -77,6 +77,16 @@ pub(crate) fn keys_of(request: &Invocation) -> BTreeSet<Value> {
     }
 }
 
+/// A transaction without its keys and values: each step's function, and the index of the first step on its key.
+pub(crate) type Shape = Vec<(Value, usize)>;
+
+/// The shape of a built-in operation, if that is a transaction.
+pub(crate) fn shape_of(request: &Invocation) -> Option<Shape> {
+    let first_use = |key| steps(request).take_while(|(_, other)| *other != key).count();
+    let shape = steps(request).map(|(f, key)| (f.clone(), first_use(key)));
+    (request.f == "txn").then(|| shape.collect())
+}
+
 /// Splits `k12.1` into `k12` and `.1`.
 fn split_key(key: &str) -> (&str, &str) {
     key.split_at(key.find(['.', 'x']).unwrap_or(key.len()))

@@ -276,6 +276,7 @@ impl Auditor {
         let response = |node, reply| Response {
             function,
             keys: options.keys_of(request),
+            shape: options.workload.and_then(|_| probe::shape_of(request)),
             request,
             node,
             reply,

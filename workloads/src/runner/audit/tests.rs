@@ -92,6 +92,7 @@ impl<'a> Simulation<'a> {
         let stored = self.data.entry(request.key.clone()).or_default();
         *stored = match (request.f, request.value.as_list()) {
             ("get", _) => return Outcome::told(stored.clone()),
+            ("txn", _) => return Outcome::told(Value::List(vec![Value::Nil; steps(request).len()])),
             ("cas", Some([old, new])) if *old == *stored => new.clone(),
             ("cas", _) => return Outcome::Mismatch { current: None },
             ("append", _) => [&*stored, &request.value]
@@ -164,6 +165,20 @@ fn fail_if(condition: bool, error: &str) -> Option<Outcome> {
 
 fn shard(request: &Invocation) -> usize {
     request.key.bytes().map(usize::from).sum()
+}
+
+fn steps(transaction: &Invocation) -> Vec<serde_json::Value> {
+    serde_json::from_value(transaction.value.to_json()["then"].take()).expect("it has steps")
+}
+
+fn written_keys(transaction: &Invocation) -> Vec<Value> {
+    let writes = steps(transaction).into_iter().filter(|it| it["op"] == "set");
+    writes.map(|it| it["key"].clone().into()).collect()
+}
+
+fn reject_duplicate_keys(transaction: &Invocation) -> Option<Outcome> {
+    let keys = written_keys(transaction);
+    fail_if(BTreeSet::from_iter(&keys).len() < keys.len(), "400 duplicate key")
 }
 
 #[test]
@@ -282,6 +297,22 @@ fn keys_that_were_always_rejected_are_not_required() {
         .failures,
         []
     );
+}
+
+#[test]
+fn transactions_of_a_shape_that_never_worked_are_not_required() {
+    let audit = audit("rw-register", &|_, it, _| reject_duplicate_keys(it));
+    assert!(audit.requests > 0 && audit.failures.is_empty(), "{audit:?}");
+}
+
+#[test]
+fn stuck_transactions_are_found_among_unsupported_ones() {
+    let audit = audit("rw-register", &|_, it, age| {
+        let is_stuck = age.is_some() && written_keys(it).len() == 2;
+        reject_duplicate_keys(it).or(fail_if(is_stuck, "500 no coordinator"))
+    });
+    let errors = BTreeSet::from_iter(audit.failures.iter().map(|it| it.error.as_str()));
+    assert_eq!(errors, ["500 no coordinator"].into());
 }
 
 #[test]

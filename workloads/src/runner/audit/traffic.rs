@@ -9,6 +9,7 @@ use crate::analysis::{Reply, error_kind};
 use crate::generator::Invocation;
 use crate::runner::sides::Nodes;
 use crate::system::{Outcome, reply_status};
+use crate::workload::probe::Shape;
 
 /// The number of keys on which a function's width is measured.
 pub(super) const SAMPLES: usize = 3;
@@ -28,6 +29,7 @@ pub(super) struct Function {
 pub(super) struct Response<'a> {
     pub(super) function: Function,
     pub(super) keys: BTreeSet<Value>,
+    pub(super) shape: Option<Shape>,
     pub(super) request: &'a Invocation,
     pub(super) node: usize,
     pub(super) reply: Reply,
@@ -87,6 +89,9 @@ pub(super) struct Traffic {
     /// Indexed by [`Function::writes`].
     start: [Start; 2],
     suspects: BTreeMap<(Function, BTreeSet<Value>), BTreeMap<usize, Suspect>>,
+    /// The shapes of the transactions that have succeeded. Only these can be suspects, because a store may reject a
+    /// shape by design. For example, etcd allows one write to each key.
+    shapes: BTreeSet<Shape>,
     /// The kinds of error that the store gives in good health.
     usual: BTreeSet<String>,
     /// The kinds of error after which some request has succeeded.
@@ -124,6 +129,10 @@ impl Traffic {
         let responds = matches!(reply, Reply::Served | Reply::Redirected | Reply::Refused);
         usage.has_worked |= reply == Reply::Served;
         usage.responders.extend(responds.then_some(node));
+        let is_supported = response.shape.as_ref().is_none_or(|it| self.shapes.contains(it));
+        if reply == Reply::Served {
+            self.shapes.extend(response.shape);
+        }
         if !self.has_had_fault {
             let start = &mut self.start[usize::from(function.writes)];
             start.responders.extend(responds.then_some(node));
@@ -149,7 +158,7 @@ impl Traffic {
                 }
                 nodes.retain(|at, it| *at != node && it.reply != Reply::Redirected);
             }
-        } else if reply != Reply::Refused {
+        } else if reply != Reply::Refused && is_supported {
             let nodes = self.suspects.entry(subject).or_default();
             let earlier = nodes.get(&node);
             // A node that cannot write may still report mismatches, so one must not displace an error.
