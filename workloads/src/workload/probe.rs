@@ -68,12 +68,22 @@ fn steps(request: &Invocation) -> impl Iterator<Item = (&Value, &Value)> {
 /// The keys, accounts or ranges that a built-in operation uses.
 pub(crate) fn keys_of(request: &Invocation) -> BTreeSet<Value> {
     match request.f {
-        "txn" => steps(request).map(|(_, key)| key.clone()).collect(),
-        "transfer" => ["from", "to"]
-            .map(|it| Value::from(request.value.to_json()[it].take()))
-            .into(),
+        "txn" | "transfer" => order_of(request).into_iter().map(|(_, key)| key).collect(),
         "scan" | "read" if request.key.is_empty() => [request.value.clone()].into(),
         _ => [Value::from(request.key.as_str())].into(),
+    }
+}
+
+/// What a transaction or a transfer does to which key, in order. It is empty for other operations.
+pub(crate) type Order = Vec<(Value, Value)>;
+
+pub(crate) fn order_of(request: &Invocation) -> Order {
+    match request.f {
+        "txn" => steps(request).map(|(f, key)| (f.clone(), key.clone())).collect(),
+        "transfer" => ["from", "to"]
+            .map(|it| (Value::from(it), Value::from(request.value.to_json()[it].take())))
+            .into(),
+        _ => Order::new(),
     }
 }
 

@@ -122,13 +122,12 @@ impl Attempt {
                 };
                 let is_usual = traffic.is_usual(error);
                 at.responds |= reply == Reply::Redirected || reply == Reply::Refused && is_usual;
-                // A flaky store's usual error must not replace the one that shows what is stuck.
-                if !is_usual
-                    || at
-                        .setback
-                        .as_ref()
-                        .is_none_or(|it| it.is_usual || at.tries <= TRIES)
-                {
+                // A flaky store's usual error must not replace the one that shows what is stuck. The two then
+                // alternate, whereas the error of a node that was starting does not return.
+                let is_noise =
+                    is_usual && at.gave_usual_error && at.tries > TRIES && !traffic.is_by_design(error);
+                at.gave_usual_error |= is_usual;
+                if !is_noise || at.setback.as_ref().is_none_or(|it| it.is_usual) {
                     at.setback = Some(Setback {
                         step: self.step.clone(),
                         reply,
@@ -141,9 +140,10 @@ impl Attempt {
             (None, _) => {}
         }
         let is_by_design = |at: &AtNode| {
-            at.setback
-                .as_ref()
-                .is_some_and(|it| traffic.is_by_design(&it.error))
+            at.setback.as_ref().is_some_and(|it| {
+                traffic.is_by_design(&it.error)
+                    || traffic.is_unsupported(options.shape_of(&it.step), &it.error)
+            })
         };
         if it.origin != Origin::OldKey
             && !it.is_served()

@@ -29,7 +29,7 @@ use self::traffic::{Function, Response, Traffic, error_of};
 use crate::analysis::{Audit, Reply, is_mutation};
 use crate::generator::{Context, Invocation};
 use crate::system::{ErrorCode, Outcome, is_reply, is_unavailable, is_unconfirmed_ack};
-use crate::workload::probe::{self, NUMBERS, Seen, Step};
+use crate::workload::probe::{self, NUMBERS, Seen, Shape, Step};
 use crate::workload::{Load, Workload};
 
 /// The shortest and the longest time for which an idle worker waits during an audit, in nanoseconds.
@@ -67,6 +67,10 @@ impl Options {
             Some(_) => probe::keys_of(request),
             None => [Value::from(request.key.as_str())].into(),
         }
+    }
+
+    fn shape_of(&self, request: &Invocation) -> Option<Shape> {
+        self.workload.and_then(|_| probe::shape_of(request))
     }
 
     /// The workload, if it is built in and `function` needs a new key each time.
@@ -276,7 +280,10 @@ impl Auditor {
         let response = |node, reply| Response {
             function,
             keys: options.keys_of(request),
-            shape: options.workload.and_then(|_| probe::shape_of(request)),
+            order: options
+                .workload
+                .map_or_else(Vec::new, |_| probe::order_of(request)),
+            shape: options.shape_of(request),
             request,
             node,
             reply,

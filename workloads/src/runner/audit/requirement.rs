@@ -43,6 +43,8 @@ pub(super) struct AtNode {
     /// When the next may begin.
     pub(super) due: Nanos,
     pub(super) setback: Option<Setback>,
+    /// Whether any attempt has ended with an error that the store also gave before the first fault.
+    pub(super) gave_usual_error: bool,
 }
 
 pub(super) struct Requirement {

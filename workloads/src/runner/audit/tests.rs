@@ -306,6 +306,46 @@ fn transactions_of_a_shape_that_never_worked_are_not_required() {
 }
 
 #[test]
+fn transactions_that_were_always_rejected_for_their_keys_are_not_required() {
+    let audit = audit("rw-register", &|_, it, _| {
+        fail_if(!written_keys(it).is_sorted(), "400 keys out of order")
+    });
+    assert!(audit.requests > 0 && audit.failures.is_empty(), "{audit:?}");
+}
+
+#[test]
+fn error_of_a_slow_start_is_not_blamed_for_rejected_keys() {
+    let audit = audit("kv", &|_, it, age| {
+        fail_if(age.is_some_and(|it| it < 9.0), "connection refused")
+            .or(fail_if(shard(it).is_multiple_of(3), "400 reserved key"))
+    });
+    assert_eq!(audit.failures, []);
+}
+
+#[test]
+fn stuck_key_is_reported_with_its_latest_error() {
+    let is_first = std::cell::Cell::new(true);
+    let audit = audit("kv", &|_, it, age| match age {
+        None => fail_if(it.f == "get" && is_first.replace(false), "503 busy"),
+        Some(age) if age < 4.0 => fail_if(it.key == "k7", "503 loading"),
+        Some(_) => fail_if(it.key == "k7", "503 busy"),
+    });
+    let errors = BTreeSet::from_iter(audit.failures.iter().map(|it| it.error.as_str()));
+    assert_eq!(errors, ["503 busy"].into());
+}
+
+#[test]
+fn shape_that_never_worked_is_excused_only_by_a_rejection() {
+    for (error, passes) in [("400 too many writes", true), ("503 no coordinator", false)] {
+        let audit = audit("rw-register", &|_, it, age| {
+            let outcome = age.map_or(Outcome::info("timeout"), |_| Outcome::fail(error));
+            (written_keys(it).len() > 2).then_some(outcome)
+        });
+        assert_eq!(audit.failures.is_empty(), passes, "{audit:?}");
+    }
+}
+
+#[test]
 fn stuck_transactions_are_found_among_unsupported_ones() {
     let audit = audit("rw-register", &|_, it, age| {
         let is_stuck = age.is_some() && written_keys(it).len() == 2;

@@ -8,8 +8,8 @@ use checker::history::{Nanos, Value};
 use crate::analysis::{Reply, error_kind};
 use crate::generator::Invocation;
 use crate::runner::sides::Nodes;
-use crate::system::{Outcome, reply_status};
-use crate::workload::probe::Shape;
+use crate::system::{Outcome, is_rejection, is_reply, reply_status};
+use crate::workload::probe::{Order, Shape};
 
 /// The number of keys on which a function's width is measured.
 pub(super) const SAMPLES: usize = 3;
@@ -29,6 +29,7 @@ pub(super) struct Function {
 pub(super) struct Response<'a> {
     pub(super) function: Function,
     pub(super) keys: BTreeSet<Value>,
+    pub(super) order: Order,
     pub(super) shape: Option<Shape>,
     pub(super) request: &'a Invocation,
     pub(super) node: usize,
@@ -67,6 +68,7 @@ pub(super) struct Suspect {
     pub(super) reply: Reply,
     /// Whether the node had already resumed the function.
     pub(super) is_relapse: bool,
+    order: Order,
     error: String,
     failures: usize,
     /// Whether another node has served it since.
@@ -89,12 +91,11 @@ pub(super) struct Traffic {
     /// Indexed by [`Function::writes`].
     start: [Start; 2],
     suspects: BTreeMap<(Function, BTreeSet<Value>), BTreeMap<usize, Suspect>>,
-    /// The shapes of the transactions that have succeeded. Only these can be suspects, because a store may reject a
-    /// shape by design. For example, etcd allows one write to each key.
+    /// The shapes of the transactions that have succeeded.
     shapes: BTreeSet<Shape>,
     /// The kinds of error that the store gives in good health.
     usual: BTreeSet<String>,
-    /// The kinds of error after which some request has succeeded.
+    /// The kinds of error after which some request has succeeded. Another transaction on the same keys does not count.
     transient: BTreeSet<String>,
 }
 
@@ -129,7 +130,6 @@ impl Traffic {
         let responds = matches!(reply, Reply::Served | Reply::Redirected | Reply::Refused);
         usage.has_worked |= reply == Reply::Served;
         usage.responders.extend(responds.then_some(node));
-        let is_supported = response.shape.as_ref().is_none_or(|it| self.shapes.contains(it));
         if reply == Reply::Served {
             self.shapes.extend(response.shape);
         }
@@ -152,13 +152,15 @@ impl Traffic {
         let subject = (function, response.keys);
         if reply == Reply::Served {
             if let Some(nodes) = self.suspects.get_mut(&subject) {
-                for suspect in nodes.values_mut().filter(|it| !it.is_served) {
+                for suspect in nodes.values_mut() {
                     suspect.is_served = true;
-                    self.transient.insert(suspect.error.clone());
+                    if suspect.order == response.order {
+                        self.transient.insert(suspect.error.clone());
+                    }
                 }
                 nodes.retain(|at, it| *at != node && it.reply != Reply::Redirected);
             }
-        } else if reply != Reply::Refused && is_supported {
+        } else if reply != Reply::Refused {
             let nodes = self.suspects.entry(subject).or_default();
             let earlier = nodes.get(&node);
             // A node that cannot write may still report mismatches, so one must not displace an error.
@@ -169,6 +171,7 @@ impl Traffic {
                 request: response.request.clone(),
                 reply,
                 is_relapse: before == Some(Reply::Served) || earlier.is_some_and(|it| it.is_relapse),
+                order: response.order,
                 error: error_kind(response.error),
                 failures: earlier.map_or(0, |it| it.failures) + 1,
                 is_served: false,
@@ -205,6 +208,12 @@ impl Traffic {
     pub(super) fn is_by_design(&self, error: &str) -> bool {
         self.is_usual(error)
             && (!self.transient.contains(&error_kind(error)) || matches!(reply_status(error), Some((404, _))))
+    }
+
+    /// Whether `error` rejects a shape of transaction that has never worked, as etcd does two writes to one key.
+    /// The load may not have tried that shape before the first fault.
+    pub(super) fn is_unsupported(&self, shape: Option<Shape>, error: &str) -> bool {
+        shape.is_some_and(|it| !self.shapes.contains(&it)) && is_reply(error) && is_rejection(error)
     }
 
     /// The most frequent suspects of each function and kind of error, with their nodes. Without these groups, the
