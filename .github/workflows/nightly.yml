@@ -43,6 +43,7 @@ jobs:
           - guest-planted
           - guest-clean
         include:
+          - { job: system, root: true }
           - { job: containers, root: true }
           - { job: kubernetes, root: true }
           - { job: templates, root: true }
