@@ -8,24 +8,22 @@ use kvnode::env::fs::{Disk, DiskFile};
 use kvnode::raft::wal::{self, MAX_BATCH_BYTES};
 use libfuzzer_sys::fuzz_target;
 
-const MAGIC: &[u8] = b"KVWAL1\n\0";
+const MAGIC: &[u8] = b"KVWAL2\n\0";
+const SALT: &[u8] = b"any salt";
 
 /// A read-only disk with a single file.
 #[derive(Clone)]
 struct OneFile(Vec<u8>);
-
-struct Nothing;
 
 fn read_only<T>() -> io::Result<T> {
     Err(io::ErrorKind::ReadOnlyFilesystem.into())
 }
 
 impl Disk for OneFile {
-    type File = Nothing;
     fn create_dir(&self, _: &Path) -> io::Result<()> {
         Ok(())
     }
-    fn create(&self, _: &Path) -> io::Result<Nothing> {
+    fn create(&self, _: &Path) -> io::Result<Box<dyn DiskFile>> {
         read_only()
     }
     fn read(&self, _: &Path) -> io::Result<Vec<u8>> {
@@ -45,21 +43,6 @@ impl Disk for OneFile {
     }
 }
 
-impl DiskFile for Nothing {
-    fn write_at(&self, _: &[u8], _: u64) -> io::Result<()> {
-        read_only()
-    }
-    fn sync(&self) -> io::Result<()> {
-        read_only()
-    }
-    fn set_len(&self, _: u64) -> io::Result<()> {
-        read_only()
-    }
-    fn reserve(&self, _: u64) -> io::Result<()> {
-        read_only()
-    }
-}
-
 fn look(bytes: Vec<u8>) {
     if let Ok(report) = wal::inspect(&OneFile(bytes), Path::new("log")) {
         let indexes = report.kept.entries.iter().map(|entry| entry.log_id.index);
@@ -68,12 +51,18 @@ fn look(bytes: Vec<u8>) {
     }
 }
 
+fn checksum(first: &[u8], second: &[u8]) -> [u8; 4] {
+    crc32fast::hash(&[first, second].concat()).to_le_bytes()
+}
+
 fuzz_target!(|bytes: &[u8]| {
     look(bytes.to_vec());
-    // Repeat with the input as the records of a valid batch; otherwise the decoder would rarely be reached.
+    // Random input rarely has a correct checksum. So repeat with the input after a valid file header, and then as
+    // the records of a valid batch.
+    let header = [MAGIC, SALT, &checksum(MAGIC, SALT)].concat();
+    look([&header, bytes].concat());
     let records = &bytes[..bytes.len().min(MAX_BATCH_BYTES - 8)];
     let body = [&1_u64.to_le_bytes()[..], records].concat();
     let length = (records.len() as u32).to_le_bytes();
-    let sum = crc32fast::hash(&body).to_le_bytes();
-    look([MAGIC, &length, &sum, &body].concat());
+    look([&header[..], &length, &checksum(SALT, &body), &body].concat());
 });
