@@ -1,6 +1,6 @@
 //! Planted bugs in the state machine and in snapshots.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use openraft::Membership;
@@ -31,7 +31,7 @@ struct Inner {
     /// The state before the last command.
     before: Option<State>,
     /// The stamp of each key's last set.
-    stamps: HashMap<Arc<str>, u64>,
+    stamps: BTreeMap<Arc<str>, u64>,
 }
 
 impl PlantedRules {

@@ -4,7 +4,7 @@
 //! as sent from the moment its bytes are handed to the socket; when the connection
 //! breaks after that, its fate is unknown and it is not sent again.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -83,7 +83,7 @@ pub type Links = Multiplexer<Request>;
 /// The links to a set of peers.
 pub struct Multiplexer<M: Message> {
     caller: Caller,
-    open: Mutex<HashMap<NodeId, Link<M>>>,
+    open: Mutex<BTreeMap<NodeId, Link<M>>>,
 }
 
 struct Link<M: Message> {
@@ -96,7 +96,7 @@ struct Pending<M: Message> {
     answer: oneshot::Sender<Result<M::Reply, LinkError>>,
 }
 
-type Waiting<R> = Arc<Mutex<HashMap<u64, oneshot::Sender<Result<R, LinkError>>>>>;
+type Waiting<R> = Arc<Mutex<BTreeMap<u64, oneshot::Sender<Result<R, LinkError>>>>>;
 
 impl<M: Message> Multiplexer<M> {
     /// Links that call as `caller`.
@@ -244,7 +244,7 @@ impl LinkTask {
             }
         }
         replies.abort();
-        for (_, answer) in waiting.lock().drain() {
+        for answer in std::mem::take(&mut *waiting.lock()).into_values() {
             let _ = answer.send(Err(LinkError::Broken { to: self.to.clone() }));
         }
     }

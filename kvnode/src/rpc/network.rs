@@ -1,6 +1,6 @@
 //! openraft's network traits, with one connection for each kind of call.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
 use std::sync::Arc;
@@ -58,7 +58,7 @@ pub struct Network {
 
 /// The connections for vote requests. openraft creates a client for each election and peer, and the
 /// connections outlive those clients.
-type Ballots = Arc<Mutex<HashMap<NodeId, (Peer, Arc<tokio::sync::Mutex<Line>>)>>>;
+type Ballots = Arc<Mutex<BTreeMap<NodeId, (Peer, Arc<tokio::sync::Mutex<Line>>)>>>;
 
 impl Network {
     /// Clients that call as `caller`, and send what `log` holds.

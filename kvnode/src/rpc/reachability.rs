@@ -1,6 +1,6 @@
 //! Logs when a peer becomes unreachable and when it returns, once each, however often it is dialled meanwhile.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ const GRACE: Duration = Duration::from_secs(1);
 /// The peers to which the last connection attempt failed.
 #[derive(Default)]
 pub(super) struct Reachability {
-    failing: Mutex<HashMap<NodeId, Outage>>,
+    failing: Mutex<BTreeMap<NodeId, Outage>>,
 }
 
 struct Outage {
