@@ -17,7 +17,7 @@ use kvnode::config::Config;
 use kvnode::env::rng::{random_u64, seeded};
 use kvnode::env::{clock, net};
 use kvnode::raft::Runtime;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use rand::rngs::ChaCha12Rng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
@@ -57,6 +57,7 @@ type Log = Arc<Mutex<Vec<Event>>>;
 
 /// Runs the simulation for this seed, with these planted bugs.
 pub(crate) fn live(seed: u64, nodes: Nodes, bugs: &[&str]) -> SimulationResult {
+    let _exclusive = align_task_ids();
     seeded::begin(seed);
     let folder = tempfile::tempdir().expect("a temporary folder");
     let mut builder = turmoil::Builder::new();
@@ -113,6 +114,25 @@ pub(crate) fn live(seed: u64, nodes: Nodes, bugs: &[&str]) -> SimulationResult {
         faults,
         moves: moves.load(Ordering::Relaxed),
     }
+}
+
+/// Makes tokio's task ids repeat, modulo a power of two, in each simulation that holds the returned guard.
+///
+/// tokio numbers tasks with one counter for the whole process, and keeps them in a few lists, chosen by that number.
+/// A killed node's tasks are dropped list by list, so the numbers decide the order in which its sockets close.
+fn align_task_ids() -> MutexGuard<'static, ()> {
+    /// A multiple of the number of lists.
+    const ALIGNMENT: u64 = 1024;
+    static RUNNING: Mutex<()> = Mutex::new(());
+    let guard = RUNNING.lock();
+    let runtime = tokio::runtime::Builder::new_current_thread().build();
+    let runtime = runtime.expect("a runtime");
+    let next_id = || runtime.spawn(async {}).id().to_string().parse::<u64>();
+    while !next_id()
+        .expect("a task id is a number")
+        .is_multiple_of(ALIGNMENT)
+    {}
+    guard
 }
 
 fn start(config: Config) -> kvnode::run::Running {
