@@ -66,7 +66,7 @@ pub struct DoctorArgs {
     /// Same as --system
     #[arg(id = "named", value_name = "NAME|FILE", conflicts_with = "system")]
     named: Option<String>,
-    /// Number of nodes. Default: the first that the system starts with, of those in [scope] or else of 3, 1 and 5
+    /// Number of nodes. Default: the first that the system starts with, of those in `[scope]` or else of 3, 1 and 5
     #[arg(long, default_value_t = 1, hide_default_value = true, value_parser = clap::value_parser!(u8).range(1..=50), value_name = "N")]
     pub nodes: u8,
     /// Whether `--nodes` was omitted from this program's command line.
