@@ -24,7 +24,7 @@ class Nightly(unittest.TestCase):
         folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
         steps = (ROOT / "ci/steps").read_text()
         installers = re.findall(r"(?m)^((?:require|install|build|as)_\w+)\(\)", steps)
-        scripts = set(re.findall(r"\bci/[a-z/-]+", SCRIPT))
+        scripts = set(re.findall(r"\bci/[a-z/-]+(?:\.md)?", SCRIPT))
         self.assertEqual([name for name in scripts if not (ROOT / name).is_file()], [])
         for name in [*scripts, "target/release/workloads", *(f"bin/{it}" for it in ["cargo", "python3", *installers])]:
             (folder / name).parent.mkdir(parents=True, exist_ok=True)
