@@ -65,6 +65,11 @@ class Nightly(unittest.TestCase):
         self.assertIn("--seeds 3 --first-seed 7", calls)
         self.assertIn("--clean-runs 4 --first-seed 507", calls)
 
+    def test_hunts_for_known_bugs_share_one_method(self):
+        _, _, calls = self.nightly("--hunt", "70", "hunt-planted", "hunt-raft", "published")
+        suites = re.findall(r"(?m)^score (\w+) .*--seeds 1 --retry --budget 70s", calls)
+        self.assertEqual(suites, ["planted", "raft", "published"])
+
     def test_bad_arguments_run_nothing(self):
         for arguments in [["docs", "typo"], ["--seeds", "docs"]]:
             code, _, calls = self.nightly(*arguments)
