@@ -231,18 +231,21 @@ impl Pages {
 
     /// Truncates the file, or extends it with zeros.
     pub(crate) fn resize(&mut self, length: u64) {
-        self.set_length(length);
+        if length != self.length {
+            self.set_length(length);
+        }
         self.zero_tail();
     }
 
     /// Resizes the file as a journal does: a truncation leaves the rest of the last page, for a write of that page to zero.
-    /// On xfs those bytes return if a later page extends the file first.
+    /// On xfs those bytes return if a later page extends the file first. A truncation frees the space that was reserved
+    /// past the new end, even if the length does not change.
     pub(super) fn set_length(&mut self, length: u64) {
-        if length < self.length {
+        if length <= self.length {
             let keep = length.div_ceil(PAGE as u64);
             self.pages.split_off(&keep);
             self.release(keep..u64::MAX);
-        } else if length > self.length {
+        } else {
             self.zero_tail();
         }
         self.length = length;
@@ -258,7 +261,8 @@ impl Pages {
 
     /// Zeroes a range without changing the length.
     pub(crate) fn punch(&mut self, offset: u64, length: u64) {
-        let end = offset.saturating_add(length).min(self.length).max(offset);
+        let padded = self.length.next_multiple_of(PAGE as u64);
+        let end = offset.saturating_add(length).min(padded).max(offset);
         for number in Pages::touched(offset, end.saturating_sub(offset) as usize) {
             let start = number * PAGE as u64;
             let (from, to) = (start.max(offset), (start + PAGE as u64).min(end));

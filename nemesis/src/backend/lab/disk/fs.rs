@@ -381,11 +381,13 @@ impl State {
         }
     }
 
-    /// Frees the whole pages in a range through the journal, and overwrites the rest of the range with zeros.
-    fn punch(&mut self, inode: Inode, range: Range<u64>) {
-        let (pages, page) = (Pages::within(&range), PAGE as u64);
+    /// Frees the whole pages in a range through the journal, and overwrites the rest of the range with zeros. As on
+    /// ext4, a hole can include the page in which the file's `length` ends, but no page after it.
+    fn punch(&mut self, inode: Inode, range: Range<u64>, length: u64) {
+        let (page, end) = (PAGE as u64, range.end.min(length));
+        let pages = Pages::within(&(range.start..range.end.min(length.next_multiple_of(page))));
         let bytes = pages.start * page..pages.end * page;
-        for edge in [range.start..bytes.start.min(range.end), bytes.end..range.end] {
+        for edge in [range.start..bytes.start.min(end), bytes.end..end] {
             if !edge.is_empty()
                 && self
                     .model
@@ -432,7 +434,7 @@ impl State {
             self.perform(Call::Expose { inode, length });
         }
         if mode & (libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_ZERO_RANGE) != 0 && offset < old {
-            self.punch(inode, offset..end.min(old));
+            self.punch(inode, offset..end, old);
         }
         if reserves {
             self.perform(Call::Change(Change::Reserve {

@@ -84,6 +84,23 @@ fn synchronous_write_syncs_only_its_range() {
 
 #[test]
 #[ignore = "needs root"]
+fn punch_and_truncate_free_the_same_blocks_as_on_ext4() {
+    for (command, blocks, zeros) in [
+        ("fallocate --punch-hole -o 4096 -l 4096 f", 3, 904),
+        ("fallocate --punch-hole -o 0 -l 16384 f", 2, 5000),
+        ("fallocate --punch-hole -o 4096 -l 900 f", 4, 900),
+        ("truncate -s 5000 f", 2, 0),
+        ("truncate -s 5001 f", 4, 1),
+    ] {
+        Mounted::new().run(&format!(
+            "os.ftruncate(f, 5000); assert os.system('fallocate --keep-size -l 16384 f && {command}') == 0; \
+             found = os.fstat(f).st_blocks // 8, os.read(f, 16384).count(0); assert found == ({blocks}, {zeros}), found"
+        ));
+    }
+}
+
+#[test]
+#[ignore = "needs root"]
 fn power_failure_lists_a_changed_map_and_leaves_no_error() {
     let mounted = Mounted::new();
     let process = mounted.start("m = mmap.mmap(f, 0); m[0] = 1");
