@@ -62,7 +62,8 @@ pub struct RunArgs {
     /// system needs that long for all faults. With or without it, the load waits for the system to recover at the end
     #[arg(long, default_value = "30s", value_parser = duration, value_name = "TIME")]
     pub time_limit: Duration,
-    /// Number of nodes. Default: the first in `[scope]`; 1 if the system file does not tell nodes of each other; else 5
+    /// Number of nodes. Default: the first number in `[scope]`. Without one, it is 5, or 1 if the system file does not
+    /// say how nodes find each other
     #[arg(long, default_value_t = 5, hide_default_value = true, value_parser = clap::value_parser!(u8).range(1..=50), value_name = "N")]
     pub nodes: u8,
     /// Number of clients, spread over the nodes. The system file can set another default

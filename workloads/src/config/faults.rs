@@ -78,7 +78,7 @@ impl LeftOut {
                     .to_owned()
             }
             Self::OtherNodes => {
-                "testing one node: the system file does not tell nodes of each other (use --nodes for more)"
+                "testing one node: the system file does not say how nodes find each other (use --nodes for more)"
                     .to_owned()
             }
             Self::Note(note) => note.clone(),

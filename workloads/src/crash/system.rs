@@ -114,7 +114,7 @@ impl SystemSubject {
         fits(nodes).map_err(anyhow::Error::msg)?;
         ensure!(
             nodes == 1 || system.is_clustered(),
-            "the nodes of system {} do not know of each other: remove --nodes",
+            "system {} does not say how its nodes find each other: remove --nodes",
             system.name
         );
         let saved_bug = replayed

@@ -137,7 +137,7 @@ impl Space {
                 _ => None,
             });
         let is_alone = !typed.contains_key("nodes") && config.nodes == 1 && system.scope.nodes.is_empty();
-        let alone = "the system file does not tell them of each other; use --nodes";
+        let alone = "the system file does not say how they find each other; use --nodes";
         let notes = is_alone
             .then(|| ("several nodes".to_owned(), alone.to_owned()))
             .into_iter()
