@@ -8,7 +8,9 @@ use rand::rngs::ChaCha12Rng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
 
-use super::{Context, Generator, Invocation, KeyChoice, Next, Repeat, Window, at_once, is_to_be, soon};
+use super::{
+    Context, Generator, Invocation, KeyChoice, Next, Repeat, Unused, Window, at_once, is_to_be, soon,
+};
 use crate::system::Outcome;
 
 /// The operations that a key receives. A key never changes its kind, which keeps its subhistory simple to check.
@@ -144,7 +146,6 @@ impl Deck {
 #[derive(Debug)]
 struct Key {
     kind: Kind,
-    next_value: i64,
     /// Newest last; a fresh key is known to be missing.
     known: VecDeque<Value>,
 }
@@ -182,6 +183,11 @@ impl Mixed {
     #[must_use]
     pub fn keys_used(&self) -> Vec<String> {
         self.window.used()
+    }
+
+    /// See [`Window::reserve`].
+    pub(crate) fn reserve(&mut self, wanted: Unused<'_>) -> Option<i64> {
+        self.window.reserve(wanted)
     }
 
     /// Assigns the next request id, and decides whether the first response is discarded.
@@ -240,7 +246,6 @@ impl MixedOptions {
         };
         let key = Key {
             kind,
-            next_value: 1,
             known: VecDeque::from([Value::Nil]),
         };
         (key, operations)
@@ -249,12 +254,12 @@ impl MixedOptions {
 
 impl Key {
     /// The input value for the mutation `f`. `hopeless` selects a possibly stale value for a `cas` to expect.
-    fn changed_by(&mut self, f: &str, hopeless: Option<usize>) -> Value {
+    fn changed_by(&self, f: &str, hopeless: Option<usize>, last: &mut i64) -> Value {
         if f == "delete" {
             return Value::Nil;
         }
-        let number = self.next_value;
-        self.next_value += 1;
+        *last += 1;
+        let number = *last;
         match f {
             "append" => Value::from(format!("{number},")),
             "cas" => {
@@ -285,12 +290,12 @@ impl Mixed {
             let fits = |key: &Key| key.kind.is_changed_by(f);
             place = self.window.find(place, fits, || options.key(kind));
         }
-        let (name, key) = self.window.take(place, || options.fresh_key(deck, rng));
+        let (name, key, last) = self.window.take_numbered(place, || options.fresh_key(deck, rng));
         let (f, value) = if read {
             ("get", Value::Nil)
         } else {
             let f = wanted.unwrap_or_else(|| key.kind.change(dice));
-            (f, key.changed_by(f, hopeless))
+            (f, key.changed_by(f, hopeless, last))
         };
         let mut invocation = Invocation::new(f, name, value);
         let repeated = f == "append" && key.kind == Kind::Repeated;

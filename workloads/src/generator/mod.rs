@@ -14,6 +14,7 @@ mod final_reads;
 mod golden;
 mod mixed;
 mod pace;
+mod unused;
 mod window;
 mod zipf;
 
@@ -22,6 +23,7 @@ pub use compose::{AnyGenerator, Limit, Mix, OnKeys, Only, Phases, Reserve, Share
 pub use final_reads::FinalReads;
 pub use mixed::{Kind, Mixed, MixedOptions};
 pub use pace::{Arrivals, Pace, Paced, TimeLimit};
+pub(crate) use unused::{Unused, key_number};
 pub use window::Window;
 pub use zipf::Zipf;
 

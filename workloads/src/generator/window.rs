@@ -2,7 +2,7 @@
 
 use rand::Rng;
 
-use super::{KeyChoice, Places};
+use super::{KeyChoice, Places, Unused, key_number};
 use crate::system::{Outcome, is_reply, is_unavailable};
 
 /// The keys in use, with a generator's state for each.
@@ -12,12 +12,14 @@ use crate::system::{Outcome, is_reply, is_unavailable};
 pub struct Window<K> {
     slots: Vec<Slot<K>>,
     places: Places,
-    next: u64,
+    /// For each key so far, by its number, the last value that was chosen for it.
+    last_values: Vec<i64>,
 }
 
 #[derive(Debug)]
 struct Slot<K> {
     name: String,
+    number: usize,
     left: u32,
     key: K,
 }
@@ -33,15 +35,15 @@ impl<K> Window<K> {
         let mut window = Self {
             slots: Vec::with_capacity(size),
             places: choice.among(size),
-            next: 0,
+            last_values: Vec::new(),
         };
         for place in 1..=size as u64 {
             let (key, lives) = fresh();
             // Keys retire one after another instead of all at once.
             let left = place * u64::from(lives) / size as u64;
             let left = u32::try_from(left).unwrap_or(u32::MAX).max(1);
-            let name = window.name();
-            window.slots.push(Slot { name, left, key });
+            let slot = window.open((key, left));
+            window.slots.push(slot);
         }
         window
     }
@@ -53,14 +55,22 @@ impl<K> Window<K> {
 
     /// Uses the key at `place` for one operation. If it has retired, it is first replaced by a `fresh` one.
     pub fn take(&mut self, place: usize, fresh: impl FnOnce() -> (K, u32)) -> (&str, &mut K) {
+        let (name, key, _) = self.take_numbered(place, fresh);
+        (name, key)
+    }
+
+    /// Like [`Self::take`], and also returns the key's last value. A write increments it to get a unique value.
+    pub(crate) fn take_numbered(
+        &mut self,
+        place: usize,
+        fresh: impl FnOnce() -> (K, u32),
+    ) -> (&str, &mut K, &mut i64) {
         if self.slots[place].left == 0 {
-            let (key, left) = fresh();
-            let name = self.name();
-            self.slots[place] = Slot { name, left, key };
+            self.slots[place] = self.open(fresh());
         }
         let slot = &mut self.slots[place];
         slot.left = slot.left.saturating_sub(1);
-        (&slot.name, &mut slot.key)
+        (&slot.name, &mut slot.key, &mut self.last_values[slot.number])
     }
 
     /// The index of the first key in use that `fits`, searching from `place` and wrapping around. If none fits, a
@@ -74,9 +84,7 @@ impl<K> Window<K> {
         let mut around = (place..self.slots.len()).chain(0..place);
         let in_use = |place: &usize| self.slots[*place].left > 0 && fits(&self.slots[*place].key);
         around.find(in_use).unwrap_or_else(|| {
-            let (key, left) = fresh();
-            let name = self.name();
-            self.slots[place] = Slot { name, left, key };
+            self.slots[place] = self.open(fresh());
             place
         })
     }
@@ -100,12 +108,37 @@ impl<K> Window<K> {
     /// The names of all keys used so far, oldest first.
     #[must_use]
     pub fn used(&self) -> Vec<String> {
-        (0..self.next).map(|number| format!("k{number}")).collect()
+        (0..self.last_values.len())
+            .map(|number| format!("k{number}"))
+            .collect()
     }
 
-    fn name(&mut self) -> String {
-        let name = format!("k{}", self.next);
-        self.next += 1;
-        name
+    /// Takes the next key or value away from the load. There is no next key until the load has replaced one of its
+    /// first keys, because the store may have no others.
+    pub(crate) fn reserve(&mut self, wanted: Unused<'_>) -> Option<i64> {
+        match wanted {
+            Unused::Key if self.last_values.len() == self.slots.len() => None,
+            Unused::Key => Some(self.add_key() as i64),
+            Unused::Value(key) => {
+                let last = self.last_values.get_mut(key_number(key)?)?;
+                *last += 1;
+                Some(*last)
+            }
+        }
+    }
+
+    fn add_key(&mut self) -> usize {
+        self.last_values.push(0);
+        self.last_values.len() - 1
+    }
+
+    fn open(&mut self, (key, left): (K, u32)) -> Slot<K> {
+        let number = self.add_key();
+        Slot {
+            name: format!("k{number}"),
+            number,
+            left,
+            key,
+        }
     }
 }

@@ -9,7 +9,7 @@ use rand::rngs::ChaCha12Rng;
 
 use super::scalar;
 use super::{Load, LoadOptions, Say, Workload};
-use crate::generator::{Context, Generator, Invocation, Next, Places, at_once};
+use crate::generator::{Context, Generator, Invocation, Next, Places, Unused, at_once};
 use crate::system::Outcome;
 
 /// `publish`, `receive` and `ack`. A `drain` is sent as `depth`, and succeeds if the queue holds nothing.
@@ -114,6 +114,13 @@ impl Generator for Traffic {
 }
 
 impl Load for Traffic {
+    fn reserve(&mut self, wanted: Unused<'_>) -> Option<i64> {
+        (wanted != Unused::Key).then(|| {
+            self.published += 1;
+            self.published
+        })
+    }
+
     fn final_reads(&self, _node: usize) -> Vec<Invocation> {
         let drain = |queue| Invocation::new("drain", format!("q{queue}"), Value::Nil);
         (0..self.queues).map(drain).collect()

@@ -5,7 +5,7 @@ use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::{Load, LoadOptions};
-use crate::generator::{Context, Generator, Invocation, Next, Window, at_once, is_to_be};
+use crate::generator::{Context, Generator, Invocation, Next, Unused, Window, at_once, is_to_be};
 use crate::system::Outcome;
 
 /// The parameters of such a load.
@@ -28,7 +28,7 @@ impl Collection {
     pub(super) fn load(self, options: &LoadOptions) -> Box<dyn Load> {
         Box::new(CollectionLoad {
             rng: ChaCha12Rng::seed_from_u64(options.seed),
-            window: Window::new(options.keys, options.choice, || (0, self.operations_per_key)),
+            window: Window::new(options.keys, options.choice, || ((), self.operations_per_key)),
             kind: self,
         })
     }
@@ -37,8 +37,7 @@ impl Collection {
 struct CollectionLoad {
     kind: Collection,
     rng: ChaCha12Rng,
-    /// The number of writes to each key.
-    window: Window<i64>,
+    window: Window<()>,
 }
 
 impl CollectionLoad {
@@ -48,7 +47,7 @@ impl CollectionLoad {
         let place = self.window.draw(&mut self.rng);
         let writes = is_to_be(drawn, wanted, self.rng.random_bool(share)) == (drawn == kind.write.0);
         let random = kind.largest.map(|largest| self.rng.random_range(1..=largest));
-        let (key, written) = self.window.take(place, || (0, kind.operations_per_key));
+        let (key, (), written) = self.window.take_numbered(place, || ((), kind.operations_per_key));
         *written += i64::from(writes);
         let (f, value) = match writes {
             true => (kind.write.0, Value::Int(random.unwrap_or(*written))),
@@ -73,6 +72,10 @@ impl Generator for CollectionLoad {
 }
 
 impl Load for CollectionLoad {
+    fn reserve(&mut self, wanted: Unused<'_>) -> Option<i64> {
+        self.window.reserve(wanted)
+    }
+
     fn final_reads(&self, _node: usize) -> Vec<Invocation> {
         // Read in rounds, because two dequeues of one key would compete if they were sent together.
         let keys = (0..self.kind.final_reads).flat_map(|_| self.window.used());

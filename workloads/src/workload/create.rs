@@ -5,7 +5,7 @@ use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::{Load, LoadOptions, Workload, get, plainly};
-use crate::generator::{Context, Generator, Invocation, Next, at_once, is_to_be, soon};
+use crate::generator::{Context, Generator, Invocation, Next, Unused, at_once, is_to_be, soon};
 
 /// `cas` from nothing, and `get`.
 pub(super) static CREATE: Workload = Workload {
@@ -80,6 +80,16 @@ impl Generator for Race {
 }
 
 impl Load for Race {
+    fn reserve(&mut self, wanted: Unused<'_>) -> Option<i64> {
+        if wanted != Unused::Key {
+            // The value of a race's first client.
+            return Some(1);
+        }
+        let key = self.keys();
+        self.creates = (key + 1) * u64::from(RACERS);
+        Some(key.cast_signed())
+    }
+
     fn final_reads(&self, _node: usize) -> Vec<Invocation> {
         (0..self.keys().max(1))
             .map(|key| get(format!("k{key}")))

@@ -1,7 +1,7 @@
 //! How long keys live: `--ops-per-key`, and a few keys that are in use through every fault.
 
 use super::{AnyWorkload, Load, LoadOptions, Workload};
-use crate::generator::{Context, Generator, Invocation, Next};
+use crate::generator::{Context, Generator, Invocation, Next, Unused};
 use crate::system::{Outcome, System};
 
 /// The default of `--ops-per-key`. Stored commands spell it out, so it stands for each workload's own number.
@@ -126,6 +126,15 @@ impl Generator for Lasting {
 }
 
 impl Load for Lasting {
+    fn reserve(&mut self, wanted: Unused<'_>) -> Option<i64> {
+        if let Unused::Value(key) = wanted
+            && let Some(number) = key.strip_prefix(PREFIX)
+        {
+            return self.lasting.reserve(Unused::Value(&format!("k{number}")));
+        }
+        self.main.reserve(wanted)
+    }
+
     fn final_reads(&self, node: usize) -> Vec<Invocation> {
         let lasting = self.lasting.final_reads(node).into_iter().map(renamed);
         self.main.final_reads(node).into_iter().chain(lasting).collect()

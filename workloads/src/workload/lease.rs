@@ -21,7 +21,7 @@ use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::{Load, LoadOptions, Say, Workload, in_vain, nothing_done};
-use crate::generator::{Context, Generator, Invocation, Next, at_once, soon};
+use crate::generator::{Context, Generator, Invocation, Next, Unused, at_once, key_number, soon};
 use crate::system::Outcome;
 
 /// `set`, `get`, `append` and `cas`, sent as `grant`, `lock` and `revoke`.
@@ -51,6 +51,11 @@ const WAIT_MS: Range<u64> = 20..200;
 /// The register's value while this lease is the latest holder of the lock.
 pub(super) fn holder(lease: u64) -> Value {
     Value::from(format!("lease {lease}"))
+}
+
+/// The lease of the first holder of the lock with this number.
+fn first_lease(lock: u64) -> u64 {
+    lock * LEASES + 1
 }
 
 /// What is appended when this waiter's lease is revoked.
@@ -118,7 +123,7 @@ impl Contend {
         if !is_wanted("set") || self.open.len() >= room {
             return soon(context);
         }
-        let (key, lease) = (format!("k{}", self.locks), self.locks * LEASES + 1);
+        let (key, lease) = (format!("k{}", self.locks), first_lease(self.locks));
         self.locks += 1;
         self.open.insert(key.clone(), 1);
         at_once(context, Invocation::new("set", key, holder(lease)))
@@ -177,6 +182,14 @@ impl Generator for Contend {
 }
 
 impl Load for Contend {
+    fn reserve(&mut self, wanted: Unused<'_>) -> Option<i64> {
+        if let Unused::Value(key) = wanted {
+            return Some(first_lease(key_number(key)? as u64).cast_signed());
+        }
+        self.locks += 1;
+        Some(self.locks.cast_signed() - 1)
+    }
+
     /// Every lease has ended by then, so nothing is left to read.
     fn final_reads(&self, _node: usize) -> Vec<Invocation> {
         Vec::new()

@@ -7,7 +7,7 @@ use rand::SeedableRng;
 use rand::rngs::ChaCha12Rng;
 
 use super::{Load, LoadOptions, Say, Workload, get, in_vain, nothing_done};
-use crate::generator::{Context, Generator, Invocation, Next, Window, at_once, soon};
+use crate::generator::{Context, Generator, Invocation, Next, Unused, Window, at_once, soon};
 use crate::system::{Outcome, is_rejection};
 
 /// `acquire` and `release`, sent as `get` and `cas`.
@@ -35,6 +35,11 @@ const RELEASE_RETRIES: u32 = 3;
 fn held(read: &Value) -> Value {
     read.as_str()
         .map_or_else(|| read.clone(), |held| Value::from(held.trim()))
+}
+
+/// The name under which a worker holds a lock. Each turn is used once.
+pub(super) fn owner(worker: usize, turn: u64) -> Value {
+    Value::from(format!("w{worker}.{turn}"))
 }
 
 fn is_free(held: &Value) -> bool {
@@ -113,7 +118,7 @@ impl Hold {
                 let place = self.window.draw(&mut self.rng);
                 let (name, ()) = self.window.take(place, || ((), self.life));
                 self.turns += 1;
-                let owner = Value::from(format!("w{}.{}", context.worker, self.turns));
+                let owner = owner(context.worker, self.turns);
                 Invocation::new("acquire", name, owner)
             }
         };
@@ -155,6 +160,14 @@ impl Generator for Hold {
 }
 
 impl Load for Hold {
+    fn reserve(&mut self, wanted: Unused<'_>) -> Option<i64> {
+        if wanted == Unused::Key {
+            return self.window.reserve(wanted);
+        }
+        self.turns += 1;
+        Some(self.turns.cast_signed())
+    }
+
     fn final_reads(&self, _node: usize) -> Vec<Invocation> {
         let keys = self.window.used().into_iter();
         keys.map(|key| Invocation::new("read", key, Value::Nil)).collect()

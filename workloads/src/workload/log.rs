@@ -10,7 +10,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::scalar;
 use super::{Load, LoadOptions, Say, Workload};
-use crate::generator::{Context, Generator, Invocation, Next, Window, at_once, is_to_be};
+use crate::generator::{Context, Generator, Invocation, Next, Unused, Window, at_once, is_to_be};
 use crate::system::Outcome;
 
 /// `send`, which returns an offset, and `poll` from an offset. A `poll` without an offset reads the whole log.
@@ -92,7 +92,6 @@ struct Logs {
 
 #[derive(Default)]
 struct Log {
-    sent: i64,
     /// The offset from which each worker polls next.
     positions: HashMap<usize, i64>,
 }
@@ -112,12 +111,12 @@ impl Logs {
     fn draw(&mut self, context: Context, wanted: Option<&'static str>) -> Next {
         let place = self.window.draw(&mut self.rng);
         let sends = is_to_be("send", wanted, self.rng.random_bool(SENDS));
-        let (key, log) = self
+        let (key, log, sent) = self
             .window
-            .take(place, || (Log::default(), self.operations_per_key));
-        log.sent += i64::from(sends);
+            .take_numbered(place, || (Log::default(), self.operations_per_key));
+        *sent += i64::from(sends);
         let (f, value) = match sends {
-            true => ("send", log.sent),
+            true => ("send", *sent),
             false => ("poll", log.positions.get(&context.worker).copied().unwrap_or(0)),
         };
         at_once(context, Invocation::new(f, key, Value::Int(value)))
@@ -149,6 +148,10 @@ impl Generator for Logs {
 }
 
 impl Load for Logs {
+    fn reserve(&mut self, wanted: Unused<'_>) -> Option<i64> {
+        self.window.reserve(wanted)
+    }
+
     fn final_reads(&self, _node: usize) -> Vec<Invocation> {
         let keys = self.window.used().into_iter();
         keys.map(|key| Invocation::new("poll", key, Value::Nil)).collect()

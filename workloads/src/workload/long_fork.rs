@@ -7,7 +7,7 @@ use rand::{RngExt, SeedableRng};
 use super::transactions::{reads, results};
 use super::{Load, LoadOptions, Say, Workload};
 use super::{READING_TXN, WRITING_TXN};
-use crate::generator::{Context, Generator, Invocation, Next, Places, at_once};
+use crate::generator::{Context, Generator, Invocation, Next, Places, Unused, at_once};
 use crate::system::Outcome;
 
 /// Writes of single keys, sent as `set`, and reads of groups of keys, sent as `txn`.
@@ -120,6 +120,13 @@ impl Generator for Groups {
 }
 
 impl Load for Groups {
+    fn reserve(&mut self, wanted: Unused<'_>) -> Option<i64> {
+        (wanted == Unused::Key).then(|| {
+            self.next += 1;
+            self.next.cast_signed() - 1
+        })
+    }
+
     fn final_reads(&self, _node: usize) -> Vec<Invocation> {
         (0..self.next).map(read).collect()
     }

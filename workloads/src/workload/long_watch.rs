@@ -11,7 +11,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::watch::{WATCH, last_revision, watch};
 use super::{Load, LoadOptions, Say, Workload, get, in_vain};
-use crate::generator::{Context, Generator, Invocation, Next, Window, at_once, is_to_be};
+use crate::generator::{Context, Generator, Invocation, Next, Unused, Window, at_once, is_to_be};
 use crate::system::{ErrorCode, Outcome};
 
 /// `set`, `get`, and `watch` with a `stream` number.
@@ -56,8 +56,7 @@ struct Stream {
 struct LongWatches {
     rng: ChaCha12Rng,
     operations_per_key: u32,
-    /// The last value of each key.
-    window: Window<i64>,
+    window: Window<()>,
     /// Every worker seen so far, and its stream if it has one. A stream has the same number as its worker.
     workers: BTreeMap<usize, Option<Stream>>,
     /// The highest revision of an acknowledged write.
@@ -70,7 +69,7 @@ impl LongWatches {
         Self {
             rng: ChaCha12Rng::seed_from_u64(options.seed),
             operations_per_key,
-            window: Window::new(options.keys, options.choice, || (0, operations_per_key)),
+            window: Window::new(options.keys, options.choice, || ((), operations_per_key)),
             workers: BTreeMap::new(),
             newest: 0,
         }
@@ -114,8 +113,8 @@ impl LongWatches {
         }
         self.workers.entry(context.worker).or_default();
         let (place, reads) = (self.window.draw(&mut self.rng), self.rng.random_bool(READS));
-        let fresh = (0, self.operations_per_key);
-        let (key, last) = self.window.take(place, || fresh);
+        let fresh = ((), self.operations_per_key);
+        let (key, (), last) = self.window.take_numbered(place, || fresh);
         if is_to_be("get", wanted, reads) {
             return at_once(context, get(key));
         }
@@ -150,6 +149,10 @@ impl Generator for LongWatches {
 }
 
 impl Load for LongWatches {
+    fn reserve(&mut self, wanted: Unused<'_>) -> Option<i64> {
+        self.window.reserve(wanted)
+    }
+
     fn final_reads(&self, _node: usize) -> Vec<Invocation> {
         let last = (self.newest > 0).then(|| watch(self.newest - 1, Some(self.newest)));
         last.into_iter()

@@ -2,7 +2,7 @@
 
 use super::REPEATED_APPEND;
 use super::{Load, LoadOptions, Workload, get, plainly};
-use crate::generator::{Context, Generator, Invocation, Kind, Mixed, MixedOptions, Next};
+use crate::generator::{Context, Generator, Invocation, Kind, Mixed, MixedOptions, Next, Unused};
 use crate::system::Outcome;
 
 /// The default workload: registers, deletes, appends and retried appends, as far as the system supports
@@ -110,6 +110,10 @@ impl Generator for Keys {
 }
 
 impl Load for Keys {
+    fn reserve(&mut self, wanted: Unused<'_>) -> Option<i64> {
+        self.mixed.reserve(wanted)
+    }
+
     fn final_reads(&self, _node: usize) -> Vec<Invocation> {
         self.mixed.keys_used().into_iter().map(get).collect()
     }

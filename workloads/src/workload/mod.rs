@@ -56,7 +56,7 @@ pub(crate) use write_once::WRITE_ONCE;
 
 use optimistic::Means;
 
-use crate::generator::{Arrivals, Generator, Invocation, KeyChoice};
+use crate::generator::{Arrivals, Generator, Invocation, KeyChoice, Unused};
 use crate::system::{Operation, Outcome, System};
 
 /// A transaction that writes.
@@ -189,6 +189,12 @@ pub trait Load: Generator {
     /// Takes the next such operation out of turn, if this is a user's own workload and one is coming.
     #[doc(hidden)]
     fn retry(&mut self, _retry: Retry<'_>) -> Option<Invocation> {
+        None
+    }
+
+    /// Gives up a key or a value that this load would have used, so that a probe of an audit can use it.
+    #[doc(hidden)]
+    fn reserve(&mut self, _wanted: Unused<'_>) -> Option<i64> {
         None
     }
 }

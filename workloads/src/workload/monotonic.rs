@@ -7,7 +7,7 @@ use rand::{RngExt, SeedableRng};
 use super::READ_TOGETHER;
 use super::transactions::{reads, results};
 use super::{Load, LoadOptions, Say, Workload, get, in_vain, nothing_done};
-use crate::generator::{Context, Generator, Invocation, Next, Places, at_once, is_to_be};
+use crate::generator::{Context, Generator, Invocation, Next, Places, Unused, at_once, is_to_be};
 use crate::system::Outcome;
 
 /// `inc`, sent as `get` and `cas`, and `read` of one key. If the system has transactions, reads also cover whole
@@ -157,6 +157,13 @@ impl Generator for Growing {
 }
 
 impl Load for Growing {
+    fn reserve(&mut self, wanted: Unused<'_>) -> Option<i64> {
+        (wanted == Unused::Key).then(|| {
+            self.next += 1;
+            self.next.cast_signed() - 1
+        })
+    }
+
     fn final_reads(&self, _node: usize) -> Vec<Invocation> {
         // Also read each key alone, since plain reads may be served by a different path.
         let alone = |group| (0..GROUP).map(move |place| read(group, place));

@@ -1,24 +1,17 @@
 //! Probes: for each built-in operation, the steps that must succeed when no other client competes.
 //!
 //! The steps are ordinary operations of their workload, so its model checks them too. Written values are unique, and
-//! a key is read before it is overwritten, so that a probe hides no lost write.
+//! a key is read before it is overwritten, so that a probe hides no lost write. The load supplies the keys and
+//! the values, so a store that accepts the load accepts the probes too.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use checker::history::Value;
 use serde_json::json;
 
-use super::{Workload, bank, lease, scan, watch, watch_delete};
-use crate::generator::Invocation;
+use super::{Load, Workload, bank, lease, lock, scan, watch, watch_delete};
+use crate::generator::{Invocation, Unused};
 use crate::system::{ErrorCode, Outcome, is_rejection, is_unconfirmed_ack, reply_status};
-
-/// How many consecutive numbers one attempt may use for its keys and values.
-pub(crate) const NUMBERS: i64 = 11;
-/// The values and keys of probes are numbered from here. No load gets that far, and both fit in 32 bits.
-const FIRST_VALUE: i64 = 1_000_000_000;
-const FIRST_KEY: i64 = 80_000_000;
-/// The prefix of the names under which probes hold locks.
-const OWNER: &str = "audit.";
 
 /// What follows the steps so far.
 #[derive(Debug, PartialEq)]
@@ -30,12 +23,14 @@ pub(crate) enum Step {
 }
 
 /// What the store has been seen to do. A probe asks for nothing else.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Seen {
     creates: bool,
     mismatches: bool,
     /// The revision of the last `set`.
     revision: Option<i64>,
+    /// The names under which probes have tried to take a lock.
+    pub(crate) owners: BTreeSet<Value>,
 }
 
 impl Seen {
@@ -127,27 +122,28 @@ impl Workload {
         }
     }
 
-    /// The same request on keys that have never been used. They keep their form, which clients may rely on.
-    pub(crate) fn on_new_keys(&self, request: &Invocation, number: i64) -> Invocation {
-        let mut stems: Vec<String> = Vec::new();
+    /// The same request on the next keys of `load`, if it has any to spare.
+    pub(crate) fn on_new_keys(&self, request: &Invocation, load: &mut dyn Load) -> Option<Invocation> {
+        let mut numbers = BTreeMap::new();
         let mut rename = |key: &str| {
             let (stem, rest) = split_key(key);
-            stems.push(stem.to_owned());
-            let place = stems.iter().position(|it| it == stem).unwrap_or_default();
-            format!("{stem:.1}{}{rest}", FIRST_KEY + number + place as i64)
+            let number = numbers
+                .entry(stem.to_owned())
+                .or_insert_with(|| load.reserve(Unused::Key));
+            number.map(|number| format!("{stem:.1}{number}{rest}"))
         };
         let steps = match (self.name, request.f) {
-            ("scan", "txn") => json!([["w", FIRST_KEY + number, 0]]),
+            ("scan", "txn") => json!([["w", load.reserve(Unused::Key)?, 0]]),
             (_, "txn") => {
                 let mut steps = request.value.to_json();
                 for step in steps.as_array_mut().into_iter().flatten() {
-                    step[1] = rename(step[1].as_str().unwrap_or_default()).into();
+                    step[1] = rename(step[1].as_str()?)?.into();
                 }
                 steps
             }
-            (_, f) => return Invocation::new(f, rename(&request.key), request.value.clone()),
+            (_, f) => return Some(Invocation::new(f, rename(&request.key)?, request.value.clone())),
         };
-        Invocation::new("txn", "", steps.into())
+        Some(Invocation::new("txn", "", steps.into()))
     }
 
     /// The read that shows the effect of `write`, if one can be sent at any time.
@@ -186,9 +182,10 @@ pub(crate) struct Script<'a> {
     pub(crate) workload: &'a Workload,
     /// The operation whose function and keys are probed.
     pub(crate) request: &'a Invocation,
-    /// The first of the attempt's [`NUMBERS`].
-    pub(crate) number: i64,
-    pub(crate) seen: Seen,
+    pub(crate) load: &'a mut dyn Load,
+    /// The values that the attempt has taken from the load so far, by their place in the script.
+    pub(crate) numbers: &'a mut BTreeMap<usize, i64>,
+    pub(crate) seen: &'a Seen,
     pub(crate) is_new_key: bool,
     /// Whether a read must see a write to a new key. Set if the model allows stale reads, and so would not notice.
     pub(crate) awaits_visibility: bool,
@@ -216,7 +213,7 @@ impl<'a> Script<'a> {
         let (f, input) = (self.request.f, self.request.value.clone());
         match (self.workload.name, f) {
             ("lease", _) => {
-                let holder = lease::holder((FIRST_VALUE + self.number).cast_unsigned());
+                let holder = lease::holder(self.number(0, &self.request.key).cast_unsigned());
                 self.require("set", holder.clone())?;
                 self.require("get", holder)?;
             }
@@ -226,24 +223,30 @@ impl<'a> Script<'a> {
             }
             ("list-append" | "rw-register", _) => self.transaction()?,
             ("counter", "add") => self.write(input)?,
-            (_, "set" | "add") => self.write(self.value(0))?,
-            (_, "append") => self.write(super::texts::piece(FIRST_VALUE + self.number))?,
+            (_, "set" | "add") => {
+                let value = self.value(0);
+                self.write(value)?;
+            }
+            (_, "append") => {
+                let number = self.number(0, &self.request.key);
+                self.write(super::texts::piece(number))?;
+            }
             (_, "cas") => self.swap()?,
             (_, "delete") => {
                 self.read()?;
-                self.send("set", self.value(0))?;
+                self.send_value("set", 0)?;
                 self.require(f, Value::Nil)?;
             }
             (_, "enqueue") => {
                 // Make room, in case the queue is bounded.
                 self.send("dequeue", Value::Nil)?;
-                self.require(f, self.value(0))?;
+                self.require_value(f, 0)?;
             }
             (_, "dequeue") => {
-                let is_filled = result_of(self.send("enqueue", self.value(0))?).is_some();
+                let is_filled = result_of(self.send_value("enqueue", 0)?).is_some();
                 // Even a node that cannot write may find a queue empty.
                 if self.require(f, Value::Nil)?.is_nil() && !is_filled {
-                    self.require("enqueue", self.value(1))?;
+                    self.require_value("enqueue", 1)?;
                     self.require(f, Value::Nil)?;
                 }
             }
@@ -254,17 +257,17 @@ impl<'a> Script<'a> {
                 {
                     self.send("ack", message)?;
                 }
-                self.require(f, self.value(0))?;
+                self.require_value(f, 0)?;
             }
             (_, "receive" | "ack") => {
-                self.send("publish", self.value(0))?;
+                self.send_value("publish", 0)?;
                 let message = self.require("receive", Value::Nil)?;
                 expect(!message.is_nil())?;
                 self.require("ack", message)?;
             }
-            (_, "send") => drop(self.require(f, self.value(0))?),
+            (_, "send") => drop(self.require_value(f, 0)?),
             (_, "poll") => {
-                self.send("send", self.value(0))?;
+                self.send_value("send", 0)?;
                 expect(!is_empty(&self.require(f, input)?))?;
             }
             (_, "watch") => {
@@ -276,8 +279,29 @@ impl<'a> Script<'a> {
         Ok(())
     }
 
-    fn value(&self, place: i64) -> Value {
-        Value::Int(FIRST_VALUE + self.number + place)
+    /// The number at this place among the attempt's values. It is taken from the load when it is first needed.
+    fn number(&mut self, place: usize, key: &str) -> i64 {
+        *self.numbers.entry(place).or_insert_with(|| {
+            let reserved = self.load.reserve(Unused::Value(key));
+            reserved.expect("a built-in load has values for its own keys")
+        })
+    }
+
+    /// The value at this place, for the request's key.
+    fn value(&mut self, place: usize) -> Value {
+        Value::Int(self.number(place, &self.request.key))
+    }
+
+    /// A step that writes the value at this place, and may fail.
+    fn send_value(&mut self, f: &'static str, place: usize) -> Result<&'a Outcome, Step> {
+        let value = self.value(place);
+        self.send(f, value)
+    }
+
+    /// A step that writes the value at this place, and must succeed.
+    fn require_value(&mut self, f: &'static str, place: usize) -> Result<Value, Step> {
+        let value = self.value(place);
+        self.require(f, value)
     }
 
     /// A step on the request's key, which may fail.
@@ -320,22 +344,25 @@ impl<'a> Script<'a> {
         let old = match self.read()? {
             Some(old) if !old.is_nil() => old,
             found if only_creates || found.is_some() && self.seen.creates => {
-                self.require("cas", pair(&Value::Nil, self.value(0)))?;
-                self.value(0)
+                let first = self.value(0);
+                self.require("cas", pair(&Value::Nil, first.clone()))?;
+                first
             }
             _ => {
-                self.require("set", self.value(0))?;
+                self.require_value("set", 0)?;
                 self.value(0)
             }
         };
         if only_creates {
             return Ok(());
         }
-        self.require("cas", pair(&old, self.value(1)))?;
+        let replacing = pair(&old, self.value(1));
+        self.require("cas", replacing)?;
         if !self.seen.mismatches {
             return Ok(());
         }
-        match self.send("cas", pair(&old, self.value(2)))? {
+        let outdated = pair(&old, self.value(2));
+        match self.send("cas", outdated)? {
             Outcome::Fail { error } => expect(is_rejection(error)),
             outcome => expect(!matches!(outcome, Outcome::Info { .. })),
         }
@@ -346,11 +373,11 @@ impl<'a> Script<'a> {
         if steps(self.request).any(|(f, _)| f.as_str() == Some("w")) {
             self.read()?;
         }
-        let renewed = (0..).zip(steps(self.request)).map(|(place, (f, key))| {
+        let renewed = steps(self.request).enumerate().map(|(place, (f, key))| {
             let value = if f.as_str() == Some("r") {
                 Value::Nil
             } else {
-                self.value(place)
+                Value::Int(self.number(place, key.as_str().unwrap_or_default()))
             };
             Value::List(vec![f.clone(), key.clone(), value])
         });
@@ -360,7 +387,7 @@ impl<'a> Script<'a> {
 
     fn lock(&mut self) -> Result<(), Step> {
         if let Some(owner) = self.read()?.filter(|it| !it.is_nil()) {
-            let is_own = owner.as_str().is_some_and(|it| it.starts_with(OWNER));
+            let is_own = self.seen.owners.contains(&owner);
             match self.send("release", owner)? {
                 // A store may tie a lock to the connection of the client that holds it.
                 Outcome::Fail { error } if !is_own && ErrorCode::of(error) == Some(ErrorCode::InVain) => {
@@ -369,7 +396,7 @@ impl<'a> Script<'a> {
                 outcome => expect(result_of(outcome).is_some())?,
             }
         }
-        let owner = Value::from(format!("{OWNER}{}", self.number));
+        let owner = lock::owner(0, self.number(0, &self.request.key).cast_unsigned());
         self.require("acquire", owner.clone())?;
         self.require("release", owner).map(drop)
     }

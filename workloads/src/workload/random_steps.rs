@@ -7,7 +7,7 @@ use rand::{RngExt, SeedableRng};
 use super::texts::piece;
 use super::transactions::{Step, results, transaction};
 use super::{Load, LoadOptions, Say};
-use crate::generator::{Context, Generator, Invocation, Next, Window, at_once};
+use crate::generator::{Context, Generator, Invocation, Next, Unused, Window, at_once};
 use crate::system::Outcome;
 
 /// The most steps drawn for one transaction.
@@ -85,21 +85,21 @@ enum Keys {
 }
 
 impl Keys {
-    /// The state of a new key: its last written value, which is 0, and how often it will be used.
-    fn fresh(self, life: Option<u32>, rng: &mut ChaCha12Rng) -> (i64, u32) {
+    /// A new key, which has no state, and how often it will be used.
+    fn fresh(self, life: Option<u32>, rng: &mut ChaCha12Rng) -> ((), u32) {
         match self {
             Self::ShortLived if life.is_none() => (
-                0,
+                (),
                 STEPS_PER_SHORT_LIVED_KEY[rng.random_range(0..STEPS_PER_SHORT_LIVED_KEY.len())],
             ),
-            _ => (0, life.unwrap_or(STEPS_PER_KEY)),
+            _ => ((), life.unwrap_or(STEPS_PER_KEY)),
         }
     }
 }
 
 pub(super) struct Transactions {
     rng: ChaCha12Rng,
-    window: Window<i64>,
+    window: Window<()>,
     /// The number of keys in the window.
     width: usize,
     life: Option<u32>,
@@ -178,7 +178,7 @@ impl Generator for Transactions {
         let mut steps = Vec::with_capacity(count);
         if keys == Keys::Grouped {
             let place = self.window.draw(rng);
-            let (name, last) = self.window.take(place, || keys.fresh(self.life, rng));
+            let (name, (), last) = self.window.take_numbered(place, || keys.fresh(self.life, rng));
             for _ in 0..count {
                 let key = member(name, rng.random_range(0..GROUP));
                 self.write.draw(rng, key, last, &mut steps);
@@ -191,14 +191,14 @@ impl Generator for Transactions {
                     .0
                     .to_owned(),
             ));
-            let (name, last) = self
+            let (name, (), last) = self
                 .window
-                .take((place ^ 1) % self.width, || keys.fresh(self.life, rng));
+                .take_numbered((place ^ 1) % self.width, || keys.fresh(self.life, rng));
             self.write.add(rng, name.to_owned(), last, &mut steps);
         } else {
             for _ in 0..count {
                 let place = self.window.draw(rng);
-                let (name, last) = self.window.take(place, || keys.fresh(self.life, rng));
+                let (name, (), last) = self.window.take_numbered(place, || keys.fresh(self.life, rng));
                 self.write.draw(rng, name.to_owned(), last, &mut steps);
             }
         }
@@ -231,6 +231,10 @@ impl Generator for Transactions {
 }
 
 impl Load for Transactions {
+    fn reserve(&mut self, wanted: Unused<'_>) -> Option<i64> {
+        self.window.reserve(wanted)
+    }
+
     fn final_reads(&self, _node: usize) -> Vec<Invocation> {
         let used = self.window.used();
         let (keys, at_once) = match self.keys {

@@ -7,7 +7,7 @@ use serde_json::{Value as Json, json};
 
 use super::scalar;
 use super::{Load, LoadOptions, READING_TXN, Say, WRITING_TXN, Workload, plainly};
-use crate::generator::{Context, Generator, Invocation, Next, Window, at_once};
+use crate::generator::{Context, Generator, Invocation, Next, Unused, Window, at_once};
 use crate::system::{Outcome, System};
 
 pub(super) static SCAN: Workload = Workload {
@@ -35,8 +35,7 @@ const BLOCK: u32 = 16;
 
 pub(super) struct Groups {
     rng: ChaCha12Rng,
-    /// For each group in use, how many writes it has had.
-    window: Window<u32>,
+    window: Window<()>,
     life: u32,
     is_interactive: bool,
     /// Whether a scan can have a lower bound, an upper bound and a limit.
@@ -59,7 +58,7 @@ impl Groups {
         };
         Self {
             rng: ChaCha12Rng::seed_from_u64(options.seed),
-            window: Window::new(groups, options.choice, || (0, life)),
+            window: Window::new(groups, options.choice, || ((), life)),
             life,
             is_interactive,
             takes: [names("from") || names("after"), names("to"), names("limit")].map(|it| it || takes_all),
@@ -69,7 +68,7 @@ impl Groups {
     fn draw(&mut self, wanted: Option<&'static str>) -> Invocation {
         let (rng, life) = (&mut self.rng, self.life);
         let place = self.window.draw(rng);
-        let (group, writes) = self.window.take(place, || (0, life));
+        let (group, (), writes) = self.window.take_numbered(place, || ((), life));
         if self.is_interactive {
             return transaction(rng, group, writes);
         }
@@ -77,7 +76,7 @@ impl Groups {
         match wanted.unwrap_or(SHARES[rng.random_range(0..5_usize) / 2].0) {
             "set" => {
                 *writes += 1;
-                Invocation::new("set", key(digit), Value::Int((*writes).into()))
+                Invocation::new("set", key(digit), Value::Int(*writes))
             }
             "delete" => Invocation::new("delete", key(digit), Value::Nil),
             _ => {
@@ -109,7 +108,7 @@ fn block(group: &str) -> (u32, Json) {
 
 /// No key is written twice, because SQL sees no conflict between an insert and a row that was deleted meanwhile. A
 /// delete is its transaction's only write, so that one which found nothing and timed out is like one that never ran.
-fn transaction(rng: &mut ChaCha12Rng, group: &str, writes: &mut u32) -> Invocation {
+fn transaction(rng: &mut ChaCha12Rng, group: &str, writes: &mut i64) -> Invocation {
     let (first, mut scan) = block(group);
     if rng.random_bool(0.2) {
         scan[1]["limit"] = rng.random_range(1..4_u32).into();
@@ -119,9 +118,9 @@ fn transaction(rng: &mut ChaCha12Rng, group: &str, writes: &mut u32) -> Invocati
     let mut steps = vec![scan.clone()];
     match rng.random_range(0..4_u32) {
         0 => {}
-        1 => steps.push(json!(["delete", key(rng.random_range(0..=*writes)), null])),
+        1 => steps.push(json!(["delete", key(rng.random_range(0..=*writes as u32)), null])),
         _ => {
-            steps.push(json!(["w", key(*writes), *writes]));
+            steps.push(json!(["w", key(*writes as u32), *writes]));
             *writes += 1;
         }
     }
@@ -140,6 +139,15 @@ impl Generator for Groups {
 }
 
 impl Load for Groups {
+    fn reserve(&mut self, wanted: Unused<'_>) -> Option<i64> {
+        let number = self.window.reserve(wanted)?;
+        Some(if self.is_interactive {
+            number * i64::from(BLOCK)
+        } else {
+            number
+        })
+    }
+
     fn final_reads(&self, _node: usize) -> Vec<Invocation> {
         let read = |group: String| match self.is_interactive {
             true => Invocation::new("txn", "", json!([block(&group).1]).into()),

@@ -7,7 +7,7 @@ use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::{Load, LoadOptions, Say, Workload, get};
-use crate::generator::{Context, Generator, Invocation, Next, Window, at_once, is_to_be, soon};
+use crate::generator::{Context, Generator, Invocation, Next, Unused, Window, at_once, is_to_be, soon};
 use crate::system::{ErrorCode, Outcome};
 
 /// `set`, `cas` and `get` of keys, and `watch` of all of them from a revision on.
@@ -67,7 +67,6 @@ struct Stream {
 /// A key as the generator knows it.
 #[derive(Debug, Default)]
 struct Known {
-    last: i64,
     /// The last value that any client saw.
     seen: Value,
 }
@@ -101,12 +100,12 @@ impl Listen {
         let place = self.window.draw(&mut self.rng);
         let (dice, cas): (f64, bool) = (self.rng.random(), self.rng.random_bool(CAS));
         let lives = self.lives;
-        let (name, key) = self.window.take(place, || (Known::default(), lives));
+        let (name, key, last) = self.window.take_numbered(place, || (Known::default(), lives));
         if is_to_be("get", wanted, dice < READS) {
             return get(name);
         }
-        key.last += 1;
-        let new = Value::Int(key.last);
+        *last += 1;
+        let new = Value::Int(*last);
         if is_to_be("cas", wanted, cas) {
             Invocation::new("cas", name, Value::List(vec![key.seen.clone(), new]))
         } else {
@@ -210,6 +209,10 @@ impl Generator for Listen {
 }
 
 impl Load for Listen {
+    fn reserve(&mut self, wanted: Unused<'_>) -> Option<i64> {
+        self.window.reserve(wanted)
+    }
+
     fn final_reads(&self, node: usize) -> Vec<Invocation> {
         // Each node delivers the rest of some stream, up to the last acknowledged write.
         let streams: Vec<&Stream> = self.free.iter().chain(self.followed.values()).collect();

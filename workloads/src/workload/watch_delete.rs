@@ -10,7 +10,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::watch::{WATCH, watch};
 use super::{Load, LoadOptions, Say, Workload, get};
-use crate::generator::{Context, Generator, Invocation, Next, at_once, soon};
+use crate::generator::{Context, Generator, Invocation, Next, Unused, at_once, soon};
 use crate::system::Outcome;
 
 /// `set`, `get`, `watch`, and `cas` sent as `delete`.
@@ -152,6 +152,13 @@ impl Generator for Churn {
 }
 
 impl Load for Churn {
+    fn reserve(&mut self, wanted: Unused<'_>) -> Option<i64> {
+        (wanted == Unused::Key).then(|| {
+            self.keys += 1;
+            self.keys.cast_signed() - 1
+        })
+    }
+
     fn final_reads(&self, _node: usize) -> Vec<Invocation> {
         self.written.iter().cloned().map(get).collect()
     }

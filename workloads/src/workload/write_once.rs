@@ -5,7 +5,7 @@ use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::{Load, LoadOptions, Workload, get, plainly};
-use crate::generator::{Context, Generator, Invocation, Next, at_once, is_to_be};
+use crate::generator::{Context, Generator, Invocation, Next, Unused, at_once, is_to_be};
 use crate::system::Outcome;
 
 /// `set` on a new key each time, and `get`.
@@ -53,10 +53,14 @@ impl FreshKeys {
         count.saturating_sub(age as usize)
     }
 
+    /// A long value, which is easy to find in the nodes' logs and messages.
+    fn value(&mut self) -> i64 {
+        self.rng.random_range(1_000_000..10_000_000)
+    }
+
     fn draw(&mut self, context: Context, wanted: Option<&'static str>) -> Next {
         let invocation = if !is_to_be("get", wanted, self.rng.random_bool(READS)) {
-            // A long value is easy to find in the nodes' logs and messages.
-            let value = Value::Int(self.rng.random_range(1_000_000..10_000_000));
+            let value = Value::Int(self.value());
             self.drawn += 1;
             Invocation::new("set", format!("k{}", self.drawn - 1), value)
         } else if self.acknowledged.is_empty() || self.rng.random_bool(RACING) {
@@ -89,6 +93,14 @@ impl Generator for FreshKeys {
 }
 
 impl Load for FreshKeys {
+    fn reserve(&mut self, wanted: Unused<'_>) -> Option<i64> {
+        if wanted != Unused::Key {
+            return Some(self.value());
+        }
+        self.drawn += 1;
+        Some(self.drawn as i64 - 1)
+    }
+
     fn final_reads(&self, _node: usize) -> Vec<Invocation> {
         match &self.sent[..] {
             [] => vec![get("k0")],

@@ -162,8 +162,10 @@ impl<'a> Outage<'a> {
             {
                 "If the value has grown too large, lower --ops-per-key"
             }
-            _ if matches!(status, Some(400 | 403 | 413 | 414 | 422)) && self.is_untried_request() => {
-                "If the store limits its keys or values, let it accept new keys of 9 characters and values of 10 digits"
+            _ if matches!(status, None | Some(400 | 403 | 413 | 414 | 422))
+                && self.rejects_only_new_keys() =>
+            {
+                "If the store has a limited number of keys, raise --ops-per-key, so that the load needs fewer"
             }
             _ if !writes && self.extent == Extent::Keys && status == Some(404) => {
                 "If that means that the key is absent, add a rule with `missing = true`"
@@ -182,25 +184,25 @@ impl<'a> Outage<'a> {
         Some(advice.to_owned())
     }
 
-    /// Whether the function works for the load, and the error is given only to probes or to keys that never worked.
-    fn is_untried_request(&self) -> bool {
-        let (began, kind) = (self.span.0, error_kind(&self.failure.error));
-        let alike = || {
-            self.history
-                .operations()
-                .filter(|it| it.f() == self.failure.function)
-        };
-        let mut rejected = alike().filter(|it| it.error().is_some_and(|it| error_kind(it) == kind));
-        if let Some(last) = self.worked {
-            return Some(last.invoked_at()) > last_heal(self.conduct, began)
-                && rejected.all(|it| it.invoked_at() >= began);
-        }
+    /// Whether the function works, and the error rejects only keys on which it has never worked.
+    fn rejects_only_new_keys(&self) -> bool {
+        let Failure {
+            function,
+            reply,
+            error,
+            ..
+        } = self.failure;
+        let (kind, alike) = (error_kind(error), || {
+            self.history.operations().filter(|it| it.f() == function)
+        });
         let served = BTreeSet::from_iter(
             alike()
                 .filter(|it| it.outcome() == Outcome::Ok)
                 .map(Operation::key),
         );
-        self.extent == Extent::Keys && rejected.all(|it| !served.contains(&it.key()))
+        let mut rejected = alike().filter(|it| it.error().is_some_and(|it| error_kind(it) == kind));
+        let is_rejected = reply_status(error).is_some() || *reply == Reply::Failed && is_rejection(error);
+        is_rejected && self.extent == Extent::Keys && rejected.all(|it| !served.contains(&it.key()))
     }
 
     /// Advice about the rate, if the store may still have been working on requests that their clients had given up on.

@@ -210,18 +210,21 @@ fn verdict(history: &History) -> (Vec<Incident>, Option<Doubt>) {
 }
 
 #[test]
-fn rejection_of_only_the_probes_is_a_doubt() {
-    let error = "400 value too large";
-    let with_load = |result| {
-        let later = [
-            (5, "n2", "set", result),
-            (11, "n2", "get", None),
-            (12, "n2", "set", Some(error)),
-        ];
-        after_kill(&[failed_audit("failed", error)], &later)
-    };
-    assert_eq!(with_load(None), "doubt");
-    assert!(with_load(Some(error)).starts_with("No recovery of set"));
+fn rejection_is_a_doubt_only_if_its_key_never_worked() {
+    for error in ["400 key out of range", "no such register"] {
+        let verdict = |key: &str| {
+            let failure = json!({"function": "set", "writes": true, "key": key, "node": "n2", "nodes": ["n2"], "is_served": false, "reply": "failed", "error": error});
+            let rejected = if key == "new" { "set new" } else { "set" };
+            let later = [
+                (11, "n2", rejected, Some(error)),
+                (12, "n2", "set other", None),
+                (74, "n2", rejected, Some(error)),
+            ];
+            after_kill(&[(75, audit(65, &[failure]))], &later)
+        };
+        assert_eq!(verdict("new"), "doubt", "{error}");
+        assert!(verdict("n2").starts_with("No recovery of set"), "{error}");
+    }
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! One attempt to satisfy a requirement at one node: which requests to send, and how it ends.
 
+use std::collections::BTreeMap;
+
 use checker::history::Nanos;
 
 use super::requirement::{AtNode, Origin, Requirement, Setback, TRIES};
@@ -37,7 +39,7 @@ pub(super) struct Attempt {
     request: Invocation,
     is_suspect: bool,
     uses_keys_once: bool,
-    pub(super) number: i64,
+    numbers: BTreeMap<usize, i64>,
     seen: Seen,
 }
 
@@ -47,14 +49,14 @@ impl Attempt {
         (place, requirement): (usize, &Requirement),
         node: usize,
         began: Nanos,
-        number: i64,
         seen: Seen,
+        load: &mut dyn Load,
     ) -> Self {
         let is_suspect = matches!(requirement.origin, Origin::Suspect(_));
         let once = options.using_keys_once(requirement.function);
         let renewed = once
             .filter(|_| !is_suspect)
-            .map(|it| it.on_new_keys(&requirement.request, number));
+            .and_then(|it| it.on_new_keys(&requirement.request, load));
         // A store may limit the rate of writes to a key, and a lock may expire, so late retries alternate their pace.
         let tries = requirement.nodes[node].tries;
         let is_slow = tries >= TRIES && !tries.is_multiple_of(2);
@@ -71,24 +73,25 @@ impl Attempt {
             request: renewed.unwrap_or_else(|| requirement.request.clone()),
             is_suspect,
             uses_keys_once: once.is_some(),
-            number,
+            numbers: BTreeMap::new(),
             seen,
         }
     }
 
     /// What follows the steps so far. `None` if the request cannot be repeated.
-    pub(super) fn next_step(&self, options: &Options, load: &mut dyn Load) -> Option<Step> {
+    pub(super) fn next_step(&mut self, options: &Options, load: &mut dyn Load) -> Option<Step> {
         let Some(workload) = options.workload else {
             return self.next_own_step(options, load);
         };
-        if self.uses_keys_once && self.is_suspect && self.outcomes.is_empty() && !self.may_resend {
+        if self.uses_keys_once && !self.is_new_key && self.outcomes.is_empty() && !self.may_resend {
             return None;
         }
         let script = Script {
             workload,
             request: &self.request,
-            number: self.number,
-            seen: self.seen,
+            load,
+            numbers: &mut self.numbers,
+            seen: &self.seen,
             is_new_key: self.is_new_key,
             awaits_visibility: options.allows_stale_reads,
             outcomes: self.outcomes.iter(),

@@ -29,7 +29,7 @@ use self::traffic::{Function, Response, Traffic, error_of};
 use crate::analysis::{Audit, Reply, is_mutation};
 use crate::generator::{Context, Invocation};
 use crate::system::{ErrorCode, Outcome, is_reply, is_unavailable, is_unconfirmed_ack};
-use crate::workload::probe::{self, NUMBERS, Seen, Shape, Step};
+use crate::workload::probe::{self, Seen, Shape, Step};
 use crate::workload::{Load, Workload};
 
 /// The shortest and the longest time for which an idle worker waits during an audit, in nanoseconds.
@@ -124,8 +124,6 @@ pub(super) struct Auditor {
     round: Option<Round>,
     /// Each worker's attempt in progress.
     attempts: BTreeMap<usize, Attempt>,
-    /// The first number that no probe has used for a key or a value.
-    number: i64,
     /// The final reads of the keys that only probes have written.
     pub(super) final_reads: Vec<Invocation>,
     /// The functions of a user's own workload that an audit has reported as refused.
@@ -142,7 +140,6 @@ impl Auditor {
             owing: BTreeSet::new(),
             round: None,
             attempts: BTreeMap::new(),
-            number: 0,
             final_reads: Vec::new(),
             refused: BTreeSet::new(),
         }
@@ -241,7 +238,7 @@ impl Auditor {
                 && self.owing.is_empty()
                 && self.attempts.is_empty()
             {
-                round.plan(&self.options, &self.traffic, &mut self.number, now);
+                round.plan(&self.options, &self.traffic, load, now);
             }
             // Workers keep to their own nodes, unless there are too few of them.
             let spread = self.options.nodes.len().min(self.options.workers);
@@ -250,8 +247,7 @@ impl Auditor {
                 let pause = now.0.saturating_sub(round.began.0) / 20;
                 return Turn::Wait(Nanos(now.0 + pause.clamp(POLL_NS.0, POLL_NS.1)));
             };
-            let attempt = Attempt::new(&self.options, requirement, node, now, self.number, self.seen);
-            self.number += NUMBERS;
+            let attempt = Attempt::new(&self.options, requirement, node, now, self.seen.clone(), load);
             self.advance(worker, attempt, now, load);
         }
     }
@@ -312,6 +308,9 @@ impl Auditor {
         let may_have_written =
             function.writes && matches!(outcome, Outcome::Ok { .. } | Outcome::Info { .. });
         if let Some(workload) = options.workload {
+            if request.f == "acquire" {
+                self.seen.owners.insert(request.value.clone());
+            }
             if workload.tracks(request, outcome) {
                 load.update(context, request, outcome);
             }
@@ -340,6 +339,7 @@ impl Auditor {
             }
             (end, Some((place, round))) => {
                 round.record(place, &attempt, end, now, &self.options, &mut self.traffic);
+                round.add_new_key(place, attempt.node, &self.options, &self.traffic, load);
                 round.waive_refusals(&self.options, &mut self.refused);
             }
             (_, None) => {}

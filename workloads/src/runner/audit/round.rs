@@ -12,7 +12,8 @@ use super::traffic::{Function, SAMPLES, Traffic};
 use crate::analysis::{Audit, FEWEST_FAILURES, Failure, Reply};
 use crate::generator::Invocation;
 use crate::system::is_reply;
-use crate::workload::probe::{NUMBERS, Step};
+use crate::workload::Load;
+use crate::workload::probe::Step;
 
 /// The most new keys on which a failing function is tried.
 const NEW_KEYS: usize = 6;
@@ -110,8 +111,8 @@ impl Round {
         }
     }
 
-    /// Chooses the requirements. `number` is the first that is free for new keys.
-    pub(super) fn plan(&mut self, options: &Options, traffic: &Traffic, number: &mut i64, now: Nanos) {
+    /// Chooses the requirements. New keys are taken from `load`.
+    pub(super) fn plan(&mut self, options: &Options, traffic: &Traffic, load: &mut dyn Load, now: Nanos) {
         let mut all = Vec::new();
         for (function, usage) in &traffic.functions {
             let sample = usage.old.as_ref().unwrap_or(&usage.recent[0]);
@@ -134,14 +135,9 @@ impl Round {
                     .workload
                     .filter(|it| options.allows_new_keys && it.allows_new_key(sample))
                     && options.using_keys_once(*function).is_none()
+                    && let Some(renewed) = workload.on_new_keys(sample, load)
                 {
-                    all.push(requirement(
-                        options,
-                        traffic,
-                        workload.on_new_keys(sample, *number),
-                        Origin::NewKey,
-                    ));
-                    *number += NUMBERS;
+                    all.push(requirement(options, traffic, renewed, Origin::NewKey));
                 }
             }
         }
@@ -209,16 +205,6 @@ impl Round {
         }
         attempt.conclude(it, end, now, options, traffic);
         if !it.is_settled() {
-            // Further keys show whether the whole function is stuck, or only some of its keys.
-            let is_failing = it.origin == Origin::NewKey && it.nodes[attempt.node].tries == 2 * TRIES;
-            let other = options
-                .workload
-                .filter(|_| is_failing)
-                .map(|workload| workload.on_new_keys(&it.request, attempt.number));
-            let alike = (it.function, Origin::NewKey);
-            if all.iter().filter(|it| (it.function, it.origin) == alike).count() < NEW_KEYS {
-                all.extend(other.map(|it| requirement(options, traffic, it, Origin::NewKey)));
-            }
             return;
         }
         let had_retries = it.nodes.iter().any(|at| at.tries > 1);
@@ -235,6 +221,33 @@ impl Round {
                 let sample = usage.recent[usage.widths.len() % usage.recent.len()].clone();
                 all.push(requirement(options, traffic, sample, Origin::Baseline));
             }
+        }
+    }
+
+    /// Tries a function on a further new key, once it has kept failing on the one of the requirement at `place`. That
+    /// shows whether the whole function is stuck, or only some of its keys.
+    pub(super) fn add_new_key(
+        &mut self,
+        place: usize,
+        node: usize,
+        options: &Options,
+        traffic: &Traffic,
+        load: &mut dyn Load,
+    ) {
+        let Some(all) = &mut self.requirements else { return };
+        let it = &all[place];
+        let alike = all
+            .iter()
+            .filter(|other| (other.function, other.origin) == (it.function, Origin::NewKey));
+        if it.origin == Origin::NewKey
+            && !it.is_settled()
+            && it.nodes[node].tries == 2 * TRIES
+            && alike.count() < NEW_KEYS
+            && let Some(renewed) = options
+                .workload
+                .and_then(|workload| workload.on_new_keys(&it.request, load))
+        {
+            all.push(requirement(options, traffic, renewed, Origin::NewKey));
         }
     }
 

@@ -51,11 +51,15 @@ struct Simulation<'a> {
 
 impl<'a> Simulation<'a> {
     fn new(name: &str, habit: Habit<'a>) -> Self {
+        Self::with_key_life(name, 200, habit)
+    }
+
+    fn with_key_life(name: &str, operations_per_key: u32, habit: Habit<'a>) -> Self {
         let options = LoadOptions {
             seed: 1,
             keys: 10,
             choice: KeyChoice::Uniform,
-            operations_per_key: 400,
+            operations_per_key,
             appends: true,
             deletes: true,
             repeats: false,
@@ -152,7 +156,10 @@ impl<'a> Simulation<'a> {
 
 /// The audit that follows one fault.
 fn audit(workload: &str, habit: Habit<'_>) -> Audit {
-    let mut run = Simulation::new(workload, habit);
+    audit_of(Simulation::new(workload, habit))
+}
+
+fn audit_of(mut run: Simulation<'_>) -> Audit {
     run.load_and_audit(Occasion::Baseline);
     run.auditor.disturb();
     run.auditor.heal(run.now);
@@ -214,6 +221,72 @@ fn correct_stores_pass() {
             );
         }
     }
+}
+
+/// The numbers in a request's key and value.
+fn numbers(request: &Invocation) -> Vec<u64> {
+    let text = format!("{} {}", request.key, request.value);
+    text.split(|it: char| !it.is_ascii_digit())
+        .filter_map(|it| it.parse().ok())
+        .collect()
+}
+
+#[test]
+fn probes_keep_to_the_numbers_of_the_load() {
+    for workload in WORKLOADS.into_iter().chain(["rw-register"]) {
+        let largest = std::cell::Cell::new(0);
+        let audit = audit(workload, &|_, it, _| {
+            largest.set(numbers(it).into_iter().fold(largest.get(), u64::max));
+            None
+        });
+        assert!(
+            audit.requests > 0 && audit.failures.is_empty(),
+            "{workload}: {audit:?}"
+        );
+        assert!(largest.get() < 1000, "{workload}: {largest:?}");
+    }
+}
+
+#[test]
+fn probes_use_no_new_key_until_the_load_has() {
+    let habit: Habit<'_> = &|_, it, _| fail_if(numbers(it)[0] >= 10, "no such register");
+    let audit = audit_of(Simulation::with_key_life("register", 100_000, habit));
+    assert!(audit.requests > 0 && audit.failures.is_empty(), "{audit:?}");
+}
+
+#[test]
+fn probes_and_load_never_write_the_same_value_to_a_key() {
+    for workload in ["register", "kv", "set", "write-once"] {
+        let written = std::cell::RefCell::new(BTreeSet::new());
+        let habit: Habit<'_> = &|_, it, _| {
+            let value = it.value.as_list().and_then(<[Value]>::last).unwrap_or(&it.value);
+            let is_new = value.is_nil() || written.borrow_mut().insert((it.key.clone(), value.clone()));
+            assert!(is_new, "{workload}: {it:?}");
+            None
+        };
+        let mut run = Simulation::new(workload, habit);
+        for occasion in [
+            Occasion::Baseline,
+            Occasion::BetweenFaults,
+            Occasion::BetweenFaults,
+        ] {
+            run.load_and_audit(occasion);
+        }
+        assert!(written.borrow().len() > 100, "{workload}");
+    }
+}
+
+#[test]
+fn store_that_cannot_create_keys_after_a_fault_fails() {
+    let known = std::cell::RefCell::new(BTreeSet::new());
+    let habit: Habit<'_> = &|_, it, age| {
+        known.borrow_mut().extend(age.is_none().then(|| it.key.clone()));
+        fail_if(
+            it.f == "set" && !known.borrow().contains(&it.key),
+            "500 duplicate row id",
+        )
+    };
+    assert_eq!(audit("register", habit).failures[0].error, "500 duplicate row id");
 }
 
 #[test]

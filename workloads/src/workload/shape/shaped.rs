@@ -1,6 +1,6 @@
 //! A load with its operations reassigned or rescheduled.
 
-use crate::generator::{AnyGenerator, Context, Generator, Invocation, Next, Shared, soon};
+use crate::generator::{AnyGenerator, Context, Generator, Invocation, Next, Shared, Unused, soon};
 use crate::system::Outcome;
 use crate::workload::{Load, Retry};
 
@@ -46,6 +46,10 @@ impl Generator for Shaped {
 }
 
 impl Load for Shaped {
+    fn reserve(&mut self, wanted: Unused<'_>) -> Option<i64> {
+        self.load.lock().reserve(wanted)
+    }
+
     fn retry(&mut self, retry: Retry<'_>) -> Option<Invocation> {
         self.load.lock().retry(retry)
     }
