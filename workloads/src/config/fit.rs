@@ -84,6 +84,7 @@ pub(super) fn fitting_workload(
 /// Whether a storm should use `write-once` in place of the `usual` workload, whose writes would hide earlier losses.
 pub(crate) fn prefers_write_once(usual: &Workload, consistency: Option<&str>, system: &SystemSpec) -> bool {
     usual.model == WRITE_ONCE.model
+        && !system.scope.except.iter().any(|name| name == WRITE_ONCE.name)
         && Consistency::named(consistency).is_ok_and(|it| it == Consistency::Linearizable)
         && missing_operation(&WRITE_ONCE, system).is_none()
 }

@@ -104,6 +104,9 @@ pub struct RunOptions {
     /// Whether `--workload`, `--rate` and `--concurrency` were omitted, so that `[load]` of the system file decides.
     #[arg(skip)]
     pub(crate) picks_load: [bool; 3],
+    /// Whether a flag describes the keys or the operations of the usual workload, so that no other may replace it.
+    #[arg(skip)]
+    pub(crate) shapes_workload: bool,
     /// Whether `--arrivals` was omitted.
     #[arg(skip)]
     pub(crate) picks_arrivals: bool,
@@ -122,6 +125,9 @@ impl RunOptions {
         Ok(Self {
             open_ended: is_omitted("time_limit"),
             picks_nodes: is_omitted("nodes"),
+            shapes_workload: ["keys", "ops_per_key", "key_distribution", "weights", "reserve"]
+                .into_iter()
+                .any(|name| matches.value_source(name) == Some(ValueSource::CommandLine)),
             picks_arrivals: is_omitted("arrivals"),
             picks_load: ["workload", "rate", "concurrency"].map(is_omitted),
             placement: Placement::read(matches)?,
@@ -153,7 +159,10 @@ impl RunOptions {
         };
         if !args.nemesis.is_empty() && args.nemesis.iter().all(is_storm) {
             let consistency = self.consistency.as_ref().or(system.defaults.consistency.as_ref());
-            if picks_workload && prefers_write_once(args.workload, consistency.map(String::as_str), system) {
+            if picks_workload
+                && !self.shapes_workload
+                && prefers_write_once(args.workload, consistency.map(String::as_str), system)
+            {
                 args.workload = &WRITE_ONCE;
             }
             if picks_rate {

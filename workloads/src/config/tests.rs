@@ -398,3 +398,23 @@ fn members_that_never_change_are_no_churn() {
 fn names(words: &[&str]) -> Vec<String> {
     words.iter().map(|word| (*word).to_owned()).collect()
 }
+
+#[test]
+fn storm_keeps_the_usual_workload_if_flags_or_scope_ask_for_it() {
+    let workload = |flags: &str| typed(&format!("run --nemesis storm{flags}")).workload.name();
+    assert_eq!(workload(""), "write-once");
+    for flags in [
+        " --keys 1",
+        " --ops-per-key 400",
+        " --key-distribution zipf",
+        " --weights cas:1",
+    ] {
+        assert_eq!(workload(flags), "mix", "{flags}");
+    }
+    let folder = tempfile::tempdir().expect("created");
+    let file = folder.path().join("system.toml");
+    let text = "name = 'one'\ndriver = 'program'\nnode = { command = ['sleep', '9', '{members}'], port = 1, member = '{node}' }\n\
+                client = { command = ['true'], operations = ['get', 'set'] }\nscope.except = ['write-once']";
+    fs::write(&file, text).expect("written");
+    assert_eq!(workload(&format!(" --system {}", file.display())), "register");
+}
