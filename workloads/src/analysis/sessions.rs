@@ -17,24 +17,11 @@ pub(crate) fn are_pinned(system: &SystemSpec, consistency: Option<&str>) -> bool
     Consistency::has_sessions(consistency) && system.client.as_ref().is_some_and(|it| !it.move_sessions)
 }
 
-/// What a pass does not show, if sessions were pinned and there were other nodes to move them to.
-pub(crate) fn pinned_note(history: &History) -> Option<String> {
-    let header = history.header();
-    (header.other.contains_key(PINNED) && header.nodes.len() > 1).then(|| {
-        "Sessions were not moved between nodes: each stayed with one process of the client program. If the program \
-         keeps no session state, such as a token, set `move_sessions = true` in [client]"
-            .to_owned()
-    })
-}
-
 /// Why the run is inconclusive, if it tests a session guarantee on several nodes but each session used only one node.
 pub(crate) fn never_moved(history: &History) -> Option<Doubt> {
     let Ok(Consistency::Sessions(rule)) = Consistency::of(history.header()) else {
         return None;
     };
-    if history.header().other.contains_key(PINNED) {
-        return None;
-    }
     let mut homes = BTreeMap::new();
     for operation in history.operations().filter(|it| it.outcome() == Outcome::Ok) {
         let node = operation.node()?;
@@ -42,9 +29,16 @@ pub(crate) fn never_moved(history: &History) -> Option<Doubt> {
             return None;
         }
     }
-    (BTreeSet::from_iter(homes.values()).len() > 1).then(|| {
+    let advice = match history.header().other.contains_key(PINNED) {
+        true => {
+            "Each session stayed with one process of the client program. If the program keeps no session state, such as a token, set `move_sessions = true` in [client]"
+        }
+        false => "Increase --time-limit or --concurrency",
+    };
+    let asked = BTreeSet::from_iter(history.operations().filter_map(|it| it.node()));
+    (asked.len() > 1).then(|| {
         DoubtKind::SituationMissed.because(format!(
-            "no session got results from two nodes, so {} was not tested. Increase --time-limit or --concurrency",
+            "no session got results from two nodes, so {} was not tested. {advice}",
             rule.as_str()
         ))
     })
@@ -74,17 +68,17 @@ mod tests {
             &[(0, "n1", "ok"), (1, "n2", "ok"), (0, "n2", "ok")]
         ));
         assert!(!is_doubted("causal", &[(0, "n1", "ok"), (1, "n1", "ok")]));
+        assert!(is_doubted("causal", &[(0, "n1", "ok"), (1, "n2", "fail")]));
     }
 
     #[test]
-    fn pinned_sessions_get_a_note_in_place_of_a_doubt() {
+    fn pinned_sessions_leave_the_guarantee_untested() {
         let events = [(1, "n1"), (2, "n2")].into_iter().flat_map(|(at, node)| {
             let read = json!({"process": at, "f": "get", "key": "k", "node": node});
             operation(at, at, &read, &json!({"type": "ok"}))
         });
         let header = json!({"consistency": "causal", "nodes": ["n1", "n2"], PINNED: true});
         let history = history(&header, events.collect());
-        assert_eq!(never_moved(&history), None);
-        assert!(pinned_note(&history).is_some_and(|it| it.contains("move_sessions")));
+        assert!(never_moved(&history).is_some_and(|it| it.message.contains("move_sessions")));
     }
 }

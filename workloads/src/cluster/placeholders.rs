@@ -105,9 +105,20 @@ pub(super) fn of_node(system: &SystemSpec, nodes: usize, viewer: Viewer, place: 
         .text("peers", peers.join(&node.separator))
         .json("peers...", peers.into())
         .json("members...", members.clone().into());
-    let mut bound = with_first(system, with_member(system, lists, viewer, place), viewer, 0)
+    let bound = with_first(system, with_member(system, lists, viewer, place), viewer, 0)
         .text("nodes", nodes.to_string())
         .text("members", members.join(&node.separator));
+    with_roles(system, bound, nodes, viewer)
+}
+
+/// Adds the placeholders that name the nodes of each role, such as `{master.members}`.
+pub(super) fn with_roles<'a>(
+    system: &SystemSpec,
+    mut bound: Bindings<'a>,
+    nodes: usize,
+    viewer: Viewer,
+) -> Bindings<'a> {
+    let of_member = |place| with_member(system, Bindings::new(), viewer, place);
     for (name, role) in &system.deployment.roles {
         let places = role.nodes.places(nodes);
         let member = |place| {
@@ -117,7 +128,7 @@ pub(super) fn of_node(system: &SystemSpec, nodes: usize, viewer: Viewer, place: 
                 None => format!("{}:{port}", address(system, viewer, place)),
             }
         };
-        let list = |places: Range<usize>| Vec::from_iter(places.map(member)).join(&node.separator);
+        let list = |places: Range<usize>| Vec::from_iter(places.map(member)).join(&system.node.separator);
         bound = bound
             .named(format!("{name}.first"), address(system, viewer, places.start))
             .named(format!("{name}.nodes"), places.len().to_string())

@@ -8,6 +8,7 @@ use anyhow::{Context, Result};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 use super::binary::client_program;
+use super::placeholders::{Viewer, with_roles};
 use crate::client::KeySpace;
 use crate::client::program::{Launch, Programs};
 use crate::record::folder::RunDir;
@@ -59,14 +60,19 @@ pub(super) fn launches(system: &SystemSpec, members: &[Member], dir: &RunDir) ->
     let here = system.here.as_deref().unwrap_or(&files);
     let addresses: Vec<String> = members.iter().map(|member| member.client.to_string()).collect();
     let launch = |member: &Member| {
-        let bound = Bindings::of(&system.params)
-            .text("here", here.to_string_lossy())
-            .text("address", member.client.to_string())
-            .text("host", member.client.ip().to_string())
-            .text("port", member.client.port().to_string())
-            .text("addresses", addresses.join(","))
-            .text("node", member.id.as_str())
-            .text("nodes", members.len().to_string());
+        let bound = with_roles(
+            system,
+            Bindings::of(&system.params),
+            members.len(),
+            Viewer::Client,
+        )
+        .text("here", here.to_string_lossy())
+        .text("address", member.client.to_string())
+        .text("host", member.client.ip().to_string())
+        .text("port", member.client.port().to_string())
+        .text("addresses", addresses.join(","))
+        .text("node", member.id.as_str())
+        .text("nodes", members.len().to_string());
         let fill =
             |(name, text): (&String, &crate::system::Template)| (name.into(), text.fill(&bound).into());
         let mut env: Vec<(OsString, OsString)> = client.env.iter().map(fill).collect();

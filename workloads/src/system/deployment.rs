@@ -40,6 +40,12 @@ pub(crate) struct Deployment {
 }
 
 impl Deployment {
+    /// The names of the placeholders that describe the nodes of each role.
+    pub(super) fn role_placeholders(&self) -> Vec<String> {
+        let of_role = |role| ["members", "first", "nodes"].map(|part| format!("{role}.{part}"));
+        self.roles.keys().flat_map(of_role).collect()
+    }
+
     /// The roles of the node at `place`, counted from 0.
     pub(crate) fn roles_at(&self, place: usize) -> impl Iterator<Item = &Role> {
         self.roles.values().filter(move |role| role.nodes.includes(place))

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
+use super::Deployment;
 use super::problem::{Problem, nearest};
 use super::{LeaderProbe, Login, Operation, System, Template};
 
@@ -64,6 +65,7 @@ pub(crate) struct ClientProgram {
 /// Checks `[client]` and the tables that it replaces. `is_program` says whether the driver is `program`.
 pub(super) fn check(
     system: &System,
+    deployment: &Deployment,
     is_program: bool,
     client: Option<&ClientProgram>,
     has_workloads: bool,
@@ -81,7 +83,7 @@ pub(super) fn check(
             "`driver = \"program\"` needs a [client] table with `command` and `operations`",
         )),
         (true, Some(client)) => client
-            .check(system, has_workloads)
+            .check(system, deployment, has_workloads)
             .and_then(|()| check_replaced(system)),
     }
 }
@@ -116,14 +118,16 @@ fn check_replaced(system: &System) -> Result<(), Problem> {
 }
 
 impl ClientProgram {
-    fn check(&self, system: &System, has_workloads: bool) -> Result<(), Problem> {
+    fn check(&self, system: &System, deployment: &Deployment, has_workloads: bool) -> Result<(), Problem> {
         if self.command.is_empty() {
             return Err(Problem::new("client", "command", "`command` must name a program"));
         }
         let params: Vec<&str> = system.params.keys().map(String::as_str).collect();
         super::check::known("client", &self.command[0], &[&["here"], &params])?;
+        let of_roles = deployment.role_placeholders();
+        let of_roles = Vec::from_iter(of_roles.iter().map(String::as_str));
         for template in self.command.iter().chain(self.env.values()) {
-            super::check::known("client", template, &[PLACEHOLDERS, &params])?;
+            super::check::known("client", template, &[PLACEHOLDERS, &of_roles, &params])?;
         }
         let known = [OPERATIONS, super::names::NATIVE_OPERATIONS].concat();
         let is_unknown = |name: &&String| !has_workloads && !known.contains(&name.as_str());

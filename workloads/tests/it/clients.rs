@@ -75,7 +75,7 @@ fn for_each<T: Sync>(cases: &[T], test: impl Fn(&T) + Sync) {
 #[test]
 fn processes_of_a_client_share_a_session_only_if_the_file_allows_it() {
     // Each process has a store of its own, so it sees exactly the writes of its own session.
-    for (moves, concurrency, code) in [(false, 3, 0), (false, 2, 0), (true, 3, 1)] {
+    for (moves, concurrency, code) in [(false, 3, 2), (false, 2, 2), (true, 3, 1)] {
         let dir = folder();
         let client = format!(
             r#"command = ["python3", "{{mocks}}/private_client.py"]
@@ -92,7 +92,11 @@ fn processes_of_a_client_share_a_session_only_if_the_file_allows_it() {
             .output();
         let (exit, out, errors) = said(&output.expect("starts"));
         assert_eq!(exit, Some(code), "{out}{errors}");
-        assert_eq!(out.contains("Sessions were not moved"), !moves, "{out}");
+        assert_eq!(
+            out.contains("no session got results from two nodes"),
+            !moves,
+            "{out}"
+        );
     }
 }
 
@@ -272,6 +276,52 @@ fn placeholders_reach_the_program() {
     let [first, second] = [0, 1].map(nemesis::lab::address_of);
     let expected = format!("exited with status 0: n1/2 {first} 1 {first}:1 of {first}:1,{second}:1;");
     assert!(code == Some(255) && errors.contains(&expected), "{errors}");
+}
+
+#[test]
+fn program_can_name_the_nodes_of_a_role() {
+    let dir = folder();
+    let client = r#"command = ["sh", "-c", "echo $0 >&2", "{writer.members} {writer.first} {reader.nodes}"]
+        operations = ["get", "set"]
+        [role]
+        writer = { nodes = "1", member = "{address}:9000" }
+        reader = { nodes = "2-", clients = true }"#;
+    let file = system(dir.path(), 1, client);
+    let output = workloads(dir.path())
+        .args(["doctor", "--nodes", "3"])
+        .arg(file)
+        .output();
+    let (_, _, errors) = said(&output.expect("starts"));
+    let first = nemesis::lab::address_of(0);
+    assert!(
+        errors.contains(&format!("status 0: {first}:9000 {first} 2;")),
+        "{errors}"
+    );
+}
+
+#[test]
+fn doctor_expects_no_value_from_a_write_that_failed() {
+    let dir = folder();
+    let program = "from ordeal_client import Client, Fail, serve\n\
+                   class Refuses(Client):\n\
+                   \tdef ready(self): return True\n\
+                   \tdef get(self, key): return None\n\
+                   \tdef set(self, key, value): raise Fail('read-only')\n\
+                   serve(Refuses())";
+    fs::write(dir.path().join("refuses.py"), program).expect("written");
+    let client = r#"command = ["python3", "{here}/refuses.py"]
+        operations = ["get", "set"]"#;
+    let file = system(dir.path(), 10, client);
+    let output = workloads(dir.path())
+        .args(["doctor", "--nodes", "1"])
+        .arg(file)
+        .output();
+    let (code, out, errors) = said(&output.expect("starts"));
+    assert_eq!(code, Some(1), "{out}{errors}");
+    assert!(
+        out.contains("set to 1 did not succeed") && !out.contains("but 1 was written"),
+        "{out}"
+    );
 }
 
 /// The doctor finds nothing wrong with the example client that this file runs against kvnode.

@@ -444,10 +444,25 @@ pub async fn on_a_node(system: &System, client: &Client, node: SocketAddr) -> Ve
     // retried, in case the write becomes visible late. `may_settle` is cleared once such retries have not helped, so
     // that later reads are not retried.
     let (mut was_written, mut may_settle) = (false, true);
+    // The keys whose value is unknown, because a write that later trials rely on has not succeeded.
+    let mut unsettled = BTreeSet::new();
     for trial in trials(system) {
         let outcome = client.invoke(system, node, &trial.invocation).await;
+        let (key, is_ok) = (&trial.invocation.key, matches!(outcome, Outcome::Ok { .. }));
+        if is_ok && matches!(trial.invocation.f, "set" | "delete") {
+            unsettled.remove(key);
+        } else if unsettled.contains(key) && (is_ok || matches!(outcome, Outcome::Mismatch { .. })) {
+            nemesis::say!(
+                "  ? {:<44} {}; not checked, because an earlier write did not succeed",
+                trial.what,
+                shown(&outcome)
+            );
+            continue;
+        } else if !is_ok && trial.must_succeed() {
+            unsettled.insert(key.clone());
+        }
         if !is_read(trial.invocation.f) {
-            was_written = matches!(outcome, Outcome::Ok { .. });
+            was_written = is_ok;
         }
         if let Some(wanted) = trial.wanted_read().filter(|_| was_written && may_settle)
             && replication::lacks(&outcome, wanted)

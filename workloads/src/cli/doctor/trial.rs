@@ -233,6 +233,11 @@ impl Trial {
         self.expected == Expected::Anything && matches!(outcome, Outcome::Fail { .. } | Outcome::Info { .. })
     }
 
+    /// Whether it is a request that must succeed, and whose effect later trials may expect.
+    pub(super) fn must_succeed(&self) -> bool {
+        self.expected == Expected::Done
+    }
+
     /// The value that this trial expects to read, or `None` if it expects no particular value.
     pub(super) fn wanted_read(&self) -> Option<&Value> {
         match &self.expected {

@@ -159,7 +159,6 @@ impl Checking<'_> {
         details.follow_up.notes.splice(..0, notes);
         if findings.is_empty() {
             (details.follow_up.notes).extend(node_logs::exception_note(dir, history));
-            (details.follow_up.notes).extend(sessions::pinned_note(history));
             let not_tested = history.header().other.get(super::NOT_TESTED);
             (details.follow_up.notes).extend(not_tested.and_then(|note| Some(note.as_str()?.to_owned())));
         }

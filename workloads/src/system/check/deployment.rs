@@ -19,9 +19,8 @@ const ACTION_PLACEHOLDERS: &[&str] = &["node", "address", "port", "here"];
 
 /// The names of the placeholders that the file defines through its roles and its additional named ports.
 pub(super) fn placeholders(deployment: &Deployment) -> Vec<String> {
-    let of_role = |role| ["members", "first", "nodes"].map(|part| format!("{role}.{part}"));
     let ports = ["", "first.", "advertise."].map(|prefix| startup::placeholders(&deployment.startup, prefix));
-    (deployment.roles.keys().flat_map(of_role).chain(ports.concat())).collect()
+    [deployment.role_placeholders(), ports.concat()].concat()
 }
 
 /// Validates `deployment`. `of_nodes` holds the placeholder names that [`placeholders`] returns for it.

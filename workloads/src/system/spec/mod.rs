@@ -152,7 +152,13 @@ impl SystemSpec {
         let is_program = matches!(self.protocol, Driver::Program | Driver::Embedded);
         let system = &mut self.base;
         let has_workloads = !self.workloads.is_empty();
-        program::check(system, is_program, self.client.as_ref(), has_workloads)?;
+        program::check(
+            system,
+            &self.deployment,
+            is_program,
+            self.client.as_ref(),
+            has_workloads,
+        )?;
         for (name, workload) in &self.workloads {
             workload.check(name, system)?;
         }
