@@ -276,10 +276,15 @@ class Released(unittest.TestCase):
 
     def repeat_command(self, fixture):
         expected = self.unpack(fixture)
+        rewritten = expected.get("rewritten", {})
+        for file in rewritten:
+            (self.folder / file).unlink()
         for step in expected.get("steps", [expected]):
             done = run(*step["command"], cwd=self.folder, timeout=3 * TIMEOUT)
             self.assertEqual(done.returncode, step["exit_code"], f"{step['command']}: {done.stdout}{done.stderr}")
             self.assertIn(step["says"], done.stdout + done.stderr)
+        for file, text in rewritten.items():
+            self.assertTrue(text in (self.folder / file).read_text(encoding="utf-8"), f"{file} lacks {text!r}")
         for file, (*path, value) in expected.get("fields", {}).items():
             found = json.loads((self.folder / file).read_text())
             for part in path:
@@ -315,6 +320,27 @@ class Released(unittest.TestCase):
 
     def test_stuck_keys_keep_their_signature(self) -> None:
         self.repeat_command("recovery-stuck-keys")
+
+    def test_audited_run_stays_valid(self) -> None:
+        self.repeat_command("audit-valid")
+
+    def test_failed_audit_keeps_its_signature(self) -> None:
+        self.repeat_command("audit-stuck")
+
+    def test_storm_finding_rebuilds_its_report_and_diagram(self) -> None:
+        self.repeat_command("storm-finding")
+
+    def test_two_leaders_stay_an_anomaly(self) -> None:
+        self.repeat_command("two-leaders")
+
+    def test_run_of_plain_processes_stays_valid(self) -> None:
+        self.repeat_command("loopback-run")
+
+    def test_hunt_with_storms_opens_and_bundles(self) -> None:
+        self.repeat_command("hunt-storms")
+
+    def test_proofs_of_imported_histories_still_hold(self) -> None:
+        self.repeat_command("imported-proofs")
 
     def test_a_run_of_a_users_workload_stays_invalid(self):
         self.repeat_command("own-booking")
