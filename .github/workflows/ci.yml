@@ -22,7 +22,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [lint, readme, test, compat, clients, guest, system]
+        part: [lint, readme, test, compat, slow, clients, guest, system]
     runs-on: ubuntu-latest
     timeout-minutes: 45
     steps:

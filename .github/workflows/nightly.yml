@@ -24,6 +24,8 @@ jobs:
       matrix:
         job:
           - readme
+          - slow-tests
+          - clients
           - docs
           - macos
           - archive

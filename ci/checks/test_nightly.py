@@ -3,6 +3,7 @@
 
 import os
 import re
+import runpy
 import shutil
 import subprocess
 import tempfile
@@ -24,7 +25,7 @@ class Nightly(unittest.TestCase):
         folder = Path(self.enterContext(tempfile.TemporaryDirectory()))
         steps = (ROOT / "ci/steps").read_text()
         installers = re.findall(r"(?m)^((?:require|install|build|as)_\w+)\(\)", steps)
-        scripts = set(re.findall(r"\bci/[a-z/-]+(?:\.md)?", SCRIPT))
+        scripts = set(re.findall(r"\bci/[a-z/-]+(?:\.md|\.txt)?", SCRIPT))
         self.assertEqual([name for name in scripts if not (ROOT / name).is_file()], [])
         for name in [*scripts, "target/release/workloads", *(f"bin/{it}" for it in ["cargo", "python3", *installers])]:
             (folder / name).parent.mkdir(parents=True, exist_ok=True)
@@ -45,6 +46,17 @@ class Nightly(unittest.TestCase):
     def test_workflow_has_every_job(self):
         matrix = (ROOT / ".github/workflows/nightly.yml").read_text().split("matrix:")[1].split("runs-on:")[0]
         self.assertEqual(re.findall(r"- (?:\{ job: )?([a-z-]+)", matrix), JOBS)
+
+    def test_nightly_runs_what_the_gate_leaves_out(self):
+        gate = (ROOT / "ci/check").read_text()
+        parts = set(re.findall(r"(?m)^check_(\w+)\(\)", gate))
+        default = set(re.search(r"\|\| parts=\((.+)\)", gate)[1].split())
+        _, _, calls = self.nightly()
+        # The job `drivers` calls ci/test itself.
+        self.assertIn("test --strict --suite all drivers:: databases::", calls)
+        self.assertEqual(set(re.findall(r"(?m)^check (\w+)$", calls)), parts - default - {"drivers"})
+        suites = runpy.run_path(str(ROOT / "ci/test"))["SUITES"]["all"]
+        self.assertEqual(set(re.findall(r"ci/test --suite (\w+)", gate)), suites - {"quick"})
 
     def test_failed_check_fails_its_job_after_the_other_checks(self):
         for job, broken, later in [("docs", "cargo doc", "book"), ("seeds", "--seed 8", "--time-limit 600s")]:

@@ -33,6 +33,19 @@ class Selection(unittest.TestCase):
         self.assertEqual(suite("workloads::it hunt::a", "TUN"), "long")
         self.assertEqual(suite("kvnode::cluster api::a"), "long")
 
+    def test_slow_list_moves_a_test_out_of_the_long_suite_only(self):
+        slow = script.Test(*min(script.SLOW).split(), "true", Path("/"), ("go",))
+        tests = [slow, needing("go")]
+        for suite, chosen in [("slow", [slow]), ("long", tests[1:]), ("main", tests), ("all", tests)]:
+            self.assertEqual(script.select(tests, suite, [], True), (chosen, {}))
+
+    def test_slow_list_must_name_existing_tests(self):
+        names = [*sorted(script.SLOW), *script.QUICK_LIVE]
+        tests = [script.Test(*name.split(), "true", Path("/"), ("go",)) for name in names]
+        script.check_lists(tests)
+        with self.assertRaisesRegex(SystemExit, f"slow-tests.txt:\n    {names[0]}$"):
+            script.check_lists(tests[1:])
+
     def test_strict_fails_for_a_missing_tool(self):
         with self.assertRaisesRegex(SystemExit, "crate name needs etcd"):
             script.select([needing("etcd")], "main", [], True)
