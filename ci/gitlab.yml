@@ -24,7 +24,8 @@
     ORDEAL_CAP: 25MB
     CARGO_HOME: $CI_PROJECT_DIR/.ordeal/cargo
   cache:
-    key: ordeal-$ORDEAL_COMMIT
+    # A key cannot contain a slash, as ORDEAL_COMMIT may. Cargo rebuilds what differs between commits.
+    key: ordeal-build
     when: always
     paths:
       - .ordeal/cargo/registry

@@ -44,7 +44,8 @@ jobs:
         if: matrix.part == 'system'
         run: |
           trap 'sudo chown --recursive "$USER" . ~/.cargo' EXIT
-          sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" ci/check system
+          sudo --preserve-env=CI,ORDEAL_REQUIRE_LAB,CARGO_TERM_COLOR,CARGO_INCREMENTAL,GITHUB_ACTIONS,GITHUB_OUTPUT,GITHUB_STEP_SUMMARY \
+            env "PATH=$PATH" "HOME=$HOME" ci/check system
       - name: What the runs left, the worst first
         if: always() && matrix.part == 'system'
         # The gate's own run is annotated and summed up by ci/action/run, which ci/check calls.

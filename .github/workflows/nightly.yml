@@ -85,7 +85,8 @@ jobs:
         timeout-minutes: 345
         run: |
           trap 'sudo chown --recursive "$USER" .' EXIT
-          sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" ci/nightly ${{ matrix.job }}
+          sudo --preserve-env=CI,ORDEAL_REQUIRE_LAB,ORDEAL_SEED,GITHUB_ACTIONS,GITHUB_OUTPUT,GITHUB_STEP_SUMMARY \
+            env "PATH=$PATH" "HOME=$HOME" ci/nightly ${{ matrix.job }}
       - name: What the runs left, the worst first
         if: always() && hashFiles('target/release/workloads') != ''
         # These fail if the job has left no runs.
