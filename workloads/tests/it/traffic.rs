@@ -64,6 +64,11 @@ fn finding_shows_responses_and_keeps_its_traffic_out_of_bundles() {
         let list = fs::read_to_string(out.join("bundle.txt")).unwrap();
         let has = ["/traffic.pcapng", "/messages.html", "/responses"].map(|it| list.contains(it));
         assert_eq!(has, [!flag.is_empty(), !flag.is_empty(), false], "{list}");
+        let report = list.split_whitespace().find(|it| it.ends_with("/report.html"));
+        let report = fs::read_to_string(out.join(report.unwrap())).unwrap();
+        for link in ["href=\"messages.html\"", "href=\"traffic.pcapng\""] {
+            assert_eq!(report.contains(link), !flag.is_empty(), "{link}");
+        }
     }
 
     fs::write(&path, "damaged").unwrap();

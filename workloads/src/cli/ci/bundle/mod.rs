@@ -5,6 +5,7 @@
 
 mod contents;
 mod credentials;
+mod links;
 mod review;
 mod system;
 mod usage;
@@ -131,6 +132,7 @@ pub(crate) fn bundle_with(args: &BundleArgs, has_traffic: bool) -> Result<()> {
         );
     }
     groups.sort_by_key(|(order, ..)| *order);
+    let mut pages = Vec::new();
     for ((is_last, kind), run, group) in groups {
         let is_users = matches!(kind, Kind::System | Kind::Large | Kind::CrashState | Kind::Log);
         // The list of files to review is never cut short, so it counts against the cap.
@@ -148,6 +150,9 @@ pub(crate) fn bundle_with(args: &BundleArgs, has_traffic: bool) -> Result<()> {
                     if is_users {
                         review.add(&name);
                     }
+                    if matches!(kind, Kind::Report | Kind::Traffic) && name.ends_with(".html") {
+                        pages.push(out.join(&name));
+                    }
                     tally.kept.push((name, size));
                 }
                 None => {
@@ -160,6 +165,9 @@ pub(crate) fn bundle_with(args: &BundleArgs, has_traffic: bool) -> Result<()> {
                 }
             }
         }
+    }
+    for page in &pages {
+        links::remove_broken(page).with_context(|| format!("cannot pack {}", page.display()))?;
     }
     for run in &contents {
         // Links are left to a replay, because an upload would follow them.
@@ -511,6 +519,19 @@ mod tests {
                 .exists()
         );
         assert!(run.join("n1/log-sizes.txt.gz").exists() && !run.join("findings/1/replays").exists());
+    }
+
+    #[test]
+    fn report_links_only_to_packed_files() {
+        let root = tempfile::tempdir().expect("a folder");
+        let kept = r##"<a href="#top">top</a> <a href="./results.json">results</a>"##;
+        let page = format!(r#"<a href="messages.html">diagram</a>, <a href="./n1/node.log">log</a>, {kept}"#);
+        let files = [
+            ("store/t/1/report.html", page.as_str()),
+            ("store/t/1/messages.html", ""),
+        ];
+        let run = bundled_project(root.path(), "true", &files);
+        assert_eq!(text_of(run.join("report.html")), format!("diagram, log, {kept}"));
     }
 
     #[test]

@@ -1,0 +1,26 @@
+//! Links from a packed page to files that the bundle lacks.
+
+use std::fs;
+use std::io;
+use std::path::Path;
+
+/// How Ordeal's pages begin a link.
+const START: &str = "<a href=\"";
+
+/// Replaces each link to a missing file by its text. The page never grows, so the bundle stays within its cap.
+pub(super) fn remove_broken(page: &Path) -> io::Result<()> {
+    let Ok(html) = String::from_utf8(fs::read(page)?) else {
+        return Ok(());
+    };
+    let mut parts = html.split(START);
+    let mut result = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        match part.split_once("\">") {
+            Some((target, rest)) if !target.starts_with('#') && !page.with_file_name(target).exists() => {
+                result += &rest.replacen("</a>", "", 1);
+            }
+            _ => result.extend([START, part]),
+        }
+    }
+    fs::write(page, result)
+}
