@@ -389,6 +389,18 @@ impl Recorder<'_, '_> {
                     .send_together(&clients, &writes, 1 + number % 2, &monitor.sync_began)
             };
             let mut responses = Vec::from_iter(monitor.barrier.during(send).into_iter().zip(writes));
+            for (response, write) in &mut responses {
+                // A store may give concurrent writers an error such as "database is locked", which leaves the outcome
+                // open. An acknowledged retry settles it.
+                if matches!(response.0, Outcome::Info { .. }) && workload.is_idempotent(write) {
+                    let retry = monitor
+                        .barrier
+                        .during(|| (self.store.write(write), Instant::now()));
+                    if matches!(retry.0, Outcome::Ok { .. }) {
+                        *response = retry;
+                    }
+                }
+            }
             responses.sort_by_key(|((outcome, at), _)| (!matches!(outcome, Outcome::Ok { .. }), *at));
             for ((outcome, at), write) in responses {
                 self.complete(write, outcome, sent..at)?;

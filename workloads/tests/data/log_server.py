@@ -21,6 +21,9 @@ class Handler(socketserver.StreamRequestHandler):
         return self.rfile.read(int(self.rfile.readline()[1:]) + 2)[:-2].decode()
 
     def set(self, key: str, value: str) -> None:
+        if bug == "busy" and committing.locked():
+            self.wfile.write(b"-ERR database is locked\r\n")
+            return
         # With "group", a writer relies on a sync that began before its write.
         skips_sync = bug == "group" and committing.locked()
         is_early = bug == "early" and key == "k3" and key not in state

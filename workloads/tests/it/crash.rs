@@ -219,33 +219,45 @@ fn data_outside_the_disk_gives_no_verdict_under_a_weak_promise() {
     assert!(out.contains("outside {data}"), "{out}");
 }
 
+/// Writes the system file of `tests/data/log_server.py` with one of its bugs, and returns its path.
+fn log_server(dir: &Path, bug: &str) -> String {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/log_server.py");
+    let (file, rules) = (
+        dir.join("server.toml"),
+        "rules = [{ outcome = 'ok', status = '200'",
+    );
+    let text = format!(
+        "name = 'server'\ndriver = 'redis'\nscope.except = ['torn-write']\nready.command = ['PING']\n\
+         node = {{ command = ['python3', '-S', '{script}', '{{data}}', '{bug}'], port = 6379 }}\n\
+         operation.get = {{ command = ['GET', '{{key}}'], {rules}, value = '' }}] }}\n\
+         operation.set = {{ command = ['SET', '{{key}}', '{{value}}'], {rules} }}] }}\n"
+    );
+    fs::write(&file, text).expect("writable");
+    file.display().to_string()
+}
+
 #[test]
 #[ignore = "needs FUSE"]
 fn server_is_invalid_after_one_early_response_or_a_wrong_group_commit() {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/log_server.py");
     for (bug, writes) in [("early", 4), ("group", 32)] {
         let dir = folder();
-        let (file, rules) = (
-            dir.path().join("server.toml"),
-            "rules = [{ outcome = 'ok', status = '200'",
-        );
-        let text = format!(
-            "name = 'server'\ndriver = 'redis'\nscope.except = ['torn-write']\nready.command = ['PING']\n\
-             node = {{ command = ['python3', '-S', '{script}', '{{data}}', '{bug}'], port = 6379 }}\n\
-             operation.get = {{ command = ['GET', '{{key}}'], {rules}, value = '' }}] }}\n\
-             operation.set = {{ command = ['SET', '{{key}}', '{{value}}'], {rules} }}] }}\n"
-        );
-        fs::write(&file, text).expect("writable");
-        let out = expect(
-            dir.path(),
-            &format!("crash --system {} --writes {writes}", file.display()),
-            1,
-        );
+        let file = log_server(dir.path(), bug);
+        let out = expect(dir.path(), &format!("crash --system {file} --writes {writes}"), 1);
         assert!(
             out.contains("`log` must be durable before the write is acknowledged"),
             "{out}"
         );
     }
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn server_that_gives_concurrent_writers_an_unclassified_error_is_valid() {
+    let dir = folder();
+    let file = log_server(dir.path(), "busy");
+    let line = format!("crash --system {file} --writes 28 --budget 10m --enough 20");
+    let out = expect(dir.path(), &line, 0);
+    assert!(!out.contains("ended early"), "{out}");
 }
 
 /// Replaces the file `f` safely.
