@@ -38,6 +38,7 @@ mod roles;
 mod rules;
 mod serve;
 mod services;
+mod shipped;
 mod simulation;
 mod stores;
 mod storms;
