@@ -2,6 +2,8 @@
 //! see docs/compatibility.md. Written by ci/released/record_api.py; do not edit.
 #[path = "5551782/kvnode.rs"]
 mod at_5551782;
+#[path = "777c2567/kvnode.rs"]
+mod at_777c2567;
 #[path = "846802c/kvnode.rs"]
 mod at_846802c;
 #[path = "96365427/kvnode.rs"]
