@@ -1,4 +1,5 @@
 # The client program of mongodb.toml: mongodb_client.py ADDRESS ADDRESSES WRITE_CONCERN direct|routed.
+import os
 import sys
 from contextlib import suppress
 from typing import Any
@@ -7,6 +8,7 @@ from ordeal_client import Client, Elsewhere, Fail, Mismatch, Value, serve
 from pymongo import MongoClient, WriteConcern, errors
 
 ADDRESS, MEMBERS, W, ROUTED = sys.argv[1], sys.argv[2].split(","), sys.argv[3], sys.argv[4] == "routed"
+ELECTION_MS = int(os.environ.get("MONGODB_ELECTION_MS", "10000"))
 OPTIONS: dict[str, Any] = {"w": int(W) if W.isdigit() else W, "readConcernLevel": "linearizable", "timeoutMS": 1400}
 node: Any = MongoClient(ADDRESS, directConnection=True, retryWrites=False, retryReads=False, **OPTIONS)
 store: Any = MongoClient(MEMBERS, replicaSet="ordeal", **OPTIONS) if ROUTED else node
@@ -20,7 +22,8 @@ class MongoDB(Client):
     def setup(self, nodes: int) -> None:
         if "setName" not in node.admin.command("hello"):
             members = [{"_id": number, "host": host} for number, host in enumerate(MEMBERS)]
-            node.admin.command("replSetInitiate", {"_id": "ordeal", "members": members})
+            settings = {"electionTimeoutMillis": ELECTION_MS, "heartbeatIntervalMillis": ELECTION_MS // 5}
+            node.admin.command("replSetInitiate", {"_id": "ordeal", "members": members, "settings": settings})
         self.registers().with_options(write_concern=WriteConcern(nodes)).insert_one({})  # Waits for all nodes.
 
     def leader(self) -> bool:

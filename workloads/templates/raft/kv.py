@@ -17,7 +17,6 @@ import threading
 import time
 from typing import Any
 
-HEARTBEAT = 0.1
 SETUP = """
     PRAGMA locking_mode = exclusive;
     PRAGMA journal_mode = wal;
@@ -33,8 +32,9 @@ Entry = tuple[int, Any, Any]  # term, key and value; an entry without a value ch
 class Raft:
     """One node. Hold `changed` to use it."""
 
-    def __init__(self, name: str, peers: list[str], file: str) -> None:
+    def __init__(self, name: str, peers: list[str], file: str, heartbeat: float) -> None:
         self.name, self.peers, self.changed = name, peers, threading.Condition()
+        self.heartbeat = heartbeat
         self.disk = sqlite3.connect(file, check_same_thread=False)
         self.disk.executescript(SETUP)
         last_vote = self.disk.execute("SELECT * FROM votes ORDER BY term DESC").fetchone() or (0, None)
@@ -50,7 +50,7 @@ class Raft:
         self.postpone_election()
 
     def postpone_election(self) -> None:
-        self.election_at = time.monotonic() + random.uniform(5, 10) * HEARTBEAT
+        self.election_at = time.monotonic() + random.uniform(5, 10) * self.heartbeat
 
     def become(self, role: str, term: int, vote: str | None) -> None:
         with self.disk:
@@ -119,7 +119,7 @@ class Raft:
         return True
 
     def next_request(self, peer: str) -> Message | None:
-        self.changed.wait_for(lambda: self.role == "leader" and self.next[peer] < len(self.log), HEARTBEAT)
+        self.changed.wait_for(lambda: self.role == "leader" and self.next[peer] < len(self.log), self.heartbeat)
         last = self.next[peer] - 1 if self.role == "leader" else len(self.log) - 1
         request = {"from": self.name, "term": self.term, "last": (self.log[last][0], last)}
         if self.role == "leader":
@@ -152,14 +152,14 @@ class Raft:
                 response = json.load(connection.getresponse())
             except (OSError, ValueError, http.client.HTTPException):
                 connection.close()
-                time.sleep(HEARTBEAT)
+                time.sleep(self.heartbeat)
                 continue
             with self.changed:
                 self.handle_response(peer, request, response)
 
     def hold_elections(self) -> None:
         while True:
-            time.sleep(HEARTBEAT / 5)
+            time.sleep(self.heartbeat / 5)
             with self.changed:
                 if self.role == "leader":
                     self.postpone_election()
@@ -211,8 +211,9 @@ if __name__ == "__main__":
     parser = argparse.ArgumentParser()
     for flag in "--id", "--addr", "--peers":
         parser.add_argument(flag, required=True)
+    parser.add_argument("--election-ms", type=int, default=500, help="the shortest election timeout: five heartbeats")
     args = parser.parse_args()
-    raft = Raft(args.id, [peer for peer in args.peers.split(",") if peer], f"kv-{args.id}.db")
+    raft = Raft(args.id, [peer for peer in args.peers.split(",") if peer], f"kv-{args.id}.db", args.election_ms / 5000)
     for other in raft.peers:
         threading.Thread(target=raft.talk_to, args=(other,), daemon=True).start()
     threading.Thread(target=raft.hold_elections, daemon=True).start()
