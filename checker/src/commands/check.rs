@@ -22,13 +22,13 @@ use serde::Serialize;
 
 use super::broker::explain_findings;
 use super::conventions::{Choice, implied_checker, is_eventual_counter};
-use super::input::{Assumptions, Reading, about};
+use super::input::{Assumptions, Reading};
 use super::limits::{Limits, in_order};
 use super::measures::{self, Question};
 use super::output::{Output, explain_verdict, failed, json_line, printed, verdict_line};
 use super::program::ProgramFlags;
 use super::transactions::{self, Asked, Flags};
-use super::{INTERNAL, complain, explain, hints, refuse, replies, warn};
+use super::{INTERNAL, about, complain, explain, hints, refuse, replies, warn};
 
 /// Turns a valid verdict under a session-based consistency model into an error if the history records no sessions.
 /// Other verdicts are returned unchanged. A linearizable history also stays valid, because it satisfies the model

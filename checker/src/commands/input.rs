@@ -4,7 +4,6 @@
 //! ignoring it would mislead the user.
 
 use std::collections::BTreeSet;
-use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 use checker::broker::QueuePromise;
@@ -19,13 +18,13 @@ use checker::{
 use clap::Args;
 
 use super::conventions::{Choice, Conventions};
-use super::explain;
 use super::limits::{Limits, in_order};
 use super::output::spare;
 use super::program::ProgramFlags;
 use super::replies::Replies;
 use super::transactions::{Asked, Flags};
 use super::unread::Unread;
+use super::{about, explain};
 
 /// Options for reading imported histories.
 #[derive(Debug, Args)]
@@ -379,14 +378,6 @@ impl CheckedInput {
             options.transactions = transactions.clone();
         }
         Ok((options, asked))
-    }
-}
-
-/// Prefixes a problem with the history's file name.
-pub(crate) fn about(history: &History, problem: impl Display) -> String {
-    match history.file() {
-        Some(file) => format!("{file}: {problem}"),
-        None => problem.to_string(),
     }
 }
 

@@ -27,6 +27,7 @@ mod verify_proof;
 
 use std::io::Write;
 
+use checker::history::History;
 use checker::internal::abridged;
 use clap::{CommandFactory, Subcommand};
 
@@ -130,6 +131,14 @@ fn completion(shell: clap_complete::Shell) -> u8 {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut crate::Arguments::command(), "checker", &mut script);
     printed(std::io::stdout().write_all(&script), 0)
+}
+
+/// Prefixes a problem with the history's file name.
+fn about(history: &History, problem: impl std::fmt::Display) -> String {
+    match history.file() {
+        Some(file) => format!("{file}: {problem}"),
+        None => problem.to_string(),
+    }
 }
 
 /// Prints an error on stderr.

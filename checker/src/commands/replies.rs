@@ -5,8 +5,7 @@ use checker::internal::{Meaning, unclear_replies, with_replies};
 use checker::{CasFail, CheckOptions, ModelName, Validity, model_of};
 use clap::Args;
 
-use super::explain;
-use super::input::about;
+use super::{about, explain};
 
 /// How many different responses are tried with another meaning.
 const MOST_TRIED: usize = 6;

@@ -9,11 +9,11 @@ use checker::{Fault, Proof, model_of, verify};
 use clap::Args;
 
 use super::conventions::implied_checker;
-use super::input::{Input, about};
+use super::input::Input;
 use super::output::printed;
 use super::program::ProgramFlags;
 use super::transactions::{Asked, Flags};
-use super::{explain, printable};
+use super::{about, explain, printable};
 
 #[derive(Debug, Args)]
 pub(crate) struct VerifyProof {
