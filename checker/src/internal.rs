@@ -3,15 +3,16 @@
 pub use crate::broker::log::RETENTION;
 use crate::broker::{self, BrokerAnalysis};
 pub use crate::convergence::{Convergence, check_convergence};
-use crate::history::History;
 pub use crate::history::abridge::abridged;
 pub use crate::history::merge::{Outline, merge};
 pub use crate::history::replies::{Meaning, unclear_replies, with_replies};
 pub use crate::history::retype::with_numbers;
+use crate::history::{Form, History};
 pub use crate::model::eventual::Eventual;
 pub use crate::model::scan::{DELETE_RESULTS, SCANS, is_continuation};
 pub use crate::model::shapes::refuse_other_shapes;
 pub use crate::proof::{verify_eventual, verify_under};
+pub use crate::read::{ReadMode, open_in_mode};
 use crate::transactions::TransactionAnalysis;
 pub use crate::transactions::visibility::check_visibility;
 pub use crate::verdict::Visibility;
@@ -20,6 +21,11 @@ use crate::verdict::{Analysis, CheckOptions, Validity, Verdict, partial_check};
 /// Sets a field of a history's header.
 pub fn declare(history: &mut History, field: &str, value: serde_json::Value) {
     history.header.other.insert(field.to_owned(), value);
+}
+
+/// The format whose conventions a history follows. For merged files, that is the format of the files.
+pub fn dialect(history: &History) -> Form {
+    history.dialect
 }
 
 /// If the history does not record which operations belong to the same session, returns the reason.

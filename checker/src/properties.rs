@@ -72,6 +72,7 @@ fn registers(init: Value) -> Registers {
         rules: Guarded::new(RegisterRules {
             init,
             cas_fail: CasFail::Mismatch,
+            counts_versions: false,
         }),
     }
 }

@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use checker::broker::QueuePromise;
 use checker::history::{Form, History, Value};
 use checker::internal::{
-    DELETE_RESULTS, SCANS, check_convergence, check_visibility, declare, merge, refuse_other_shapes,
+    DELETE_RESULTS, ReadMode, SCANS, check_convergence, check_visibility, declare, dialect, merge,
+    open_in_mode, refuse_other_shapes,
 };
 use checker::{
     Analysis, CasFail, CheckOptions, ModelName, ReadOptions, Renames, Tuples, Validity, check, durable,
@@ -38,6 +39,9 @@ pub(crate) struct Reading {
     /// Another file of the same run, whose events are merged into the history by time. May be repeated.
     #[arg(long, value_name = "FILE")]
     merge_with: Vec<PathBuf>,
+    /// See [`ReadMode::is_legacy`].
+    #[arg(skip)]
+    pub(crate) is_legacy: bool,
 }
 
 impl Reading {
@@ -55,7 +59,7 @@ impl Reading {
                 .chain(self.merge_with.iter().map(PathBuf::as_path)),
         );
         if let [file] = files[..] {
-            return self.open_file(file, memory_limit);
+            return self.open_file(file, memory_limit, false);
         }
         let mut seen = BTreeSet::new();
         if let Some(twice) = files
@@ -67,25 +71,33 @@ impl Reading {
                 twice.display()
             )));
         }
-        let mut parts = Vec::from_iter(files.iter().map(|file| self.open_file(file, memory_limit)));
-        // An idle client leaves a table without rows.
+        let mut parts = Vec::from_iter(files.iter().map(|file| self.open_file(file, memory_limit, true)));
+        // An idle client leaves an empty file, or a table without rows.
         if parts.iter().any(Result::is_ok) {
-            parts.retain(|part| !part.as_ref().is_err_and(Unread::is_empty_table));
+            let empty = parts.extract_if(.., |part| part.as_ref().is_err_and(Unread::is_empty));
+            for unread in empty.filter_map(Result::err) {
+                explain(format_args!("warning: {}; it is skipped", unread.into_message()));
+            }
         }
         merge(parts.into_iter().collect::<Result<_, _>>()?)
             .inspect(print_notes)
             .map_err(Unread::Refused)
     }
 
-    fn open_file(&self, file: &Path, memory_limit: Option<u64>) -> Result<History, Unread> {
+    fn open_file(&self, file: &Path, memory_limit: Option<u64>, is_part: bool) -> Result<History, Unread> {
         let tuples = if self.independent {
             Tuples::Independent
         } else {
             Tuples::Values
         };
-        let renames = self.rename.clone().unwrap_or_default();
-        let history = History::open_renamed(file, &ReadOptions { tuples }, memory_limit, &renames)?;
-        if self.independent && history.form() == Form::Ordeal && !history.was_split() {
+        let mode = ReadMode {
+            renames: self.rename.clone().unwrap_or_default(),
+            is_legacy: self.is_legacy,
+            is_part,
+        };
+        let history = open_in_mode(file, &ReadOptions { tuples }, memory_limit, mode)?;
+        let is_idle = is_part && history.is_empty();
+        if self.independent && !is_idle && history.form() == Form::Ordeal && !history.was_split() {
             return Err(Unread::Refused(about(
                 &history,
                 "--independent needs a [key value] pair in every invocation, and no \"key\" field",
@@ -170,8 +182,9 @@ impl Assumptions {
         }
     }
 
-    /// The history as the options interpret it. A user's program interprets the responses itself.
-    pub(crate) fn apply(&self, mut history: History, has_program: bool) -> Result<History, String> {
+    /// The history as the options interpret it. If `is_literal`, responses are left as they are, which a user's
+    /// program needs.
+    pub(crate) fn apply(&self, mut history: History, is_literal: bool) -> Result<History, String> {
         let promises = [
             (DELETE_RESULTS, self.delete_results.then(|| true.into())),
             (SCANS, self.scans.as_deref().map(serde_json::Value::from)),
@@ -209,7 +222,7 @@ impl Assumptions {
             }
             declare(&mut history, checker::internal::RETENTION, true.into());
         }
-        if !has_program {
+        if !is_literal {
             history = self.replies.apply(history, &self.options())?;
         }
         let place = about(&history, "");
@@ -231,7 +244,7 @@ impl Assumptions {
         let problem = match self.cas_fail {
             None => return Ok(()),
             Some(_) if !registers => format!("--cas-fail does not apply to model {model}; remove it"),
-            Some(_) if history.form() == Form::Ordeal => {
+            Some(_) if dialect(history) == Form::Ordeal => {
                 "--cas-fail applies only to imported histories; in JSON Lines, \"error\":\"mismatch\" \
                  marks a cas that saw another value, and --mismatch-error names other errors that do"
                     .to_owned()
@@ -246,9 +259,9 @@ impl Assumptions {
 #[derive(Debug, Args)]
 pub(crate) struct Input {
     #[command(flatten)]
-    assumptions: Assumptions,
+    pub(crate) assumptions: Assumptions,
     #[command(flatten)]
-    reading: Reading,
+    pub(crate) reading: Reading,
     /// The history, in any supported format, optionally compressed (gzip, zstd), or a run's folder; - is standard input.
     #[arg(value_name = "HISTORY")]
     pub(crate) file: PathBuf,
@@ -264,12 +277,16 @@ impl Input {
         memory_limit: Option<u64>,
         has_program: bool,
     ) -> Result<History, String> {
+        self.assumptions.apply(self.read(memory_limit)?, has_program)
+    }
+
+    /// Reads the history without applying the assumptions.
+    pub(crate) fn read(&self, memory_limit: Option<u64>) -> Result<History, String> {
         if let Some(Choice::Checker(_)) = self.assumptions.rules.model {
             return Err("this --model is available only in `checker check`".to_owned());
         }
         let history = self.reading.open_within(&[&self.file], memory_limit);
-        self.assumptions
-            .apply(history.map_err(Unread::into_message)?, has_program)
+        history.map_err(Unread::into_message)
     }
 
     /// Opens the history, after checking that `output` would not overwrite it.

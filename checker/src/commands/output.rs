@@ -187,9 +187,15 @@ pub(crate) fn json_line(out: &mut impl Write, file: &Path, found: &impl Serializ
         file: String,
         #[serde(flatten)]
         found: &'a T,
+        /// The version of the rules for imported histories, for `verify-proof`. Releases before 0.6 omit it.
+        import_rules: u8,
     }
-    let file = file.display().to_string();
-    serde_json::to_writer(&mut *out, &Line { file, found })?;
+    let line = Line {
+        file: file.display().to_string(),
+        found,
+        import_rules: 1,
+    };
+    serde_json::to_writer(&mut *out, &line)?;
     writeln!(out)
 }
 

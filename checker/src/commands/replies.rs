@@ -1,7 +1,7 @@
 //! Command-line arguments that say what the responses in an imported history mean.
 
 use checker::history::{Form, History, Operation, Outcome, Value};
-use checker::internal::{Meaning, unclear_replies, with_replies};
+use checker::internal::{Meaning, dialect, unclear_replies, with_replies};
 use checker::{CasFail, CheckOptions, ModelName, Validity, model_of};
 use clap::Args;
 
@@ -13,15 +13,15 @@ const MOST_TRIED: usize = 6;
 /// Options for the responses to reads and cas operations on registers.
 #[derive(Debug, Args)]
 pub(crate) struct Replies {
-    /// A read or cas whose error contains TEXT found that its key does not exist. '' stands for a failure without an
-    /// error. May be repeated.
+    /// A read or cas whose error contains TEXT, such as 'not found', found that its key does not exist. '' stands for
+    /// a failure without an error. May be repeated.
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     missing_key_error: Vec<String>,
     /// A cas whose error contains TEXT found another value. TEXT may also be a field of its completion, as in
     /// success=false, or '' for a failure without an error. May be repeated.
     #[arg(long, value_name = "TEXT", allow_hyphen_values = true)]
     mismatch_error: Vec<String>,
-    /// Do not interpret the responses in imported events that usually mean a missing key or a mismatch, such as
+    /// Do not interpret the responses in imported events that mean a missing key or a mismatch, such as
     /// key-does-not-exist and swapped=false.
     #[arg(long)]
     literal_responses: bool,
@@ -99,7 +99,7 @@ pub(crate) fn other_meanings(
     };
     let mut unclear = unclear_replies(history, verdict == Validity::False);
     // In the other formats, --cas-fail decides about a failure without an error.
-    unclear.retain(|(_, text)| !text.is_empty() || history.form() == Form::Ordeal);
+    unclear.retain(|(_, text)| !text.is_empty() || dialect(history) == Form::Ordeal);
     let warning = |(meaning, text): (Meaning, String)| {
         let (other, _) = with_replies(history.clone(), |_, reply| {
             is_match(reply, &text).then_some(meaning)

@@ -19,8 +19,9 @@ impl From<HistoryError> for Unread {
 }
 
 impl Unread {
-    pub(crate) fn is_empty_table(&self) -> bool {
-        matches!(self, Unread::Failed(error) if error.to_string().ends_with(": the table has no rows"))
+    pub(crate) fn is_empty(&self) -> bool {
+        let endings = [": the table has no rows", ": the history is empty"];
+        matches!(self, Unread::Failed(error) if endings.iter().any(|it| error.to_string().ends_with(it)))
     }
 
     pub(crate) fn into_message(self) -> String {

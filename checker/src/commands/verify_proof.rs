@@ -4,9 +4,11 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::PathBuf;
 
+use checker::history::History;
 use checker::internal::{verify_eventual, verify_under};
 use checker::{Fault, Proof, model_of, verify};
 use clap::Args;
+use serde::Deserialize;
 
 use super::conventions::implied_checker;
 use super::input::Input;
@@ -29,13 +31,23 @@ pub(crate) struct VerifyProof {
     program: ProgramFlags,
 }
 
+/// Whether results say by which rules their history was read.
+fn has_import_rules(results: &str) -> bool {
+    #[derive(Deserialize)]
+    struct Line {
+        import_rules: Option<u8>,
+    }
+    let first = Line::deserialize(&mut serde_json::Deserializer::from_str(results));
+    first.is_ok_and(|line| line.import_rules.is_some())
+}
+
 impl VerifyProof {
-    pub(crate) fn run(&self) -> Result<u8, String> {
+    pub(crate) fn run(mut self) -> Result<u8, String> {
         let proof = self.verify()?;
         Ok(printed(self.tell(&proof), proof.exit_code()))
     }
 
-    fn verify(&self) -> Result<Proof, String> {
+    fn verify(&mut self) -> Result<Proof, String> {
         let results = self.results.display();
         if [&self.results, &self.input.file]
             .iter()
@@ -49,19 +61,36 @@ impl VerifyProof {
             fs::read_to_string(&self.results)
         };
         let text = text.map_err(|error| format!("{results}: {error}"))?;
-        let history = self.input.open_within(None, self.program.are_given())?;
+        self.input.reading.is_legacy = !has_import_rules(&text);
+        let (history, assumptions) = (self.input.read(None)?, &self.input.assumptions);
+        if self.input.reading.is_legacy && history.header().model.is_none() {
+            explain(about(
+                &history,
+                "read by the rules of the earlier release that wrote these results",
+            ));
+            // 0.4 interpreted no responses. Its results look like those of 0.5, so try both readings.
+            let proof = self.verify_with(&text, &assumptions.apply(history.clone(), true)?);
+            if matches!(proof, Ok(Proof::Holds { .. })) {
+                return proof;
+            }
+        }
+        self.verify_with(&text, &assumptions.apply(history, self.program.are_given())?)
+    }
+
+    fn verify_with(&self, text: &str, history: &History) -> Result<Proof, String> {
+        let results = self.results.display();
         if let Some(mut program) = self.program.start()? {
             return program
-                .verify(&text, &history)
+                .verify(text, history)
                 .map_err(|error| format!("{results}: {error}"));
         }
         let mut options = self.input.options();
-        if implied_checker(None, &history).is_some() && options.model.is_none() {
-            return verify(&text, &history, &options).map_err(|error| format!("{results}: {error}"));
+        if implied_checker(None, history).is_some() && options.model.is_none() {
+            return verify(text, history, &options).map_err(|error| format!("{results}: {error}"));
         }
-        let model = model_of(&history, &options).map_err(|error| format!("{results}: {error}"))?;
+        let model = model_of(history, &options).map_err(|error| format!("{results}: {error}"))?;
         let asked = self.transactions.asked(model);
-        let asked = asked.map_err(|problem| about(&history, problem))?;
+        let asked = asked.map_err(|problem| about(history, problem))?;
         let insists = self.transactions.names_models();
         let mut rules = Vec::new();
         let wanted = match asked {
@@ -70,7 +99,7 @@ impl VerifyProof {
                 checker::Asked::Transactions
             }
             Asked::Eventual(promise) => {
-                return verify_eventual(&text, &history, &options, promise)
+                return verify_eventual(text, history, &options, promise)
                     .map_err(|error| format!("{results}: {error}"));
             }
             // A lost write is proved as a violation of linearizability.
@@ -85,7 +114,7 @@ impl VerifyProof {
             }
         };
         let proof =
-            verify_under(&text, &history, &options, &rules).map_err(|error| format!("{results}: {error}"))?;
+            verify_under(text, history, &options, &rules).map_err(|error| format!("{results}: {error}"))?;
         Ok(match proof {
             Proof::Holds { question, .. } if insists && question != wanted => Proof::Wrong(Fault {
                 place: "question".to_owned(),

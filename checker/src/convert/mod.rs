@@ -95,6 +95,7 @@ impl Explicit {
         let rules = RegisterRules {
             init: header.init.clone().unwrap_or_default(),
             cas_fail: options.cas_fail.unwrap_or(CasFail::Noop),
+            counts_versions: false,
         };
         let failed = history
             .operations()

@@ -280,6 +280,7 @@ mod tests {
             rules: Guarded::new(RegisterRules {
                 init: Value::Nil,
                 cas_fail: CasFail::Mismatch,
+                counts_versions: false,
             }),
         };
         let budget = Budget::new(None, None);

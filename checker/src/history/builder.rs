@@ -109,6 +109,8 @@ impl Builder {
         let history = History {
             header,
             form,
+            dialect: form,
+            is_legacy: false,
             file,
             notes: Vec::new(),
             lacks_sessions: None,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use super::reinterpret::is_read;
+use super::replies::may_read_nil;
 use super::{
     Builder, Event, EventKind, Form, Header, History, Nanos, Operation, Outcome, Process, ProcessId,
     TimeScale, Value,
@@ -49,8 +49,7 @@ impl Outline {
 fn scale_of(history: &History) -> Option<TimeScale> {
     let has_times = history.is_empty() || history.margins.iter().any(|it| it.completed_at > Nanos(0));
     // The reader of records moves the return of an indeterminate operation back, possibly to time 0.
-    let is_open =
-        history.form == Form::Ordeal && history.operations().all(|it| it.outcome() == Outcome::Info);
+    let is_open = history.operations().all(|it| it.outcome() == Outcome::Info);
     history.scale.filter(|_| has_times || is_open)
 }
 
@@ -94,13 +93,16 @@ fn merged_header(parts: &[History]) -> Result<Header, String> {
     let init = |part: &History| {
         (part.header.init.clone()).or_else(|| (part.form == Form::KeyValueLog).then(|| Value::from("")))
     };
-    let reads_nil =
-        |it: Operation<'_>| is_read(it.f()) && it.outcome() == Outcome::Ok && it.output().is_nil();
     let is_refuted = parts
         .iter()
-        .any(|part| init(part).is_none() && part.operations().any(reads_nil));
+        .any(|part| init(part).is_none() && part.operations().any(may_read_nil));
     Ok(Header {
         init: parts.iter().find_map(init).filter(|_| !is_refuted),
+        other: parts
+            .iter()
+            .rev()
+            .flat_map(|it| it.header.other.clone())
+            .collect(),
         ..parts.first().map(History::header).cloned().unwrap_or_default()
     })
 }
@@ -119,6 +121,15 @@ pub fn merge(parts: Vec<History>) -> Result<History, String> {
         ));
     }
     let mut builder = Builder::new(merged_header(&parts)?, Form::Ordeal, Some(name));
+    builder.history.is_legacy = parts.iter().any(|it| it.is_legacy);
+    // Where the formats differ, the one that assumes least applies.
+    let is_used = |form: &Form| parts.iter().any(|it| it.form == *form && !it.is_empty());
+    let dialect = [Form::Ordeal, Form::Edn, Form::KeyValueLog]
+        .into_iter()
+        .find(is_used);
+    builder.history.dialect = dialect
+        .filter(|_| !builder.history.is_legacy)
+        .unwrap_or(Form::Ordeal);
     builder.history.lacks_sessions = parts.iter().find_map(|it| it.lacks_sessions.clone());
     let unit = parts.iter().filter_map(|it| Some(it.scale?.unit)).min();
     let has_keys = parts

@@ -57,6 +57,9 @@ pub(crate) use value::{Exact, by_name};
 pub use value::{Real, Value};
 pub use writer::Writer;
 
+/// The header field which says that an absent key has revision 0, and that a cas by revision adds 1 to it.
+pub(crate) const COUNTED_VERSIONS: &str = "counted-versions";
+
 /// The file format of a history. It determines the defaults for the initial value and the meaning of a failed cas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -95,6 +98,10 @@ impl TimeScale {
 pub struct History {
     pub(crate) header: Header,
     pub(crate) form: Form,
+    /// The format whose conventions apply. It differs from `form` in merged files, which are ordered by time.
+    pub(crate) dialect: Form,
+    /// Whether it was read as by releases before 0.6.
+    pub(crate) is_legacy: bool,
     pub(crate) file: Option<String>,
     /// Notes on what the reader assumed or skipped.
     pub(crate) notes: Vec<String>,

@@ -13,6 +13,10 @@ const FIELDS: &str = "swapped found exists applied succeeded success ok value re
 /// Parts of the errors with which a store refuses a request without looking at its key.
 const REFUSALS: &str = "leader primary quorum refused abort overload busy retry shutdown crash";
 
+/// Parts of the errors that may report a missing key or a mismatch although the recorder left the outcome open.
+const DEFINITE: &str =
+    "found exist nokey nosuch missing absent match conflict condition version expect compare differ";
+
 /// What a reply can mean.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Meaning {
@@ -30,13 +34,16 @@ impl Meaning {
         // A recorder may leave a field at false after any error.
         let is_clean = operation.outcome() == Outcome::Ok && operation.error().is_none_or(str::is_empty);
         let is_mismatch = is_clean && matches!(reply, "swapped=false" | "value=false" | "result=false")
+            || is_clean && reply == "swapped=absent" && !operation.history.is_legacy
             || reply.contains("precondition-failed")
             || matches!(&*letters(text), "mismatch" | "casmismatch" | "valuemismatch");
+        let is_missing =
+            |text| is_missing_key_code(text) || operation.history.is_legacy && means_missing_key(text);
         match operation.outcome() {
             // The reply may be to a retry, after an attempt that took effect.
             Outcome::Info if is_cas(operation.f()) => None,
             _ if is_mismatch => Some(Meaning::Mismatch),
-            _ => (means_missing_key(reply) || means_missing_key(text)).then_some(Meaning::MissingKey),
+            _ => (is_missing(reply) || is_missing(text)).then_some(Meaning::MissingKey),
         }
     }
 }
@@ -47,7 +54,30 @@ fn letters(message: &str) -> String {
     letters.map(|letter| letter.to_ascii_lowercase()).collect()
 }
 
-/// Whether an error says that the key does not exist. "Leader not found" does not.
+/// Whether an error is the code with which a store reports a missing key. A proxy may say "not found" too, so that is
+/// not one.
+pub(crate) fn is_missing_key_code(message: &str) -> bool {
+    ["key-does-not-exist", "ErrNoKey", "NoSuchKey"]
+        .iter()
+        .any(|code| message.contains(code))
+        || matches!(
+            &*letters(message),
+            "nokey" | "errnokey" | "nosuchkey" | "keydoesnotexist" | "redisnil"
+        )
+}
+
+/// Whether an operation is a read that returned nil, or whose error may mean that.
+pub(crate) fn may_read_nil(operation: Operation<'_>) -> bool {
+    is_read(operation.f())
+        && match operation.outcome() {
+            Outcome::Ok => operation.record().output == Word::NIL,
+            _ => operation
+                .error()
+                .is_some_and(|it| means_missing_key(it) || it.contains("404")),
+        }
+}
+
+/// Whether an error may say that the key does not exist. "Leader not found" does not.
 pub(crate) fn means_missing_key(message: &str) -> bool {
     const WHOLE: [&str; 5] = ["nokey", "notfound", "notexist", "doesnotexist", "redisnil"];
     const PARTS: [&str; 5] = [
@@ -79,9 +109,41 @@ pub(crate) fn means_no_response(message: &str) -> bool {
     letters == "eof" || PARTS.iter().any(|part| letters.contains(part))
 }
 
+/// The unknown fields of an operation's completion, and the result of a cas.
+fn fields(operation: Operation<'_>) -> serde_json::Map<String, serde_json::Value> {
+    let other = operation
+        .completed_index()
+        .and_then(|index| operation.history.other.get(&index));
+    let mut fields = other.cloned().unwrap_or_default();
+    if is_cas(operation.f()) && !operation.record().output.is_pair() {
+        // A cas may also return the old or the new value.
+        let output = operation.output();
+        match output.to_json() {
+            _ if operation
+                .input()
+                .as_list()
+                .is_some_and(|pair| pair.contains(&output)) => {}
+            serde_json::Value::Object(result) => fields.extend(result),
+            result => drop(fields.insert("value".to_owned(), result)),
+        }
+    }
+    fields
+}
+
+/// The fields that are true in every cas that has them. Go's `omitempty` leaves such a field out when it is false.
+fn omitted_fields(history: &History) -> Vec<String> {
+    let mut always_true = BTreeMap::new();
+    for (name, value) in history.operations().filter(|it| is_cas(it.f())).flat_map(fields) {
+        *always_true.entry(name).or_insert(true) &= value == true;
+    }
+    always_true.retain(|name, is_true| *is_true && FIELDS.split(' ').any(|it| it == letters(name)));
+    always_true.into_keys().collect()
+}
+
 /// The replies of an operation that is not yet known to have found no key or another value. A failure that gives no
-/// reason has the empty reply.
-fn replies(operation: Operation<'_>) -> Vec<String> {
+/// reason has the empty reply. A successful cas that lacks one of the `omitted` fields has one such as
+/// `swapped=absent`.
+fn replies(operation: Operation<'_>, omitted: &[String]) -> Vec<String> {
     let (record, is_cas) = (operation.record(), is_cas(operation.f()));
     let is_settled = match record.outcome {
         Outcome::Ok => !is_cas,
@@ -97,21 +159,9 @@ fn replies(operation: Operation<'_>) -> Vec<String> {
     {
         return vec![error.to_owned()];
     }
-    let other = operation
-        .completed_index()
-        .and_then(|index| operation.history.other.get(&index));
-    let mut fields = other.cloned().unwrap_or_default();
-    if is_cas && !record.output.is_pair() {
-        // A cas may also return the old or the new value.
-        let output = operation.output();
-        match output.to_json() {
-            _ if operation
-                .input()
-                .as_list()
-                .is_some_and(|pair| pair.contains(&output)) => {}
-            serde_json::Value::Object(result) => fields.extend(result),
-            result => drop(fields.insert("value".to_owned(), result)),
-        }
+    let mut fields = fields(operation);
+    for name in omitted.iter().filter(|_| record.outcome == Outcome::Ok) {
+        fields.entry(name).or_insert("absent".into());
     }
     let fields = fields.iter().filter_map(|(name, value)| {
         let name = FIELDS.split(' ').find(|it| *it == letters(name))?;
@@ -139,9 +189,10 @@ pub fn with_replies(
     mut history: History,
     meaning_of: impl Fn(Operation<'_>, &str) -> Option<Meaning>,
 ) -> Result<(History, Vec<String>), HistoryError> {
+    let omitted = omitted_fields(&history);
     let changes = Vec::from_iter(history.operations().filter_map(|operation| {
-        let (meaning, reply) =
-            (replies(operation).into_iter()).find_map(|it| Some((meaning_of(operation, &it)?, it)))?;
+        let (meaning, reply) = (replies(operation, &omitted).into_iter())
+            .find_map(|it| Some((meaning_of(operation, &it)?, it)))?;
         let applies = match (is_cas(operation.f()), meaning) {
             // A store may refuse to create a key with a cas, even if that expects nil.
             (true, Meaning::MissingKey) => history.pool.pair(operation.record().input)?.0 != Word::NIL,
@@ -153,7 +204,7 @@ pub fn with_replies(
     if changes.is_empty() {
         return Ok((history, Vec::new()));
     }
-    let missing = match history.form {
+    let missing = match history.dialect {
         Form::KeyValueLog => history.pool.add(Value::from("")),
         _ => Word::NIL,
     };
@@ -188,14 +239,17 @@ pub fn with_replies(
 /// The replies that may have a meaning, the most frequent first. Each is cut down to its constant part.
 /// `only_ok` leaves out those of failures, whose meaning can only add constraints.
 pub fn unclear_replies(history: &History, only_ok: bool) -> Vec<(Meaning, String)> {
-    let mut counts = BTreeMap::new();
+    let (mut counts, omitted) = (BTreeMap::new(), omitted_fields(history));
     for operation in history
         .operations()
         .filter(|it| !only_ok || it.outcome() == Outcome::Ok)
     {
-        for reply in replies(operation) {
+        for reply in replies(operation, &omitted) {
             let words = letters(&reply);
+            let may_be_definite = DEFINITE.split(' ').any(|it| words.contains(it))
+                || ["404", "409", "412"].iter().any(|it| reply.contains(it));
             let meaning = match is_cas(operation.f()) {
+                _ if operation.outcome() == Outcome::Info && !may_be_definite => continue,
                 _ if means_no_response(&reply) || REFUSALS.split(' ').any(|it| words.contains(it)) => {
                     continue;
                 }
@@ -203,6 +257,7 @@ pub fn unclear_replies(history: &History, only_ok: bool) -> Vec<(Meaning, String
                 true if !only_ok && operation.outcome() == Outcome::Ok && !reply.ends_with("=false") => {
                     continue;
                 }
+                true if means_missing_key(&reply) => Meaning::MissingKey,
                 true => Meaning::Mismatch,
                 // Jepsen's clients record every read that went wrong as a plain failure.
                 false if reply.is_empty() => continue,

@@ -216,6 +216,7 @@ fn header(history: &History, options: &CheckOptions, analysis: &Analysis, found:
         "unwritten",
         "scans",
         "delete-results",
+        "counted-versions",
     ] {
         let value = old.other.get(setting);
         header

@@ -14,6 +14,7 @@ pub(crate) struct ModelSettings {
     pub(crate) init: Value,
     /// How to interpret a failed cas that has no error field.
     pub(crate) cas_fail: CasFail,
+    pub(crate) counts_versions: bool,
 }
 
 impl ModelSettings {
@@ -24,6 +25,7 @@ impl ModelSettings {
             rules: Guarded::new(RegisterRules {
                 init: self.init.clone(),
                 cas_fail: self.cas_fail,
+                counts_versions: self.counts_versions,
             }),
         }
     }

@@ -92,6 +92,7 @@ impl Registers {
         let rules = RegisterRules {
             init: Value::Nil,
             cas_fail: CasFail::Noop,
+            counts_versions: false,
         };
         Registers {
             name: "watch",

@@ -7,7 +7,7 @@ use super::dispatch::ModelSettings;
 use super::domain::Registers;
 use super::init::choose_init;
 use super::register::Function;
-use crate::history::{History, HistoryError, Operation, Value, Word};
+use crate::history::{COUNTED_VERSIONS, History, HistoryError, Operation, Value, Word};
 use crate::verdict::{CasFail, CheckOptions, ModelName};
 
 /// The functions of a broker's queue.
@@ -234,6 +234,7 @@ pub(crate) fn model_settings(history: &History, options: &CheckOptions, model: M
         model,
         init: choose_init(history, options, model).value,
         cas_fail: options.cas_fail.unwrap_or(CasFail::Noop),
+        counts_versions: history.header().other.get(COUNTED_VERSIONS) == Some(&true.into()),
     }
 }
 

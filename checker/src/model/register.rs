@@ -14,6 +14,8 @@ pub(crate) struct RegisterRules {
     pub(crate) init: Value,
     /// How to interpret a failed cas that has no error field.
     pub(crate) cas_fail: CasFail,
+    /// Whether an absent key has revision 0, and a cas by revision adds 1 to it.
+    pub(crate) counts_versions: bool,
 }
 
 /// The supported functions and their aliases, for error messages.
@@ -46,7 +48,7 @@ impl Function {
 /// Whether a failed cas observed a different value. The error `mismatch` means so in every format. Any other error,
 /// such as a refused connection, implies nothing about the value.
 pub(crate) fn is_mismatch(operation: Operation<'_>, rules: &RegisterRules) -> bool {
-    let own = operation.history.form() == crate::history::Form::Ordeal;
+    let own = operation.history.dialect == crate::history::Form::Ordeal;
     let by_form = || !own && rules.cas_fail == CasFail::Mismatch && operation.error().is_none();
     operation.record().mismatched || by_form()
 }
@@ -107,7 +109,7 @@ impl Model for RegisterRules {
     type State = Versioned;
 
     fn init(&self) -> Versioned {
-        (self.init.clone(), None)
+        (self.init.clone(), self.first_rev())
     }
 
     fn step(&self, (value, rev): &Versioned, operation: &Invocation) -> Option<Versioned> {
@@ -156,6 +158,17 @@ impl Model for RegisterRules {
 }
 
 impl RegisterRules {
+    /// The revision of a key before the first operation, if it is known.
+    pub(crate) fn first_rev(&self) -> Option<i64> {
+        (self.counts_versions && self.init.is_nil()).then_some(0)
+    }
+
+    /// The revision after a cas that required revision `asked` took effect, if it is known.
+    pub(crate) fn next_rev(&self, asked: Option<i64>, reported: Option<i64>) -> Option<i64> {
+        let counted = asked.filter(|_| self.counts_versions);
+        reported.or_else(|| counted?.checked_add(1))
+    }
+
     fn compare_and_set(
         &self,
         value: &Value,
@@ -172,9 +185,8 @@ impl RegisterRules {
                 (current_matches && matches != Some(true)).then(|| (value.clone(), rev))
             }
             // If the revision is unknown, the comparison may have gone either way. Assume that the write happens.
-            Observed::Ok(..) | Observed::Unknown => {
-                (matches != Some(false)).then(|| (new.clone(), reported_rev))
-            }
+            Observed::Ok(..) | Observed::Unknown => (matches != Some(false))
+                .then(|| (new.clone(), self.next_rev(operation.asked_rev, reported_rev))),
         }
     }
 }

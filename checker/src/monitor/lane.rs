@@ -502,6 +502,7 @@ impl Lane {
             rules: Guarded::new(RegisterRules {
                 init: builder.history.pool.value(self.anchor.state.value),
                 cas_fail: domain.rules.cas_fail,
+                counts_versions: false,
             }),
             name: domain.name,
         };

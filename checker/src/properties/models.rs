@@ -442,6 +442,7 @@ fn maps() {
         rules: Guarded::new(RegisterRules {
             init: Value::Nil,
             cas_fail: CasFail::Noop,
+            counts_versions: false,
         }),
     };
     try_model(&domain, &words);

@@ -4,9 +4,11 @@ mod atom;
 mod edn;
 mod encoding;
 mod folder;
+mod ignored;
 mod jepsen_log;
 mod jsonl;
 mod limits;
+mod names;
 mod records;
 mod renames;
 mod source;
@@ -16,6 +18,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use crate::history::{Flaw, History, HistoryError, Place, Value, available};
+use ignored::Ignored;
 use source::STANDARD_INPUT;
 
 pub(crate) use edn::KEYS_IN_VALUES;
@@ -39,6 +42,18 @@ pub enum Tuples {
     Values,
     /// A key and a value, as `jepsen.independent` writes them: the history splits by key.
     Independent,
+}
+
+/// How a command reads a file.
+#[derive(Clone, Debug, Default)]
+pub struct ReadMode {
+    /// Other names for functions.
+    pub renames: Renames,
+    /// Whether to read as releases before 0.6 did, to verify a proof that one of them stored. They took "not found" for
+    /// a missing key, and ignored versions, omitted booleans and other names for `process`.
+    pub is_legacy: bool,
+    /// Whether the file is one of several that are merged. None of its requests need have completed.
+    pub is_part: bool,
 }
 
 impl History {
@@ -76,13 +91,11 @@ impl History {
         memory_limit: Option<u64>,
         renames: &Renames,
     ) -> Result<History, HistoryError> {
-        let path = History::locate(path)?;
-        let name = name_of(&path);
-        let mut source = Source::open(&path).map_err(|error| unreadable(Some(&name), error))?;
-        let memory_limit = memory_limit.or_else(available).unwrap_or(u64::MAX);
-        source.memory_limit = memory_limit.max(limits::LEAST_MEMORY);
-        source.renames = renames.clone();
-        from_source(source, Some(name), options)
+        let mode = ReadMode {
+            renames: renames.clone(),
+            ..ReadMode::default()
+        };
+        open_in_mode(path.as_ref(), options, memory_limit, mode)
     }
 
     /// The file that [`History::open`] reads: the path itself, or the history in a run folder or results directory of
@@ -121,6 +134,25 @@ impl History {
     }
 }
 
+/// Like [`History::open_renamed`], in another mode.
+///
+/// # Errors
+/// Those of [`History::open_within`].
+pub fn open_in_mode(
+    path: &Path,
+    options: &ReadOptions,
+    memory_limit: Option<u64>,
+    mode: ReadMode,
+) -> Result<History, HistoryError> {
+    let path = History::locate(path)?;
+    let name = name_of(&path);
+    let mut source = Source::open(&path).map_err(|error| unreadable(Some(&name), error))?;
+    let memory_limit = memory_limit.or_else(available).unwrap_or(u64::MAX);
+    source.memory_limit = memory_limit.max(limits::LEAST_MEMORY);
+    source.mode = mode;
+    from_source(source, Some(name), options)
+}
+
 /// A file's name in error messages.
 pub(crate) fn name_of(path: &Path) -> String {
     if path.as_os_str() == STANDARD_INPUT {
@@ -136,10 +168,10 @@ fn from_source(
     options: &ReadOptions,
 ) -> Result<History, HistoryError> {
     let shape = Shape::of_source(&mut source, name.as_deref())?;
-    let renames = source.renames.clone();
+    let mode = source.mode.clone();
     let keyed = |first: &[u8]| match shape {
-        Shape::Edn => edn::is_keyed(first, &renames),
-        Shape::JepsenLog => jepsen_log::is_keyed(first, &renames),
+        Shape::Edn => edn::is_keyed(first, &mode),
+        Shape::JepsenLog => jepsen_log::is_keyed(first, &mode.renames),
         _ => false,
     };
     let first = source.peek(LOOKED_AT);
@@ -149,7 +181,7 @@ fn from_source(
         }
         other => other,
     };
-    let history = match shape {
+    let mut history = match shape {
         Shape::Empty => Err(nothing(name.as_deref())),
         Shape::JsonLines => jsonl::read(source, name),
         Shape::Edn => edn::read(source, name, tuples),
@@ -164,6 +196,10 @@ fn from_source(
             ),
         )),
     }?;
+    history.is_legacy = mode.is_legacy;
+    if history.header.model.is_none() && !history.other.is_empty() {
+        history.notes.extend(Ignored::of_events(&history).note());
+    }
     match options.tuples == Tuples::Independent && history.has_pairs() || history.is_independent() {
         true => history.split_pairs(),
         false => Ok(history),
@@ -224,7 +260,8 @@ impl Shape {
     fn of(bytes: &[u8]) -> Shape {
         let text = bytes.trim_ascii_start();
         let first_line = text.split(|&byte| byte == b'\n').next().unwrap_or_default();
-        let Some(first) = text.first() else {
+        // Go writes an empty list as `null`.
+        let Some(first) = text.first().filter(|_| text.trim_ascii_end() != b"null") else {
             return Shape::Empty;
         };
         let is_bracketed = matches!(first, b'{' | b'[' | b'(' | b';' | b'#' | b'^');

@@ -14,7 +14,7 @@ use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 
 use super::encoding::{self, Encoding};
 use super::limits::{ALWAYS_EXPANDED, MOST_EXPANSION};
-use super::{Renames, folder};
+use super::{ReadMode, folder};
 
 /// The path that stands for standard input.
 pub(crate) const STANDARD_INPUT: &str = "-";
@@ -27,7 +27,7 @@ pub(crate) struct Source<'a> {
     at: usize,
     /// The memory limit for the loaded history, in bytes.
     pub(super) memory_limit: u64,
-    pub(super) renames: Renames,
+    pub(super) mode: ReadMode,
 }
 
 /// The size of the read buffer, in bytes.
@@ -71,7 +71,7 @@ impl<'a> Source<'a> {
             head: Vec::new(),
             at: 0,
             memory_limit: u64::MAX,
-            renames: Renames::default(),
+            mode: ReadMode::default(),
         }
     }
 
@@ -93,7 +93,7 @@ impl<'a> Source<'a> {
     fn filter(&mut self, filter: impl FnOnce(Source<'a>) -> Box<dyn Read + Send + 'a>) {
         let rest = std::mem::replace(self, Source::plain(Box::new(io::empty())));
         self.memory_limit = rest.memory_limit;
-        self.renames = rest.renames.clone();
+        self.mode = rest.mode.clone();
         self.bytes = filter(rest);
     }
 

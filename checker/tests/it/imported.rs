@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 /// Runs commands, separated by `;`, on `files`, which are named a, b and so on. The last must exit with `code` and print
 /// `expected`. Returns what it printed.
 #[track_caller]
-fn assert_run(files: &[&str], commands: &str, code: i32, expected: &str) -> String {
+pub(crate) fn assert_run(files: &[&str], commands: &str, code: i32, expected: &str) -> String {
     let folder = tempfile::tempdir().expect("a folder");
     for (name, text) in ('a'..='z').zip(files) {
         fs::write(folder.path().join(name.to_string()), text).expect("written");
@@ -34,7 +34,7 @@ fn assert_run(files: &[&str], commands: &str, code: i32, expected: &str) -> Stri
 }
 
 /// A write of 3, and then an operation whose completion has the fields of `end`: as JSON Lines, and as an array.
-fn after_write(f: &str, value: &Value, end: &Value) -> [String; 2] {
+pub(crate) fn after_write(f: &str, value: &Value, end: &Value) -> [String; 2] {
     let mut events = [
         json!({"process": 0, "type": "invoke", "f": "write", "value": 3}),
         json!({"process": 0, "type": "ok", "f": "write", "value": 3}),
@@ -225,7 +225,7 @@ fn refusal_names_the_limit() {
 }
 
 /// Records of a put of "a", an operation with `fields`, and a get of `read`.
-fn records(fields: &str, read: &str) -> String {
+pub(crate) fn records(fields: &str, read: &str) -> String {
     format!(
         r#"{{"op":"put","value":"a","start":1,"end":2}}
            {{{fields},"start":3,"end":4}}

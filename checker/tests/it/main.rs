@@ -11,6 +11,7 @@ mod corpus;
 mod forms;
 mod fuzz_seeds;
 mod guesses;
+mod harnesses;
 mod honest;
 mod imported;
 mod limits;

@@ -10,9 +10,10 @@ use std::io::Read;
 use rustc_hash::FxHashMap;
 
 use super::jsonl::{header_of, in_lower_case, misplaced_result, wrapper_hint};
+use super::names::is_process;
 use super::source::Source;
 use super::stamp::displayed;
-use super::{Renames, Tuples, is_keyed_read, refuse_unsplit, unreadable};
+use super::{ReadMode, Tuples, is_keyed_read, refuse_unsplit, unreadable};
 use crate::history::{
     Builder, Event, EventKind, Flaw, Form, History, HistoryError, Name, Nanos, Place, Process, ProcessId,
     RawEvent, Value, Word, weight_of_fields, writes,
@@ -24,14 +25,14 @@ use parser::{ODD_MAP, Parser, Spot, Stop};
 const HEADER_COMMENT: &str = "; ordeal ";
 
 /// Whether the first operations have `[key value]` pairs as values, as `jepsen.independent` writes them.
-pub(super) fn is_keyed(first: &[u8], renames: &Renames) -> bool {
+pub(super) fn is_keyed(first: &[u8], mode: &ReadMode) -> bool {
     let mut parser = Parser::new(first);
     if parser.open_events().is_err() {
         return false;
     }
     while let Ok(Some('{')) = parser.peek() {
         let spot = parser.spot();
-        let Ok(Numbered { event, .. }) = event(&mut parser, spot, Tuples::Values, renames) else {
+        let Ok(Numbered { event, .. }) = event(&mut parser, spot, Tuples::Values, mode) else {
             return false;
         };
         let begins = event.kind == EventKind::Invoke && event.process != Process::Nemesis;
@@ -51,7 +52,7 @@ pub(super) fn begins_with_event(first: &[u8]) -> bool {
 
 /// Reads a whole stream. The order is that of the indexes where every event has one, else that of the file.
 pub(super) fn read(from: Source<'_>, name: Option<String>, tuples: Tuples) -> Result<History, HistoryError> {
-    let (memory_limit, renames) = (from.memory_limit, from.renames.clone());
+    let (memory_limit, mode) = (from.memory_limit, from.mode.clone());
     let mut parser = Parser::new(from);
     let to_error = |stop| stopped(&name, stop);
     let comment = parser.first_comment().map_err(to_error)?;
@@ -86,7 +87,7 @@ pub(super) fn read(from: Source<'_>, name: Option<String>, tuples: Tuples) -> Re
     parser.keeps_floats = converted;
     let close = parser.open_events().map_err(to_error)?;
     while let Some(spot) = parser.next_event(close).map_err(to_error)? {
-        let event = event(&mut parser, spot, tuples, &renames).map_err(to_error)?;
+        let event = event(&mut parser, spot, tuples, &mode).map_err(to_error)?;
         let begins = event.event.kind == EventKind::Invoke && event.event.process != Process::Nemesis;
         refuse_unsplit(tuples, begins, &event.event.f, &event.event.value)
             .map_err(|flaw| malformed(&name, spot, flaw))?;
@@ -429,10 +430,10 @@ fn event<R: Read>(
     parser: &mut Parser<R>,
     opened: Spot,
     tuples: Tuples,
-    renames: &Renames,
+    mode: &ReadMode,
 ) -> Result<Numbered, Stop> {
     let field = |flaw: String| Stop::Flaw(opened, Flaw::Field(flaw));
-    let (mut process, mut process_name) = (Process::Client(ProcessId(0)), None);
+    let mut process = None;
     let (mut kind, mut f, mut index, mut has_value) = (None, Value::Nil, None, false);
     let mut event = Event::new(0, Nanos(0), ProcessId(0), EventKind::Info, "", Value::Nil);
     // The first form in a verdict-relevant field that could be read only approximately. It is an error unless this is
@@ -461,12 +462,7 @@ fn event<R: Read>(
             defect = defect.or(inexact);
         }
         match name {
-            Field::Process => match value {
-                Value::Nil => {}
-                Value::Int(id @ 0..) => process = Process::Client(ProcessId(id as u64)),
-                name if word(&name) == Some("nemesis") => process = Process::Nemesis,
-                name => process_name = Some(text(name)),
-            },
+            Field::Process => process = Some(value),
             Field::Type => {
                 kind = Some(self::kind(&value).map_err(field)?);
                 has_capitals = word(&value).is_some_and(|word| word.starts_with(char::is_uppercase));
@@ -487,10 +483,19 @@ fn event<R: Read>(
             Field::Node => event.node = (!value.is_nil()).then(|| text(value)),
             Field::Intended => event.intended = natural("a time", &value).ok().map(Nanos),
             Field::Other(name) => {
+                if process.is_none() && !mode.is_legacy && is_process(&name) {
+                    process = Some(value.clone());
+                }
                 event.other.insert(name, value.to_json());
             }
         }
     }
+    let (process, process_name) = match process.unwrap_or_default() {
+        Value::Nil => (Process::Client(ProcessId(0)), None),
+        Value::Int(id @ 0..) => (Process::Client(ProcessId(id as u64)), None),
+        name if word(&name) == Some("nemesis") => (Process::Nemesis, None),
+        name => (Process::Client(ProcessId(0)), Some(text(name))),
+    };
     event.process = process;
     event.kind =
         kind.ok_or_else(|| field(format!("the event has no :type{}", wrapper_hint(&event.other))))?;
@@ -511,7 +516,7 @@ fn event<R: Read>(
     if has_capitals && let Some(f) = in_lower_case(&event.f) {
         event.f = Name::from(f);
     }
-    if let Some(new) = renames.get(&event.f).filter(|_| process != Process::Nemesis) {
+    if let Some(new) = mode.renames.get(&event.f).filter(|_| process != Process::Nemesis) {
         event.f = Name::from(new.to_owned());
     }
     if tuples == Tuples::Independent

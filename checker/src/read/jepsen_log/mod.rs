@@ -77,7 +77,7 @@ fn name(word: &str) -> &str {
 
 /// Reads a log. A line that looks like an operation is read, rejected or reported, never silently skipped.
 pub(super) fn read(from: Source<'_>, name: Option<String>, tuples: Tuples) -> Result<History, HistoryError> {
-    let renames = from.renames.clone();
+    let renames = from.mode.renames.clone();
     let mut log = Log {
         renames: &renames,
         builder: Builder::new(Header::default(), Form::JepsenLog, name.clone()),

@@ -11,6 +11,7 @@ use crate::history::{
     Event, EventKind, Flaw, Name, Nanos, Process, ProcessId, Real, Value, is_client_function, reads, writes,
 };
 use crate::read::atom::whole;
+use crate::read::names::is_process;
 use crate::read::stamp::{Stamp, Unit, displayed};
 
 /// The fields parsed from a line.
@@ -21,6 +22,8 @@ pub(super) struct Fields {
     pub(super) process: Option<Process>,
     /// The name of a process that is neither a number nor the nemesis.
     pub(super) process_name: Option<Box<str>>,
+    /// The first field with another name for the process, such as `client`.
+    process_alias: Option<Value>,
     pub(super) kind: Option<EventKind>,
     /// Whether the event's type starts with a capital letter, as in `INVOKE`. If so, the name of a built-in function is
     /// converted to lower case too.
@@ -89,7 +92,12 @@ impl Fields {
                 Ok(Ok(rev)) => self.rev = Some(rev),
                 _ => drop(self.other.insert(name.to_owned(), other.to_json())),
             },
-            (_, value) => drop(self.other.insert(name.to_owned(), value.to_json())),
+            (_, value) => {
+                self.other.insert(name.to_owned(), value.to_json());
+                if self.process.is_none() && is_process(name) {
+                    self.process_alias.get_or_insert(value);
+                }
+            }
         }
         Ok(())
     }
@@ -241,6 +249,11 @@ impl<'de> Visitor<'de> for FieldsReader {
         while let Some(FieldName(name)) = map.next_key()? {
             let set = fields.set(&name, map.next_value_seed(self.0)?);
             set.map_err(|problem| de::Error::custom(format!("{name:?}: {problem}")))?;
+        }
+        let has_process = fields.process.is_some() || fields.process_name.is_some();
+        if let Some(process) = fields.process_alias.take().filter(|_| !has_process) {
+            let set = fields.set("process", process);
+            set.map_err(|problem| de::Error::custom(format!("the process {problem}")))?;
         }
         if fields.has_capitals {
             fields.f = fields.f.map(|f| in_lower_case(&f).unwrap_or(f));

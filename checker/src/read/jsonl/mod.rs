@@ -33,7 +33,7 @@ use parsed::{Parsed, ParsedLine};
 
 /// Reads a whole history. A truncated last line, such as a killed run leaves, is skipped.
 pub(super) fn read(source: Source<'_>, name: Option<String>) -> Result<History, HistoryError> {
-    let (memory_limit, renames) = (source.memory_limit, source.renames.clone());
+    let (memory_limit, renames) = (source.memory_limit, source.mode.renames.clone());
     let mut lines = JsonLines::new(source, name.clone());
     let header = lines.header()?;
     let is_foreign = header.is_none();

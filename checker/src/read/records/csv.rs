@@ -199,13 +199,6 @@ impl Columns {
         self.roles.contains(&Some(role))
     }
 
-    /// The names of the unrecognized columns.
-    pub(super) fn ignored(&self) -> Vec<&str> {
-        let columns = self.names.iter().zip(&self.roles);
-        let ignored = columns.filter(|(name, role)| role.is_none() && !name.is_empty());
-        ignored.map(|(name, _)| name.as_str()).collect()
-    }
-
     /// `None` for a comment or a repeated header.
     pub(super) fn row(&mut self, cells: Vec<String>) -> Result<Option<Row>, String> {
         let is_short = cells.len() < self.names.len();
@@ -234,6 +227,7 @@ impl Columns {
         }
         let mut row = Row::default();
         for (at, cell) in cells.into_iter().enumerate().take(self.roles.len()) {
+            row.keep_name(self.roles[at], || (self.names[at].clone(), Value::Nil));
             match self.roles[at] {
                 Some(Role::Reply) if self.has(Role::Return) => {
                     row.set(Role::Reply, self.number_or_value(cell));

@@ -11,22 +11,18 @@ mod roles;
 mod texts;
 mod timeline;
 
-use std::collections::BTreeSet;
 use std::io::BufReader;
 
 use super::edn::parser::Parser;
 use super::edn::stopped;
 use super::source::Source;
-use super::unreadable;
+use super::{LOOKED_AT, unreadable};
 use crate::history::{EventKind, Flaw, History, HistoryError, Value};
 pub(crate) use csv::Table;
 use csv::{Columns, Rows, Stop};
 use operation::event_kind;
-use roles::{Role, Row};
+use roles::Role;
 use timeline::Timeline;
-
-/// Names of ignored fields are collected until there are this many.
-const MOST_NAMED: usize = 20;
 
 /// Whether the first map of a text has a call time, and is neither a header nor an event.
 pub(super) fn begins_with_record(first: &[u8]) -> bool {
@@ -50,12 +46,19 @@ pub(super) fn begins_with_record(first: &[u8]) -> bool {
 }
 
 /// Reads JSON objects or EDN maps, in an array or one after another.
-pub(super) fn read_maps(source: Source<'_>, name: Option<String>) -> Result<History, HistoryError> {
+pub(super) fn read_maps(mut source: Source<'_>, name: Option<String>) -> Result<History, HistoryError> {
     let mut timeline = Timeline::new(name.clone(), &source);
+    let first = source.peek(LOOKED_AT);
+    let mut parser = Parser::new(first.map_err(|error| unreadable(name.as_deref(), error))?);
+    let close = parser.open_events().ok().flatten();
+    while let Ok(Some(_)) = parser.next_event(close)
+        && let Ok(Value::Map(entries)) = parser.value(0)
+    {
+        timeline.preview(entries);
+    }
     let mut parser = Parser::new(source);
     let stopped = |stop| stopped(&name, stop);
     let close = parser.open_events().map_err(stopped)?;
-    let mut ignored = BTreeSet::new();
     while let Some(spot) = parser.next_event(close).map_err(stopped)? {
         let Value::Map(entries) = parser.value(0).map_err(stopped)? else {
             unreachable!("an event begins with a brace");
@@ -63,23 +66,9 @@ pub(super) fn read_maps(source: Source<'_>, name: Option<String>) -> Result<Hist
         if timeline.is_empty() {
             timeline.find_unit(entries.iter().filter_map(|(name, _)| name.as_str()));
         }
-        let mut unknown = Vec::new();
-        let row = Row::of_map(entries, &timeline.renames, &mut unknown)
-            .map_err(|problem| timeline.refusal(spot.line, problem))?;
-        // Without a status, an ignored field might say that the operation failed.
-        if !row.has(Role::Status) && ignored.len() < MOST_NAMED {
-            ignored.extend(unknown.iter().take(MOST_NAMED).map(Value::to_string));
-        }
-        timeline.add_operation(row, spot.line)?;
+        timeline.add_map(entries, spot.line)?;
     }
-    let mut history = timeline.finish()?;
-    if !ignored.is_empty() {
-        let names = Vec::from_iter(ignored).join(", ");
-        history
-            .notes
-            .push(format!("these fields are ignored: {names:.300}"));
-    }
-    Ok(history)
+    timeline.finish()
 }
 
 /// Reads a table whose header was found.
@@ -118,13 +107,5 @@ pub(super) fn read_csv(
         );
         return Err(super::malformed(name.as_deref(), header, Flaw::Field(problem)));
     }
-    let mut history = timeline.with_strings().finish()?;
-    // Without a status column, one of the ignored columns might say which operations failed, so tell the user.
-    if !columns.has(Role::Status) && !columns.ignored().is_empty() {
-        history.notes.push(format!(
-            "these columns are ignored: {}",
-            columns.ignored().join(", ")
-        ));
-    }
-    Ok(history)
+    timeline.with_strings().finish()
 }

@@ -1,9 +1,9 @@
 //! Interprets one record: its function, its values and its outcome.
 
 use super::roles::{Role, Row};
-use crate::history::replies::{means_missing_key, means_no_response};
+use crate::history::replies::{is_missing_key_code, means_missing_key, means_no_response};
 use crate::history::{EventKind, Pool, Value, is_scan, reads, writes};
-use crate::read::Renames;
+use crate::read::{ReadMode, Renames};
 
 /// The content of a record, without its process, key and times.
 #[derive(Debug)]
@@ -31,6 +31,10 @@ pub(super) enum Assumption {
     NothingDeleted,
     /// A write has a response that may be an error. It counts as acknowledged.
     IgnoredResponse,
+    /// A put has a version, as in MIT 6.5840. It counts as a cas.
+    VersionedPut,
+    /// A record lacks a boolean that is true in the others. It counts as false.
+    OmittedFalse,
 }
 
 impl Assumption {
@@ -50,8 +54,16 @@ impl Assumption {
                  no effect, record the status \"fail\""
             ),
             Assumption::IgnoredResponse => format!(
-                "writes with an unrecognized output or \"applied\": false count as acknowledged {which}; if they \
-                 failed, record the status \"fail\" or \"info\""
+                "writes with an unrecognized output or status, or \"applied\": false, count as acknowledged {which}; \
+                 if they failed, record the status \"fail\" or \"info\""
+            ),
+            Assumption::VersionedPut => format!(
+                "puts with a version count as a cas, as in MIT 6.5840 {which}: a key starts at version 0, and each \
+                 put requires its version and adds 1; if yours differ, rename that field"
+            ),
+            Assumption::OmittedFalse => format!(
+                "an absent \"swapped\", \"found\", \"ok\" or \"applied\" counts as false where other records have \
+                 it only as true, as with Go's omitempty {which}"
             ),
             Assumption::NothingDeleted => format!(
                 "deletes that returned false count as having found no key {which}; if they failed, record the status \
@@ -62,8 +74,8 @@ impl Assumption {
 }
 
 /// Whether the error, status or result of a register read says that the key does not exist. A result that an
-/// earlier record wrote counts as an ordinary value.
-fn found_no_key(row: &Row, f: &str, pool: &Pool) -> bool {
+/// earlier record wrote counts as an ordinary value. An error such as "not found" counts only in a successful read.
+fn found_no_key(row: &Row, f: &str, pool: &Pool, mode: &ReadMode) -> bool {
     let says_so = |role| {
         row.get(role)
             .and_then(Value::as_str)
@@ -73,8 +85,14 @@ fn found_no_key(row: &Row, f: &str, pool: &Pool) -> bool {
         row.get(Role::Output)
             .is_some_and(|word| pool.find(word).is_some())
     };
+    let is_ok = row.get(Role::Status).and_then(outcome) == Some(EventKind::Ok)
+        || row.get(Role::Success).and_then(truth) == Some(true);
+    let error = row.get(Role::Error).and_then(Value::as_str);
+    let is_certain = is_ok || mode.is_legacy || error.is_some_and(is_missing_key_code);
     matches!(f, "read" | "get" | "r")
-        && (says_so(Role::Error) || says_so(Role::Status) || says_so(Role::Output) && !was_written())
+        && (says_so(Role::Error) && is_certain
+            || says_so(Role::Status)
+            || says_so(Role::Output) && !was_written())
 }
 
 /// The outcome that a word stands for. An error or a timeout is indeterminate, because the operation may have taken
@@ -104,7 +122,7 @@ pub(super) fn event_kind(value: &Value) -> Option<EventKind> {
     }
 }
 
-fn truth(value: &Value) -> Option<bool> {
+pub(super) fn truth(value: &Value) -> Option<bool> {
     match value {
         Value::Bool(truth) => Some(*truth),
         Value::Int(number @ (0 | 1)) => Some(*number == 1),
@@ -121,12 +139,12 @@ fn is_cas(f: &str) -> bool {
     matches!(f, "cas" | "compare-and-set")
 }
 
-fn is_delete(f: &str) -> bool {
+pub(super) fn is_delete(f: &str) -> bool {
     matches!(f, "delete" | "del")
 }
 
 /// Whether `f` returns no value, so that it reports only success or failure.
-fn only_writes(f: &str) -> bool {
+pub(super) fn only_writes(f: &str) -> bool {
     writes(f)
         || is_cas(f)
         || matches!(
@@ -135,8 +153,8 @@ fn only_writes(f: &str) -> bool {
         )
 }
 
-pub(super) fn function(row: &mut Row, renames: &Renames) -> Result<String, String> {
-    match row.take_first(&[Role::Function, Role::Type]) {
+pub(super) fn function(row: &Row, renames: &Renames) -> Result<String, String> {
+    match row.get(Role::Function).or(row.get(Role::Type)) {
         Some(Value::Int(code)) => renames.get(&code.to_string()).map(str::to_owned).ok_or_else(|| {
             format!(
                 "a record with call and return times must name its function, such as \"get\", not {code}; use \
@@ -146,7 +164,7 @@ pub(super) fn function(row: &mut Row, renames: &Renames) -> Result<String, Strin
         Some(Value::Str(name)) if !name.trim_start_matches(':').is_empty() => {
             Ok(renames.apply(name.trim_start_matches(':')).to_lowercase())
         }
-        None | Some(Value::Nil) => {
+        None => {
             Err("the record has a call time but no function; add \"op\" or \"f\"".to_owned())
         }
         Some(other) => Err(format!(
@@ -166,12 +184,8 @@ pub(super) fn error(row: &mut Row) -> Option<String> {
 
 impl Meaning {
     /// `returned` says whether the record has a return time. `pool` has the values of earlier records.
-    pub(super) fn of(
-        row: &mut Row,
-        returned: bool,
-        pool: &Pool,
-        renames: &Renames,
-    ) -> Result<Meaning, String> {
+    pub(super) fn of(row: &mut Row, returned: bool, pool: &Pool, mode: &ReadMode) -> Result<Meaning, String> {
+        let code = take_status_code(row).filter(|_| !mode.is_legacy);
         let is_mismatch = |word: &Value| {
             word.as_str()
                 .is_some_and(|word| word.eq_ignore_ascii_case("mismatch"))
@@ -180,8 +194,8 @@ impl Meaning {
             .iter()
             .any(|&role| row.get(role).is_some_and(is_mismatch));
         let in_type = status_in_type(row);
-        let f = function(row, renames)?;
-        if returned && found_no_key(row, &f, pool) {
+        let f = function(row, &mode.renames)?;
+        if returned && found_no_key(row, &f, pool, mode) {
             return Ok(Meaning {
                 f,
                 kind: EventKind::Ok,
@@ -199,6 +213,10 @@ impl Meaning {
             .then(|| status_in_output(row, &f, pool))
             .flatten();
         let status = status.or(in_output);
+        // Without an outcome, an HTTP status counts as an error. The text is kept for --missing-key-error,
+        // --mismatch-error and their hints.
+        let has_code = code.is_some();
+        error = error.or(code);
         let is = |role, wanted| row.get(role).and_then(truth) == Some(wanted);
         let returned_false = row.get(Role::Output) == Some(&Value::Bool(false));
         let refused = returned_false && !reads(&f) && !is_delete(&f);
@@ -241,6 +259,12 @@ impl Meaning {
             // Keep the reply for --mismatch-error and its hint.
             error.get_or_insert_with(|| "applied=false".to_owned());
         }
+        // The output is empty, and no other record shows whether that means false.
+        let answers = [Role::Output, Role::Swapped, Role::Success];
+        let is_unconfirmed = row.has(Role::Output) && answers.iter().all(|&role| row.get(role).is_none());
+        if kind == EventKind::Ok && is_cas(&f) && is_unconfirmed && !mode.is_legacy {
+            error.get_or_insert_with(|| "swapped=absent".to_owned());
+        }
         let is_decided =
             status.is_some() || row.has(Role::Success) || row.has(Role::Swapped) || kind != EventKind::Ok;
         let (input, output) = values(row, &f, kind, is_decided)?;
@@ -248,7 +272,9 @@ impl Meaning {
         let is_unknown = |it: &Value| {
             it.as_str().is_some_and(|it| !it.is_empty()) && *it != output && pool.find(it).is_none()
         };
-        let is_ignored = is_unapplied || !is_decided && row.get(Role::Output).is_some_and(is_unknown);
+        let is_ignored = is_unapplied
+            || has_code && kind == EventKind::Ok
+            || !is_decided && row.get(Role::Output).is_some_and(is_unknown);
         let assumption = assumption.or((is_ignored && writes(&f)).then_some(Assumption::IgnoredResponse));
         Ok(Meaning {
             f,
@@ -259,6 +285,53 @@ impl Meaning {
             assumption,
         })
     }
+}
+
+/// Turns a put into a cas if it has a version in its input, and a response of MIT 6.5840. Returns that version.
+pub(super) fn versioned_put(row: &mut Row, mode: &ReadMode) -> Option<i64> {
+    let version = row.get(Role::Version)?.as_int().filter(|it| *it >= 0)?;
+    let is_put = matches!(
+        &*function(row, &mode.renames).ok()?,
+        "put" | "set" | "write" | "cas"
+    );
+    let is_mismatch = match row.get(Role::Error)?.as_str()? {
+        _ if !is_put || mode.is_legacy || row.has(Role::Status) || row.has(Role::From) => return None,
+        "ErrVersion" | "ErrNoKey" => true,
+        "OK" | "ErrMaybe" | "ErrWrongLeader" | "ErrWrongGroup" => false,
+        _ => return None,
+    };
+    if is_mismatch {
+        row.set(Role::Status, "fail".into());
+        row.set(Role::Error, "mismatch".into());
+    }
+    // Go may omit an empty value.
+    let value = row
+        .take_first(&[Role::Input, Role::Value])
+        .unwrap_or_else(|| "".into());
+    row.set(Role::Input, Value::List(vec![Value::Nil, value]));
+    row.set(Role::Function, "cas".into());
+    row.take(Role::Output);
+    row.take(Role::Version);
+    Some(version)
+}
+
+/// Leaves only the outcome in the status. Returns the status code of the response, as in `status=404`, if the record
+/// has one that does not mean success.
+fn take_status_code(row: &mut Row) -> Option<String> {
+    let text = |it: &Value| it.as_str().map_or_else(|| it.to_string(), str::to_owned);
+    let status = row.get(Role::Status).map(text).unwrap_or_default();
+    let http: u16 = status.split(' ').next()?.parse().unwrap_or(0);
+    match row.take(Role::Outcome).filter(|it| !it.is_nil()) {
+        Some(outcome) => row.set(Role::Status, outcome),
+        None if (100..600).contains(&http) => row.set(Role::Status, Value::Nil),
+        None => return None,
+    }
+    if http == 404 || means_missing_key(&status) {
+        // This matters only if the recorder calls the operation successful.
+        row.set(Role::Exists, Value::Bool(false));
+    }
+    let is_success = http / 100 == 2 || matches!(&*status.to_lowercase(), "" | "0" | "ok" | "success");
+    (!is_success).then(|| format!("status={status}"))
 }
 
 /// Takes the outcome from the `type` column, if that column holds one and the record has no status.

@@ -1,11 +1,12 @@
 //! What a column or field means, by its name.
 
-use crate::history::{Value, is_scan};
-use crate::read::Renames;
+use crate::history::{Pool, Value, is_scan};
+use crate::read::names::{is_process, letters};
 use crate::read::stamp::Unit;
+use crate::read::{ReadMode, Renames};
 
 /// The meaning of a column.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Role {
     Process,
     Call,
@@ -22,7 +23,10 @@ pub(super) enum Role {
     Value,
     Input,
     Output,
+    /// How the operation ended, or the status code of its response.
     Status,
+    /// How the operation ended. It overrides the status.
+    Outcome,
     Success,
     /// Whether a cas found the value that it expected.
     Swapped,
@@ -34,6 +38,8 @@ pub(super) enum Role {
     /// The value that a failed cas found.
     Current,
     Rev,
+    /// The version that a write requires. It has this meaning only inside the input.
+    Version,
     Node,
     Prefix,
     Limit,
@@ -49,40 +55,39 @@ impl Role {
     /// Case, spaces and punctuation in a name do not matter.
     pub(super) fn of(name: &str) -> Option<Role> {
         let name = letters(name);
-        Some(match name.strip_suffix("id").unwrap_or(&name) {
-            "process" | "proc" | "p" | "client" | "thread" | "worker" | "session" => Role::Process,
-            _ => match &*name {
-                "tid" | "cid" => Role::Process,
-                "return" | "ret" | "returned" | "response" => Role::Reply,
-                "time" | "timestamp" | "ts" | "t" | "timens" => Role::Time,
-                "index" => Role::Index,
-                "type" | "kind" | "event" => Role::Type,
-                "f" | "fn" | "func" | "function" | "op" | "operation" | "optype" | "opname"
-                | "operationtype" | "method" | "action" | "command" | "cmd" => Role::Function,
-                "key" | "k" | "register" => Role::Key,
-                "value" | "val" | "v" => Role::Value,
-                "input" | "in" | "arg" | "args" | "argument" | "request" | "inputvalue" | "writevalue" => {
-                    Role::Input
-                }
-                "output" | "out" | "result" | "res" | "returnvalue" | "retval" | "outputvalue"
-                | "readvalue" => Role::Output,
-                "status" | "outcome" | "state" => Role::Status,
-                "ok" | "success" | "succeeded" => Role::Success,
-                "swapped" => Role::Swapped,
-                "applied" => Role::Applied,
-                "unknown" | "indeterminate" | "timeout" | "timedout" => Role::Unknown,
-                "exists" | "found" => Role::Exists,
-                "error" | "err" | "exception" => Role::Error,
-                "from" | "expected" | "expect" | "old" | "oldvalue" | "arg1" => Role::From,
-                "to" | "new" | "newvalue" | "arg2" => Role::To,
-                "current" => Role::Current,
-                "rev" => Role::Rev,
-                "node" => Role::Node,
-                "prefix" => Role::Prefix,
-                "limit" => Role::Limit,
-                "amount" => Role::Amount,
-                name => return Role::of_time(name),
-            },
+        Some(match &*name {
+            name if is_process(name) => Role::Process,
+            "return" | "ret" | "returned" | "response" => Role::Reply,
+            "time" | "timestamp" | "ts" | "t" | "timens" => Role::Time,
+            "index" => Role::Index,
+            "type" | "kind" | "event" => Role::Type,
+            "f" | "fn" | "func" | "function" | "op" | "operation" | "optype" | "opname" | "operationtype"
+            | "method" | "action" | "command" | "cmd" => Role::Function,
+            "key" | "k" | "register" => Role::Key,
+            "value" | "val" | "v" => Role::Value,
+            "input" | "in" | "arg" | "args" | "argument" | "request" | "inputvalue" | "writevalue" => {
+                Role::Input
+            }
+            "output" | "out" | "result" | "res" | "returnvalue" | "retval" | "outputvalue" | "readvalue" => {
+                Role::Output
+            }
+            "status" | "state" => Role::Status,
+            "outcome" => Role::Outcome,
+            "ok" | "success" | "succeeded" => Role::Success,
+            "swapped" => Role::Swapped,
+            "applied" => Role::Applied,
+            "unknown" | "indeterminate" | "timeout" | "timedout" => Role::Unknown,
+            "exists" | "found" => Role::Exists,
+            "error" | "err" | "exception" => Role::Error,
+            "from" | "expected" | "expect" | "old" | "oldvalue" | "arg1" => Role::From,
+            "to" | "new" | "newvalue" | "arg2" => Role::To,
+            "current" => Role::Current,
+            "rev" => Role::Rev,
+            "node" => Role::Node,
+            "prefix" => Role::Prefix,
+            "limit" => Role::Limit,
+            "amount" => Role::Amount,
+            name => return Role::of_time(name),
         })
     }
 
@@ -147,12 +152,13 @@ impl Role {
     }
 }
 
-fn letters(name: &str) -> String {
-    let letters = name.chars().filter(|letter| letter.is_alphanumeric());
-    letters
-        .take(40)
-        .map(|letter| letter.to_ascii_lowercase())
-        .collect()
+/// Whether a value is one that Go gives to a field that was not set.
+pub(super) fn is_zero(value: &Value) -> bool {
+    matches!(value, Value::Nil | Value::Int(0) | Value::Bool(false)) || value.as_str() == Some("")
+}
+
+fn is_named(name: &Value, wanted: &str) -> bool {
+    name.as_str().is_some_and(|it| it.eq_ignore_ascii_case(wanted))
 }
 
 /// Returns the time unit given by the suffix of a column name, as in `call_ms` or `endTimeMicros`. Only the names of
@@ -182,29 +188,29 @@ fn is_response(fields: &[(Value, Value)]) -> bool {
         .iter()
         .any(|(name, value)| match name.as_str().and_then(Role::of) {
             Some(Role::Value | Role::Output) => matches!(value, Value::Nil | Value::List(_) | Value::Map(_)),
-            Some(Role::Error | Role::Status | Role::Success | Role::Unknown | Role::Type) => true,
+            Some(Role::Status | Role::Outcome | Role::Success | Role::Type) => true,
+            Some(Role::Error | Role::Unknown) => true,
             _ => false,
         })
 }
 
 /// The fields of one record, by their meaning.
 #[derive(Debug, Default)]
-pub(super) struct Row([Option<Value>; ROLES]);
+pub(super) struct Row {
+    fields: [Option<Value>; ROLES],
+    /// The role, path and value of each field that may go unused.
+    names: Vec<(Option<Role>, String, Value)>,
+}
 
 impl Row {
-    /// The fields of a map, and those of its `input` and `output` if they are structures as in Porcupine. Adds the
-    /// names of the map's other fields to `unknown`.
-    pub(super) fn of_map(
-        entries: Vec<(Value, Value)>,
-        renames: &Renames,
-        unknown: &mut Vec<Value>,
-    ) -> Result<Row, String> {
+    /// The fields of a map, and those of its `input` and `output` if they are structures as in Porcupine. `pool` has
+    /// the values of earlier records.
+    pub(super) fn of_map(entries: Vec<(Value, Value)>, mode: &ReadMode, pool: &Pool) -> Result<Row, String> {
         let mut row = Row::default();
         for (name, value) in entries {
-            let Some(role) = name.as_str().and_then(Role::of) else {
-                unknown.push(name);
-                continue;
-            };
+            let role = name.as_str().and_then(Role::of);
+            row.keep_name(role, || (name.to_string(), value.clone()));
+            let Some(role) = role else { continue };
             if row.has(role) {
                 return Err(format!(
                     "the field {name} means the same as another one; rename or remove one"
@@ -213,17 +219,38 @@ impl Row {
             row.set(role, value);
         }
         row.settle_reply();
-        if !row.separate_range(renames) {
-            let is_nested = row.flatten(Role::Input, false);
-            row.flatten(Role::Output, is_nested);
+        if !row.separate_range(&mode.renames) {
+            let pool = (!mode.is_legacy).then_some(pool);
+            let is_nested = row.flatten(Role::Input, false, pool);
+            row.flatten(Role::Output, is_nested, pool);
         } else if row
             .get(Role::Output)
             .and_then(Value::as_map)
             .is_some_and(is_response)
         {
-            row.flatten(Role::Output, false);
+            row.flatten(Role::Output, false, None);
         }
         Ok(row)
+    }
+
+    /// Keeps the path and value of a field that is unknown, or that only some functions use.
+    pub(super) fn keep_name(&mut self, role: Option<Role>, field: impl FnOnce() -> (String, Value)) {
+        if role.is_none_or(|it| matches!(it, Role::Version | Role::From | Role::To | Role::Prefix)) {
+            let (path, value) = field();
+            self.names.push((role, path, value));
+        }
+    }
+
+    /// The paths and values of the unknown fields. If the operation `is_write`, also those of the arguments that are
+    /// set but were not taken.
+    pub(super) fn unused(&self, is_write: bool) -> impl Iterator<Item = (&str, &Value)> {
+        let is_set = move |role| {
+            self.get(role)
+                .is_some_and(|it| role == Role::Version || !is_zero(it))
+        };
+        let names = self.names.iter();
+        let unused = names.filter(move |(role, ..)| role.is_none_or(|role| is_write && is_set(role)));
+        unused.map(|(_, path, value)| (path.as_str(), value))
     }
 
     /// Returns whether the record is a scan or a watch. If so, and its input is a map that also names the function,
@@ -238,7 +265,7 @@ impl Row {
         let names_range = |(name, f): &(Value, Value)| {
             matches!(role(name), Some(Role::Function | Role::Type)) && is_range(f)
         };
-        if let Some(Value::Map(fields)) = &mut self.0[Role::Input as usize]
+        if let Some(Value::Map(fields)) = &mut self.fields[Role::Input as usize]
             && let Some(at) = fields.iter().position(names_range)
         {
             let (_, f) = fields.remove(at);
@@ -261,13 +288,14 @@ impl Row {
             Role::Return
         };
         if !self.has(role) {
-            self.0[role as usize] = self.take(Role::Reply);
+            self.fields[role as usize] = self.take(Role::Reply);
         }
     }
 
-    /// Replaces a map by its fields, unless the map is a value in its own right. Says whether it did.
-    fn flatten(&mut self, outer: Role, expected: bool) -> bool {
-        let Some(Value::Map(entries)) = self.get(outer) else {
+    /// Replaces a map by its fields, unless the map is a value in its own right. Says whether it did. With a `pool`,
+    /// a field named `value` is enough, unless an earlier record has the whole map as its value.
+    fn flatten(&mut self, outer: Role, expected: bool, pool: Option<&Pool>) -> bool {
+        let Some(map @ Value::Map(entries)) = self.get(outer) else {
             return false;
         };
         let roles: Vec<Option<Role>> = entries
@@ -276,20 +304,32 @@ impl Row {
             .collect();
         let has_function = outer == Role::Input && !self.has(Role::Function) && !self.has(Role::Type);
         let all_known = roles.iter().all(Option::is_some);
-        let is_structure = all_known || (expected || has_function) && roles.iter().any(Option::is_some);
+        let wraps_value = entries.iter().any(|(name, _)| is_named(name, "value"))
+            && pool.is_some_and(|it| it.find(map).is_none());
+        let is_structure =
+            all_known || wraps_value || (expected || has_function) && roles.iter().any(Option::is_some);
         if !is_structure {
             return false;
         }
         let Some(Value::Map(entries)) = self.take(outer) else {
             return false;
         };
-        for ((_, value), role) in entries.into_iter().zip(roles) {
+        let parent = if outer == Role::Input { "input" } else { "output" };
+        for ((name, value), role) in entries.into_iter().zip(roles) {
             let role = match role {
-                Some(Role::Value | Role::Input | Role::Output) => outer,
-                Some(role) => role,
-                None => continue,
+                Some(Role::Value | Role::Input | Role::Output) => Some(outer),
+                None if outer == Role::Input && is_named(&name, "version") => Some(Role::Version),
+                role => role,
             };
-            self.0[role as usize].get_or_insert(value);
+            // In a request, these fields of a response are conditions, which are not checked.
+            let is_condition = outer == Role::Input && matches!(role, Some(Role::Rev | Role::Exists));
+            let is_hidden =
+                role.is_some_and(|role| self.fields[role as usize].as_ref().is_some_and(|it| *it != value));
+            let used = role.filter(|_| !(is_condition || is_hidden) || is_zero(&value));
+            self.keep_name(used, || (format!("{parent}.{name}"), value.clone()));
+            if let Some(role) = role {
+                self.fields[role as usize].get_or_insert(value);
+            }
         }
         // Go omits a field that has its zero value, so an output structure without a value stands for nil.
         if outer == Role::Output && !self.has(outer) && all_known {
@@ -299,20 +339,22 @@ impl Row {
     }
 
     pub(super) fn has(&self, role: Role) -> bool {
-        self.0[role as usize].is_some()
+        self.fields[role as usize].is_some()
     }
 
     /// The value of a field, unless it is missing or nil.
     pub(super) fn get(&self, role: Role) -> Option<&Value> {
-        self.0[role as usize].as_ref().filter(|value| !value.is_nil())
+        self.fields[role as usize]
+            .as_ref()
+            .filter(|value| !value.is_nil())
     }
 
     pub(super) fn set(&mut self, role: Role, value: Value) {
-        self.0[role as usize] = Some(value);
+        self.fields[role as usize] = Some(value);
     }
 
     pub(super) fn take(&mut self, role: Role) -> Option<Value> {
-        self.0[role as usize].take()
+        self.fields[role as usize].take()
     }
 
     /// Takes the first of these fields that is not nil. Returns nil if those present are all nil, and `None` if none

@@ -4,15 +4,23 @@ use std::collections::BTreeMap;
 
 use rustc_hash::FxHashMap;
 
-use super::operation::{Assumption, Meaning, argument, error, event_kind, function, result};
-use super::roles::{Role, Row, unit_of};
-use super::texts::{self, Types, is_number};
-use crate::history::{
-    Builder, Event, EventKind, Flaw, Form, Header, History, HistoryError, Nanos, Outcome, ProcessId,
-    RawEvent, TimeScale, Value, Word, is_scan, reads, request_of, writes,
+use super::operation::{
+    Assumption, Meaning, argument, error, event_kind, function, is_delete, only_writes, result, truth,
+    versioned_put,
 };
+use super::roles::{Role, Row, is_zero, unit_of};
+use super::texts::{self, Types, is_number};
+use crate::history::replies::may_read_nil;
+use crate::history::{
+    Builder, COUNTED_VERSIONS, Event, EventKind, Flaw, Form, Header, History, HistoryError, Nanos, Outcome,
+    ProcessId, RawEvent, TimeScale, Value, Word, is_scan, reads, request_of, writes,
+};
+use crate::read::ignored::Ignored;
 use crate::read::stamp::{Stamp, Unit};
-use crate::read::{Renames, Source};
+use crate::read::{ReadMode, Source};
+
+/// The booleans that Go's `omitempty` leaves out when they are false.
+const FLAGS: [Role; 4] = [Role::Exists, Role::Success, Role::Swapped, Role::Applied];
 
 /// The events of a table, in the order of its rows.
 pub(super) struct Timeline {
@@ -22,13 +30,16 @@ pub(super) struct Timeline {
     texts: FxHashMap<String, u32>,
     /// Whether the entries are pairs of an invocation and its completion.
     is_paired: bool,
-    /// Whether any operation has a return time.
+    /// Whether any operation has a return time, or a status that explains why it has none.
     has_return: bool,
     /// Whether the entries have times; without them they are in the order of their rows or indexes.
     has_times: Option<bool>,
     /// The time unit given by the names of the time columns, as in `call_ms`.
     unit: Option<Unit>,
-    pub(super) renames: Renames,
+    mode: ReadMode,
+    /// For each function and each of [`FLAGS`], whether it is true in every previewed record that has it.
+    always_true: BTreeMap<(String, Role), bool>,
+    ignored: Ignored,
     /// For each assumption, the number of records that needed it and the line of the first.
     assumptions: BTreeMap<Assumption, (u64, u64)>,
 }
@@ -68,7 +79,9 @@ impl Timeline {
             has_return: false,
             has_times: None,
             unit: None,
-            renames: source.renames.clone(),
+            mode: source.mode.clone(),
+            always_true: BTreeMap::new(),
+            ignored: Ignored::default(),
             assumptions: BTreeMap::new(),
         }
     }
@@ -86,21 +99,65 @@ impl Timeline {
         self.builder.malformed(line, Flaw::Field(problem.into()))
     }
 
+    /// Looks for booleans in one of the first records, before any is added.
+    pub(super) fn preview(&mut self, entries: Vec<(Value, Value)>) {
+        let row = Row::of_map(entries, &self.mode, &self.builder.history.pool).unwrap_or_default();
+        let f = function(&row, &self.mode.renames).unwrap_or_default();
+        for flag in FLAGS {
+            if let Some(is_true) = row.get(flag).and_then(truth) {
+                *self.always_true.entry((f.clone(), flag)).or_insert(true) &= is_true;
+            }
+        }
+    }
+
+    /// Adds a JSON object or an EDN map with call and return times.
+    pub(super) fn add_map(&mut self, entries: Vec<(Value, Value)>, line: u64) -> Result<(), HistoryError> {
+        let row = Row::of_map(entries, &self.mode, &self.builder.history.pool);
+        let mut row = row.map_err(|problem| self.refusal(line, problem))?;
+        let f = function(&row, &self.mode.renames).unwrap_or_default();
+        let has_result = reads(&f) && !row.get(Role::Output).or(row.get(Role::Value)).is_none_or(is_zero);
+        for flag in FLAGS {
+            let is_omitted = !row.has(flag) && self.always_true.get(&(f.clone(), flag)) == Some(&true);
+            if is_omitted && !has_result && !self.mode.is_legacy {
+                row.set(flag, Value::Bool(false));
+                self.assume(Assumption::OmittedFalse, line);
+            }
+        }
+        self.add_operation(row, line)
+    }
+
+    fn assume(&mut self, assumption: Assumption, line: u64) {
+        self.assumptions.entry(assumption).or_insert((0, line)).0 += 1;
+    }
+
+    /// Notes the fields that are left in a row after it was interpreted.
+    fn ignore_rest(&mut self, row: &Row, f: &str) {
+        let output = row
+            .get(Role::Output)
+            .filter(|it| only_writes(f) && it.as_map().is_some());
+        let unused = row.unused(only_writes(f) || is_delete(f));
+        for (path, value) in unused.chain(output.map(|it| ("output", it))) {
+            self.ignored.add(path, &value.to_json());
+        }
+    }
+
     /// Adds a record with call and return times.
     pub(super) fn add_operation(&mut self, mut row: Row, line: u64) -> Result<(), HistoryError> {
         let (call, returned) = interval(&row).map_err(|problem| self.refusal(line, problem))?;
+        self.has_return |= returned.is_some() || row.get(Role::Status).or(row.get(Role::Outcome)).is_some();
+        let version = versioned_put(&mut row, &self.mode);
         let meaning = Meaning::of(
             &mut row,
             returned.is_some(),
             &self.builder.history.pool,
-            &self.renames,
+            &self.mode,
         )
         .map_err(|problem| self.refusal(line, problem))?;
         (self.is_paired, self.has_times) = (true, Some(true));
-        if let Some(assumption) = meaning.assumption {
-            self.assumptions.entry(assumption).or_insert((0, line)).0 += 1;
+        let as_cas = version.map(|_| Assumption::VersionedPut);
+        for assumption in meaning.assumption.into_iter().chain(as_cas) {
+            self.assume(assumption, line);
         }
-        self.has_return |= returned.is_some();
         let mut completion = self.entry(&mut row, line, meaning.kind, &meaning.f, meaning.output);
         completion.error = meaning.error.map(|error| self.text(&error));
         completion.time = returned.unwrap_or(call);
@@ -115,7 +172,7 @@ impl Timeline {
             },
             error: None,
             current: Word::ABSENT,
-            rev: None,
+            rev: version,
             ..completion
         };
         self.push(invocation)?;
@@ -137,10 +194,11 @@ impl Timeline {
         if row.get(Role::Function).is_none() || row.get(Role::Process).is_none() {
             return Err("the event has no process or no function".to_owned());
         }
-        if row.get(Role::Status).or(row.get(Role::Success)).is_some() {
+        let outcomes = [Role::Status, Role::Outcome, Role::Success];
+        if outcomes.iter().any(|&role| row.get(role).is_some()) {
             return Err("the outcome of an event belongs in its type: ok, fail or info".to_owned());
         }
-        let f = function(row, &self.renames)?;
+        let f = function(row, &self.mode.renames)?;
         let result = result(row, &f).filter(|_| kind != EventKind::Invoke);
         let value = match reads(&f) || f == "txn" {
             true => row.take_first(&[Role::Output, Role::Value, Role::Input]),
@@ -168,6 +226,7 @@ impl Timeline {
     }
 
     fn entry(&mut self, row: &mut Row, line: u64, kind: EventKind, f: &str, value: Value) -> Entry {
+        self.ignore_rest(row, f);
         let actor = match row.get(Role::Process) {
             None => Actor::Unnamed,
             Some(Value::Int(id @ 0..)) => Actor::Client(ProcessId(*id as u64)),
@@ -255,13 +314,21 @@ impl Timeline {
         let Some(first) = self.entries.first() else {
             return Err(self.refusal(1, "the table has no rows"));
         };
-        if self.is_paired && !self.has_return {
+        if self.is_paired && !self.has_return && !self.mode.is_part {
             let problem =
                 "no operation has a return time beside its call time; name it \"return\" or \"end\"";
             return Err(self.refusal(first.line, problem));
         }
         for (assumption, &(count, line)) in &self.assumptions {
             self.builder.history.notes.push(assumption.note(count, line));
+        }
+        self.builder
+            .history
+            .notes
+            .extend(std::mem::take(&mut self.ignored).note());
+        if self.assumptions.contains_key(&Assumption::VersionedPut) {
+            let header = &mut self.builder.history.header;
+            header.other.insert(COUNTED_VERSIONS.to_owned(), true.into());
         }
         let is_indexed = self.entries.iter().all(|entry| entry.index.is_some());
         if self.is_paired {
@@ -392,13 +459,18 @@ fn interval(row: &Row) -> Result<(Stamp, Option<Stamp>), String> {
         "the call time",
         row.get(Role::Call).ok_or("the record has no call time")?,
     )?;
-    let is_infinite = |time: &&Value| {
+    let is_never = |time: &&Value| {
         let word = time.as_str().unwrap_or_default().trim_start_matches(['#', '+']);
-        word.eq_ignore_ascii_case("inf") || word.eq_ignore_ascii_case("infinity")
+        word.eq_ignore_ascii_case("inf")
+            || word.eq_ignore_ascii_case("infinity")
+            || word.starts_with("0001-01-01")
     };
-    let returned = row.get(Role::Return).filter(|time| !is_infinite(time));
+    let returned = row.get(Role::Return).filter(|time| !is_never(time));
     match returned.map(|time| stamp("the return time", time)).transpose()? {
-        Some(time) if time >= Stamp::whole(i64::MAX) || time == Stamp::whole(-1) && time < call => {
+        Some(time)
+            if time >= Stamp::whole(i64::MAX)
+                || time <= Stamp::default() && time < call && !call.is_negative() =>
+        {
             Ok((call, None))
         }
         Some(time) if time < call && !time.is_whole() => Err(
@@ -435,7 +507,7 @@ fn scale(entries: &[Entry], named: Option<Unit>) -> (Stamp, Unit) {
 /// registers start with Go's zero value.
 fn assume_zero_value(history: &mut History) {
     let is_of_register = |f: &str| writes(f) || matches!(f, "read" | "get" | "cas" | "compare-and-set");
-    if !history.functions.iter().all(|f| is_of_register(f)) {
+    if !history.functions.iter().all(|f| is_of_register(f)) || history.operations().any(may_read_nil) {
         return;
     }
     let was_read = |value: &Value| {
@@ -445,10 +517,8 @@ fn assume_zero_value(history: &mut History) {
             .filter(|op| op.outcome() == Outcome::Ok && reads(op.f()));
         results.any(|operation| Some(operation.record().output) == word)
     };
-    let zero = [Value::Nil, Value::from(""), Value::Int(0)]
-        .into_iter()
-        .find(was_read);
-    if let Some(zero) = zero.filter(|zero| !zero.is_nil()) {
+    let zero = [Value::from(""), Value::Int(0)].into_iter().find(was_read);
+    if let Some(zero) = zero {
         history.notes.push(format!(
             "the initial value is taken to be {zero} unless --init is given"
         ));

@@ -123,7 +123,7 @@ pub(crate) fn compile_register(
     let beginnings = compiler.beginnings();
     let revisions = compiler.revisions.then(|| {
         let mut revisions = Revisions::default();
-        revisions.number(init, None);
+        revisions.number(init, rules.first_rev());
         revisions
     });
     let machine = RegisterMachine {
@@ -255,7 +255,7 @@ impl<'h> Compiler<'h> {
                     from,
                     asked: Some(asked),
                     to,
-                    reported_rev,
+                    reported_rev: self.rules.next_rev(Some(asked), reported_rev),
                 })
             });
         }

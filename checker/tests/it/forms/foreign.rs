@@ -377,6 +377,12 @@ fn a_definite_answer_is_read_as_such_or_warned_about() {
         (
             "get",
             r#""Ok":false,"Err":"etcd: key not found""#,
+            "legal",
+            "are not checked",
+        ),
+        (
+            "get",
+            r#""Ok":true,"Err":"etcd: key not found""#,
             "illegal",
             "line 2",
         ),
