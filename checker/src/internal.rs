@@ -25,7 +25,7 @@ pub fn declare(history: &mut History, field: &str, value: serde_json::Value) {
 
 /// The format whose conventions a history follows. For merged files, that is the format of the files.
 pub fn dialect(history: &History) -> Form {
-    history.dialect
+    history.dialect()
 }
 
 /// If the history does not record which operations belong to the same session, returns the reason.

@@ -109,7 +109,7 @@ impl Builder {
         let history = History {
             header,
             form,
-            dialect: form,
+            merged_form: None,
             is_legacy: false,
             file,
             notes: Vec::new(),

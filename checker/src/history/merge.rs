@@ -124,12 +124,10 @@ pub fn merge(parts: Vec<History>) -> Result<History, String> {
     builder.history.is_legacy = parts.iter().any(|it| it.is_legacy);
     // Where the formats differ, the one that assumes least applies.
     let is_used = |form: &Form| parts.iter().any(|it| it.form == *form && !it.is_empty());
-    let dialect = [Form::Ordeal, Form::Edn, Form::KeyValueLog]
+    let form = [Form::Ordeal, Form::Edn, Form::KeyValueLog]
         .into_iter()
         .find(is_used);
-    builder.history.dialect = dialect
-        .filter(|_| !builder.history.is_legacy)
-        .unwrap_or(Form::Ordeal);
+    builder.history.merged_form = form.filter(|_| !builder.history.is_legacy);
     builder.history.lacks_sessions = parts.iter().find_map(|it| it.lacks_sessions.clone());
     let unit = parts.iter().filter_map(|it| Some(it.scale?.unit)).min();
     let has_keys = parts

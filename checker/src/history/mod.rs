@@ -98,8 +98,8 @@ impl TimeScale {
 pub struct History {
     pub(crate) header: Header,
     pub(crate) form: Form,
-    /// The format whose conventions apply. It differs from `form` in merged files, which are ordered by time.
-    pub(crate) dialect: Form,
+    /// The format of the files that were merged. `form` is then [`Form::Ordeal`], because times decide the order.
+    pub(crate) merged_form: Option<Form>,
     /// Whether it was read as by releases before 0.6.
     pub(crate) is_legacy: bool,
     pub(crate) file: Option<String>,
@@ -150,6 +150,11 @@ impl History {
     /// The format it was read from, or [`Form::Ordeal`] if it was built from events.
     pub fn form(&self) -> Form {
         self.form
+    }
+
+    /// The format whose conventions apply, such as the default initial value.
+    pub(crate) fn dialect(&self) -> Form {
+        self.merged_form.unwrap_or(self.form)
     }
 
     /// The file it was read from.

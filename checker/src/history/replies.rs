@@ -204,7 +204,7 @@ pub fn with_replies(
     if changes.is_empty() {
         return Ok((history, Vec::new()));
     }
-    let missing = match history.dialect {
+    let missing = match history.dialect() {
         Form::KeyValueLog => history.pool.add(Value::from("")),
         _ => Word::NIL,
     };

@@ -30,10 +30,10 @@ pub(crate) fn choose_init(history: &History, options: &CheckOptions, model: Mode
     if let Some(value) = options.init.clone().or_else(|| history.header().init.clone()) {
         return known(value);
     }
-    if history.dialect == Form::KeyValueLog {
+    if history.dialect() == Form::KeyValueLog {
         return known(Value::from(""));
     }
-    if history.dialect == Form::Ordeal || history.header().model.is_some() {
+    if history.dialect() == Form::Ordeal || history.header().model.is_some() {
         return known(Value::Nil);
     }
     let zero = Word::small(0).expect("0 is small");

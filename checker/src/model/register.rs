@@ -48,7 +48,7 @@ impl Function {
 /// Whether a failed cas observed a different value. The error `mismatch` means so in every format. Any other error,
 /// such as a refused connection, implies nothing about the value.
 pub(crate) fn is_mismatch(operation: Operation<'_>, rules: &RegisterRules) -> bool {
-    let own = operation.history.dialect == crate::history::Form::Ordeal;
+    let own = operation.history.dialect() == crate::history::Form::Ordeal;
     let by_form = || !own && rules.cas_fail == CasFail::Mismatch && operation.error().is_none();
     operation.record().mismatched || by_form()
 }

@@ -139,7 +139,7 @@ impl Unwritten {
             .other
             .get("unwritten")
             .and_then(|name| name.as_str());
-        configured.unwrap_or(match (header, history.dialect) {
+        configured.unwrap_or(match (header, history.dialect()) {
             (Some("outside"), _) => Unwritten::Outside,
             (Some("garbage"), _) | (_, Form::Ordeal) => Unwritten::Garbage,
             _ => Unwritten::Outside,

@@ -299,6 +299,9 @@ fn merge_takes_the_flags_and_defaults_of_one_file() {
             "{{:process 1 :type :invoke :f :read :time 2}}{{:process 1 :type :ok :f :read :value {value} :time 3}}"
         )
     };
+    let log = r#"{:process 0 :type :invoke :f :get :key "k" :time 1}{:process 0 :type :ok :f :get :key "k" :value "" :time 2}"#;
+    assert_proven(&[log], "", 0, "");
+    assert_proven(&[log, log], "--merge-with b", 0, "");
     // Equal times stay concurrent, and Jepsen's registers may start at 0.
     assert_proven(&[&write, &read("0")], "--merge-with b", 0, "initial value 0");
     assert_proven(&[&write, &read("0")], "--merge-with b --init nil", 1, "");

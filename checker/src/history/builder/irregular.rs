@@ -375,7 +375,7 @@ fn rebuild(mut old: History, entries: &[Entry], renumber: bool) -> Result<Histor
     builder.history.pool = std::mem::take(&mut old.pool);
     builder.history.notes = std::mem::take(&mut old.notes);
     builder.history.lacks_sessions = old.lacks_sessions.take();
-    builder.history.dialect = old.dialect;
+    builder.history.merged_form = old.merged_form;
     (builder.history.scale, builder.history.split) = (old.scale, old.split);
     let mut other = std::mem::take(&mut old.other);
     for entry in entries {

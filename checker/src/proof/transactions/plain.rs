@@ -188,7 +188,7 @@ pub(super) fn long_fork(history: &History) -> Result<usize, (OpId, String)> {
     }
     failed.retain(|key, _| !begun.contains_key(key));
     // Imported histories may omit the writes.
-    let has_writes = history.dialect == Form::Ordeal && !values.is_empty();
+    let has_writes = history.dialect() == Form::Ordeal && !values.is_empty();
     for (id, read) in reads(history) {
         for (key, value) in read.into_iter().filter(|(_, value)| !value.is_nil()) {
             if has_writes && !values.contains_key(&key) {
@@ -245,7 +245,7 @@ pub(super) fn long_fork(history: &History) -> Result<usize, (OpId, String)> {
 /// may omit them.
 fn is_never_written(history: &History, key: &Value) -> bool {
     let mut writes = history.operations().filter_map(|one| written(history, one.id()));
-    history.dialect == Form::Ordeal
+    history.dialect() == Form::Ordeal
         && writes
             .next()
             .is_some_and(|(first, _)| first != *key && writes.all(|(other, _)| other != *key))

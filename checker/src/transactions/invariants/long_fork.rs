@@ -121,7 +121,7 @@ fn groups(
 ) -> Result<BTreeMap<Vec<Value>, Vec<Read>>, HistoryError> {
     let mut groups: BTreeMap<Vec<Value>, Vec<Read>> = BTreeMap::new();
     // Some histories of other tools hold the reads alone.
-    let has_writes = history.dialect == Form::Ordeal && !written.is_empty();
+    let has_writes = history.dialect() == Form::Ordeal && !written.is_empty();
     for operation in history.operations() {
         let happened = operation.outcome() == Outcome::Ok;
         let recorded = match happened && !operation.output().is_nil() {
