@@ -186,6 +186,8 @@ fn omitted_boolean_is_false() {
     for flag in ["ok", "succeeded"] {
         assert_run(&[&history.replace("swapped", flag)], "check a", 0, "omitempty");
     }
+    let unconfirmed = records(r#""op":"put","value":"b","ok":true"#, "a");
+    assert_run(&[&unconfirmed], "check a", 1, "writes without the \"ok\"");
     // Without a true flag to compare with, an empty output may mean either.
     let never_swaps = records(r#""op":"cas","value":["b","c"],"output":{}"#, "a");
     assert_run(

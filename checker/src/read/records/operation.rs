@@ -35,6 +35,8 @@ pub(super) enum Assumption {
     VersionedPut,
     /// A record lacks a boolean that is true in the others. It counts as false.
     OmittedFalse,
+    /// A write lacks such a boolean, and has no output at all. It need not count as failed.
+    UnconfirmedWrite,
 }
 
 impl Assumption {
@@ -64,6 +66,10 @@ impl Assumption {
             Assumption::OmittedFalse => format!(
                 "an absent \"swapped\", \"found\", \"ok\" or \"applied\" counts as false where other records have \
                  it only as true, as with Go's omitempty {which}"
+            ),
+            Assumption::UnconfirmedWrite => format!(
+                "writes without the \"ok\" or \"applied\" of the others count as acknowledged unless they have an \
+                 error {which}; if they failed, record the status \"fail\" or \"info\""
             ),
             Assumption::NothingDeleted => format!(
                 "deletes that returned false count as having found no key {which}; if they failed, record the status \

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use rustc_hash::FxHashMap;
 
 use super::operation::{
-    Assumption, Meaning, argument, error, event_kind, function, is_delete, only_writes, result, truth,
-    versioned_put,
+    Assumption, Meaning, argument, error, event_kind, function, is_delete, only_writes, outcome, result,
+    truth, versioned_put,
 };
 use super::roles::{Role, Row, is_zero, unit_of};
 use super::texts::{self, Types, is_number};
@@ -116,9 +116,16 @@ impl Timeline {
         let mut row = row.map_err(|problem| self.refusal(line, problem))?;
         let f = function(&row, &self.mode.renames).unwrap_or_default();
         let has_result = reads(&f) && !row.get(Role::Output).or(row.get(Role::Value)).is_none_or(is_zero);
+        let stated = row.get(Role::Outcome).or(row.get(Role::Status)).and_then(outcome);
+        let is_settled = has_result || matches!(stated, Some(EventKind::Fail | EventKind::Info));
         for flag in FLAGS {
             let is_omitted = !row.has(flag) && self.always_true.get(&(f.clone(), flag)) == Some(&true);
-            if is_omitted && !has_result && !self.mode.is_legacy {
+            if !is_omitted || is_settled || self.mode.is_legacy {
+                continue;
+            }
+            if writes(&f) && !row.has(Role::Output) {
+                self.assume(Assumption::UnconfirmedWrite, line);
+            } else {
                 row.set(flag, Value::Bool(false));
                 self.assume(Assumption::OmittedFalse, line);
             }
