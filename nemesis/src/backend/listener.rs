@@ -8,13 +8,17 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::fd::{AsFd, AsRawFd};
 use std::sync::{Arc, Weak};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use nix::poll::{PollFd, PollFlags, poll};
 use nix::sys::socket::{Backlog, Shutdown, listen, setsockopt, shutdown, sockopt};
 
-/// How often a proxy checks whether it must close or open, in milliseconds.
-const POLL_MS: u8 = 10;
+use super::overload;
+
+/// How often a closed proxy checks whether it must open.
+const CLOSED_POLL: Duration = Duration::from_millis(10);
+/// How often an idle proxy checks whether it must close, in milliseconds. It also checks after each connection.
+const IDLE_POLL_MS: u8 = 100;
 /// The stack size of a proxy's threads, in bytes.
 const STACK: usize = 128 * 1024;
 
@@ -78,10 +82,11 @@ fn run(entrances: &[Entrance], upstream: &Weak<impl Upstream>) {
             outcome = accept(entrances, &upstream);
         }
         if let Err(error) = &outcome {
+            overload::report();
             tracing::warn!(%error, "a proxy could not accept connections");
         }
         if outcome.is_err() || !is_open {
-            thread::sleep(Duration::from_millis(POLL_MS.into()));
+            thread::sleep(CLOSED_POLL);
         }
     }
 }
@@ -93,11 +98,14 @@ fn accept(entrances: &[Entrance], upstream: &Arc<impl Upstream>) -> io::Result<(
         .map(|it| PollFd::new(it.listener.as_fd(), PollFlags::POLLIN));
     let mut waiting = Vec::from_iter(waiting);
     // After a signal, no entrance is marked as ready.
-    let _ = poll(&mut waiting, POLL_MS);
+    let _ = poll(&mut waiting, IDLE_POLL_MS);
     for index in (0..entrances.len()).filter(|index| waiting[*index].any() == Some(true)) {
         let (client, _) = entrances[index].listener.accept()?;
-        let upstream = Arc::clone(upstream);
-        proxy_thread().spawn(move || upstream.serve(index, client))?;
+        let (upstream, accepted) = (Arc::clone(upstream), Instant::now());
+        proxy_thread().spawn(move || {
+            overload::report_wait(accepted);
+            upstream.serve(index, client);
+        })?;
     }
     Ok(())
 }

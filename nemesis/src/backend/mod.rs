@@ -7,6 +7,7 @@ pub mod kubernetes;
 pub mod lab;
 pub(crate) mod linux;
 mod listener;
+mod overload;
 pub(crate) mod proxy;
 pub mod ssh;
 

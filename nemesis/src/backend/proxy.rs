@@ -14,6 +14,7 @@ use nix::sys::socket::{setsockopt, sockopt};
 use parking_lot::Mutex;
 
 use super::listener::{self, Entrance, Upstream, proxy_thread};
+use super::overload;
 use crate::fault::ClientFault;
 
 /// The shortest time between two affected requests.
@@ -140,11 +141,12 @@ impl Connection {
             node,
             is_reset: AtomicBool::new(false),
         };
-        thread::scope(|scope| {
-            if (proxy_thread().spawn_scoped(scope, || copy(&connection, Way::Request))).is_ok() {
-                copy(&connection, Way::Response);
-            }
-        });
+        thread::scope(
+            |scope| match proxy_thread().spawn_scoped(scope, || copy(&connection, Way::Request)) {
+                Ok(_) => copy(&connection, Way::Response),
+                Err(_) => overload::report(),
+            },
+        );
     }
 
     /// The sockets that one direction reads from and writes to.

@@ -12,11 +12,14 @@ use std::fmt::Display;
 use std::fs::{self, File};
 use std::hash::{BuildHasher, RandomState};
 use std::io;
+use std::os::fd::RawFd;
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
+use std::sync::LazyLock;
 
 use nix::errno::Errno;
+use nix::fcntl::readlinkat;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::{Signal, kill, killpg};
 use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
@@ -113,10 +116,9 @@ impl ProcessTree {
         ) && self.members(Some(leader)).iter().all(Member::is_stopped)
     }
 
-    /// The inodes of the sockets that the processes have open.
-    pub(crate) fn sockets(&self, leader: Option<i32>) -> Vec<u64> {
-        let members = self.members(leader).into_iter();
-        members.flat_map(|member| sockets_of(member.shown)).collect()
+    /// The entries of `/proc` for the processes.
+    pub(crate) fn shown(&self, leader: Option<i32>) -> Vec<Pid> {
+        self.members(leader).iter().map(|member| member.shown).collect()
     }
 
     fn members(&self, leader: Option<i32>) -> Vec<Member> {
@@ -246,14 +248,28 @@ pub(crate) fn descendants(except: &[Member]) -> Vec<Member> {
     with_descendants(|it| Some(it.parent) == us && except.iter().all(|other| other.shown != it.shown))
 }
 
-/// The inodes of the sockets that an entry of `/proc` has open.
-pub(crate) fn sockets_of(shown: Pid) -> impl Iterator<Item = u64> {
-    let files = fs::read_dir(format!("/proc/{shown}/fd")).into_iter().flatten();
-    files.flatten().filter_map(|file| {
-        let target = fs::read_link(file.path()).ok()?;
-        let inode = target.to_str()?.strip_prefix("socket:[")?;
-        inode.trim_end_matches(']').parse().ok()
-    })
+/// The descriptor and the inode of each socket that an entry of `/proc` has open. It is an error if the process
+/// forbids reading them, as after `PR_SET_DUMPABLE` or `setuid`.
+pub(crate) fn sockets_of(shown: Pid) -> io::Result<Vec<(RawFd, u64)>> {
+    let files = fs::read_dir(format!("/proc/{shown}/fd"))?.flatten();
+    let mut sockets = Vec::new();
+    for descriptor in files.filter_map(|file| file.file_name().to_str()?.parse().ok()) {
+        sockets.extend(socket_at(shown, descriptor)?.map(|inode| (descriptor, inode)));
+    }
+    Ok(sockets)
+}
+
+/// The inode of a descriptor, if that is an open socket.
+pub(crate) fn socket_at(shown: Pid, descriptor: RawFd) -> io::Result<Option<u64>> {
+    // An absolute path starts with a lookup in the root file system. In a container on FUSE, that can be a request to a
+    // daemon, which costs far more than the link itself.
+    static PROC: LazyLock<Option<File>> = LazyLock::new(|| File::open("/proc").ok());
+    let proc = PROC.as_ref().ok_or(Errno::ENOENT)?;
+    let inode = |target: &str| target.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok();
+    match readlinkat(proc, format!("{shown}/fd/{descriptor}").as_str()) {
+        Err(Errno::EACCES) => Err(Errno::EACCES.into()),
+        target => Ok(target.ok().and_then(|it| inode(it.to_str()?))),
+    }
 }
 
 /// The entry of `/proc` for a thread of our pid namespace. `likely` is tried before all threads are searched.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use checker::history::Nanos;
+use checker::history::{History, Nanos};
 use nemesis::backend::kubernetes::DELETE_POD;
 use nemesis::effect::Effect;
 use nemesis::internal::is_forced_stop;
@@ -12,6 +12,7 @@ use nemesis::{FaultId, FaultSpec};
 use serde::Serialize;
 
 use super::events::{Entry, Note};
+use crate::verdict::{Doubt, DoubtKind};
 
 /// The record of one fault in a run.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -246,6 +247,23 @@ impl Interval {
     }
 }
 
+/// A doubt if the nodes' traffic avoided the link faults. Only the last such fault is examined, because a bypass is
+/// reported again for each later fault, whereas nodes that have not used the proxies yet may still begin to.
+pub(crate) fn bypassed_links(history: &History) -> Option<Doubt> {
+    let mut events = history.nemesis_events().iter().rev();
+    let last = events.find_map(|event| match Entry::of(event) {
+        Entry::Record(Record::Applied(applied)) if !applied.effect.links.is_empty() => Some(applied),
+        _ => None,
+    })?;
+    // The links have probes of their own, so a trial is the result of the search for a bypass.
+    last.seen.iter().find_map(|probe| match probe {
+        Probe::Trial { node, seen, .. } if !probe.as_wanted() => {
+            Some(DoubtKind::LinksBypassed.because(format!("link faults were not tested at {node}: {seen}")))
+        }
+        _ => None,
+    })
+}
+
 fn succeeded_on(probe: &Probe) -> Option<String> {
     match probe {
         Probe::Trial {
@@ -265,4 +283,38 @@ fn said(probes: &[Probe]) -> String {
         .map(ToString::to_string)
         .collect::<Vec<_>>()
         .join("; ")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::analysis::made_up::{history, nemesis};
+
+    #[test]
+    fn links_are_bypassed_if_the_last_link_fault_was() {
+        let partition = |is_bypassed: bool| {
+            let trial = json!({"probe": "trial", "node": "n1", "seen": "a bypass", "as_wanted": false});
+            json!({
+                "event": "applied", "id": 1, "fault": {"fault": "partition", "shape": "halves"}, "description": "",
+                "effect": {"links": [{"from": "n1", "to": "n2", "link": {"cut": true}}]},
+                "seen": Vec::from_iter(is_bypassed.then_some(trial)), "bit": !is_bypassed, "over": false,
+            })
+        };
+        let kill = json!({
+            "event": "applied", "id": 2, "fault": {"fault": "kill", "target": "all"}, "description": "", "effect": {},
+            "seen": [], "bit": true, "over": false,
+        });
+        let doubt = |first, last| {
+            let events = vec![
+                nemesis(1, &partition(first)),
+                nemesis(2, &partition(last)),
+                nemesis(3, &kill),
+            ];
+            bypassed_links(&history(&json!({}), events)).map(|it| it.kind)
+        };
+        assert_eq!(doubt(false, true), Some(DoubtKind::LinksBypassed));
+        assert_eq!(doubt(true, false), None);
+    }
 }

@@ -180,6 +180,7 @@ fn supervise(args: &UpArgs, system: &SystemSpec, has_disks: bool, network: LabNe
             dir: &dir,
             seed: 0,
             faults: expected.as_slice(),
+            has_all_faults: false,
             owner,
         },
         binary: &binary,

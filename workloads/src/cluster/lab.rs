@@ -17,7 +17,7 @@ use tokio::runtime::Runtime;
 use super::assertion_output;
 use super::binary;
 use super::binary::Binary;
-use super::network::{LabNetwork, with_loopback_advice};
+use super::network::{LabNetwork, routing, with_loopback_advice};
 use super::placeholders::{self, Viewer, endpoint};
 use super::provisioner::{Provisioned, Provisioner, StartPlan};
 use super::roles::{LivenessProbe, Probe, Roles};
@@ -151,7 +151,7 @@ impl Cluster {
         let reservation = Addresses::reserve(
             ports.collect(),
             system.deployment.startup.localhost,
-            system.advertises(),
+            routing(&plan.start),
         )?;
         system.deployment.startup.addresses = Some(reservation.addresses.clone());
         let start = StartPlan {
@@ -446,7 +446,7 @@ pub(super) fn roles(plan: &LabSpec<'_>, deployment: &Deployment) -> Result<Roles
     let has = |f: &str| system.operation.contains_key(f);
     let mut roles = Roles {
         allows_extra_key: has("set") && !has("scan") && system.setup.is_none() && system.workloads.is_empty(),
-        is_on_loopback: deployment.startup.addresses.is_some(),
+        loopback: deployment.startup.addresses.as_ref().map(|it| it.routing),
         ..Roles::default()
     };
     for place in 0..plan.start.nodes {

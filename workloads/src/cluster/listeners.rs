@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use anyhow::{Result, bail};
 use nemesis::fault::probe::Probe;
+use nemesis::lab::internal::Routing;
 use nemesis::{Backend, NodeId};
 
 use super::Cluster;
@@ -18,7 +19,7 @@ impl Cluster {
     pub(crate) fn listening_advice(&self, node: &NodeId, tried: SocketAddr) -> Option<String> {
         let listening = nemesis::lab::internal::listening(&self.lab()?, node).ok()?;
         let declared = self.roles.sockets.get(node)?;
-        if self.roles.is_on_loopback {
+        if self.roles.loopback.is_some() {
             return loopback_advice(node, &listening, declared);
         }
         let ports = Vec::from_iter(declared.iter().map(SocketAddr::port));
@@ -28,7 +29,7 @@ impl Cluster {
 
     /// Fails if a node without a namespace can be reached from other machines. Checks only until the cluster is ready.
     pub(super) fn require_private(&self) -> Result<()> {
-        let is_due = self.roles.is_on_loopback && !self.was_ready.load(Ordering::Relaxed);
+        let is_due = self.roles.loopback.is_some() && !self.was_ready.load(Ordering::Relaxed);
         let Some(lab) = self.lab().filter(|_| is_due) else {
             return Ok(());
         };
@@ -41,6 +42,11 @@ impl Cluster {
             }
         }
         Ok(())
+    }
+
+    /// Whether each node was given different addresses for the members.
+    pub(crate) fn has_different_addresses(&self) -> bool {
+        self.roles.loopback == Some(Routing::PerSender) && self.members.len() > 1
     }
 
     /// How the nodes avoid the link faults, if they do.

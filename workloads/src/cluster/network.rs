@@ -2,10 +2,11 @@
 
 use anyhow::{Context, Result, bail};
 use nemesis::fault::{ClientFault, Event, StormPart};
-use nemesis::lab::internal::{enter_without_namespaces, why_unavailable, works_on_loopback};
+use nemesis::lab::internal::{Routing, enter_without_namespaces, why_unavailable, works_on_loopback};
 use nemesis::lab::{self, Net, Seat};
-use nemesis::{FaultKind, FaultSpec};
+use nemesis::{Ability, FaultKind, FaultSpec};
 
+use super::provisioner::StartPlan;
 use crate::simulation::{HINT, guest};
 use crate::system::SystemSpec;
 
@@ -86,6 +87,19 @@ impl LabNetwork {
                 .map_err(|error| with_loopback_advice(&error.to_string(), system))
                 .with_context(refusal),
         }
+    }
+}
+
+/// How nodes on loopback reach each other. A store may depend on its members' addresses, for example to place its keys,
+/// so the nodes get different ones only if a link fault needs that.
+pub(super) fn routing(plan: &StartPlan<'_>) -> Routing {
+    let is_link_fault = |it: &FaultSpec| matches!(it.kind.needs(), Ability::Partition | Ability::Links);
+    if plan.system.advertises() {
+        Routing::Advertised
+    } else if plan.has_all_faults && !plan.faults.iter().any(is_link_fault) {
+        Routing::Direct
+    } else {
+        Routing::PerSender
     }
 }
 

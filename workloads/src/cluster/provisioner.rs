@@ -24,6 +24,8 @@ pub(crate) struct StartPlan<'a> {
     pub(crate) seed: u64,
     /// The faults that may be injected.
     pub(crate) faults: &'a [FaultSpec],
+    /// Whether no other fault will be injected.
+    pub(crate) has_all_faults: bool,
     /// The id of the process that the user started.
     pub(crate) owner: u32,
 }

@@ -44,6 +44,7 @@ impl LabPlan<'_> {
                 dir: self.dir,
                 seed: self.seed,
                 faults: &faults,
+                has_all_faults: false,
                 owner: self.owner,
             },
             binary: self.binary,

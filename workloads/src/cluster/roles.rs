@@ -41,8 +41,8 @@ pub(super) struct Roles {
     pub(super) allows_extra_key: bool,
     /// Where the system file tells each node to listen.
     pub(super) sockets: BTreeMap<NodeId, Vec<SocketAddr>>,
-    /// Whether the nodes share the machine's network.
-    pub(super) is_on_loopback: bool,
+    /// How the nodes reach each other, if they share the machine's network.
+    pub(super) loopback: Option<nemesis::lab::internal::Routing>,
 }
 
 /// A condition for a node to be ready.

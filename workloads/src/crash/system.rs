@@ -241,6 +241,7 @@ impl Subject for SystemSubject {
             dir,
             seed: self.seed,
             faults: &[],
+            has_all_faults: false,
             owner: std::process::id(),
         };
         let plan = LabSpec {

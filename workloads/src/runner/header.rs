@@ -71,6 +71,9 @@ impl Run<'_> {
             let note = format!("This run did not test {NOT_ON_LOOPBACK}: {}", loopback_reason());
             header.other.insert(analyze::NOT_TESTED.to_owned(), note.into());
         }
+        if self.cluster.has_different_addresses() {
+            (header.other).insert(analyze::DIFFERENT_ADDRESSES.to_owned(), true.into());
+        }
         if config.system.retention {
             (header.other).insert(checker::internal::RETENTION.to_owned(), true.into());
         }

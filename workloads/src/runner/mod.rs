@@ -136,6 +136,7 @@ pub(crate) fn execute(config: &Settings) -> Result<u8> {
         dir: &dir,
         seed: config.seed,
         faults: &config.families.concat(),
+        has_all_faults: true,
         owner,
     };
     let cluster = provisioner.start(&plan, &runtime).and_then(|mut cluster| {

@@ -1,4 +1,4 @@
-//! A thread that flushes the history, redraws the progress, and notices when the machine starves the runner.
+//! A thread that flushes the history, redraws the progress, and notices when the runner is starved or overloaded.
 
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
@@ -6,17 +6,21 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use nemesis::lab::internal::take_overload;
 use tokio::sync::watch;
 
 use super::progress::{Live, Tally};
 use crate::analysis::Note;
 use crate::record::recorder::Recorder;
-use crate::simulation::idle;
+use crate::simulation::{guest, idle};
 
 /// How often the history is flushed and the view redrawn.
 const PULSE: Duration = Duration::from_millis(100);
 /// Sleeps per measurement window. The runner is starved if they take over 1.5 times as long as requested.
 const WINDOW: u32 = 10;
+/// The parts of each sleep. A container that has used up its CPU quota is stopped for the rest of a period of 100 ms,
+/// which would not delay a single sleep of that length.
+const PARTS: u32 = 4;
 
 /// Runs until it is dropped. A history that cannot be written ends the load.
 ///
@@ -34,12 +38,13 @@ struct Sleeps {
 }
 
 impl Sleeps {
-    /// Adds one sleep. At the end of a window in which the thread was starved, returns the window's length.
-    fn add(&mut self, slept: Duration) -> Option<Duration> {
+    /// Adds one sleep. At the end of a window in which the thread was starved, or in which the proxies or the switch
+    /// fell behind, returns the window's length.
+    fn add(&mut self, slept: Duration, was_overloaded: impl FnOnce() -> bool) -> Option<Duration> {
         self.count += 1;
         self.total += slept;
         let window = (self.count == WINDOW).then(|| std::mem::take(self))?;
-        Some(window.total).filter(|total| *total > PULSE * WINDOW * 3 / 2)
+        Some(window.total).filter(|total| was_overloaded() || *total > PULSE * WINDOW * 3 / 2)
     }
 }
 
@@ -54,10 +59,13 @@ impl Pulse {
         let (stop, stopped) = channel::<()>();
         let beat = move || {
             let (mut said, mut sleeps, mut asleep) = (false, Sleeps::default(), Instant::now());
+            let parts = if guest::is_inside() { 1 } else { PARTS };
             while let pause = idle::pause(PULSE, &recorder)
-                && let Err(RecvTimeoutError::Timeout) = stopped.recv_timeout(pause)
+                && (0..parts).all(|_| stopped.recv_timeout(pause / parts) == Err(RecvTimeoutError::Timeout))
             {
-                if let Some(lasted) = sleeps.add((asleep.elapsed() + PULSE).saturating_sub(pause)) {
+                if let Some(lasted) =
+                    sleeps.add((asleep.elapsed() + PULSE).saturating_sub(pause), take_overload)
+                {
                     let lasted_ms = lasted.as_millis() as u64;
                     Note::Starved { lasted_ms }.record(&recorder, "starved");
                 }
@@ -102,10 +110,18 @@ mod tests {
     #[test]
     fn only_a_window_that_took_much_too_long_is_starvation() {
         let mut sleeps = Sleeps::default();
-        let mut window =
-            |ms: u64| Vec::from_iter((0..WINDOW).filter_map(|_| sleeps.add(Duration::from_millis(ms))));
+        let mut window = |ms: u64| {
+            Vec::from_iter((0..WINDOW).filter_map(|_| sleeps.add(Duration::from_millis(ms), || false)))
+        };
         assert_eq!(window(120), [Duration::ZERO; 0]);
         assert_eq!(window(300), [Duration::from_secs(3)]);
         assert_eq!(window(100), [Duration::ZERO; 0]);
+    }
+
+    #[test]
+    fn window_with_an_overloaded_network_is_starvation() {
+        let mut sleeps = Sleeps::default();
+        let windows = Vec::from_iter((0..WINDOW).filter_map(|_| sleeps.add(PULSE, || true)));
+        assert_eq!(windows, [PULSE * WINDOW]);
     }
 }

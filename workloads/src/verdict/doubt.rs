@@ -38,6 +38,8 @@ pub(crate) enum DoubtKind {
     TooFewOperations,
     /// No node reported being the leader, or all did.
     LeaderUnknown,
+    /// The nodes do not reach each other through the proxies that inject link faults, or that cannot be verified.
+    LinksBypassed,
     FaultHadNoEffect,
     /// A situation that the run was meant to test never occurred, such as a failover, a membership change, or a session
     /// that changed nodes.

@@ -22,6 +22,8 @@ pub(crate) enum Contribution {
     Unconfirmed,
     /// A user-defined rule reached no verdict, so the run may have violated it.
     RuleOpen,
+    /// The nodes avoided the link faults. They may have done so unnoticed in the other runs too.
+    Bypassed,
     Inconclusive,
     Broken,
 }
@@ -63,6 +65,7 @@ pub(crate) enum Conclusion {
     Unrecovered(usize),
     Unconfirmed(usize),
     RuleOpen(usize),
+    Bypassed(usize),
     CrashStageInconclusive,
     OnlyKnownBugs,
     TooFewPasses,
@@ -103,6 +106,8 @@ impl Search<'_> {
             Conclusion::Unconfirmed(run)
         } else if let Some(run) = first(Contribution::RuleOpen) {
             Conclusion::RuleOpen(run)
+        } else if let Some(run) = first(Contribution::Bypassed) {
+            Conclusion::Bypassed(run)
         } else if stage_doubts.any(|it| it.kind != DoubtKind::OutOfTime) {
             Conclusion::CrashStageInconclusive
         } else if is_all(Contribution::KnownBug) {

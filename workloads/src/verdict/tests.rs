@@ -128,3 +128,19 @@ fn crash_stage_may_run_out_of_time_but_have_no_other_doubt() {
         assert_eq!(search.conclude(), expected, "{stage:?}");
     }
 }
+
+#[test]
+fn search_does_not_pass_if_one_run_saw_a_bypass() {
+    let mut search = Search {
+        runs: vec![(Contribution::Pass, ["kill", "partition"].into()); 9],
+        crash_stage: None,
+        minimum: search::Minimum::Kills,
+        end: End::Finished,
+    };
+    assert_eq!(search.conclude().grade(), Grade::Pass);
+    search.runs.push((Contribution::Bypassed, ["kill"].into()));
+    assert_eq!(search.conclude(), Conclusion::Bypassed(9));
+    assert_eq!(search.conclude().grade(), Grade::Inconclusive);
+    search.runs.push((Contribution::NewBug, ["kill"].into()));
+    assert_eq!(search.conclude().grade(), Grade::Fail);
+}

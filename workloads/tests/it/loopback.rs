@@ -147,6 +147,20 @@ fn faults_affect_only_their_links_with_each_kind_of_address() {
     }
 }
 
+/// The proxy does not look up the sender of a connection while all links are healthy.
+#[test]
+fn partition_holds_a_connection_that_was_opened_before_it() {
+    let up = Up::start(&[ADVERTISED]);
+    up.assert_reaches(1, "3");
+    up.assert_reaches(1, "keep/2");
+    up.nemesis("partition one n3");
+    up.assert_reaches(1, "kept/2");
+    up.nemesis("heal");
+    up.assert_reaches(1, "keep/2");
+    up.nemesis("partition one n1");
+    assert_eq!(up.get(1, "kept/2", 1).unwrap(), "failed");
+}
+
 #[test]
 fn partition_does_not_count_if_nodes_avoid_the_proxies() {
     let up = Up::start(&[ON_LOCALHOST]);
@@ -291,4 +305,56 @@ fn finding_is_replayed_only_on_its_own_kind_of_cluster() {
         let out = without_namespaces(dir.path(), "", "replay store/latest --quick", code);
         assert!(out.contains(expected), "{out}");
     }
+}
+
+const HASHED: &str = concat!(
+    "run --cluster loopback --concurrency 3 --seed 1 --system ",
+    env!("CARGO_MANIFEST_DIR"),
+    "/tests/mocks/hashed.toml"
+);
+
+#[test]
+fn nodes_get_different_addresses_only_for_link_faults_and_a_finding_says_so() {
+    let dir = folder();
+    let dir = dir.path();
+    expect(dir, &format!("{HASHED} --nemesis none --ops 100"), 0);
+    assert!(!read(dir, "history.jsonl").contains("different-addresses"));
+    let out = expect(
+        dir,
+        &format!("{HASHED} --nemesis partition-one --time-limit 60s"),
+        1,
+    );
+    assert!(out.contains("{advertise}"), "{out}");
+    assert!(results(dir)["findings"].to_string().contains("{advertise}"));
+}
+
+#[test]
+fn nodes_that_hide_their_sockets_get_a_verdict_or_the_reason() {
+    let dir = folder();
+    let run = |flags: &str, code: i32| {
+        let mut command = Command::new("setpriv");
+        // Root can read the entries unless it lacks this capability, as it does in a default container.
+        command.args(
+            nix::unistd::geteuid()
+                .is_root()
+                .then_some("--bounding-set=-sys_ptrace"),
+        );
+        command
+            .arg(env!("CARGO_BIN_EXE_workloads"))
+            .args(HASHED.split(' '));
+        command.args(["--param", "mode=hidden"]).args(flags.split(' '));
+        let (exit, out, errors) = said(
+            &command
+                .current_dir(dir.path())
+                .env_remove("ORDEAL_STORE")
+                .output()
+                .unwrap(),
+        );
+        assert_eq!(exit, Some(code), "{flags}: {out}{errors}");
+        out
+    };
+    run("--nemesis none --ops 100", 0);
+    let out = run("--nemesis partition-one --time-limit 3s", 2);
+    assert!(out.contains("forbids reading its /proc"), "{out}");
+    assert!(results(dir.path()).to_string().contains("links-bypassed"));
 }

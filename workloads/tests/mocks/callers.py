@@ -1,19 +1,29 @@
 """A node that calls others on request. Usage: callers.py HOST:PORT MEMBER,...
 
 GET /N calls member N, counted from 1, and returns `reached` or `failed`. GET /to/HOST:PORT calls that address.
+GET /keep/N only connects to member N, and GET /kept/N then makes its call on that connection.
 GET /address returns where the node listens.
 """
 
 import http.client
 import http.server
+import socket
 import sys
 
 address, members = sys.argv[1], sys.argv[2].split(",")
+kept: dict[str, socket.socket] = {}
 
 
-def call(target: str, timeout: float) -> str:
+def call(target: str, timeout: float, mode: str) -> str:
     connection = http.client.HTTPConnection(target, timeout=timeout)
     try:
+        if mode == "keep":
+            connection.connect()
+            kept[target] = connection.sock.dup()
+            return "reached"
+        if mode == "kept":
+            connection.sock = kept.pop(target)
+            connection.sock.settimeout(timeout)
         connection.request("GET", "/address")
         connection.getresponse().read()
     except OSError:
@@ -27,7 +37,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         name, body = self.path.split("/")[-1], address
         if name != "address":
-            body = call(members[int(name) - 1] if name.isdigit() else name, float(self.headers["Timeout"]))
+            target = members[int(name) - 1] if name.isdigit() else name
+            body = call(target, float(self.headers["Timeout"]), self.path.split("/")[1])
         self.send_response(200)
         self.end_headers()
         self.wfile.write(body.encode())

@@ -16,10 +16,11 @@ pub use super::enter::plain::enter_without_namespaces;
 use super::error_hook::ErrorHook;
 pub use super::error_hook::PendingCall;
 pub use super::exchanges::{ExchangeTrap, OnExchange};
-pub use super::loopback::{Addresses, Reservation, start_on_loopback, works_on_loopback};
+pub use super::loopback::{Addresses, Reservation, Routing, start_on_loopback, works_on_loopback};
 pub use super::replies::{Replies, split_tcp};
 pub use super::tap::{Fate, OnPacket, TappedPacket};
 use super::{Lab, LabHandle, LabOptions, Launch, Network, NodeExtras};
+pub use crate::backend::overload::take_overload;
 use crate::backend::{DiskTrap, Unsupported, doctor};
 use crate::disk::internal::AtomicWrite;
 use crate::fault::FilePattern;
@@ -114,7 +115,10 @@ pub fn listening(lab: &Lab, node: &NodeId) -> io::Result<Vec<SocketAddr>> {
     if let Ok(namespace) = machine.namespace() {
         return namespace.inside(|| Ok(super::sockets::listening(|_| true)));
     }
-    let own = machine.sockets();
+    let mut own = super::sockets::of_node(machine).inodes;
+    if let Network::Loopback(loopback) = &lab.inner.network {
+        own.extend(loopback.listeners(node));
+    }
     Ok(super::sockets::listening(|inode| own.contains(&inode)))
 }
 

@@ -380,9 +380,9 @@ impl Machine {
         self.namespace.as_ref().ok_or_else(missing)
     }
 
-    /// The inodes of the sockets that its processes have open.
-    pub(super) fn sockets(&self) -> Vec<u64> {
-        self.tree.sockets(self.pid().map(Pid::as_raw))
+    /// The entries of `/proc` for its processes.
+    pub(super) fn processes(&self) -> Vec<Pid> {
+        self.tree.shown(self.pid().map(Pid::as_raw))
     }
 
     pub(crate) fn pid(&self) -> Option<Pid> {

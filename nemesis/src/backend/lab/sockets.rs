@@ -1,11 +1,15 @@
-//! Reads the kernel's table of the TCP sockets in this network namespace.
+//! Reads the kernel's table of the TCP sockets in this network namespace, and finds those of a node.
 
+use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr, SocketAddrV4};
 
 use nix::libc;
 use nix::sys::socket::SockProtocol;
 
+use super::machine::Machine;
 use super::netlink::exchange;
+use crate::backend::overload;
+use crate::os::process_tree::sockets_of;
 
 /// From linux/sock_diag.h.
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
@@ -18,6 +22,27 @@ pub(super) struct Socket {
     pub(super) is_listening: bool,
     /// Zero if no process has the socket open.
     pub(super) inode: u64,
+}
+
+/// The sockets that a node's processes have open.
+#[derive(Default)]
+pub(super) struct NodeSockets {
+    pub(super) inodes: Vec<u64>,
+    /// Whether a process forbids reading its descriptors, so that `inodes` lacks its sockets.
+    pub(super) is_partial: bool,
+}
+
+pub(super) fn of_node(machine: &Machine) -> NodeSockets {
+    let (mut all, processes) = (NodeSockets::default(), machine.processes());
+    // With the mount option `hidepid`, such a process is not even listed.
+    all.is_partial = processes.is_empty() && machine.pid().is_some();
+    for process in processes {
+        match sockets_of(process) {
+            Ok(sockets) => all.inodes.extend(sockets.iter().map(|(_, inode)| inode)),
+            Err(error) => all.is_partial |= error.kind() == ErrorKind::PermissionDenied,
+        }
+    }
+    all
 }
 
 /// All sockets, including those of connections that were closed in the last minute.
@@ -55,7 +80,9 @@ pub(super) fn inode(local: SocketAddrV4, remote: SocketAddrV4) -> Option<u64> {
         request.extend(end.ip().octets().into_iter().chain([0; 12]));
     }
     request.extend([0; 4].into_iter().chain([0xff; 8]));
-    let response = exchange(SockProtocol::NetlinkSockDiag, SOCK_DIAG_BY_FAMILY, 0, &request).ok()?;
+    let response = exchange(SockProtocol::NetlinkSockDiag, SOCK_DIAG_BY_FAMILY, 0, &request);
+    // This fails if the process has run out of descriptors.
+    let response = response.inspect_err(|_| overload::report()).ok()?;
     // After the header comes a `struct inet_diag_msg`, which ends with the inode, or else an error.
     let inode = u32::from_ne_bytes(response.get(84..88)?.try_into().ok()?);
     (response[4..6] == SOCK_DIAG_BY_FAMILY.to_ne_bytes() && inode != 0).then_some(inode.into())

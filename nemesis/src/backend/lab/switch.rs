@@ -21,6 +21,7 @@ use crate::backend::lab::localhost::Localhost;
 use crate::backend::lab::replies::Replies;
 use crate::backend::lab::tap::{Fate, Tap};
 use crate::backend::linux::rules::{Board, Count, Rules};
+use crate::backend::overload;
 use crate::fault::duration::Span;
 use crate::fault::link::{Delay, Distribution, Link, Probability};
 use crate::os::scheduling::be_punctual;
@@ -205,6 +206,7 @@ impl Works {
             .collect();
         let mut packet = vec![0u8; 65536];
         let mut last_port = None;
+        let mut behind_since = None;
         while !stop.load(Ordering::Acquire) {
             if board.version() != self.version {
                 (self.version, self.rules) = board.current();
@@ -216,24 +218,29 @@ impl Works {
             let timeout = due.map(|due| due.saturating_duration_since(now));
             let ready = ppoll(&mut fds, timeout.map(TimeSpec::from_duration), None).unwrap_or(0);
             if ready == 0 {
+                behind_since = None;
                 continue;
             }
+            let mut is_behind = false;
             for (place, _) in fds.iter().enumerate().filter(|(_, fd)| fd.any() == Some(true)) {
                 if place < ports.len() {
                     // Most packets come alone, and a second read would find nothing.
                     let is_burst = last_port.replace(place) == Some(place) || ready > 1;
-                    self.drain(place, if is_burst { BURST } else { 1 }, &mut packet);
+                    is_behind |= self.drain(place, if is_burst { BURST } else { 1 }, &mut packet) == BURST;
                 } else {
                     let _ = board.wake.read();
                 }
             }
+            behind_since = is_behind.then(|| behind_since.unwrap_or_else(Instant::now));
+            behind_since.into_iter().for_each(overload::report_wait);
         }
     }
 
-    fn drain(&mut self, from: usize, most: usize, buffer: &mut [u8]) {
-        for _ in 0..most {
+    /// Forwards up to `most` packets from a port, and returns how many it has read.
+    fn drain(&mut self, from: usize, most: usize, buffer: &mut [u8]) -> usize {
+        for count in 0..most {
             let Ok(length) = (&self.ports[from].device).read(buffer) else {
-                return;
+                return count;
             };
             let packet = &mut buffer[..length];
             // Only IPv4 is supported. Other packets (such as IPv6 router solicitations) and packets to
@@ -249,6 +256,7 @@ impl Works {
                 self.forward(from, to, packet);
             }
         }
+        most
     }
 
     fn forward(&mut self, from: usize, to: usize, packet: &mut [u8]) {

@@ -42,7 +42,16 @@ pub(super) fn check(
 ) -> (Vec<Incident>, Option<Doubt>) {
     let excuse = excuse(conduct, coverage);
     let (mut incidents, mut why) = match unresponsive(history) {
-        Some(incident) => (vec![incident], None),
+        Some((incident, 0)) => (vec![incident], None),
+        Some((incident, starved_ms)) => {
+            let (failure, starved) = (incident.finding.sentence, seconds(starved_ms));
+            (
+                Vec::new(),
+                Some(format!(
+                    "{failure}, but this machine was overloaded for {starved} of that time"
+                )),
+            )
+        }
         None => failed_audits(history, conduct),
     };
     if let Some(excuse) = excuse
@@ -194,7 +203,7 @@ fn audits(history: &History) -> impl Iterator<Item = (Nanos, Audit)> {
     })
 }
 
-/// How long the runner was starved of CPU time during `span`.
+/// How long the runner was starved of CPU time, or its proxies or switch were behind, during `span`.
 fn starved_ms(history: &History, span: Range<Nanos>) -> u64 {
     let periods = notes(history).filter_map(|(at, note)| match note {
         Note::Starved { lasted_ms } if span.contains(&at) => Some(lasted_ms),
@@ -211,8 +220,8 @@ fn notes(history: &History) -> impl Iterator<Item = (Nanos, Note)> {
     })
 }
 
-/// The finding, if a node kept failing its liveness probe.
-fn unresponsive(history: &History) -> Option<Incident> {
+/// The finding, if a node kept failing its liveness probe, and for how long the runner was starved meanwhile.
+fn unresponsive(history: &History) -> Option<(Incident, u64)> {
     notes(history).find_map(|(at, note)| {
         let Note::Unresponsive { node, lasted_ms, why } = note else {
             return None;
@@ -226,14 +235,11 @@ fn unresponsive(history: &History) -> Option<Incident> {
             (since, format!("{node} began to fail its liveness probe")),
             (at, failure.clone()),
         ];
-        Some(
-            Incident::new(
-                IncidentKind::NoRecovery,
-                format!("{node} runs, but has stopped working"),
-                failure,
-                facts,
-            )
-            .with_stuck([node.as_str()]),
-        )
+        let headline = format!("{node} runs, but has stopped working");
+        let incident = Incident::new(IncidentKind::NoRecovery, headline, failure, facts);
+        Some((
+            incident.with_stuck([node.as_str()]),
+            starved_ms(history, since..at),
+        ))
     })
 }

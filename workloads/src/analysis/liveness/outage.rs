@@ -170,7 +170,8 @@ impl<'a> Outage<'a> {
             _ if !writes && self.extent == Extent::Keys && status == Some(404) => {
                 "If that means that the key is absent, add a rule with `missing = true`"
             }
-            _ if self.audit.lasted_ms.saturating_sub(starved_ms) < self.audit.limit_ms => {
+            // An audit may last several limits, and a store cannot recover in short breaks from starvation.
+            _ if self.audit.lasted_ms.saturating_sub(starved_ms) < self.audit.limit_ms.max(starved_ms) => {
                 return Some(format!(
                     "This machine was overloaded for {} of that time, so repeat the run on an idle one",
                     seconds(starved_ms)

@@ -105,6 +105,15 @@ fn a_stall_is_excused_by_a_failed_disk_the_system_file_or_an_overloaded_machine(
     assert_eq!(after_kill(&starved(2), &late), NO_RECOVERY);
 }
 
+#[test]
+fn failed_liveness_probe_is_excused_by_an_overload_at_the_same_time() {
+    let probe = json!({"event": "unresponsive", "node": "n1", "lasted_ms": 10_000, "why": "timeout"});
+    let starved = json!({"event": "starved", "lasted_ms": 2_000});
+    let starved_at = |at| after_kill(&[(at, starved.clone()), (40, probe.clone())], &[]);
+    assert_eq!(starved_at(35), "doubt");
+    assert_eq!(starved_at(20), "n1 runs, but has stopped working");
+}
+
 /// Checks a run in which, after a kill, `f` fails at `node` every 20 s until second `until`, while all other
 /// requests succeed.
 fn with_failing(node: &str, f: &str, error: &'static str, until: u64, notes: &[(u64, Value)]) -> String {
@@ -281,6 +290,18 @@ fn failed_audit_is_a_doubt_if_a_correct_store_could_fail_it() {
         after_kill(&[starved, failed_audit("failed", "503")], &[]),
         "doubt"
     );
+}
+
+#[test]
+fn long_audit_is_a_doubt_if_it_was_mostly_starved() {
+    let (_, mut long) = failed_audit("failed", "503");
+    long["lasted_ms"] = 300_000.into();
+    let starved_for = |ms: u64| {
+        let starved = json!({"event": "starved", "lasted_ms": ms});
+        after_kill(&[(290, starved), (310, long.clone())], &[])
+    };
+    assert_eq!(starved_for(200_000), "doubt");
+    assert!(starved_for(20_000).starts_with("No recovery"));
 }
 
 #[test]

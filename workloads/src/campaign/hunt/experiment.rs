@@ -293,6 +293,8 @@ impl Entry {
             Contribution::Unconfirmed
         } else if self.leaves_rule_open() {
             Contribution::RuleOpen
+        } else if self.observation.doubts.contains(&DoubtKind::LinksBypassed) {
+            Contribution::Bypassed
         } else if self.has_passed() {
             Contribution::Pass
         } else {

@@ -380,6 +380,12 @@ pub(super) fn verdict(
             run + 1,
             past[run].trial.sentence
         ),
+        Conclusion::Bypassed(run) => format!(
+            "UNKNOWN: link faults were not tested, because the nodes may bypass the proxies. Use the full lab, or see \
+             the advice of run {} ({})",
+            run + 1,
+            past[run].trial.folder.clone().unwrap_or_default().display()
+        ),
         Conclusion::CrashStageInconclusive => format!("UNKNOWN: the crash stage is inconclusive: {of_stage}"),
         Conclusion::OnlyKnownBugs => {
             "UNKNOWN: every run met a known bug; leave out its fault or workload with --except".to_owned()

@@ -1305,6 +1305,11 @@ fn kinds_of_doubt_decide_what_an_unknown_run_contributes() {
         (&[UnrecoveredWithExcuse], true, Contribution::Inconclusive),
         (&[DoubtKind::FailedBesideOthers], true, Contribution::Unconfirmed),
         (&[CheckUndecided], true, Contribution::RuleOpen),
+        (
+            &[DoubtKind::LinksBypassed, FaultHadNoEffect],
+            true,
+            Contribution::Bypassed,
+        ),
     ] {
         entry.observation.doubts = doubts.to_vec();
         entry.observation.faults = has_fault.then(|| ("kill".to_owned(), 1)).into_iter().collect();

@@ -183,6 +183,7 @@ pub(super) fn examine_system(args: &DoctorArgs, system: &SystemSpec, placement: 
         dir: &dir,
         seed: 0,
         faults: &faults,
+        has_all_faults: false,
         owner,
     };
     let findings = provisioner.start(&plan, &runtime).and_then(|cluster| {

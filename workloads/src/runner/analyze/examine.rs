@@ -16,7 +16,7 @@ use super::metadata::RunMetadata;
 use crate::analysis::exercise::{DumpCheck, Exercised};
 use crate::analysis::findings::{CheckedRun, PROVED_PART};
 use crate::analysis::{
-    Conduct, Coverage, Finding, Note, Plan, diagnose, incidents, missing_commits, shortfalls,
+    Conduct, Coverage, Finding, Note, Plan, bypassed_links, diagnose, incidents, missing_commits, shortfalls,
 };
 use crate::analysis::{keep_stored_recovery, refused_keys_note, rule, sessions};
 use crate::exercise::Script;
@@ -27,6 +27,11 @@ use crate::runner::{control, follow_up, node_logs, suspicion};
 use crate::simulation;
 use crate::system::ProgramCommand;
 use crate::verdict::{Assessment, Doubt, DoubtKind};
+
+/// What a finding leaves open if each node was given different addresses for the members.
+const ADDRESS_CAVEAT: &str = "whether the store needs the same member addresses on every node, as when it hashes them. \
+    For link faults, Ordeal gave each node different ones. If the store does, this finding may be false: write \
+    {advertise} in `member` and wherever a node names itself, or use the full lab";
 
 /// How a history was checked.
 #[derive(Serialize)]
@@ -154,6 +159,12 @@ impl Checking<'_> {
         let simulation = simulation::Record::read(dir)?;
         let failure = simulation.as_ref().and_then(|it| it.failure.as_ref());
         assessment.add_doubts(failure.map(|why| DoubtKind::SimulationFailed.because(why)));
+        if history.header().other.contains_key(super::DIFFERENT_ADDRESSES)
+            && let Some(finding) = assessment.findings.iter_mut().find(|it| it.known.is_none())
+        {
+            finding.not_checked.push(ADDRESS_CAVEAT.to_owned());
+            notes.push(format!("Not checked: {ADDRESS_CAVEAT}"));
+        }
         let findings = &assessment.findings;
         details.follow_up = follow_up::of(dir, findings, known, &assessment.listed_doubts());
         details.follow_up.notes.splice(..0, notes);
@@ -255,6 +266,7 @@ impl Checking<'_> {
 fn coverage_doubts(history: &History, conduct: &Conduct, coverage: &Coverage, plan: &Plan) -> Vec<Doubt> {
     let mut doubts = shortfalls(conduct, &coverage.adjust(plan));
     doubts.extend(Note::incomplete_faults(history).map(|it| DoubtKind::FaultHadNoEffect.because(it)));
+    doubts.extend(bypassed_links(history));
     if conduct.cut_short.is_none() {
         doubts.extend(coverage.doubt().map(|it| DoubtKind::SituationMissed.because(it)));
         doubts.extend(sessions::never_moved(history));

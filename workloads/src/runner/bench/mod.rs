@@ -107,6 +107,7 @@ pub fn run(args: &BenchArgs) -> Result<u8> {
             dir: &dir,
             seed: 1,
             faults: &[],
+            has_all_faults: false,
             owner,
         },
         binary: &binary,

@@ -14,6 +14,17 @@ pub(super) const PROXY_SOURCE: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 /// How many random blocks of addresses are tried.
 const TRIES: usize = 50;
 
+/// Which address a node uses for another node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Routing {
+    /// The one at which that node listens. Link faults have no effect.
+    Direct,
+    /// An entrance of that node's proxy that only this sender uses. Each node thus has different addresses for its peers.
+    PerSender,
+    /// That node's public address. Its proxy tells the senders apart by the process that connects.
+    Advertised,
+}
+
 /// Where each node listens, and where the others reach it.
 ///
 /// A cluster takes a random block of loopback addresses, and keeps the declared ports. If its nodes must all be on
@@ -24,8 +35,8 @@ pub struct Addresses {
     /// The declared ports of each node.
     pub(super) ports: Vec<Vec<u16>>,
     is_localhost: bool,
-    /// Whether all senders use a node's public address, and are told apart by the process that connects.
-    pub(super) is_advertised: bool,
+    /// Which addresses the nodes use for each other.
+    pub routing: Routing,
     /// The first address or port of the block.
     block: usize,
 }
@@ -46,14 +57,14 @@ impl Addresses {
     pub fn reserve(
         ports: Vec<Vec<u16>>,
         is_localhost: bool,
-        is_advertised: bool,
+        routing: Routing,
     ) -> Result<Reservation, Unsupported> {
         require_socket_lookup()?;
         let mut random = rand::make_rng::<rand::rngs::ChaCha8Rng>();
         let mut addresses = Self {
             ports,
             is_localhost,
-            is_advertised,
+            routing,
             block: 0,
         };
         let mut attempt = || {
@@ -84,7 +95,8 @@ impl Addresses {
             if self.is_localhost {
                 guards.push(TcpListener::bind((PROXY_SOURCE, own.port())).map_err(refused)?);
             }
-            let senders = (0..self.ports.len()).filter(|sender| *sender == node || !self.is_advertised);
+            let senders =
+                (0..self.ports.len()).filter(|sender| *sender == node || self.routing == Routing::PerSender);
             let bound = senders.map(|sender| Entrance::bind(self.slot(node, 1 + sender, port).into()));
             entrances.push(bound.collect::<io::Result<_>>().map_err(refused)?);
         }
@@ -108,12 +120,10 @@ impl Addresses {
 
     /// The address that the node `viewer` uses for a declared port of `node`. For its own port, that is where it listens.
     pub fn seen_by(&self, viewer: usize, node: usize, port: u16) -> SocketAddrV4 {
-        if viewer == node {
-            self.slot(node, 0, port)
-        } else if self.is_advertised {
-            self.public(node, port)
-        } else {
-            self.slot(node, 1 + viewer, port)
+        match self.routing {
+            Routing::PerSender if viewer != node => self.slot(node, 1 + viewer, port),
+            Routing::Advertised if viewer != node => self.public(node, port),
+            _ => self.slot(node, 0, port),
         }
     }
 

@@ -2,17 +2,18 @@
 
 use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use super::Shared;
 use super::addresses::PROXY_SOURCE;
-use crate::backend::lab::sockets::{self, Socket};
+use crate::backend::lab::sockets::{self, NodeSockets, Socket};
 use crate::fault::probe::Probe;
 
 /// The shortest time between two searches while the links stay faulty. A storm changes them far more often.
 const INTERVAL: Duration = Duration::from_secs(1);
 const FIX: &str = "list all `ports` in [node], and let nodes learn only {advertise} (see docs/clusters.md)";
+const HIDDEN: &str = "a node forbids reading its /proc/PID/fd, so Ordeal cannot tell whether link faults apply to its \
+                      connections: use the full lab, or run Ordeal as root with CAP_SYS_PTRACE";
 
 #[derive(Debug, Default)]
 pub(super) struct Detector {
@@ -33,33 +34,40 @@ impl Detector {
         }
     }
 
-    /// A failed probe, if a node has been seen to bypass the proxies, or none has used them.
+    /// A failed probe, if a node has been seen to bypass the proxies, none has used them, or one hides its connections.
     pub(super) fn check(&mut self, shared: &Shared) -> Option<Probe> {
-        let failed = |node: usize, seen: &str| {
-            Probe::trial(&shared.machines[node].spec.id, format!("{seen}: {FIX}"), false)
-        };
+        let failed = |node: usize, seen: &str| Probe::trial(&shared.machines[node].spec.id, seen, false);
         if self.found.is_none() && self.searched.is_none_or(|at| at.elapsed() >= INTERVAL) {
-            self.found = self.search(shared).map(|(node, address)| {
-                failed(
-                    node,
-                    &format!(
-                        "a connection to {address} bypasses the proxies, unless the node itself made it"
-                    ),
-                )
+            let table = sockets::all();
+            let open = Vec::from_iter(shared.machines.iter().map(|it| sockets::of_node(it)));
+            let is_hidden = |&(node, port): &(usize, u16)| {
+                let listener = sockets::listener_at(shared.addresses.seen_by(node, node, port));
+                open[node].is_partial && listener.is_some_and(|it| !open[node].inodes.contains(&it))
+            };
+            if let Some((node, _)) = shared.addresses.all_ports().find(is_hidden) {
+                return (shared.machines.len() > 1).then(|| failed(node, HIDDEN));
+            }
+            self.found = self.search(shared, &table, &open).map(|(node, to)| {
+                let seen =
+                    format!("a connection to {to} bypasses the proxies, unless the node itself made it");
+                failed(node, &format!("{seen}: {FIX}"))
             });
-            self.searched = (!shared.links.laid().is_good()).then(Instant::now);
+            self.searched = (!shared.links.are_good()).then(Instant::now);
         }
-        let is_unused = shared.machines.len() > 1 && !shared.is_used.load(Ordering::Relaxed);
-        let unused = is_unused.then(|| failed(0, "no node has connected to another through the TCP proxies"));
-        self.found.clone().or(unused)
+        let unused = format!("no node has connected to another through the TCP proxies: {FIX}");
+        (self.found.clone()).or_else(|| shared.is_unused().then(|| failed(0, &unused)))
     }
 
     /// Returns a node and an address of it that another node has used, although it was given a different one.
-    fn search(&mut self, shared: &Shared) -> Option<(usize, SocketAddr)> {
-        let (addresses, table) = (&shared.addresses, sockets::all());
-        let mut owners = HashMap::new();
-        for (node, machine) in shared.machines.iter().enumerate() {
-            owners.extend(machine.sockets().into_iter().map(|inode| (inode, node)));
+    fn search(
+        &mut self,
+        shared: &Shared,
+        table: &[Socket],
+        open: &[NodeSockets],
+    ) -> Option<(usize, SocketAddr)> {
+        let (addresses, mut owners) = (&shared.addresses, HashMap::new());
+        for (node, sockets) in open.iter().enumerate() {
+            owners.extend(sockets.inodes.iter().map(|inode| (*inode, node)));
         }
         let owner = |socket: &Socket| owners.get(&socket.inode).copied();
         let listeners = table.iter().filter(|it| it.is_listening);

@@ -6,10 +6,11 @@ use std::collections::VecDeque;
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::os::fd::AsFd;
+use std::sync::{Condvar, PoisonError};
 use std::time::{Duration, Instant};
 
 use nix::poll::{PollFd, PollFlags, ppoll};
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Mutex, RwLock};
 use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 
@@ -26,27 +27,33 @@ const HANG_UP_POLL: Duration = Duration::from_millis(250);
 /// The state of all links. A link from a node to itself is always healthy.
 #[derive(Debug)]
 pub(in crate::backend::lab) struct Links {
-    matrix: Mutex<LinkMatrix>,
-    changed: Condvar,
+    matrix: RwLock<LinkMatrix>,
+    /// The mutex of `parking_lot` is fair, so it would release the waiting connections only one at a time.
+    changed: (std::sync::Mutex<()>, Condvar),
     random: Mutex<ChaCha8Rng>,
 }
 
 impl Links {
     pub(super) fn new(nodes: &[NodeId], seed: u64) -> Self {
         Self {
-            matrix: Mutex::new(LinkMatrix::good(nodes)),
-            changed: Condvar::new(),
+            matrix: RwLock::new(LinkMatrix::good(nodes)),
+            changed: Default::default(),
             random: Mutex::new(ChaCha8Rng::seed_from_u64(seed)),
         }
     }
 
     pub(super) fn lay(&self, matrix: &LinkMatrix) {
-        self.matrix.lock().clone_from(matrix);
-        self.changed.notify_all();
+        self.matrix.write().clone_from(matrix);
+        drop(self.changed.0.lock());
+        self.changed.1.notify_all();
     }
 
     pub(in crate::backend::lab) fn laid(&self) -> LinkMatrix {
-        self.matrix.lock().clone()
+        self.matrix.read().clone()
+    }
+
+    pub(super) fn are_good(&self) -> bool {
+        self.matrix.read().is_good()
     }
 
     /// Reports what a link would do to one message now. Nothing is sent, because the node would receive it.
@@ -56,7 +63,7 @@ impl Links {
         from: &NodeId,
         to: &NodeId,
     ) -> Option<LinkProbe> {
-        let (link, wanted) = (*self.matrix.lock().get(from, to)?, *wanted.get(from, to)?);
+        let (link, wanted) = (*self.matrix.read().get(from, to)?, *wanted.get(from, to)?);
         Some(LinkProbe {
             from: from.clone(),
             to: to.clone(),
@@ -72,9 +79,7 @@ impl Links {
 
     /// Waits until both directions are open, which a TCP handshake needs. Returns false if `client` gives up first.
     pub(super) fn await_handshake(&self, from: usize, to: usize, client: &TcpStream) -> bool {
-        let mut matrix = self.matrix.lock();
-        while matrix.at(from, to).cut || matrix.at(to, from).cut {
-            self.changed.wait_for(&mut matrix, HANG_UP_POLL);
+        while !self.await_open(&[(from, to), (to, from)], HANG_UP_POLL) {
             if is_ready(
                 client,
                 PollFlags::from_bits_retain(nix::libc::POLLRDHUP),
@@ -86,11 +91,21 @@ impl Links {
         true
     }
 
-    /// Copies one direction of a connection over the link from node `from` to node `to`, until it ends or fails.
+    /// Waits until none of these links is cut, and returns false after a timeout.
+    fn await_open(&self, links: &[(usize, usize)], within: Duration) -> bool {
+        let is_cut = |&(from, to): &(usize, usize)| self.matrix.read().at(from, to).cut;
+        if !links.iter().any(is_cut) {
+            return true;
+        }
+        let guard = self.changed.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let waited = (self.changed.1).wait_timeout_while(guard, within, |()| links.iter().any(is_cut));
+        waited.is_ok_and(|(_, it)| !it.timed_out())
+    }
+
+    /// Copies one direction of a connection until it ends or fails. `link` returns the sending and the receiving node.
     pub(super) fn carry(
         &self,
-        from: usize,
-        to: usize,
+        link: impl Fn() -> io::Result<(usize, usize)>,
         mut source: &TcpStream,
         mut sink: &TcpStream,
     ) -> io::Result<()> {
@@ -100,8 +115,7 @@ impl Links {
         let mut has_ended = false;
         loop {
             while let Some((_, read)) = in_flight.pop_front_if(|(due, _)| *due <= Instant::now()) {
-                self.changed
-                    .wait_while(&mut self.matrix.lock(), |matrix| matrix.at(from, to).cut);
+                self.await_open(&[link()?], Duration::MAX);
                 match &read?[..] {
                     [] => return Ok(()),
                     bytes => sink.write_all(bytes)?,
@@ -117,6 +131,7 @@ impl Links {
                     let read = source.read(&mut buffer);
                     has_ended = !matches!(read, Ok(1..));
                     let bytes = read.map(|length| buffer[..length].to_vec());
+                    let (from, to) = link()?;
                     in_flight.push_back((Instant::now() + self.delay(from, to), bytes));
                 }
             }
@@ -124,7 +139,7 @@ impl Links {
     }
 
     fn delay(&self, from: usize, to: usize) -> Duration {
-        let delay = self.matrix.lock().at(from, to).delay;
+        let delay = self.matrix.read().at(from, to).delay;
         delay.map_or(Duration::ZERO, |delay| draw(&delay, &mut self.random.lock()))
     }
 }
@@ -164,8 +179,8 @@ mod tests {
             node.shutdown(Shutdown::Write).unwrap();
         }
         let has_passed_early = std::thread::scope(|scope| {
-            scope.spawn(|| links.carry(0, 1, &near, &far).unwrap());
-            links.carry(1, 0, &far, &near).unwrap();
+            scope.spawn(|| links.carry(|| Ok((0, 1)), &near, &far).unwrap());
+            links.carry(|| Ok((1, 0)), &far, &near).unwrap();
             let has_passed = is_ready(&second, PollFlags::POLLIN, Duration::from_millis(100));
             links.lay(&LinkMatrix::good(&nodes));
             has_passed

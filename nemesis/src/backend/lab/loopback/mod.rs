@@ -7,21 +7,23 @@
 mod addresses;
 mod bypass;
 mod links;
+mod owners;
 mod port;
 
 use std::net::TcpListener;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-pub use addresses::{Addresses, Reservation};
+pub use addresses::{Addresses, Reservation, Routing};
 
 use super::machine::Machine;
 use super::{Lab, LabError, LabHandle, Network, NodeExtras, NodeSpec, check_nodes, system};
 use crate::backend::{Unsupported, listener};
 use crate::fault::Ability;
 use crate::fault::link::{Link, LinkMatrix};
+use crate::fault::node::NodeId;
 use crate::fault::probe::Probe;
 use links::Links;
 use port::PortProxy;
@@ -31,7 +33,7 @@ use port::PortProxy;
 pub(super) struct Loopback {
     shared: Arc<Shared>,
     detector: Mutex<bypass::Detector>,
-    _proxies: Vec<Arc<PortProxy>>,
+    proxies: Vec<Arc<PortProxy>>,
     _guards: Vec<TcpListener>,
 }
 
@@ -40,8 +42,24 @@ struct Shared {
     addresses: Addresses,
     machines: Vec<Arc<Machine>>,
     links: Links,
+    owners: owners::Owners,
     /// Whether any node has connected to another through a proxy.
     is_used: AtomicBool,
+}
+
+impl Shared {
+    fn processes(&self) -> Vec<owners::Process> {
+        let nodes = self.machines.iter().enumerate();
+        let of_node = |(node, machine): (_, &Arc<Machine>)| {
+            machine.processes().into_iter().map(move |pid| (pid, Some(node)))
+        };
+        nodes.flat_map(of_node).collect()
+    }
+
+    /// Whether there are several nodes, and none has connected to another through a proxy yet.
+    fn is_unused(&self) -> bool {
+        self.machines.len() > 1 && !self.is_used.load(Ordering::Relaxed)
+    }
 }
 
 impl Loopback {
@@ -54,6 +72,12 @@ impl Loopback {
         if links.is_good() {
             self.detector.lock().searched = None;
         }
+    }
+
+    /// The inodes of the listeners to which a node's proxies last led.
+    pub(super) fn listeners(&self, node: &NodeId) -> impl Iterator<Item = u64> {
+        let own = (self.proxies.iter()).filter(|it| self.shared.machines[it.node].spec.id == *node);
+        own.map(|it| it.verified.load(Ordering::Relaxed))
     }
 
     /// A failed probe, if link faults do not apply to all traffic between the nodes.
@@ -78,6 +102,7 @@ pub fn start_on_loopback(
         addresses: reservation.addresses,
         machines: machines.collect(),
         links: Links::new(&nodes, seed),
+        owners: owners::Owners::default(),
         is_used: AtomicBool::new(false),
     });
     let mut proxies = Vec::new();
@@ -87,6 +112,7 @@ pub fn start_on_loopback(
             node,
             address: shared.addresses.seen_by(node, node, port),
             verified: AtomicU64::new(0),
+            foreign: AtomicU64::new(0),
         });
         listener::start(entrances, &proxy).map_err(system("starting a proxy".into()))?;
         proxies.push(proxy);
@@ -94,7 +120,7 @@ pub fn start_on_loopback(
     let network = Network::Loopback(Box::new(Loopback {
         shared: Arc::clone(&shared),
         detector: Mutex::new(bypass::Detector::new()),
-        _proxies: proxies,
+        proxies,
         _guards: reservation.guards,
     }));
     Lab::launch(handle, shared.machines.clone(), network, |node| {

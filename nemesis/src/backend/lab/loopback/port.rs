@@ -3,20 +3,20 @@
 use std::io;
 use std::net::{SocketAddr, SocketAddrV4, TcpStream};
 use std::os::fd::AsRawFd;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
 use nix::sys::socket::{
     AddressFamily, SockFlag, SockType, SockaddrIn, bind, connect, setsockopt, socket, sockopt,
 };
-use nix::unistd::getpid;
 
 use super::Shared;
-use super::addresses::PROXY_SOURCE;
+use super::addresses::{PROXY_SOURCE, Routing};
 use crate::backend::lab::sockets;
 use crate::backend::listener::Upstream;
+use crate::backend::overload;
 use crate::backend::proxy::{CONNECT_TIMEOUT, Connection, Way, reset_on_close};
-use crate::os::process_tree::sockets_of;
 
 #[derive(Debug)]
 pub(super) struct PortProxy {
@@ -24,8 +24,9 @@ pub(super) struct PortProxy {
     pub(super) node: usize,
     /// Where the node listens.
     pub(super) address: SocketAddrV4,
-    /// The inode of the last listener at `address` that was found to be the node's.
+    /// The inodes of the last listeners at `address` that were found to be the node's, and another program's.
     pub(super) verified: AtomicU64,
+    pub(super) foreign: AtomicU64,
 }
 
 impl Upstream for PortProxy {
@@ -34,45 +35,47 @@ impl Upstream for PortProxy {
         let Some(inode) = sockets::listener_at(self.address) else {
             return false;
         };
-        let is_own = self.verified.load(Ordering::Relaxed) == inode
-            || self.shared.machines[self.node].sockets().contains(&inode);
-        if is_own {
-            self.verified.store(inode, Ordering::Relaxed);
+        if self.verified.load(Ordering::Relaxed) == inode {
+            return true;
         }
+        // If the node hides its sockets, the listener counts as its own, unless it was there while the node was down.
+        let open = sockets::of_node(&self.shared.machines[self.node]);
+        let is_own =
+            open.inodes.contains(&inode) || open.is_partial && self.foreign.load(Ordering::Relaxed) != inode;
+        let last = if is_own { &self.verified } else { &self.foreign };
+        last.store(inode, Ordering::Relaxed);
         is_own
     }
 
     fn serve(&self, entrance: usize, client: TcpStream) {
-        let links = &self.shared.links;
-        let sender = match self.shared.addresses.is_advertised {
-            true => self.sender_of(&client),
-            false => Some(entrance),
+        let (links, accepted, owner) = (&self.shared.links, Instant::now(), OnceLock::new());
+        let sender = |client: &TcpStream| match self.shared.addresses.routing {
+            Routing::Direct => Ok(self.node),
+            Routing::PerSender => Ok(entrance),
+            // All links are alike, so the lookup can wait for the next fault.
+            Routing::Advertised if links.are_good() && !self.shared.is_unused() => Ok(self.node),
+            Routing::Advertised => match *owner.get_or_init(|| self.sender_of(client, accepted)) {
+                Some(sender) => Ok(sender),
+                None if links.laid().pairs().all(|(.., link)| !link.cut) => Ok(self.node),
+                // An unknown sender might be behind a cut, and losing its message is always allowed.
+                None => Err(io::Error::from(io::ErrorKind::ConnectionReset)),
+            },
         };
-        // An unknown sender might be behind a cut, and losing its message is always allowed.
-        let sender = sender.or_else(|| {
-            links
-                .laid()
-                .pairs()
-                .all(|(.., link)| !link.cut)
-                .then_some(self.node)
-        });
-        let Some(sender) = sender else {
+        let Ok(from) = sender(&client) else {
             return reset_on_close(&client);
         };
-        self.shared
-            .is_used
-            .fetch_or(sender != self.node, Ordering::Relaxed);
-        let may_connect = links.await_handshake(sender, self.node, &client) && self.is_up();
+        self.shared.is_used.fetch_or(from != self.node, Ordering::Relaxed);
+        let may_connect = links.await_handshake(from, self.node, &client) && self.is_up();
         let Some(Ok(node)) = may_connect.then(|| self.connect()) else {
             return reset_on_close(&client);
         };
         Connection::serve(client, node, |connection, way| {
-            let (source, sink) = connection.ends(way);
-            let carried = match way {
-                Way::Request => links.carry(sender, self.node, source, sink),
-                Way::Response => links.carry(self.node, sender, source, sink),
+            let ((source, sink), (client, _)) = (connection.ends(way), connection.ends(Way::Request));
+            let link = || match way {
+                Way::Request => Ok((sender(client)?, self.node)),
+                Way::Response => Ok((self.node, sender(client)?)),
             };
-            match carried {
+            match links.carry(link, source, sink) {
                 Ok(()) => connection.finish(way),
                 Err(_) => connection.reset(),
             }
@@ -83,20 +86,16 @@ impl Upstream for PortProxy {
 impl PortProxy {
     /// The node that has opened a connection, or `None` if its socket is closed already. A client counts as this node,
     /// so that no link fault affects it.
-    fn sender_of(&self, client: &TcpStream) -> Option<usize> {
+    fn sender_of(&self, client: &TcpStream, accepted: Instant) -> Option<usize> {
         let (SocketAddr::V4(from), SocketAddr::V4(to)) =
             (client.peer_addr().ok()?, client.local_addr().ok()?)
         else {
             return None;
         };
-        let (inode, machines) = (sockets::inode(from, to)?, &self.shared.machines);
-        let is_owner = |pid| sockets_of(pid).any(|it| it == inode);
-        // Listing all of a node's processes is slow, so try the likely owners first. The runner comes before the nodes,
-        // because a starting node briefly has copies of its sockets.
-        (is_owner(getpid()).then_some(self.node))
-            .or_else(|| machines.iter().position(|it| it.pid().is_some_and(is_owner)))
-            .or_else(|| machines.iter().position(|it| it.sockets().contains(&inode)))
-            .or_else(|| sockets::inode(from, to).map(|_| self.node))
+        let (inode, began) = (sockets::inode(from, to)?, Instant::now());
+        let node = (self.shared.owners).find(inode, accepted, || self.shared.processes());
+        overload::report_wait(began);
+        node.or_else(|| sockets::inode(from, to).map(|_| self.node))
     }
 
     /// Connects to the node from [`PROXY_SOURCE`].
