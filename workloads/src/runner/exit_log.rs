@@ -15,7 +15,12 @@ use crate::report::{FAILURES, LogDigest, LogExcerpt, Moments, SURVIVED, log_endi
 /// How much of the end of a log is read: enough for a dump of all threads.
 const MOST_BYTES: u64 = 1 << 20;
 /// How the lines begin with which a runtime aborts the whole process.
-const ABORTS: [&str; 5] = [
+const ABORTS: [&str; 9] = [
+    // Go exits with 2 after these signals, so its status does not show them.
+    "SIGSEGV: ",
+    "SIGBUS: ",
+    "SIGILL: ",
+    "SIGABRT: ",
     "panic: ",
     "fatal error: ",
     "thread 'main' ",
@@ -441,6 +446,7 @@ mod tests {
     fn panic_is_distinguished_from_a_deliberate_exit() {
         for (text, code, has_panicked) in [
             ("panic: removed all voters", 0, true),
+            ("SIGSEGV: segmentation violation\nPC=0x7f m=4 sigcode=1", 2, true),
             ("thread 'raft' panicked at a.rs:1:1:\nno voters", 1, true),
             (
                 "thread 'http' panicked at a.rs:1:1:\nhang-up\nINFO removed",
