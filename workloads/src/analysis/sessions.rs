@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use checker::history::{History, Outcome};
+use checker::history::{History, Operation, Outcome};
 
 use super::consistency::Consistency;
 use crate::system::SystemSpec;
@@ -35,7 +35,7 @@ pub(crate) fn never_moved(history: &History) -> Option<Doubt> {
         }
         false => "Increase --time-limit or --concurrency",
     };
-    let asked = BTreeSet::from_iter(history.operations().filter_map(|it| it.node()));
+    let asked = BTreeSet::from_iter(history.operations().filter_map(Operation::node));
     (asked.len() > 1).then(|| {
         DoubtKind::SituationMissed.because(format!(
             "no session got results from two nodes, so {} was not tested. {advice}",
