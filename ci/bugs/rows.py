@@ -78,6 +78,7 @@ class Suite:
 PLANTED = {name: fields | {"bug": name} for name, fields in TABLE["planted"].items()}
 RAFT_STORE = "workloads/tests/data/raft/system.toml"
 RAFT = {name: fields | {"system": f"{RAFT_STORE}:{name}"} for name, fields in TABLE["raft"].items()}
+RAFT_CONTROLS = {"stream": {"system": RAFT_STORE}} | {it: {"system": f"{RAFT_STORE}:{it}"} for it in ("rpc", "slow")}
 NEWEST_CRASH = {
     name: fields | {"nodes": ""} | fields.get("crash", {})
     for name, fields in TABLE["newest"].items()
@@ -86,7 +87,7 @@ NEWEST_CRASH = {
 SUITES = {
     "published": Suite("hunt", 3, 300, TABLE["row"], {}),
     "planted": Suite("hunt", 3, 300, PLANTED, {}),
-    "raft": Suite("hunt", 1, 300, RAFT, {"stream": {"system": RAFT_STORE}, "rpc": {"system": f"{RAFT_STORE}:rpc"}}),
+    "raft": Suite("hunt", 1, 300, RAFT, RAFT_CONTROLS),
     "clean": Suite("hunt", 1, 1800, {}, {"kvnode": {}}),
     "speed": Suite("soak", 3, 300, {name: fields | {"causes": None} for name, fields in PLANTED.items()}, {}),
     "crash": Suite("crash", 1, 60, TABLE["crash"], TABLE["crash_valid"]),
