@@ -33,9 +33,11 @@ pub(super) fn conclusion(decision: &Decision, before: Rate, now: Rate, waived: &
             with --original, or replay the finding on that first, if need be with a larger --budget"
             .to_owned(),
         Decision::Unconfirmed => "a run failed beside other runs, but not alone. Replay it with --jobs 1".to_owned(),
-        Decision::TooFewPasses(needed) => format!(
-            "it takes {needed} passes to show a fix. Increase --budget. More failures of the unfixed system, from \
-             `reduce` or `replay`, may lower that number"
+        Decision::TooFewPasses { needed, exact } => format!(
+            "it takes {needed} passes with the finding's own seed and fault times to show a fix, and {exact} of these {} \
+             runs had them. Increase --budget. More failures of the unfixed system, from `reduce` or `replay`, may lower \
+             that number",
+            now.runs
         ),
     };
     format!("UNKNOWN: {why}.")

@@ -188,8 +188,11 @@ pub(crate) enum Decision {
     Unmeasured,
     /// A run failed while other runs were in progress, but did not fail when repeated on its own.
     Unconfirmed,
-    /// The budget ended before this many passes.
-    TooFewPasses(usize),
+    /// The budget ended before the `needed` passes with the finding's own seed and fault times. It had `exact` of them.
+    TooFewPasses {
+        needed: usize,
+        exact: usize,
+    },
 }
 
 impl Decision {
@@ -278,9 +281,10 @@ fn conclude(evidence: &Evidence, target: &Side<'_>, terms: &Terms<'_>) -> Decisi
         None if evidence.place.is_empty() => Decision::Unmeasured,
         None => Decision::NotReproducedHere,
         Some(_) if has_failed && !terms.waived.contains(&Waiver::ChangedFiles) => Decision::Unchanged,
-        Some(passes) if target.exact_passes(&required) < *passes.start() => {
-            Decision::TooFewPasses(*passes.start())
-        }
+        Some(passes) if target.exact_passes(&required) < *passes.start() => Decision::TooFewPasses {
+            needed: *passes.start(),
+            exact: target.exact_passes(&required),
+        },
         Some(_) => Decision::Gone,
     }
 }

@@ -126,7 +126,10 @@ fn budget_lowers_the_passes_but_never_below_ten() {
     assert_eq!(after(99, &PATIENT), (Decision::Gone, 30));
     assert_eq!(after(99, &HURRIED), (Decision::Gone, 10));
     assert_eq!(after(12, &PATIENT), (Decision::Gone, 12));
-    assert_eq!(after(9, &PATIENT), (Decision::TooFewPasses(10), 9));
+    assert_eq!(
+        after(9, &PATIENT),
+        (Decision::TooFewPasses { needed: 10, exact: 9 }, 9)
+    );
 }
 
 #[test]
@@ -144,7 +147,10 @@ fn varied_passes_do_not_count_towards_the_fewest() {
     };
     assert_eq!(after(99, &PATIENT), (Decision::Gone, 30));
     assert_eq!(after(99, &HURRIED), (Decision::Gone, 19));
-    assert_eq!(after(18, &PATIENT), (Decision::TooFewPasses(10), 18));
+    assert_eq!(
+        after(18, &PATIENT),
+        (Decision::TooFewPasses { needed: 10, exact: 9 }, 18)
+    );
 }
 
 #[test]
