@@ -23,6 +23,7 @@ use crate::verdict::Grade;
 
 use super::job::{Job, Jobs};
 use super::results::{Results, Verdict};
+use super::stop::Stop;
 
 /// How long to wait for a child's remaining output after it exits.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -317,7 +318,11 @@ impl Child {
             .map(Pid::from_raw);
         let mut out = OutputLines::new(child.stdout.take());
         let mut errors = OutputLines::new(child.stderr.take());
-        let (mut passed_on, mut stop) = (0, job.stop.map(|it| Box::pin(it.due(links.clone()))));
+        let (mut passed_on, mut stop) = (
+            0,
+            job.stop
+                .map(|it| Box::pin(tokio::time::sleep_until(it.at().into()))),
+        );
         let (mut last, mut last_error) = (String::new(), String::new());
         let deadline = tokio::time::sleep(start.unwrap_or(bound));
         tokio::pin!(deadline);
@@ -342,6 +347,10 @@ impl Child {
                 count = signals.wait_for(|count| *count > passed_on) => (count.map_or(0, |count| *count), false),
                 Some(()) = async { stop.as_mut()?.await; Some(()) } => {
                     stop = None;
+                    if let Some(at) = job.stop.and_then(Stop::kill_at) {
+                        start = None;
+                        deadline.as_mut().reset(at.into());
+                    }
                     (passed_on, false)
                 }
                 () = &mut deadline => (passed_on, true),
@@ -431,7 +440,6 @@ pub(super) mod tests {
 
     use super::*;
     use crate::campaign::Executor;
-    use crate::campaign::stop::Stop;
 
     #[tokio::test]
     async fn output_continues_after_invalid_utf_8() {
@@ -536,6 +544,22 @@ pub(super) mod tests {
             },
         );
         assert!(ran.took < BOUND && !attempts.interrupted(), "{ran:?}");
+    }
+
+    #[test]
+    fn run_that_ignores_its_deadline_is_killed() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let attempts = program(folder.path(), "trap '' INT; sleep 1000");
+        let stop = Some(Stop::Deadline(Instant::now() + Duration::from_secs(1)));
+        let ran = run_job(
+            &attempts,
+            folder.path(),
+            Job {
+                stop,
+                ..Job::default()
+            },
+        );
+        assert!(ran.code.is_none() && ran.took < BOUND, "{ran:?}");
     }
 
     #[test]

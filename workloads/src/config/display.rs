@@ -178,6 +178,10 @@ impl Settings {
                 "check-gap",
                 self.check_gap.map(|time| nemesis::Span(time).to_string()),
             ),
+            (
+                "quiet-period",
+                self.quiet_period.map(|time| nemesis::Span(time).to_string()),
+            ),
         ];
         let values = values.into_iter().chain(self.placement.values());
         let values = values.chain(self.simulation.iter().flat_map(Simulation::flags));

@@ -46,11 +46,12 @@ pub(crate) use faults::{
 pub(crate) use fit::{prefers_write_once, unsupported_by};
 pub(crate) use jobs::{JobOptions, Privilege, require_lab};
 pub use options::RunOptions;
+pub(crate) use options::SHAPING_FLAGS;
 pub use placement::Placement;
 pub use released::{RunConfig, unspeakable};
 
 /// The longest that a run without `--time-limit` extends its load to, unless `--extend-to` is given.
-const LONGEST_LOAD: Duration = Duration::from_secs(300);
+pub(crate) const LONGEST_LOAD: Duration = Duration::from_secs(300);
 /// The minimum time that a system gets to recover after a heal, unless `--recovery` overrides it.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
 
@@ -102,6 +103,8 @@ pub(crate) struct Settings {
     pub(crate) extend_to: Option<Duration>,
     /// The keys are read through every node in each gap between a plan's faults that is at least this long.
     pub(crate) check_gap: Option<Duration>,
+    /// How long the load only reads after a fault.
+    pub(crate) quiet_period: Option<Duration>,
     /// The number of operations after which the load ends early.
     pub(crate) ops: Option<u64>,
     /// Operations a second, unless there are `phases`.

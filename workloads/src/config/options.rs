@@ -21,6 +21,8 @@ use crate::system::{DurationRange, SystemSpec};
 use crate::workload::WRITE_ONCE;
 
 const SIMULATION: &str = "Simulation";
+/// The flags that describe the keys or the operations of a workload.
+pub(crate) const SHAPING_FLAGS: [&str; 5] = ["keys", "ops-per-key", "key-distribution", "weights", "reserve"];
 
 /// Further flags of `run`, `soak` and `matrix`.
 #[derive(Debug, Clone, Default, PartialEq, Args)]
@@ -47,6 +49,10 @@ pub struct RunOptions {
     /// written since the last such gap through every node
     #[arg(long, value_parser = duration, value_name = "TIME", help_heading = CHECKING)]
     pub(crate) check_gap: Option<Duration>,
+    /// Send only reads for this long after the nodes have recovered from a fault, because the next write may repair what
+    /// the fault has broken
+    #[arg(long, value_parser = duration, value_name = "TIME", help_heading = FAULTS)]
+    pub(crate) quiet_period: Option<Duration>,
     /// Accept the bug with this signature: it is reported, but only other findings fail the command. Repeatable
     #[arg(long, value_delimiter = ';', value_name = "SIGNATURE=REASON", help_heading = CHECKING)]
     pub(crate) known_bug: Vec<KnownBug>,
@@ -104,7 +110,7 @@ pub struct RunOptions {
     /// Whether `--workload`, `--rate` and `--concurrency` were omitted, so that `[load]` of the system file decides.
     #[arg(skip)]
     pub(crate) picks_load: [bool; 3],
-    /// Whether a flag describes the keys or the operations of the usual workload, so that no other may replace it.
+    /// Whether one of [`SHAPING_FLAGS`] was given, so that no other workload may replace the usual one.
     #[arg(skip)]
     pub(crate) shapes_workload: bool,
     /// Whether `--arrivals` was omitted.
@@ -125,9 +131,8 @@ impl RunOptions {
         Ok(Self {
             open_ended: is_omitted("time_limit"),
             picks_nodes: is_omitted("nodes"),
-            shapes_workload: ["keys", "ops_per_key", "key_distribution", "weights", "reserve"]
-                .into_iter()
-                .any(|name| matches.value_source(name) == Some(ValueSource::CommandLine)),
+            shapes_workload: (SHAPING_FLAGS.iter())
+                .any(|flag| matches.value_source(&flag.replace('-', "_")) == Some(ValueSource::CommandLine)),
             picks_arrivals: is_omitted("arrivals"),
             picks_load: ["workload", "rate", "concurrency"].map(is_omitted),
             placement: Placement::read(matches)?,

@@ -9,6 +9,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::Settings;
 use super::faults::{is_in_scope, promises_recovery};
+use crate::analysis::consistency::Consistency;
 use crate::cluster::ClusterSpec;
 use crate::system::DriverKind;
 
@@ -97,6 +98,13 @@ pub(crate) fn mix(allowed: &[StormPart], random: &mut ChaCha8Rng) -> Vec<StormPa
 }
 
 impl Settings {
+    /// Whether a storm may choose the node of each request, and withhold writes. It may not if the workload or its check
+    /// depends on sessions.
+    pub(crate) fn follows_storms(&self) -> bool {
+        self.workload.model() == "kv"
+            && Consistency::named(self.consistency.as_deref()).is_ok_and(|it| it == Consistency::Linearizable)
+    }
+
     /// Draws the parts of each storm that does not list its own.
     pub(super) fn mix_storms(&mut self, cluster: &ClusterSpec) -> Result<()> {
         let is_open = |fault: &FaultSpec| parts(fault).is_some_and(<[_]>::is_empty);

@@ -94,6 +94,7 @@ impl Settings {
             open_ended: options.open_ended,
             extend_to: options.extend_to,
             check_gap: options.check_gap,
+            quiet_period: options.quiet_period,
             discard_data: options.discard_data,
             capture: options.capture,
             simulation: options.simulation(),

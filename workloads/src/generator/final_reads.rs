@@ -67,6 +67,16 @@ impl FinalReads {
         }
     }
 
+    /// Reads `key` before any other.
+    pub(crate) fn starting_with(mut self, key: Option<&str>) -> Self {
+        for reads in &mut self.left {
+            reads
+                .make_contiguous()
+                .sort_by_key(|read| Some(read.key.as_str()) != key);
+        }
+        self
+    }
+
     /// Keeps asking a node until `deadline` as long as no read through it has succeeded.
     pub(crate) fn awaiting_nodes_until(mut self, deadline: Nanos) -> Self {
         self.until

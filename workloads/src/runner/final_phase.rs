@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use checker::history::{History, Nanos};
+use checker::history::{History, Nanos, Value};
 use parking_lot::Mutex;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 
 use super::driver::Driver;
 use super::pacing::Pacing;
@@ -31,6 +32,8 @@ const LEVEL: Duration = Duration::from_secs(5);
 const LEVEL_AGAIN: Duration = Duration::from_secs(1);
 /// The longest that final reads wait for a system to recover.
 const LONGEST_RECOVERY: Duration = Duration::from_secs(180);
+/// How long the final reads go on after a violation. They then only help to explain it.
+const EXPLAINING: Duration = Duration::from_secs(3);
 /// The shortest pause before the final reads are repeated, while they lack commits and the model allows that.
 const LAG_PAUSE: Duration = Duration::from_secs(1);
 
@@ -107,8 +110,7 @@ impl Run<'_> {
         // Read through every node, even if the load had fewer workers.
         workers.concurrency = workers.concurrency.max(node_count);
         let load_lasted = Duration::from_nanos(recorder.now().0).min(self.config.longest_load());
-        // The final reads have their own deadline, and need no stop signal.
-        let (_running, never) = watch::channel(false);
+        let (explained, _timer) = self.stop_after_violation(violation);
         let settling =
             (self.config.own.as_ref()).and_then(|own| Settling::of(own, &last(0), self.config.short_wait));
         let settling = settling.map(|it| it.outlasting(self.config.system.defaults.beyond_timeouts()));
@@ -120,7 +122,7 @@ impl Run<'_> {
             // received it is still connected.
             workers.client.restart_workers();
             let drain = Drain::new(last(0), recorder.now());
-            anyhow::Ok(workers.work(drain, never.clone()).await?.is_complete())
+            anyhow::Ok(workers.work(drain, explained.clone()).await?.is_complete())
         };
         let is_drained =
             self.config.workload.built_in() == Some(&BROKER) && !hopeless && drain(workers).await?;
@@ -151,7 +153,13 @@ impl Run<'_> {
             };
             reads = reads.awaiting_nodes_until(Nanos(deadline.as_nanos() as u64));
         }
-        let mut reads = workers.work(reads, never.clone()).await?;
+        let key = violation.borrow().as_ref().and_then(Violated::key);
+        let mut reads = workers
+            .work(
+                reads.starting_with(key.as_ref().and_then(Value::as_str)),
+                explained.clone(),
+            )
+            .await?;
         if let Ok(Consistency::Eventual(promise)) = Consistency::named(self.config.consistency.as_deref())
             && !decided
         {
@@ -171,15 +179,15 @@ impl Run<'_> {
             let settling = Arc::new(Mutex::new(settling));
             while let Some(pause) = self.pause_between_rounds(&settling, recorder).await {
                 tokio::time::sleep(pause).await;
-                reads = workers.work(again(&reads), never.clone()).await?;
+                reads = workers.work(again(&reads), explained.clone()).await?;
             }
             recorder.start_final_phase();
-            reads = workers.work(again(&reads), never.clone()).await?;
+            reads = workers.work(again(&reads), explained.clone()).await?;
         }
         // A message can appear in a drained queue, as when an indeterminate publish takes effect late. The final reads
         // only count messages, so drain again.
         if is_drained && reads.unread() > 0 && drain(workers).await? {
-            reads = workers.work(reading(FINAL_READS), never.clone()).await?;
+            reads = workers.work(reading(FINAL_READS), explained.clone()).await?;
         }
         let (lagging, limit) = (
             Instant::now(),
@@ -194,11 +202,11 @@ impl Run<'_> {
                 break;
             }
             tokio::time::sleep(LAG_PAUSE.max(lagging.elapsed() / 4)).await;
-            reads = workers.work(again(&reads), never.clone()).await?;
+            reads = workers.work(again(&reads), explained.clone()).await?;
         }
         let mut catch_up = catch_up::CatchUp::new(violation.clone(), self.dir.join("history.jsonl"));
-        while catch_up.needs_round(recorder).await? {
-            reads = workers.work(again(&reads), never.clone()).await?;
+        while !*explained.borrow() && catch_up.needs_round(recorder).await? {
+            reads = workers.work(again(&reads), explained.clone()).await?;
         }
         let patience = if hopeless || is_overdue {
             LEVEL_AGAIN
@@ -213,6 +221,25 @@ impl Run<'_> {
             unread: reads.unread() as u64,
             replicas,
         })
+    }
+
+    /// A signal that stops the final reads [`EXPLAINING`] after a violation that decides the run, and the task that sends it.
+    fn stop_after_violation(
+        &self,
+        violation: &watch::Receiver<Option<Violated>>,
+    ) -> (watch::Receiver<bool>, JoinSet<()>) {
+        let ((stop, stopped), mut violation, mut task) =
+            (watch::channel(false), violation.clone(), JoinSet::new());
+        let stops = self.config.stops_at_violation();
+        task.spawn(async move {
+            if stops && violation.wait_for(Option::is_some).await.is_ok() {
+                tokio::time::sleep(EXPLAINING).await;
+                stop.send_replace(true);
+            }
+            // Dropping the sender would end the workers' waits.
+            std::future::pending::<()>().await;
+        });
+        (stopped, task)
     }
 
     /// Whether the reads so far lack acknowledged commits, under a model that allows stale reads.

@@ -50,9 +50,7 @@ impl Run<'_> {
             follows_leader: self.config.system.sends_on(),
             moves_sessions: Consistency::has_sessions(self.config.consistency.as_deref()),
             pins_sessions: sessions::are_pinned(&self.config.system, self.config.consistency.as_deref()),
-            follows_storms: self.config.workload.model() == "kv"
-                && Consistency::named(self.config.consistency.as_deref())
-                    .is_ok_and(|it| it == Consistency::Linearizable),
+            follows_storms: self.config.follows_storms(),
             backoff: Arc::default(),
             steering: None,
             first_process: 0,

@@ -318,6 +318,9 @@ impl Run<'_> {
         }
         recording.stop.send_replace(true);
         workers.steering = None;
+        if signals.came().is_some() {
+            driver.record_open_audit();
+        }
         let timing = self.config.timing();
         driver.record_measurements(timing.due(GREATEST_RATE) / timing.at_least().as_secs_f64());
 

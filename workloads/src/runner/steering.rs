@@ -47,6 +47,8 @@ struct State {
     reads: VecDeque<Invocation>,
     reading: BTreeSet<usize>,
     is_paused: bool,
+    /// Whether the load may only read.
+    is_quiet: bool,
 }
 
 impl Steering {
@@ -61,6 +63,7 @@ impl Steering {
             reads: VecDeque::new(),
             reading: BTreeSet::new(),
             is_paused: false,
+            is_quiet: false,
         })))
     }
 
@@ -124,6 +127,11 @@ impl Steering {
         (state.reads, state.is_paused) = (reads.into(), pause);
     }
 
+    /// Starts or ends a period in which the load only reads. A load without plain reads is paused meanwhile.
+    pub(super) fn set_quiet(&self, is_quiet: bool) {
+        self.0.lock().is_quiet = is_quiet;
+    }
+
     /// Takes the next of the driver's queued reads. The worker must perform it, because it is now counted as in flight.
     fn next_read(&self, context: Context) -> Option<Next> {
         let state = &mut *self.0.lock();
@@ -147,11 +155,17 @@ impl Steering {
 impl Generator for Steering {
     fn next(&mut self, context: Context) -> Next {
         let state = &mut *self.0.lock();
+        let wait = Next::Wait {
+            until: Nanos(context.now.0 + POLL_NS),
+        };
         if state.is_paused {
-            let until = Nanos(context.now.0 + POLL_NS);
-            return Next::Wait { until };
+            return wait;
+        } else if !state.is_quiet {
+            return state.load.next(context);
         }
-        state.load.next(context)
+        let mut functions = state.load.shares().into_iter().map(|(f, _)| f);
+        let read = functions.find(|f| matches!(*f, "get" | "read" | "scan" | "poll"));
+        read.map_or(wait, |f| state.load.next_of(context, f))
     }
 
     fn next_of(&mut self, context: Context, f: &'static str) -> Next {

@@ -11,7 +11,7 @@ use super::sides::{Nodes, quorum_side};
 use crate::analysis::Isolation;
 
 /// A shorter gap in the writes never counts as a failover, because a busy machine also causes such gaps.
-const SHORTEST_GAP: Duration = Duration::from_secs(1);
+pub(super) const SHORTEST_GAP: Duration = Duration::from_secs(1);
 /// A gap must also span this many average intervals between writes.
 const GAP_INTERVALS: f64 = 10.0;
 /// Fewer writes may all have gone to one node by chance.

@@ -24,6 +24,8 @@ pub(crate) enum Contribution {
     RuleOpen,
     /// The nodes avoided the link faults. They may have done so unnoticed in the other runs too.
     Bypassed,
+    /// The end of the budget stopped the run, so it counts neither for nor against a pass.
+    CutShort,
     Inconclusive,
     Broken,
 }
@@ -68,6 +70,7 @@ pub(crate) enum Conclusion {
     Bypassed(usize),
     CrashStageInconclusive,
     OnlyKnownBugs,
+    OnlyCutShort,
     TooFewPasses,
     NoPassWithFaults,
     MostFaultsUndecided,
@@ -89,7 +92,8 @@ impl Conclusion {
 impl Search<'_> {
     pub(crate) fn conclude(&self) -> Conclusion {
         let first = |wanted| self.runs.iter().position(|(it, _)| *it == wanted);
-        let is_all = |wanted| !self.runs.is_empty() && self.count(wanted) == self.runs.len();
+        let finished = self.runs.len() - self.count(Contribution::CutShort);
+        let is_all = |wanted| self.count(wanted) > 0 && self.count(wanted) >= finished;
         let mut stage_doubts = self.crash_stage.iter().flat_map(|it| it.doubts());
         let decided = self.faults(|it| it == Contribution::Pass);
         if let Some(run) = first(Contribution::NewBug) {
@@ -98,7 +102,7 @@ impl Search<'_> {
             Conclusion::FoundByCrashStage
         } else if self.end == End::Broken || self.end == End::Finished && is_all(Contribution::Broken) {
             Conclusion::Broken
-        } else if self.end != End::Finished || self.runs.is_empty() {
+        } else if self.end != End::Finished {
             Conclusion::Unfinished
         } else if let Some(run) = first(Contribution::Unrecovered) {
             Conclusion::Unrecovered(run)
@@ -110,11 +114,11 @@ impl Search<'_> {
             Conclusion::Bypassed(run)
         } else if stage_doubts.any(|it| it.kind != DoubtKind::OutOfTime) {
             Conclusion::CrashStageInconclusive
+        } else if finished == 0 {
+            Conclusion::OnlyCutShort
         } else if is_all(Contribution::KnownBug) {
             Conclusion::OnlyKnownBugs
-        } else if self.count(Contribution::Pass) * PASSES_OF
-            < self.runs.len() - self.count(Contribution::KnownBug)
-        {
+        } else if self.count(Contribution::Pass) * PASSES_OF < finished - self.count(Contribution::KnownBug) {
             Conclusion::TooFewPasses
         } else if self.minimum >= Minimum::Faults && decided.is_empty() {
             Conclusion::NoPassWithFaults
@@ -139,10 +143,10 @@ impl Search<'_> {
         self.runs.iter().filter(|(it, _)| *it == wanted).count()
     }
 
-    /// The fault families that took effect in some run, but never in a run that passed. Runs that hit a known bug are
-    /// ignored.
+    /// The fault families that took effect in some run, but never in a run that passed. Runs that hit a known bug or
+    /// were cut short are ignored.
     pub(crate) fn undecided_faults(&self) -> Vec<&str> {
-        let tried = self.faults(|it| it != Contribution::KnownBug);
+        let tried = self.faults(|it| !matches!(it, Contribution::KnownBug | Contribution::CutShort));
         Vec::from_iter(&tried - &self.faults(|it| it == Contribution::Pass))
     }
 

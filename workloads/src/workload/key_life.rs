@@ -44,6 +44,11 @@ impl LoadOptions {
 }
 
 impl AnyWorkload {
+    /// Whether it is built in, and its script decides which keys it uses and how often.
+    pub(crate) fn chooses_own_keys(self) -> bool {
+        self.built_in().is_some_and(|it| SCRIPTED.contains(&it.name))
+    }
+
     /// A note for the user, if the workload cannot obey this `--ops-per-key`.
     pub(crate) fn ignored_key_life(self, life: u32) -> Option<String> {
         (life != USUAL && self.built_in().is_none_or(|it| SCRIPTED.contains(&it.name))).then(|| {

@@ -210,6 +210,19 @@ mod sealed {
 }
 pub(crate) use sealed::Retry;
 
+/// What a workload needs most in order to show its bugs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Stress {
+    /// Many overlapping operations.
+    Races,
+    /// Operator actions, such as compactions.
+    Actions,
+    /// A node that falls behind and catches up.
+    Lag,
+    /// A node that is away until it needs a snapshot.
+    Absence,
+}
+
 /// The next step in performing one operation.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Say {
@@ -268,6 +281,16 @@ impl Workload {
         match asked {
             Arrivals::Even if *self == create::CREATE => Arrivals::Burst(create::ROUND),
             asked => asked,
+        }
+    }
+
+    pub(crate) fn stress(&self) -> Stress {
+        match self.name {
+            "long-watch" => Stress::Absence,
+            // A compaction would remove most of the events that these watches should see.
+            "watch" => Stress::Lag,
+            _ if self.needs.contains(&"txn") || self.needs.contains(&"create") => Stress::Races,
+            _ => Stress::Actions,
         }
     }
 

@@ -60,7 +60,7 @@ fn a_bug_that_needs_a_fault_is_found_reduced_and_reproduced() {
         (&json!("invalid"), &json!("data-lost")),
         "{text}"
     );
-    assert_eq!(finding["scenario"], "default", "{text}");
+    assert_eq!(finding["scenario"], "measure", "{text}");
     assert!(!text.contains("remedy") && !text.contains("--budget"), "{text}");
     let (early, _) = text.split_once("reducing `").expect("a reduction");
     assert!(early.contains("its report: "), "{text}");
@@ -169,6 +169,37 @@ fn signal_postpones_a_confirmation_until_the_hunt_resumes() {
             "{text}"
         );
     }
+}
+
+#[test]
+fn budget_cuts_a_run_short_without_a_recovery_finding() {
+    let dir = folder();
+    let system = after_script(
+        dir.path(),
+        "echo >> starts; [ $(wc -l < starts) = 1 ] || sleep 1000",
+    );
+    let text = exits(
+        dir.path(),
+        &format!("hunt --system {system} {GENTLY} --budget 8s"),
+        2,
+    );
+    assert!(
+        text.contains("UNKNOWN") && !text.contains("no-recovery"),
+        "{text}"
+    );
+    all_gone(dir.path());
+}
+
+#[test]
+fn final_reads_end_soon_after_a_violation() {
+    let dir = folder();
+    // Each request takes 10 ms, so the final reads of all keys would take half a minute.
+    let system = crate::pacing::fragile_with(dir.path(), "[variant.drop.params]\nmode = 'drop'");
+    let flags =
+        "--workload register --nemesis none --keys 3000 --key-distribution zipf --concurrency 4 --rate 60";
+    exits(dir.path(), &format!("run {system}:drop {flags}"), 1);
+    let history = fs::read_to_string(dir.path().join("store/latest/history.jsonl")).expect("a history");
+    assert!(history.contains(r#""unread":"#) && !history.contains(r#""unread":0"#));
 }
 
 #[test]

@@ -119,3 +119,48 @@ fn deposed_leader_that_reports_the_new_term_before_its_new_role_is_not_accused()
         "{out}"
     );
 }
+
+#[test]
+fn storm_that_cannot_withhold_writes_goes_on_after_a_restart_of_all_nodes() {
+    let dir = folder();
+    let run = store(
+        dir.path(),
+        &SYSTEM.replace("exclusive_terms = true", ""),
+        ONE_TERM,
+    );
+    let storm = json!({"fault": "storm", "with": ["partition", "kill-all"]});
+    let plan = planned(dir.path(), &storm).replace("write-once", "register");
+    let out = expect(
+        dir.path(),
+        &format!("{run} {plan} --consistency sequential --extend-to 2m"),
+        0,
+    );
+    let (_, later) = out.split_once("kill n1,n2,n3").expect("a restart");
+    assert!(later.matches("healed partition").count() >= 2, "{out}");
+}
+
+#[test]
+fn quiet_period_shows_a_log_that_is_replayed_only_at_the_next_write() {
+    let dir = folder();
+    let run = store(
+        dir.path(),
+        &SYSTEM.replace("exclusive_terms = true", ""),
+        ONE_TERM,
+    );
+    let plan = planned(dir.path(), &json!({"fault": "kill", "target": "all"}));
+    let text = fs::read_to_string(dir.path().join("plan.json")).unwrap();
+    fs::write(
+        dir.path().join("plan.json"),
+        text.replace("\"1s\"", "\"3s\"").replace("8s", "100ms"),
+    )
+    .unwrap();
+    let flags = format!("{plan} --quiet-period 5s --extend-to 2m");
+    expect(dir.path(), &format!("{run}:replay-waits-for-write {flags}"), 1);
+    let history = read(dir.path(), "history.jsonl");
+    let (_, later) = history.split_once(r#""event":"ready""#).expect("a restart");
+    assert!(
+        later.contains(r#""f":"get""#) && !later.contains(r#""type":"invoke","f":"set""#),
+        "{later}"
+    );
+    assert!(read(dir.path(), "test.toml").contains("--quiet-period 5s"));
+}

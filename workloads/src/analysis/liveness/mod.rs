@@ -68,13 +68,15 @@ pub(super) fn check(
     {
         let is_audited = audits(history).any(|(_, it)| it.is_last);
         let unaudited = (!is_audited).then_some(&run);
-        if excuse.is_none() {
+        // A run that a signal stopped has not given the system its full time.
+        let is_stopped = notes(history).any(|(_, note)| matches!(note, Note::CutShort { .. }));
+        if excuse.is_none() && !is_stopped {
             let silent = || run.stalled_nodes(final_reads_start(history, conduct), is_audited);
             incidents.extend(unaudited.and_then(Healed::stalled_cluster).or_else(silent));
         }
         why = unaudited.filter(|_| incidents.is_empty()).and_then(|run| {
             (run.doubt(excuse))
-                .or_else(|| run.unrecovered(excuse))
+                .or_else(|| run.unrecovered(excuse, is_stopped))
                 .or_else(|| run.stalled_shard(true))
                 .or_else(|| run.stalled_shard(false))
         });

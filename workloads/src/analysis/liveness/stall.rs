@@ -279,8 +279,9 @@ impl<'a> Healed<'a> {
         ))
     }
 
-    /// Why the run is inconclusive, if release 0.4.0 stopped waiting for a function that was still failing.
-    pub(super) fn unrecovered(&self, excuse: Option<&str>) -> Option<String> {
+    /// Why the run is inconclusive, if it stopped waiting for a function that was still failing. If the run
+    /// `is_stopped` by a signal, a short wait means nothing.
+    pub(super) fn unrecovered(&self, excuse: Option<&str>, is_stopped: bool) -> Option<String> {
         notes(self.history).find_map(|(at, note)| {
             let Note::Unrecovered {
                 node,
@@ -290,6 +291,9 @@ impl<'a> Healed<'a> {
             else {
                 return None;
             };
+            if is_stopped && lasted_ms < self.doubtful_ms() {
+                return None;
+            }
             let counted_ms = self.counted_ms(Nanos(at.0.saturating_sub(lasted_ms * 1_000_000)), at);
             // The history names only the last node of a chain of redirects, so it may show less than the runner saw.
             let why = match excuse.is_none() && counted_ms >= self.measured.recovery_limit_ms {

@@ -210,6 +210,10 @@ impl Executor<'_> {
         }
         let job = Job { stop: None, ..job };
         announce_repetition(&job.label, "failed beside");
+        nemesis::say!(
+            "{:11}this takes up to {CONFIRMATIONS} runs, which may outlast the budget",
+            ""
+        );
         for _ in 0..CONFIRMATIONS {
             match pool.run_alone(&job)? {
                 Some(second) if second.ran.verdict() == Verdict::Illegal => {

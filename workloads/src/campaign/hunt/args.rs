@@ -16,7 +16,7 @@ use crate::system::SystemSpec;
 /// Flags of `hunt`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct HuntArgs {
-    /// Time to search, summed over resumed hunts. The reduction of a finding comes on top
+    /// Time to search, summed over resumed hunts. Confirming and reducing a finding come on top
     #[arg(long, default_value = "5m", value_parser = duration, value_name = "TIME")]
     pub(crate) budget: Duration,
     /// Stop after this many runs, even if budget is left

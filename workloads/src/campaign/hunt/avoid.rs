@@ -4,17 +4,20 @@ use std::collections::BTreeSet;
 
 use nemesis::{Ability, FaultSpec};
 
-use super::experiment::{Entry, Scenario};
+use super::experiment::Entry;
 use super::faults::plain;
 use crate::config::triggers::holds_fsyncs;
+use crate::workload::Stress;
 
 /// A fault is left out of this many runs after its first finding, and for good after its second.
 const RESPITE: usize = 4;
 
 /// Whether a finding needs no fault, or only an operator's action. Its workload would then fail in every scenario.
 pub(super) fn is_inherent(finding: &Entry) -> bool {
-    matches!(finding.failed_in(), Scenario::Quiet | Scenario::Actions)
-        || (finding.executed.as_ref()).is_some_and(|executed| executed.suspect.is_none())
+    matches!(
+        finding.failed_in().row().offers,
+        Some(Stress::Races | Stress::Actions)
+    ) || (finding.executed.as_ref()).is_some_and(|executed| executed.suspect.is_none())
 }
 
 /// The labels of the faults to leave out of the next run, so that it does not end at a known finding. Only the findings

@@ -60,10 +60,6 @@ impl<'a> Chain<'a> {
         }
     }
 
-    pub(super) fn count(&self) -> usize {
-        self.links.len()
-    }
-
     pub(super) fn length(&self) -> Duration {
         self.links
             .iter()

@@ -18,8 +18,6 @@ use crate::verdict::{Assessment, DoubtKind};
 const SHARE: u32 = 5;
 /// The stage is skipped if its share is below the first limit, and never gets more than the second.
 const LIMITS: (Duration, Duration) = (Duration::from_secs(6), Duration::from_secs(60));
-/// How long after the hunt's budget the stage is killed. It may be confirming that the store hangs.
-const GRACE: Duration = Duration::from_secs(15);
 /// The stage's results directory, inside the hunt's.
 const FOLDER: &str = "crash";
 /// The file in the stage's directory that records how many seconds into the hunt the stage began.
@@ -98,7 +96,13 @@ impl Planned {
         })
     }
 
-    /// Returns the job that runs the stage, or `None` if the stage should not start now. `left` is the hunt's remaining
+    /// Whether the stage should start now. It keeps a processor busy, so a cluster first gets its other runs: until they
+    /// have tried everything, or until the next one would leave less than half of the budget (`left`).
+    pub(super) fn is_due(&self, is_measured: bool, left: Duration, has_tried_all: impl Fn() -> bool) -> bool {
+        self.is_main || is_measured && (left <= self.budget / 2 || has_tried_all())
+    }
+
+    /// Returns the job that runs the stage, or `None` if there is too little time for it. `left` is the hunt's remaining
     /// budget, and `width` is the number of clusters that run at once. `startup` is the store's startup time, or `None`
     /// if no run has measured it yet.
     pub(super) fn job(
@@ -108,19 +112,16 @@ impl Planned {
         width: usize,
         startup: Option<Duration>,
     ) -> Option<Job> {
-        // If only one cluster runs at a time, delay the stage until half of the hunt's budget is spent, so that the
-        // other runs can look for replication bugs first.
-        let is_due = self.is_main || startup.is_some() && (width > 1 || left <= self.budget / 2);
         let budget = ((self.budget / SHARE).min(LIMITS.1) * if width > 1 { 2 } else { 1 }).min(left / 2);
         let starts = startup.map_or(u32::MAX, |it| budget.div_duration_f64(it) as u32);
         let mut arguments = self.arguments.clone();
         arguments.push(format!("--budget={}s", budget.as_secs()));
         arguments.push(format!("--within={}s", left.as_secs() / 4 * 3));
         arguments.extend((starts < FEW_WRITES.1).then(|| format!("--writes={}", starts.max(FEW_WRITES.0))));
-        (is_due && budget >= LIMITS.0).then(|| Job {
+        (budget >= LIMITS.0).then(|| Job {
             label: format!("{:38}", "crash states"),
             arguments,
-            timeout: left.saturating_add(GRACE).min(bound(LIMITS.1 * 2, LIMITS.1)),
+            timeout: bound(LIMITS.1 * 2, LIMITS.1),
             store: Some(out.join(FOLDER)),
             ..Job::default()
         })

@@ -18,79 +18,9 @@ use crate::verdict::search::Contribution;
 /// The search's random number generator. It is reseeded for each run, so a resumed hunt needs only its journal.
 pub(super) type Random = rand::rngs::ChaCha8Rng;
 
-/// A family of fault plans, aimed at one kind of bug. Journals store these names; `table.rs` has the rest.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub(super) enum Scenario {
-    /// The load and the faults of `workloads run` without flags.
-    Default,
-    /// No faults: races between clients.
-    Quiet,
-    /// One fault of each basic family that the hunt has not injected yet, such as a graceful stop.
-    Survey,
-    /// The members of one role stall, stop and crash, while no other node restarts: lost jobs, and failed reconnections.
-    Role,
-    /// A role is killed or paused after each of its requests to another: steps that should have been atomic.
-    Exchanges,
-    /// The leader is isolated until another has taken over: stale reads and unreplicated writes.
-    Failover,
-    /// All nodes crash or lose power: writes that were acknowledged before they were durable.
-    Outage,
-    /// Torn writes, back to back: records and transactions that survive in part.
-    Tears,
-    /// Some nodes crash, briefly and often: recovery code.
-    Crashes,
-    /// Only in released journals; it is now a part of [`Self::Network`].
-    Jitter,
-    /// A node falls behind and returns: catching up, and snapshots.
-    Lagging,
-    /// One action or crash at each step of a snapshot transfer.
-    Catchup,
-    /// Several nodes fall behind, and return in another order while leaders change: repairs between unequal logs.
-    Stragglers,
-    /// Each minority fails as the last one returns: quorums that count a node which lacks the data.
-    Relay,
-    /// Elections over slow links or disks: the moments before a new leader has committed anything.
-    Elections,
-    /// Members leave and join.
-    Membership,
-    /// The operator actions of the system file.
-    Actions,
-    /// Files are damaged, and the damaged node gets chances to lead.
-    Damage,
-    /// Clocks are wrong while leaders change.
-    Clocks,
-    /// Partitions of every shape, bad links, and stalls that are too brief for a failover.
-    Network,
-    /// Slow, full and failing disks.
-    Disks,
-    /// One node is away for a long time under the highest write rate, to outlast even a long log.
-    Absence,
-    /// Faults at the moment of an election, a rejoin, a snapshot or a disk call.
-    Triggered,
-    /// The power fails at a disk call during an operator action.
-    Interruptions,
-    /// Replies are lost, and clients hang up: retries, and requests that are abandoned half-way.
-    Clients,
-    /// A rolling upgrade, and perhaps a downgrade, among other faults.
-    Upgrade,
-    /// Pauses and outages that outlast every lease and timeout: holders that act on an expired lease.
-    Timeouts,
-    /// The workload `exercise`, which restarts an idle system by itself: data that changes when it is stored or copied.
-    Exercise,
-    /// One bare majority follows another: elections between unequal logs, and deposed leaders.
-    Storm,
-    /// A node is killed at each step of saving, and must then lead: files that are replaced in the wrong order.
-    Saves,
-    /// Any faults, overlapping.
-    Mixed,
-}
-
-impl Scenario {
-    pub(super) fn name(self) -> String {
-        format!("{self:?}").to_lowercase()
-    }
-}
+/// The name of a row of `table.rs`: a family of fault plans, aimed at one kind of bug.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, derive_more::Display)]
+pub(super) struct Scenario(pub(super) &'static str);
 
 /// The faults of a run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -117,9 +47,6 @@ pub(super) struct Experiment {
     pub(super) scenario: Scenario,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) later: Vec<Stage>,
-    /// Above zero if earlier runs missed the goal of its scenario, so that this one tries harder.
-    #[serde(default)]
-    pub(super) effort: u32,
     pub(super) workload: String,
     pub(super) nodes: u8,
     pub(super) seed: u64,
@@ -155,11 +82,13 @@ impl Experiment {
     /// Whether this run must finish before `next` can start, because they share a scenario in which each run builds on
     /// the results of the previous one.
     pub(super) fn must_precede(&self, next: &Self) -> bool {
-        let measures_failover =
-            self.scenario == Scenario::Failover && matches!(self.faults, Faults::Paced(_));
         let is_continued = |it: Scenario| it.row().is_continued && next.includes(it);
-        measures_failover && next.includes(self.scenario)
-            || self.scenarios_within(usize::MAX).any(is_continued)
+        self.scenarios_within(usize::MAX).any(is_continued)
+    }
+
+    /// Whether it has no faults.
+    pub(super) fn is_calm(&self) -> bool {
+        self.faults == Faults::Planned(Vec::new())
     }
 
     /// Ends the load after `length`, and the faults shortly before that.
@@ -273,8 +202,9 @@ impl Entry {
             [] => self.trial.verdict == Verdict::Unknown(vec![self.trial.sentence.clone()]),
             doubts => doubts == [DoubtKind::CheckUndecided],
         };
-        self.experiment.scenario.is_alone()
-            && self.experiment.scenario != Scenario::Exercise
+        self.experiment.scenario.row().style.is_usual()
+            && !self.is_cut_short()
+            && self.experiment.workload != crate::exercise::EXERCISE
             && crate::workload::Workload::named(&self.experiment.workload).is_none()
             && self.executed.as_ref().is_some_and(|it| !it.is_history_valid)
             && is_undecided
@@ -295,11 +225,18 @@ impl Entry {
             Contribution::RuleOpen
         } else if self.observation.doubts.contains(&DoubtKind::LinksBypassed) {
             Contribution::Bypassed
+        } else if self.is_cut_short() {
+            Contribution::CutShort
         } else if self.has_passed() {
             Contribution::Pass
         } else {
             Contribution::Inconclusive
         }
+    }
+
+    /// Whether the end of the budget stopped it before it had a verdict.
+    pub(super) fn is_cut_short(&self) -> bool {
+        self.observation.is_stopped && matches!(self.trial.verdict, Verdict::Unknown(_)) && !self.is_finding()
     }
 
     /// How long its load lasted.

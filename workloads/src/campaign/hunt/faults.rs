@@ -236,6 +236,21 @@ impl FaultSet {
         set
     }
 
+    /// For each group of processes that may share a lock, two turns of simultaneous pauses. The holder is unknown, and
+    /// another process must be running to take the lock from it. So a turn pauses half of a role, or all clients but one.
+    pub(super) fn lease_holders(&self) -> Vec<Vec<Vec<FaultSpec>>> {
+        let clients = self
+            .named(&["pause-client"])
+            .into_iter()
+            .map(|fault| vec![vec![fault]; 2]);
+        let roles = self.roles.iter().filter_map(|faults| {
+            let mut first = Vec::from_iter(faults.iter().filter(|fault| is_pause(fault)).cloned());
+            let second = first.split_off(first.len() / 2);
+            (!first.is_empty()).then(|| vec![first, second])
+        });
+        clients.chain(roles).collect()
+    }
+
     /// Removes the faults that damage files.
     pub(super) fn drop_damage(&mut self) {
         self.faults.retain(|fault| !is_damage(fault));
@@ -387,6 +402,11 @@ pub(super) fn aimed(fault: &FaultSpec, target: Target) -> FaultSpec {
 /// The same fault, aimed at this node.
 pub(super) fn at_node(fault: &FaultSpec, node: &NodeId) -> FaultSpec {
     aimed(fault, Target::Named(vec![node.clone()]))
+}
+
+/// Whether a fault is a pause without a trigger.
+pub(super) fn is_pause(fault: &FaultSpec) -> bool {
+    matches!(fault.kind, FaultKind::Pause { .. }) && fault.trigger.is_none()
 }
 
 /// Whether a fault changes a node's files permanently.

@@ -1,14 +1,16 @@
-//! Chooses the flags that shape the load of a run.
+//! Chooses the load of a run: its rate, its clients and its mix of operations.
 
-use std::ops::Range;
+use std::time::Duration;
 
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 use super::args::Flags;
 use super::experiment::Random;
-use super::space::{Space, Supported, WATCH_DELETE};
+use super::pace::Pace;
+use super::space::{Space, Supported};
 use super::timeline::log_uniform;
+use super::timeouts;
 use crate::config::storm;
 use crate::system::is_read;
 
@@ -23,21 +25,22 @@ const RANDOM: [&str; 8] = [
     "set",
     "counter",
 ];
-/// The rates that a varied load is drawn from, in operations per second.
-const RATES: Range<f64> = 10.0..6000.0;
-/// The rates of [`Style::Sparse`].
-const LOW_RATES: Range<f64> = 10.0..50.0;
+/// The rates of a light and of a heavy load, in operations per second.
+const LIGHT: f64 = 150.0;
+const HEAVY: f64 = 1500.0;
+/// However long a simulated fault is, its load has as many operations as the usual one has in this time.
+pub(super) const BUSY: Duration = Duration::from_secs(30);
+/// A saturated system gets no more clients than it can serve in this many seconds.
+const LATENCY_S: f64 = 0.25;
 /// A key is replaced after about this many seconds at most, so that each scenario has keys of its own.
 const KEY_LIFE_S: f64 = 4.0;
 
 /// A kind of load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Style {
-    /// The workload's own mix.
+    /// The workload's own mix, at a light rate.
     Plain,
-    /// Bursts on a few keys, so that operations race.
-    Contended,
-    /// Mostly writes, so that logs grow and faults have something to lose.
+    /// Mostly writes, so that faults have something to lose.
     Writes,
     /// No reads during faults, so that reads neither force nor wait for a sync.
     WritesOnly,
@@ -45,71 +48,122 @@ pub(super) enum Style {
     Readers,
     /// Few operations, so that nodes catch up from logs and not from snapshots, and background work has the disk.
     Sparse,
+    /// A light rate, and enough clients for several leaders at once.
+    Storm,
+    /// Like [`Self::Storm`], with enough writes that nodes take snapshots.
+    Saves,
+    /// Heavy bursts on a few keys, so that operations race.
+    Races,
+    /// Many writes, so that logs grow.
+    Fill,
     /// As many writes as the system takes.
     Flood,
-    /// A moderate rate, and enough clients for several leaders at once.
-    Storm,
+    /// The load of `workloads run`.
+    Usual,
+    /// Like [`Self::Usual`], for a scenario that mostly waits.
+    Idle,
 }
 
-/// The style and the rate of a run: the first of the `styles`, or any if `varied` is set.
-pub(super) fn choose(
-    workload: &Supported,
-    styles: &[Style],
-    varied: bool,
-    random: &mut Random,
-) -> (Style, f64) {
-    let style = *styles.choose(random).filter(|_| varied).unwrap_or(&styles[0]);
-    let rate = match style {
-        Style::Flood => 10_000.0,
-        Style::Storm if varied => log_uniform(storm::RATE / 4.0..storm::RATE, random),
-        Style::Storm => storm::RATE,
-        Style::Sparse => log_uniform(LOW_RATES, random),
-        _ if varied && random.random_bool(0.5) => log_uniform(RATES, random),
-        // The number of clients limits the number of watches. So keep the rate low, or most deletions would get no
-        // watch that starts at their revision.
-        _ if workload.workload.name() == WATCH_DELETE => 150.0,
-        Style::Plain | Style::Readers => 1500.0,
-        _ => 2500.0,
-    };
-    (style, rate)
+impl Style {
+    const LIGHT: [Self; 5] = [
+        Self::Plain,
+        Self::Writes,
+        Self::WritesOnly,
+        Self::Readers,
+        Self::Sparse,
+    ];
+
+    pub(super) fn is_light(self) -> bool {
+        Self::LIGHT.contains(&self)
+    }
+
+    pub(super) fn is_usual(self) -> bool {
+        matches!(self, Self::Usual | Self::Idle)
+    }
+
+    /// The style of a repeat. Half of the repeats of a light load draw any that needs no special plan.
+    pub(super) fn vary(self, random: &mut Random) -> Self {
+        let any = [&Self::LIGHT[..], &[Self::Races, Self::Fill]].concat();
+        let other = any
+            .choose(random)
+            .filter(|_| self.is_light() && random.random_bool(0.5));
+        other.map_or(self, |other| *other)
+    }
 }
 
-/// The flags of such a load. `throughput` is the highest rate that the system has reached, or zero.
-pub(super) fn draw(
+/// The rate of a run. A repeat varies it with `random`.
+///
+/// A light load uses at most half of the system's capacity, because a swamped store holds few elections. A heavy one
+/// asks for more than that capacity, and so shows whether the measurement still holds.
+pub(super) fn rate(
     space: &Space,
     workload: &Supported,
-    (style, rate, throughput): (Style, f64, f64),
+    style: Style,
+    pace: &Pace,
+    random: Option<&mut Random>,
+) -> f64 {
+    let config = &space.config;
+    let (wanted, share) = match style {
+        _ if space.is_rate_typed || workload.is_exercise() => return config.rate,
+        _ if space.is_mostly_idle(style == Style::Idle) => {
+            return (config.rate * BUSY.div_duration_f64(timeouts::lasting(config)).min(1.0)).max(0.01);
+        }
+        Style::Usual | Style::Idle => (config.rate, 0.8),
+        Style::Flood => (HEAVY * 6.0, 2.0),
+        Style::Races | Style::Fill => (HEAVY, 2.0),
+        Style::Saves => (LIGHT * 2.0, 0.8),
+        Style::Sparse => (LIGHT / 4.0, 0.5),
+        Style::Plain | Style::Writes | Style::WritesOnly | Style::Readers | Style::Storm => (LIGHT, 0.5),
+    };
+    let factor = random
+        .filter(|_| !style.is_usual())
+        .map_or(1.0, |random| log_uniform(0.5..2.0, random));
+    // The rate of the system file is an upper limit. A guest serves any rate, and pays for it in real time.
+    let is_limited = space.pins.contains_key("rate") || config.simulation.is_some();
+    let limit = if is_limited { config.rate } else { f64::INFINITY };
+    (wanted * factor).min(pace.capacity * share).ceil().min(limit)
+}
+
+/// The flags of a load at the rate of `pace`. A repeat varies them with `random`.
+pub(super) fn flags(
+    space: &Space,
+    workload: &Supported,
+    style: Style,
+    pace: &Pace,
     nodes: u8,
-    varied: bool,
-    random: &mut Random,
+    random: Option<&mut Random>,
 ) -> Flags {
     let mut load = Load {
-        flags: Flags::new(),
-        varied,
+        flags: Flags::from([("rate".to_owned(), ((pace.rate * 1e3).round() / 1e3).to_string())]),
         random,
     };
+    if style.is_usual() {
+        return load.flags;
+    }
+    let is_storm = matches!(style, Style::Storm | Style::Saves);
     // A client program is a process for each client, which is slow to start. Transactions need many to interleave.
-    let clients = match space.has_client_program && !workload.is_transactional() {
+    let mut clients = match space.has_client_program && !workload.is_transactional() {
         true => load.pick(&[12, 12, 6, 30]),
         false if space.has_client_program => load.pick(&[30, 30, 12]),
-        false if style == Style::Storm && workload.workload.model() == "kv" => storm::CLIENTS.into(),
+        false if is_storm && workload.workload.model() == "kv" => storm::CLIENTS.into(),
         false => load.pick(&[30, 30, 30, 12, 4, 60]),
     };
+    if pace.rate > pace.capacity {
+        clients = clients.min(((pace.capacity * LATENCY_S) as usize).max(2 * usize::from(nodes)));
+    }
     let clients = (space.pins.get("concurrency").and_then(|it| it.parse().ok())).unwrap_or(clients);
     load.set("concurrency", &[clients]);
-    load.set("rate", &[rate.ceil()]);
-    let style = if style == Style::Flood {
-        Style::Writes
-    } else {
-        style
+    let style = match style {
+        Style::Fill | Style::Flood | Style::Saves => Style::Writes,
+        style => style,
     };
-    let keys = load.pick(if style == Style::Contended {
+    let keys = load.pick(if style == Style::Races {
         &[4, 2, 3, 6]
     } else {
         &[10, 10, 4, 40]
     });
     load.set("keys", &[keys]);
-    if style == Style::Contended {
+    if style == Style::Races {
         // The create workload has bursts of its own.
         if workload.workload.name() != "create" {
             load.set("arrivals", &["burst:10", "burst:30", "even", "stagger"]);
@@ -124,19 +178,16 @@ pub(super) fn draw(
             Style::Writes | Style::WritesOnly if !appends => load.pick(&[40, 40, 100]),
             _ => load.pick(&[400, 400, 100, 40]),
         };
-        let reached = if throughput > 0.0 {
-            rate.min(throughput)
-        } else {
-            rate
-        };
-        let within_life = (reached * KEY_LIFE_S / f64::from(keys)) as u32;
+        let within_life = (pace.rate.min(pace.capacity) * KEY_LIFE_S / f64::from(keys)) as u32;
         // A counter's own keys are short-lived already.
         if workload.workload.name() != "counter" {
             load.set("ops-per-key", &[operations.min(within_life.max(10))]);
         }
+    }
+    if RANDOM.contains(&workload.workload.name()) || is_storm && space.is_for_storms(workload) {
         load.mix(style, &workload.operations, usize::from(nodes), clients);
     }
-    if matches!(style, Style::Readers | Style::Storm) {
+    if is_storm || style == Style::Readers {
         // A request that waits at a paused leader is answered when it resumes.
         load.set("timeout", &["2s", "2s", "5s", "10s"]);
     }
@@ -145,14 +196,14 @@ pub(super) fn draw(
 
 struct Load<'a> {
     flags: Flags,
-    varied: bool,
-    random: &'a mut Random,
+    /// `None` unless the load is varied.
+    random: Option<&'a mut Random>,
 }
 
 impl Load<'_> {
     /// The first choice, or any if the load is varied.
     fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
-        let any = choices.choose(self.random).filter(|_| self.varied);
+        let any = self.random.as_mut().and_then(|random| choices.choose(random));
         *any.unwrap_or(&choices[0])
     }
 
@@ -171,7 +222,7 @@ impl Load<'_> {
             let readers = (clients / 3).max(nodes) / nodes * nodes;
             self.set("reserve", &[format!("{readers}:{read}").as_str()]);
         }
-        let shuffled = self.varied && self.random.random_bool(0.3);
+        let shuffled = style != Style::Storm && self.random.as_mut().is_some_and(|it| it.random_bool(0.3));
         let mut weights = Vec::new();
         for f in operations {
             let weight = match (style, *f) {

@@ -1,9 +1,9 @@
 //! `workloads hunt`: searches over loads and fault plans until a run is invalid or the budget ends.
 //!
-//! `space.rs` determines what the system supports and guarantees. `search.rs` chooses each run from that and from the
-//! journal, `table.rs` lists the scenarios with their plans, `chain.rs` joins them and `load.rs` draws the load.
-//! `observe.rs` and `executed.rs` read a finished run, `goal.rs` counts what it reached, and `summary.rs` reports. Every
-//! run is an ordinary `workloads run`, so a finding reproduces without the hunt.
+//! `space.rs` determines what the system supports and guarantees. `table.rs` lists the scenarios, storms and holds, and
+//! `schedule.rs` decides which goes next. `search/` builds its run, with a load from `load.rs`. `observe.rs` and
+//! `executed.rs` read a finished run, and `summary.rs` reports. Every run is an ordinary `workloads run`, so a finding
+//! reproduces without the hunt.
 
 mod args;
 mod avoid;
@@ -13,7 +13,6 @@ mod crash;
 mod executed;
 mod experiment;
 mod faults;
-mod goal;
 mod load;
 mod observe;
 mod pace;
@@ -21,6 +20,7 @@ mod page;
 mod pods;
 mod reach;
 mod scenarios;
+mod schedule;
 mod search;
 mod space;
 mod started;
@@ -59,9 +59,10 @@ use crate::verdict::company::Review;
 use crate::verdict::search::End;
 use crash::CrashStage;
 use executed::Executed;
-use experiment::{Entry, Experiment, Faults, Scenario};
+use experiment::{Entry, Experiment, Faults};
 use observe::{Behaviours, Observation};
-use search::{DEFAULT_RUN, DEFAULT_SHARE, Search};
+use scenarios::{DEFAULT_RUN, DEFAULT_SHARE};
+use search::Search;
 use space::Space;
 use summary::Summary;
 use timeline::whole_millis;
@@ -73,12 +74,12 @@ const BROKEN_IN_A_ROW: usize = 8;
 /// A cluster of an untried size gets this multiple of the usual startup time, plus [`START_MARGIN`].
 const START_FACTOR: u32 = 4;
 const START_MARGIN: Duration = Duration::from_secs(8);
-/// The load of a run lasts at most this multiple of its plan's length.
-const EXTENSION: u32 = 6;
-/// Like [`EXTENSION`], for a default run. It matches the limit of such a run outside a hunt.
-const DEFAULT_EXTENSION: u32 = 10;
-/// A run's start or check may outlast the budget by this much.
-const GRACE: Duration = Duration::from_secs(10);
+/// A system that is slower than planned gets up to twice the length of its load, and this much more.
+const EXTENSION: Duration = Duration::from_secs(60);
+/// A run that is still in progress this long after the budget has ended is stopped.
+const GRACE: Duration = Duration::from_secs(3);
+/// A slower failover gets advice, because the hunt then holds few elections.
+const SLOW_FAILOVER: Duration = Duration::from_secs(2);
 
 /// The most findings that one invocation reduces.
 const MOST_REDUCED: u32 = 5;
@@ -216,12 +217,10 @@ impl Hunt {
     /// The settings for an experiment, whose plan is written to `plan`. `left` is the time available for it.
     fn configure(&self, experiment: &Experiment, plan: &Path, left: Duration) -> Result<Settings> {
         let mut pins = self.space.pins.clone();
-        // The rate of the system file is an upper limit.
-        let is_lower = |rate: &String| rate.parse().is_ok_and(|rate: f64| rate < self.space.config.rate);
-        let lowers_rate = !self.space.is_rate_typed && experiment.load.get("rate").is_some_and(is_lower);
-        if lowers_rate || self.space.is_mostly_idle(experiment.scenario) {
-            pins.remove("rate");
-        }
+        // The experiment's rate already respects that of the system file.
+        pins.retain(|name, _| {
+            name != "rate" || self.space.is_rate_typed || !experiment.load.contains_key(name)
+        });
         let mut flags = experiment.load.clone();
         // These flags constrain each other, so one given by the user replaces its whole group.
         for group in [
@@ -247,38 +246,31 @@ impl Hunt {
             ("nodes", experiment.nodes.to_string()),
             ("seed", experiment.seed.to_string()),
         ];
-        // A plan has its own length, and extends the load if the system recovers more slowly than planned.
+        let (length, is_exercise) = (
+            experiment.length.0,
+            experiment.workload == crate::exercise::EXERCISE,
+        );
+        // A plan has its own length, and a run without --time-limit that of a default run.
         let (limit, time) = match experiment.plan() {
-            Some(_) => (
-                "extend-to",
-                left.clamp(experiment.length.0, experiment.length.0 * EXTENSION),
-            ),
-            // A default run is extended until a slow system has had all its faults.
-            None if experiment.scenario == Scenario::Default && experiment.length.0 == DEFAULT_RUN.0 => (
-                "extend-to",
-                (left.min(self.args.budget / DEFAULT_SHARE))
-                    .clamp(DEFAULT_RUN.0, DEFAULT_RUN.0 * DEFAULT_EXTENSION),
-            ),
-            None => ("time-limit", experiment.length.0),
+            Some(_) => ("extend-to", left.clamp(length, length * 2 + EXTENSION)),
+            None if length == DEFAULT_RUN && is_exercise => ("extend-to", left.clamp(length, length * 2)),
+            None if length == DEFAULT_RUN => {
+                let most = (self.args.budget / DEFAULT_SHARE).min(crate::config::LONGEST_LOAD);
+                ("extend-to", left.min(most).max(length))
+            }
+            None => ("time-limit", length),
         };
-        if !experiment.later.is_empty() || experiment.scenario == Scenario::Catchup {
+        flags.insert(limit.to_owned(), nemesis::Span(whole_millis(time)).to_string());
+        if !experiment.later.is_empty() {
             flags.insert(
                 "check-gap".to_owned(),
                 nemesis::Span(chain::CHECK_GAP).to_string(),
             );
         }
-        flags.insert(limit.to_owned(), nemesis::Span(whole_millis(time)).to_string());
-        if experiment.scenario == Scenario::Exercise && flags.remove("time-limit").is_some() {
-            let time = left.clamp(time, time * 2);
-            flags.insert(
-                "extend-to".to_owned(),
-                nemesis::Span(whole_millis(time)).to_string(),
-            );
-        }
         flags.extend(pins);
         flags.extend(chosen.map(|(name, value)| (name.to_owned(), value)));
         // That workload has faults of its own.
-        flags.retain(|name, _| experiment.scenario != Scenario::Exercise || name != "nemesis");
+        flags.retain(|name, _| !is_exercise || name != "nemesis");
         args::configure(&self.space.config.system, &flags)
     }
 }
@@ -300,8 +292,9 @@ struct Session<'a> {
     crash: Option<&'a crash::Planned>,
     /// Whether the `crash` stage has started but has no result yet.
     is_exploring: bool,
-    /// Whether the user has been told that the budget is too short.
-    has_warned: bool,
+    /// Whether [`Self::advise`] has considered the failover time, and the budget.
+    has_timed_failover: bool,
+    has_checked_budget: bool,
     end: End,
 }
 
@@ -316,7 +309,8 @@ impl<'a> Session<'a> {
             width: 1,
             crash: None,
             is_exploring: false,
-            has_warned: false,
+            has_timed_failover: false,
+            has_checked_budget: false,
             end: End::Running,
             hunt,
             out,
@@ -371,12 +365,35 @@ impl<'a> Session<'a> {
         self.earlier + self.started.elapsed()
     }
 
-    /// When the budget and its grace period end. The first run may always finish, so that a hunt has a result.
+    /// When the budget and its grace period end.
     fn deadline(&self) -> Option<Instant> {
         let left = self.hunt.args.budget.saturating_sub(self.earlier);
-        self.started
-            .checked_add(left.saturating_add(GRACE))
-            .filter(|_| !self.journal.entries().is_empty())
+        self.started.checked_add(left.saturating_add(GRACE))
+    }
+
+    /// Gives the advice that follows from the first measurements, each once.
+    fn advise(&mut self) {
+        let (hunt, past) = (self.hunt, self.journal.entries());
+        // The first run may have swamped the store, so a second one must confirm its time.
+        let failovers = Vec::from_iter(past.iter().filter_map(|it| it.observation.failover_ms));
+        if let [first, second, ..] = failovers[..]
+            && let took = Duration::from_millis(first.min(second))
+            && !std::mem::replace(&mut self.has_timed_failover, true)
+            && took > SLOW_FAILOVER
+        {
+            nemesis::say!(
+                "  a failover takes {took:.1?}. A shorter election timeout would let the hunt hold more elections; list the usual one in [vary]"
+            );
+        }
+        if !past.iter().all(Entry::is_broken)
+            && hunt.args.runs.is_none()
+            && !std::mem::replace(&mut self.has_checked_budget, true)
+            && self.summary().is_short_of_time()
+        {
+            nemesis::say!(
+                "  the budget may be too short to try everything once; the closing table will name a sufficient one"
+            );
+        }
     }
 
     fn summary(&self) -> Summary<'_> {
@@ -417,7 +434,7 @@ impl<'a> Session<'a> {
                 return;
             };
             nemesis::say!(
-                "reducing `{}` for at most {} (Ctrl-C skips this)",
+                "reducing `{}` for at most {}, in addition to the budget (Ctrl-C skips this)",
                 bug.signature,
                 nemesis::Span(limits.reduce_budget)
             );
@@ -457,7 +474,8 @@ impl<'a> Session<'a> {
 
 /// A part of a hunt that is in progress.
 enum Pending {
-    Run(Box<(Experiment, Settings)>),
+    /// A run, and when it was chosen.
+    Run(Box<(Experiment, Settings)>, Instant),
     CrashStage,
 }
 
@@ -470,7 +488,10 @@ impl Strategy for Session<'_> {
         let end = self.reason_to_end();
         let next = match end {
             Some(_) => None,
-            None => self.choose(running)?,
+            None => {
+                self.advise();
+                self.choose(running)?
+            }
         };
         if next.is_none() && running.is_empty() {
             self.end = end.unwrap_or(End::Finished);
@@ -480,14 +501,14 @@ impl Strategy for Session<'_> {
 
     fn review(&self, pending: &Pending, run: &Finished) -> Review {
         match pending {
-            Pending::Run(it) => run.review(&it.1, false),
+            Pending::Run(it, _) => run.review(&it.1, false),
             Pending::CrashStage => CrashStage::review(self.out, run),
         }
     }
 
     fn record(&mut self, pending: Pending, ran: Ran) -> Result<()> {
         match pending {
-            Pending::Run(it) => self.record_run(*it, ran),
+            Pending::Run(it, _) => self.record_run(*it, ran),
             Pending::CrashStage => self.record_crash_stage(&ran),
         }
     }
@@ -502,21 +523,8 @@ impl Session<'_> {
         let (hunt, past) = (self.hunt, self.journal.entries());
         let left = hunt.args.budget.saturating_sub(self.elapsed());
         let search = Search::new(&hunt.space, &hunt.args, past, left);
-        let startup = past
-            .iter()
-            .find(|it| !it.is_broken())
-            .map(|_| search.pace(1).startup);
-        if let Some(job) = self
-            .crash
-            .and_then(|it| it.job(self.out, left, self.width, startup))
-        {
-            CrashStage::begin(self.out, self.elapsed())
-                .context("cannot create the folder of the crash stage")?;
-            (self.crash, self.is_exploring) = (None, true);
-            return Ok(Some((job, Pending::CrashStage)));
-        }
         let running = Vec::from_iter(running.iter().filter_map(|it| match it {
-            Pending::Run(run) => Some(&run.0),
+            Pending::Run(run, since) => Some((&run.0, since.elapsed())),
             Pending::CrashStage => None,
         }));
         let (number, mut refusal) = (past.len() + running.len() + 1, None);
@@ -531,7 +539,22 @@ impl Session<'_> {
                 })
                 .ok()
         });
-        if let Some((_, Pending::Run(run))) = &next {
+        let startup = past
+            .iter()
+            .find(|it| !it.is_broken())
+            .map(|_| search.pace(1).startup);
+        let after_next = left.saturating_sub(next.as_ref().map_or(Duration::ZERO, |(job, _)| job.estimate));
+        let stage = self
+            .crash
+            .filter(|it| it.is_due(startup.is_some(), after_next, || search.has_tried_all()));
+        if let Some(job) = stage.and_then(|it| it.job(self.out, left, self.width, startup)) {
+            CrashStage::begin(self.out, self.elapsed())
+                .context("cannot create the folder of the crash stage")?;
+            (self.crash, self.is_exploring) = (None, true);
+            let stop = self.deadline().map(Stop::Deadline);
+            return Ok(Some((Job { stop, ..job }, Pending::CrashStage)));
+        }
+        if let Some((_, Pending::Run(run, _))) = &next {
             started::add(self.out, &run.0)?;
         }
         refusal
@@ -561,12 +584,10 @@ impl Session<'_> {
             // A guest's startup is measured in simulated time.
             start_limit: (is_untried && config.simulation.is_none())
                 .then(|| pace.startup * START_FACTOR + START_MARGIN),
-            stop: self
-                .deadline()
-                .map(|at| Stop::UnlessRecording { at, grace: GRACE }),
+            stop: self.deadline().map(Stop::Deadline),
             ..Job::default()
         };
-        Ok((job, Pending::Run(Box::new((experiment, config)))))
+        Ok((job, Pending::Run(Box::new((experiment, config)), Instant::now())))
     }
 
     /// Removes the runs that a killed hunt left incomplete, and confirms the findings that it had not recorded.
@@ -597,7 +618,15 @@ impl Session<'_> {
     fn record_crash_stage(&mut self, ran: &Ran) -> Result<()> {
         self.is_exploring = false;
         let stage = CrashStage::read(self.out).filter(|_| CrashStage::is_complete(self.out));
-        let outcome = stage.as_ref().map_or(ran.last_words.clone(), CrashStage::line);
+        let is_late = self.deadline().is_some_and(|at| at <= Instant::now());
+        let outcome = match &stage {
+            Some(stage) => stage.line(),
+            None if is_late => "cut short by the budget".to_owned(),
+            None => format!(
+                "no result on one node; `workloads crash --nodes 1` shows why. It ended with: {}",
+                ran.last_words
+            ),
+        };
         nemesis::say!("  a power failure at each call: {outcome}");
         match stage {
             Some(stage) if stage.assessment.grade() == Grade::Fail => {
@@ -657,13 +686,6 @@ impl Session<'_> {
             );
         }
         page::write(&summary, self.out)?;
-        let is_searching = self.reason_to_end().is_none() && self.hunt.args.runs.is_none();
-        if is_searching && !self.has_warned && summary.is_short_of_time() {
-            nemesis::say!(
-                "  the budget is too short to try every scenario and feature once; the closing table will name a sufficient one"
-            );
-            self.has_warned = true;
-        }
         Ok(())
     }
 }

@@ -95,14 +95,10 @@ pub(super) struct Observation {
     pub(super) faults: BTreeMap<String, usize>,
     /// Empty in the journal of a release that did not record them.
     pub(super) situations: Situations,
-    /// How many operations succeeded during the load.
-    pub(super) succeeded: u64,
     /// The most operations that succeeded in one second of the load, and the rate that the run asked for.
     pub(super) peak_rate: u64,
     pub(super) planned_rate: u64,
     pub(super) startup_ms: Option<u64>,
-    /// The longest time from a heal to an acknowledged write, or else to a final read.
-    pub(super) recovery_ms: Option<u64>,
     /// The median time from the restart of all nodes to a successful operation.
     pub(super) restart_ms: Option<u64>,
     /// How long the load lasted.
@@ -117,6 +113,9 @@ pub(super) struct Observation {
     /// this field.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) unrecovered: bool,
+    /// Whether a signal stopped the run.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_stopped: bool,
     /// Whether a node's log mentions a snapshot.
     pub(super) logs_snapshots: bool,
     /// How often each node sent each command to another.
@@ -155,7 +154,7 @@ impl Observation {
         let mut faults: Vec<(Nanos, String)> = Vec::new();
         let mut roles: BTreeMap<String, Role> = BTreeMap::new();
         let mut last_change = String::new();
-        let (mut healed, mut restarts) = (None, Vec::new());
+        let mut restarts = Vec::new();
         // The ids of the active faults that let a leader hand over its role, such as a graceful stop.
         let mut graceful = Vec::new();
         for event in history.nemesis_events() {
@@ -166,9 +165,12 @@ impl Observation {
                     graceful.extend(is_graceful(&applied.fault.kind).then_some(applied.id));
                 }
                 Entry::Record(Record::Undone(undone)) => {
-                    healed = Some(event.time);
                     graceful.retain(|id| *id != undone.id);
-                    if killed(&undone.fault) == Some(Target::All) {
+                    let is_all = |target| match target {
+                        Target::Named(nodes) => nodes.len() == history.header().nodes.len(),
+                        target => target == Target::All,
+                    };
+                    if killed(&undone.fault).is_some_and(is_all) {
                         restarts.extend(millis_to_success(history, event.time));
                     }
                 }
@@ -200,13 +202,11 @@ impl Observation {
                             .entry(operation.completed_at().map(|at| at.0 / 1_000_000_000))
                             .or_insert(0) += 1;
                     }
-                    self.succeeded = by_second.values().sum();
                     self.peak_rate = by_second.into_values().max().unwrap_or(0);
                 }
+                Entry::Note(Note::CutShort { .. }) => self.is_stopped = true,
                 Entry::Note(Note::Measured(measured)) => {
                     (self.startup_ms, self.planned_rate) = (Some(measured.startup_ms), measured.planned_rate);
-                    // If the load ended before the system recovered, the final reads show how long that took.
-                    self.recovery_ms = (measured.recovery_ms).or_else(|| millis_to_success(history, healed?));
                 }
                 _ => {}
             }
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recovery_that_outlasts_the_load_is_measured_by_the_final_reads() {
+    fn a_restart_that_outlasts_the_load_is_measured_by_the_final_reads() {
         let nemesis = |second: u64, value| json!({"time": second * 1_000_000_000, "process": "nemesis", "type": "info", "f": "kill", "value": value});
         let get = |second: u64, kind, error: Option<&str>| json!({"time": second * 1_000_000_000, "process": 0, "type": kind, "f": "get", "key": "k", "value": null, "error": error});
         let fault = json!({"fault": "kill", "target": "all"});
@@ -319,7 +319,7 @@ mod tests {
             get(20, "invoke", None),
             get(21, "ok", None),
         ];
-        assert_eq!(observed(events).recovery_ms, Some(19_000));
+        assert_eq!(observed(events).restart_ms, Some(19_000));
     }
 
     #[test]

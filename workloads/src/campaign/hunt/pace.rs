@@ -2,13 +2,11 @@
 
 use std::time::Duration;
 
-use super::experiment::{Entry, Scenario};
+use super::experiment::Entry;
 use crate::config::Settings;
 
 /// The duration assumed until one has been measured.
 const ASSUMED: Duration = Duration::from_secs(1);
-/// The share of its best rate that a saturated system is asked for.
-const HEADROOM: f64 = 0.8;
 
 /// What is known of the system's failovers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,10 +27,10 @@ pub(super) struct Pace {
     /// From the restart of all nodes to the first acknowledged write.
     pub(super) restart: Duration,
     pub(super) failover: Failover,
-    /// The highest rate of successful operations in any run, per second; zero before the first run.
-    pub(super) throughput: f64,
-    /// The highest rate to ask for. It is infinite until the system has fallen well short of some rate.
+    /// The highest rate that the system serves. It is infinite until the system has fallen well short of some rate.
     pub(super) capacity: f64,
+    /// The rate of the run that is being planned.
+    pub(super) rate: f64,
     /// The longest that a fault waits for a failover.
     pub(super) limit: Duration,
     /// The minimum duration of a fault, if the user or the system file gives one.
@@ -55,26 +53,22 @@ impl Pace {
         };
         let startup = typical(&|it| it.observation.startup_ms).unwrap_or(ASSUMED);
         let beside = |it: &Entry| (it.trial.wall_s * 1e3 - it.load().as_millis() as f64) as u64;
-        let after_outage = |it: &Entry| {
-            it.observation
-                .recovery_ms
-                .filter(|_| matches!(it.experiment.scenario, Scenario::Outage | Scenario::Tears))
-        };
         let limit = config.fault_limit();
         let stalled = past.iter().filter_map(|it| it.observation.stalled_ms).max();
         let stalled = Duration::from_millis(stalled.unwrap_or(0));
-        let rate = |it: &Entry| it.observation.succeeded as f64 / it.load().as_secs_f64().max(1.0);
         Self {
             startup,
-            overhead: typical(&|it| (!it.is_finding()).then(|| beside(it))).unwrap_or(startup),
-            restart: (typical(&|it| it.observation.restart_ms).or_else(|| typical(&after_outage)))
+            overhead: typical(&|it| (!it.is_finding() && !it.is_cut_short()).then(|| beside(it)))
                 .unwrap_or(startup),
-            failover: match typical(&|it| it.observation.failover_ms) {
+            restart: typical(&|it| it.observation.restart_ms).unwrap_or(startup),
+            failover: match typical(&|it| it.observation.failover_ms.filter(|_| has_usual_settings(it)))
+                .or_else(|| slowest_failover(past))
+            {
                 Some(took) => Failover::After(took),
                 None if stalled >= limit || !config.may_fail_over() => Failover::Never,
                 None => Failover::Unseen(stalled),
             },
-            throughput: loaded(past).map(rate).fold(0.0, f64::max),
+            rate: config.rate,
             capacity: capacity(past, nodes),
             limit,
             least_fault: config.fault_duration.map_or(Duration::ZERO, |range| range.min),
@@ -82,15 +76,15 @@ impl Pace {
         }
     }
 
-    /// How long the system takes for this many operations, up to `most`.
-    pub(super) fn time_for(&self, operations: u32, most: Duration) -> Duration {
-        let time = Duration::try_from_secs_f64(f64::from(operations) / self.throughput);
-        time.map_or(Duration::ZERO, |time| time.min(most))
+    /// Plans for the slowest failover so far, because other settings may lengthen the system's timeouts.
+    pub(super) fn expect_slowest_failover(&mut self, past: &[Entry]) {
+        self.failover = slowest_failover(past).map_or(self.failover, Failover::After);
     }
 
-    /// Whether the system has served operations, but never even half of this rate.
-    pub(super) fn is_saturated_by(&self, rate: f64) -> bool {
-        self.throughput > 0.0 && self.throughput < rate / 2.0
+    /// How long the system takes for this many operations, up to `most`.
+    pub(super) fn time_for(&self, operations: u32, most: Duration) -> Duration {
+        let time = Duration::try_from_secs_f64(f64::from(operations) / self.rate.min(self.capacity));
+        time.map_or(Duration::ZERO, |time| time.min(most))
     }
 
     /// How long a node must be away for the others to take over and serve without it.
@@ -102,20 +96,27 @@ impl Pace {
     }
 }
 
-/// The runs that show how much the system can serve. A storm leaves it little time for that.
-fn loaded(past: &[Entry]) -> impl Iterator<Item = &Entry> {
-    past.iter().filter(|it| !it.experiment.scenario.is_storm())
+fn has_usual_settings(run: &Entry) -> bool {
+    !run.experiment.load.contains_key("param")
 }
 
-/// A little less than the best second of any run, if that run asked for much more. The nodes share the machine, so a
-/// smaller cluster is expected to serve more.
+fn slowest_failover(past: &[Entry]) -> Option<Duration> {
+    past.iter()
+        .filter_map(|it| it.observation.failover_ms)
+        .max()
+        .map(Duration::from_millis)
+}
+
+/// The best second of any run, if some run asked for much more. The nodes share the machine, so a smaller cluster is
+/// expected to serve more.
 fn capacity(past: &[Entry], nodes: u8) -> f64 {
     let expected =
-        |it: &&Entry| it.observation.peak_rate * u64::from(it.experiment.nodes.max(nodes)) / u64::from(nodes);
-    let is_saturated =
-        |it: &&Entry| (1..it.observation.planned_rate * 2 / 3).contains(&it.observation.peak_rate);
-    let best = loaded(past).max_by_key(expected).filter(is_saturated);
-    best.map_or(f64::INFINITY, |best| (expected(&best) as f64 * HEADROOM).ceil())
+        |it: &Entry| it.observation.peak_rate * u64::from(it.experiment.nodes.max(nodes)) / u64::from(nodes);
+    let best = past.iter().map(expected).max().unwrap_or(0);
+    let is_saturated = past
+        .iter()
+        .any(|it| (1..it.observation.planned_rate * 2 / 3).contains(&best));
+    if is_saturated { best as f64 } else { f64::INFINITY }
 }
 
 /// The lower median of times in milliseconds.

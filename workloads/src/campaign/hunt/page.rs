@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use super::experiment::Scenario;
 use super::summary::{Outcome, Summary, result};
 use crate::record::folder::write_whole;
 use crate::report::{Escaped, STYLE, document, markdown};
@@ -158,11 +157,7 @@ fn runs(summary: &Summary<'_>, out: &Path) -> String {
                 out,
             ),
             format!("{:.0} s", entry.elapsed_s),
-            entry
-                .scenarios()
-                .map(Scenario::name)
-                .collect::<Vec<_>>()
-                .join(", "),
+            entry.scenarios().map(|it| it.0).collect::<Vec<_>>().join(", "),
             Escaped(&experiment.workload).to_string(),
             experiment.nodes.to_string(),
             Escaped(faults.join(", ")).to_string(),

@@ -3,23 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use nemesis::fault::Event;
-use nemesis::{FaultKind, FaultSpec, Target};
+use nemesis::{Ability, FaultKind, FaultSpec, Target};
 use serde::Serialize;
 
 use super::avoid;
-use super::experiment::{Entry, Experiment, Scenario};
+use super::experiment::Entry;
 use super::faults::target;
-use super::goal::Goal;
-use super::search::Search;
+use super::load::Style;
+use super::schedule::List;
+use super::search::Item;
 use super::space::Space;
 use super::{vary, walks};
 use crate::analysis::count;
+use crate::verdict::situation::Situation;
 
 /// The most names in a row; `hunt.json` has them all.
 const SHOWN: usize = 5;
-
-pub(super) const SCENARIOS: &str = "scenarios";
-pub(super) const WORKLOADS: &str = "workloads";
 
 /// One row of the table.
 #[derive(Debug, Serialize)]
@@ -29,7 +28,7 @@ pub(super) struct Row {
     reached: u64,
     /// The members of a list that no conclusive run had.
     missed: Vec<String>,
-    remedy: Option<String>,
+    pub(super) remedy: Option<String>,
 }
 
 impl Row {
@@ -82,47 +81,113 @@ impl Row {
     }
 }
 
-/// The rows of the goals that can exist. `more` is the remedy for what only lacked time.
-pub(super) fn goals(search: &Search<'_>, space: &Space, past: &[Entry], more: &str) -> Vec<Row> {
+/// The rows of the three lists and of the workloads. `remedy` says what the rest of a list needs.
+pub(super) fn lists(
+    space: &Space,
+    past: &[Entry],
+    items: &[Item<'_>],
+    remedy: impl Fn(List) -> String,
+) -> Vec<Row> {
+    let of_list = |list: List| {
+        let items = Vec::from_iter(items.iter().filter(|it| it.list == list && !it.is_workload));
+        let is_done = |name: &str| items.iter().any(|it| it.name == name && it.is_done);
+        Row::of_list(
+            &list.to_string(),
+            items.iter().map(|it| it.name.clone()).collect(),
+            is_done,
+            &remedy(list),
+        )
+    };
+    let workloads = Row::of_list(
+        "workloads",
+        space
+            .workloads
+            .iter()
+            .map(|it| it.workload.name().to_owned())
+            .collect(),
+        |name| {
+            past.iter()
+                .any(|it| it.is_conclusive() && it.experiment.workload == name)
+        },
+        &remedy(List::Scenarios),
+    );
+    List::ALL
+        .into_iter()
+        .filter_map(of_list)
+        .chain(workloads)
+        .collect()
+}
+
+/// The rows of the situations that the system and its faults allow. `more` is the remedy for what only lacked time.
+pub(super) fn situations(space: &Space, past: &[Entry], more: &str) -> Vec<Row> {
+    let (config, set) = (&space.config, &space.sizes[0]);
+    let conclusive = || past.iter().filter(|it| it.is_conclusive());
+    let has = |wanted: fn(&FaultSpec) -> bool| set.all().iter().any(wanted);
+    let removes_nodes = has(|fault| fault.kind.isolates());
+    let may_lag = removes_nodes && set.nodes > 1;
+    let failover = if !config.knows_leader() {
+        "add [leader] to the system file, or `failover = false` to [scope]"
+    } else if past.iter().any(|entry| entry.observation.stalled_ms.is_some()) {
+        "wait longer, as with --fault-duration 1s..2m, or add `failover = false` to [scope]"
+    } else {
+        more
+    };
+    let snapshot = match config.system.snapshot_log {
+        None => "make the system take snapshots early, and set `snapshot_log` so that one can be seen",
+        Some(_) => {
+            "make the system take snapshots early and keep a short log, and check `snapshot_log` against its logs"
+        }
+    };
+    let unsynced = match conclusive().any(|it| it.observation.faults.contains_key("power-failure")) {
+        true => "no file was unsynced at a power failure; `workloads crash` tries every moment",
+        false => more,
+    };
+    let row = |name: String, reached: u64, can_exist: bool, remedy: &str| {
+        (reached > 0 || can_exist).then(|| Row {
+            name,
+            reached,
+            missed: Vec::new(),
+            remedy: (reached == 0).then(|| remedy.to_owned()),
+        })
+    };
+    let rows = [
+        (
+            Situation::Overlap,
+            true,
+            "use more clients, a higher rate or fewer keys",
+        ),
+        (Situation::Recovery, removes_nodes, more),
+        (Situation::Failover, may_lag && config.may_fail_over(), failover),
+        (
+            Situation::SnapshotTransfer,
+            may_lag && config.has_replicas(),
+            snapshot,
+        ),
+        (
+            Situation::UnsyncedDataLost,
+            has(|it| it.kind.needs() == Ability::PowerFailure),
+            unsynced,
+        ),
+    ]
+    .map(|(situation, can_exist, remedy)| {
+        let reached = conclusive().filter_map(|it| it.observation.situations.get(&situation));
+        row(situation.to_string(), reached.sum(), can_exist, remedy)
+    });
+    let long = conclusive().filter(|it| it.experiment.scenario.row().style == Style::Idle);
+    let timeout = row(
+        "timeout".to_owned(),
+        long.flat_map(|it| it.observation.faults.values()).sum::<usize>() as u64,
+        has(|fault| matches!(fault.kind.name(), "pause" | "kill")),
+        space
+            .length()
+            .map_or(more, |_| "remove --time-limit, or increase it and --budget"),
+    );
     let is_recorded = past.iter().any(|entry| !entry.observation.situations.is_empty());
-    let remedy = |goal: Goal| match goal {
-        Goal::SnapshotTransfer if space.config.system.snapshot_log.is_none() => {
-            "set `snapshot_log` in the system file, so that one can be seen"
-        }
-        Goal::Failover if !space.config.knows_leader() => {
-            "add [leader] to the system file, or `failover = false` to [scope]"
-        }
-        Goal::Failover if past.iter().any(|entry| entry.observation.stalled_ms.is_some()) => {
-            "wait longer, as with --fault-duration 1s..2m, or add `failover = false` to [scope]"
-        }
-        Goal::Timeout if space.length().is_some() => "remove --time-limit, or increase it and --budget",
-        _ if goal.attempts(past) == 0 => more,
-        Goal::UnsyncedDataLost
-            if !past
-                .iter()
-                .any(|it| it.is_conclusive() && it.reached(Scenario::Outage)) =>
-        {
-            more
-        }
-        Goal::Overlap => "use more clients, a higher rate or fewer keys",
-        Goal::SnapshotTransfer => {
-            "check `snapshot_log` against the logs, or make the system keep a shorter log"
-        }
-        Goal::UnsyncedDataLost => {
-            "no file was unsynced at a power failure; `workloads crash` tries every moment"
-        }
-        _ => "see the reports of the unknown runs",
-    };
-    let row = |goal: Goal| Row {
-        name: goal.situation().map_or("timeout".to_owned(), String::from),
-        reached: goal.count(past),
-        missed: Vec::new(),
-        remedy: (goal.count(past) == 0).then(|| remedy(goal).to_owned()),
-    };
-    let is_shown = |goal: &Goal| {
-        is_recorded && *goal != Goal::Faults && (goal.count(past) > 0 || search.can_exist(*goal))
-    };
-    Goal::ALL.into_iter().filter(is_shown).map(row).collect()
+    rows.into_iter()
+        .chain([timeout])
+        .flatten()
+        .filter(|_| is_recorded)
+        .collect()
 }
 
 /// The row of the values in `[vary]`, other than the defaults.
@@ -161,17 +226,10 @@ fn commands(past: &[Entry], more: &str) -> Option<Row> {
     )
 }
 
-/// The rows of the search space. `rest` is what remains of the sweep.
-pub(super) fn lists(space: &Space, past: &[Entry], rest: &[Experiment], more: &str) -> Vec<Row> {
+/// The other rows of the search space.
+pub(super) fn details(space: &Space, past: &[Entry], more: &str) -> Vec<Row> {
     let any = |wanted: &dyn Fn(&Entry) -> bool| past.iter().any(|it| it.is_conclusive() && wanted(it));
-    let (set, planned) = (
-        &space.sizes[0],
-        past.iter().map(|entry| &entry.experiment).chain(rest),
-    );
-    let scenarios = planned
-        .flat_map(|run| run.scenarios_within(usize::MAX))
-        .map(Scenario::name);
-    let workloads = space.workloads.iter().map(|it| it.workload.name().to_owned());
+    let set = &space.sizes[0];
     let sizes = space.sizes.iter().map(|set| set.nodes.to_string());
     let faults = set.all().iter().chain(&set.stops).map(FaultSpec::label);
     let has_fired = |event: &str| any(&|it| it.executed.iter().any(|run| run.fired.contains(event)));
@@ -187,7 +245,7 @@ pub(super) fn lists(space: &Space, past: &[Entry], rest: &[Experiment], more: &s
     let events = events
         .filter(|&it| can_wait(it) || has_fired(it))
         .map(str::to_owned);
-    let unfired = if any(&|it| it.reached(Scenario::Triggered)) {
+    let unfired = if any(&|it| it.executed.iter().any(|run| !run.unfired.is_empty())) {
         "the hunt did not provoke this; try a --plan"
     } else {
         more
@@ -197,22 +255,14 @@ pub(super) fn lists(space: &Space, past: &[Entry], rest: &[Experiment], more: &s
         .map(str::to_owned);
     let rows = [
         Row::of_list(
-            SCENARIOS,
-            scenarios.collect(),
-            |name| any(&|it| it.scenarios().any(|it| it.name() == name)),
-            more,
-        ),
-        Row::of_list(
-            WORKLOADS,
-            workloads.collect(),
-            |name| any(&|it| it.experiment.workload == name),
-            more,
-        ),
-        Row::of_list(
             "nodes",
             sizes.collect(),
             |size| any(&|it| it.experiment.nodes.to_string() == size),
-            "use --nodes",
+            if past.iter().any(Entry::is_broken) {
+                "use --nodes"
+            } else {
+                more
+            },
         ),
         Row::of_list(
             "faults",

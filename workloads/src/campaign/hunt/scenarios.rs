@@ -4,18 +4,19 @@ use std::ops::Range;
 use std::time::Duration;
 
 use nemesis::fault::link::Probability;
-use nemesis::fault::{DiskFault, MembershipChange};
+use nemesis::fault::{DiskFault, MembershipChange, StormPart};
 use nemesis::{Ability, FaultKind, FaultSpec, NodeId, Span, Target};
 use rand::seq::SliceRandom;
 
 use super::bursts;
-use super::experiment::{Faults, Random};
+use super::experiment::{Entry, Faults, Random};
 use super::faults::{FaultSet, aimed, at_node, is_damage, killed, named};
 use super::pace::{Failover, Pace};
 use super::timeline::{Timeline, log_uniform, whole_millis};
 use crate::config::promises_recovery;
 use crate::config::schedule::changes_version;
 use crate::config::triggers::holds_fsyncs;
+use crate::verdict::situation::Situation;
 
 /// The faults that make the leader unavailable.
 const OF_THE_LEADER: [&str; 3] = ["partition-leader", "pause-leader", "kill-leader"];
@@ -36,23 +37,83 @@ const ELECTIONS: Duration = Duration::from_secs(9);
 /// The time that a run needs in addition to one fault of the maximum duration.
 const AROUND_A_FAULT: Duration = Duration::from_secs(5);
 
-/// The faults of `workloads run`.
+/// The length of a default run's load. It gets at most the budget divided by [`DEFAULT_SHARE`].
+pub(super) const DEFAULT_RUN: Duration = Duration::from_secs(30);
+pub(super) const DEFAULT_SHARE: u32 = 3;
+/// How long [`measure`] leaves the system alone, to see which rate it serves.
+const CALM: Duration = Duration::from_secs(2);
+/// The `--quiet-period` of [`restart`] and [`lull`].
+pub(super) const QUIET_PERIOD: &str = "1s";
+/// An action is over in an instant, so [`actions`] needs time for many before one races with an operation.
+const ACTIONS: Duration = Duration::from_secs(8);
+
+/// Measures the system's rate, and its times to fail over and to restart. The first rounds of a storm wait for both.
+pub(super) fn measure(mut plan: Timeline<'_>) -> Option<(Faults, Duration)> {
+    plan.now = CALM.min(plan.until / 2);
+    let mut with = vec![StormPart::Partition, StormPart::Hold, StormPart::KillAll];
+    with.retain(|part| plan.faults.storm.contains(part));
+    let crashes = plan.matching(|it| {
+        matches!(it.kind, FaultKind::Kill { .. }) && promises_recovery(&plan.config.system, it)
+    });
+    let crash = crashes.and_then(|all| all.into_iter().min_by_key(|it| killed(it) != Some(Target::All)));
+    match crash.or_else(|| plan.faults.all().first().cloned()) {
+        other
+            if with.contains(&StormPart::Partition) && (other.is_none() || plan.space.expects_failover()) =>
+        {
+            plan.inject_for(FaultKind::Storm { with }.into(), CALM);
+        }
+        Some(fault) => plan.inject(fault),
+        None => {}
+    }
+    let until = plan.until;
+    plan.now = plan.now.max(until);
+    plan.finish().or(Some((Faults::Planned(Vec::new()), until)))
+}
+
+/// The load and the faults of `workloads run` without flags.
 pub(super) fn standard(plan: Timeline<'_>) -> Option<(Faults, Duration)> {
+    let length = plan
+        .space
+        .length()
+        .unwrap_or(DEFAULT_RUN.min(plan.space.budget / DEFAULT_SHARE).max(CALM));
     match &plan.faults.standard[..] {
-        [] => calm(plan),
-        names => Some((Faults::Paced(names.join(",")), plan.until)),
+        [] => Some((Faults::Planned(Vec::new()), whole_millis(length))),
+        names => Some((Faults::Paced(names.join(",")), whole_millis(length))),
     }
 }
 
+/// No faults: races between clients.
 pub(super) fn calm(plan: Timeline<'_>) -> Option<(Faults, Duration)> {
     Some((Faults::Planned(Vec::new()), plan.until))
 }
 
-/// The plan of a scenario that only stored hunts have.
-pub(super) fn retired(_: Timeline<'_>) -> Option<(Faults, Duration)> {
-    None
+/// The workload `exercise` restarts an idle system by itself: data that changes when it is stored or copied.
+pub(super) fn exercise(_: Timeline<'_>) -> Option<(Faults, Duration)> {
+    Some((Faults::Planned(Vec::new()), DEFAULT_RUN))
 }
 
+/// All nodes restart, and then get only reads: a log that is not replayed until the next write.
+pub(super) fn restart(plan: &mut Timeline<'_>) -> Option<()> {
+    let kills = plan.matching(|it| matches!(it.kind, FaultKind::Kill { target: Target::All }))?;
+    with_quiet_periods(plan, &kills)
+}
+
+/// The leader or another node is away, and only reads follow its return: damage that the next write would repair.
+pub(super) fn lull(plan: &mut Timeline<'_>) -> Option<()> {
+    let away = plan.named(&OF_THE_LEADER).or_else(|| plan.named(&OF_ONE));
+    with_quiet_periods(plan, &away.filter(|_| plan.faults.nodes > 1)?)
+}
+
+fn with_quiet_periods(plan: &mut Timeline<'_>, faults: &[FaultSpec]) -> Option<()> {
+    let (mut deck, Span(quiet)) = (plan.deck(faults.to_vec()), QUIET_PERIOD.parse().ok()?);
+    while plan.has_time() {
+        plan.inject(deck.next()?);
+        plan.now += quiet;
+    }
+    Some(())
+}
+
+/// The leader is isolated until another has taken over: stale reads and unreplicated writes.
 pub(super) fn failover(mut plan: Timeline<'_>) -> Option<(Faults, Duration)> {
     match (plan.pace.failover, plan.named(&OF_THE_LEADER)) {
         (Failover::After(_), Some(of_leader)) if plan.faults.nodes > 1 => {
@@ -113,14 +174,20 @@ pub(super) fn upgrade(plan: Timeline<'_>) -> Option<(Faults, Duration)> {
     (faults.all().iter().any(changes_version)).then(|| (Faults::Paced(names.join(",")), whole_millis(length)))
 }
 
+/// One fault of each basic family, and a graceful stop.
 pub(super) fn survey(plan: &mut Timeline<'_>) -> Option<()> {
     let mut families = Vec::from(BASIC.map(str::to_owned));
-    // A later survey also makes up for the other scenarios.
+    // A later survey also makes up for the families that no conclusive run has had.
+    let is_tested = |label: String| {
+        plan.past
+            .iter()
+            .any(|it| it.is_conclusive() && it.observation.faults.contains_key(&label))
+    };
     for fault in plan
         .faults
         .all()
         .iter()
-        .filter(|it| plan.round > 0 && !is_delicate(it) && !changes_version(it))
+        .filter(|it| plan.round > 0 && !is_delicate(it) && !changes_version(it) && !is_tested(it.label()))
     {
         families.extend(Some(fault.label()).filter(|label| !families.contains(label)));
     }
@@ -134,6 +201,7 @@ pub(super) fn survey(plan: &mut Timeline<'_>) -> Option<()> {
     (plan.count() > 0).then_some(())
 }
 
+/// The members of one role stall, stop and crash, while no other node restarts: lost jobs, and failed reconnections.
 pub(super) fn role(plan: &mut Timeline<'_>) -> Option<()> {
     let roles = &plan.faults.roles;
     let faults = roles.get(plan.round.checked_rem(roles.len())?)?;
@@ -158,6 +226,7 @@ pub(super) fn role(plan: &mut Timeline<'_>) -> Option<()> {
     Some(())
 }
 
+/// Replies are lost, and clients hang up: retries, and requests that are abandoned half-way.
 pub(super) fn clients(plan: &mut Timeline<'_>) -> Option<()> {
     let faults = plan.matching(|fault| matches!(fault.kind, FaultKind::Clients { .. }))?;
     // Each kind has a turn, however short the run.
@@ -181,6 +250,7 @@ pub(super) fn clients(plan: &mut Timeline<'_>) -> Option<()> {
     Some(())
 }
 
+/// All nodes crash or lose power: writes that were acknowledged before they were durable.
 pub(super) fn outage(plan: &mut Timeline<'_>) -> Option<()> {
     let all = plan.matching(|fault| killed(fault) == Some(Target::All) && !fault.kind.is_momentary())?;
     // Power failures come first, since they test everything that a kill does.
@@ -210,6 +280,7 @@ pub(super) fn outage(plan: &mut Timeline<'_>) -> Option<()> {
     Some(())
 }
 
+/// Torn writes, back to back: records and transactions that survive in part.
 pub(super) fn tears(plan: &mut Timeline<'_>) -> Option<()> {
     let torn = plan.matching(|fault| {
         matches!(
@@ -234,6 +305,7 @@ fn inject_all(plan: &mut Timeline<'_>, mut faults: impl Iterator<Item = FaultSpe
     Some(())
 }
 
+/// A node falls behind and returns: catching up, and snapshots.
 pub(super) fn lagging(plan: &mut Timeline<'_>) -> Option<()> {
     let away = plan
         .named(&["partition-one", "kill-one"])
@@ -256,6 +328,7 @@ pub(super) fn lagging(plan: &mut Timeline<'_>) -> Option<()> {
     Some(())
 }
 
+/// Several nodes fall behind, and return in another order while leaders change: repairs between unequal logs.
 pub(super) fn stragglers(plan: &mut Timeline<'_>) -> Option<()> {
     let nodes = plan.faults.nodes;
     // The absent nodes may add up to a majority, so this scenario requires that `kill-majority` is allowed.
@@ -343,6 +416,7 @@ fn staggered_returns(plan: &mut Timeline<'_>, away: &[FaultSpec], order: &[NodeI
     plan.now = plan.now.max(end + restart) + plan.pace.least_rest;
 }
 
+/// Each minority fails as the last one returns: quorums that count a node which lacks the data.
 pub(super) fn relay(plan: &mut Timeline<'_>) -> Option<()> {
     let nodes = usize::from(plan.faults.nodes);
     let of_one = plan.named(&OF_ONE).filter(|_| nodes >= 3)?;
@@ -383,6 +457,7 @@ pub(super) fn relay(plan: &mut Timeline<'_>) -> Option<()> {
     Some(())
 }
 
+/// Elections over slow links or disks: the moments before a new leader has committed anything.
 pub(super) fn elections(plan: &mut Timeline<'_>) -> Option<()> {
     let slow_disks = plan.named(&["slow-disk"]).map(|_| {
         FaultSpec::from(FaultKind::Disk {
@@ -414,6 +489,7 @@ pub(super) fn elections(plan: &mut Timeline<'_>) -> Option<()> {
     Some(())
 }
 
+/// Members leave and join.
 pub(super) fn membership(plan: &mut Timeline<'_>) -> Option<()> {
     let changes = plan.matching(|fault| matches!(fault.kind, FaultKind::Membership { .. }))?;
     let is_removal = |fault: &FaultSpec| matches!(fault.kind, FaultKind::Membership { change, .. } if change == MembershipChange::Remove);
@@ -456,6 +532,7 @@ pub(super) fn membership(plan: &mut Timeline<'_>) -> Option<()> {
     Some(())
 }
 
+/// The operator actions of the system file.
 pub(super) fn actions(plan: &mut Timeline<'_>) -> Option<()> {
     let actions = plan.matching(|fault| fault.kind.action().is_some())?;
     let mut deck = plan.deck(actions);
@@ -463,7 +540,7 @@ pub(super) fn actions(plan: &mut Timeline<'_>) -> Option<()> {
         OF_ONE.iter().any(|name| named(name).contains(fault)) || killed(fault) == Some(Target::All)
     });
     let others = others.filter(|_| plan.round > 0 && plan.chance(0.4));
-    while plan.has_time() {
+    while plan.has_time() || plan.now < ACTIONS {
         plan.start(deck.next()?, Duration::ZERO);
         if let Some(others) = others.as_ref().filter(|_| plan.chance(0.3)) {
             plan.wait(0..100);
@@ -476,6 +553,7 @@ pub(super) fn actions(plan: &mut Timeline<'_>) -> Option<()> {
     Some(())
 }
 
+/// Files are damaged, and the damaged node gets chances to lead.
 pub(super) fn damage(plan: &mut Timeline<'_>) -> Option<()> {
     let damages = plan.matching(is_damage)?;
     let mut deck = plan.deck(damages);
@@ -491,6 +569,7 @@ pub(super) fn damage(plan: &mut Timeline<'_>) -> Option<()> {
     Some(())
 }
 
+/// Clocks are wrong while leaders change.
 pub(super) fn clocks(plan: &mut Timeline<'_>) -> Option<()> {
     let clocks = plan.matching(|fault| fault.kind.needs() == Ability::Clock)?;
     let mut deck = plan.deck(clocks);
@@ -529,6 +608,7 @@ fn bad_links(plan: &mut Timeline<'_>) -> Option<()> {
     overlap(plan, faults)
 }
 
+/// Slow, full and failing disks.
 pub(super) fn disks(plan: &mut Timeline<'_>) -> Option<()> {
     let disks = plan
         .matching(|fault| fault.kind.needs() == Ability::Disk && !is_damage(fault) && !holds_fsyncs(fault))?;
@@ -593,6 +673,7 @@ fn failing_calls(fault: FaultSpec, random: &mut Random) -> Vec<FaultSpec> {
     [(none, some), (some, none)].map(errors).into()
 }
 
+/// One node is away for a long time under the highest write rate, to outlast even a long log.
 pub(super) fn absence(plan: &mut Timeline<'_>) -> Option<()> {
     let away = plan.named(&["partition-one"]).or_else(|| plan.named(&OF_ONE));
     let away = away.filter(|_| plan.faults.nodes > 1)?;
@@ -603,14 +684,26 @@ pub(super) fn absence(plan: &mut Timeline<'_>) -> Option<()> {
         .pace
         .time_for(ABSENT_OPERATIONS, ABSENCE.end)
         .max(ABSENCE.start);
-    let lasting = lasting * plan.misses.clamp(1, 3).min(plan.round as u32 + 1);
+    // Each round that could have shown a snapshot, and did not, makes the absence longer.
+    let has_snapshot = |it: &Entry| {
+        it.observation
+            .situations
+            .contains_key(&Situation::SnapshotTransfer)
+    };
+    let has_missed = plan.config.system.snapshot_log.is_some() && !plan.past.iter().any(has_snapshot);
+    let lasting = lasting
+        * if has_missed {
+            plan.round.min(2) as u32 + 1
+        } else {
+            1
+        };
     let lasting = plan.start(at_node(&fault, &node), lasting.max(plan.pace.takeover()));
     let end = plan.now + lasting;
     // Restart the other nodes meanwhile. They then keep no log from before their last snapshot, so the absent node
     // needs a snapshot even at a low write rate.
     let kill = plan
         .named(&["kill-all"])
-        .filter(|_| plan.round == 0 || plan.misses > 0 || plan.chance(0.6));
+        .filter(|_| plan.round == 0 || has_missed || plan.chance(0.6));
     if let Some(kill) = kill {
         let others = plan.faults.names.iter().filter(|other| **other != node);
         plan.now += lasting * 2 / 3;
@@ -634,6 +727,7 @@ fn is_delicate(fault: &FaultSpec) -> bool {
         )
 }
 
+/// Any faults, overlapping.
 pub(super) fn mixed(plan: &mut Timeline<'_>) -> Option<()> {
     let faults = plan
         .matching(|fault| !is_delicate(fault) && !changes_version(fault))

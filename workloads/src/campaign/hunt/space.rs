@@ -9,23 +9,20 @@ use nemesis::plan::{FAULT_NAMES, specs_named};
 use nemesis::{Ability, FaultSpec};
 
 use super::args::{Flags, HuntArgs, configure};
-use super::experiment::Scenario;
 use super::faults::{FaultSet, is_damage, killed};
 use crate::cluster::{NOT_ON_LOOPBACK, loopback_reason};
-use crate::config::{LeftOut, Settings, duration, of_a_dependency, prefers_write_once};
+use crate::config::{LeftOut, SHAPING_FLAGS, Settings, duration, of_a_dependency, prefers_write_once};
 use crate::system::{SystemSpec, nearest};
 use crate::verdict::search::Minimum;
-use crate::workload::{AnyWorkload, LoadOptions, WRITE_ONCE, Workload};
+use crate::workload::{AnyWorkload, LoadOptions, Stress, WRITE_ONCE, Workload};
 
 /// The workloads that most runs use, in order of preference. They expose the most effects of faults.
 const MAIN: [&str; 6] = ["mix", "append", "cas-register", "register", "list-append", "set"];
 /// The operations that those workloads test.
 const BASIC: [&str; 5] = ["get", "set", "cas", "delete", "append"];
 
-/// The workload whose watches stay at one node. It needs that node to fall far behind.
-pub(super) const LONG_WATCH: &str = "long-watch";
-/// The workload whose watches start at deletions. It needs many compactions.
-pub(super) const WATCH_DELETE: &str = "watch-delete";
+/// In a smaller budget, long pauses for a lease that may not exist would displace most other scenarios.
+const LEASE_BUDGET: Duration = Duration::from_secs(180);
 
 /// A workload that the system can run.
 #[derive(Debug, Clone)]
@@ -35,6 +32,8 @@ pub(super) struct Supported {
     pub(super) operations: Vec<&'static str>,
     /// Whether it tests a feature that the main workload does not, such as watches or transactions.
     pub(super) is_distinct: bool,
+    /// The stress under which it is first tried. `None` if other workloads already cover its feature.
+    pub(super) stress: Option<Stress>,
 }
 
 impl Supported {
@@ -59,6 +58,7 @@ pub(super) struct Space {
     pub(super) pins: Flags,
     /// Whether the command line sets the rate. That of the system file is among the pins too.
     pub(super) is_rate_typed: bool,
+    pub(super) budget: Duration,
     /// Whether the user has limited the runs, their length, their faults or their workload.
     pub(super) is_narrowed: bool,
     /// A run of the main workload on the preferred cluster size.
@@ -157,6 +157,7 @@ impl Space {
             has_client_program: system.client.is_some(),
             pins,
             is_rate_typed,
+            budget: args.budget,
             is_narrowed: args.runs.is_some()
                 || ["nemesis", "time-limit", "workload", "ops"]
                     .iter()
@@ -166,9 +167,19 @@ impl Space {
         })
     }
 
-    /// Whether a scenario gets a low rate, so that a guest can skip most of its time.
-    pub(super) fn is_mostly_idle(&self, scenario: Scenario) -> bool {
-        scenario == Scenario::Timeouts && self.config.simulation.is_some() && !self.is_rate_typed
+    /// Whether a scenario that `waits` for most of its time gets a low rate, so that a guest can skip that time.
+    pub(super) fn is_mostly_idle(&self, waits: bool) -> bool {
+        waits && self.config.simulation.is_some() && !self.is_rate_typed
+    }
+
+    /// The number of runs with long faults that come early, because the system is likely to have leases.
+    pub(super) fn lease_runs(&self) -> usize {
+        let holders = self.sizes[0].lease_holders().len();
+        match (self.config.system.defaults.longest_timeout, &self.config.own) {
+            (Some(_), _) => holders + 2,
+            (None, Some(_)) if self.budget >= LEASE_BUDGET => holders.max(1),
+            (None, _) => 0,
+        }
     }
 
     /// Whether the system file shows that one node takes over from another, before any run has.
@@ -182,6 +193,7 @@ impl Space {
         let config = &self.config;
         let is_replaced = |main| prefers_write_once(main, config.consistency.as_deref(), &config.system);
         supported.workload.built_in() == Some(&WRITE_ONCE)
+            && !SHAPING_FLAGS.iter().any(|flag| self.pins.contains_key(*flag))
             && config.workload.built_in().is_some_and(is_replaced)
     }
 
@@ -201,6 +213,11 @@ impl Space {
     pub(super) fn length(&self) -> Option<Duration> {
         duration(self.pins.get("time-limit")?).ok()
     }
+}
+
+/// `1 node` or `3 nodes`.
+pub(super) fn nodes(count: u8) -> String {
+    format!("{count} node{}", if count == 1 { "" } else { "s" })
 }
 
 /// The names of the faults of the run `config`, whose flags are `flags`, without those that `set` excludes. Damage is
@@ -298,11 +315,14 @@ fn main_run(system: &SystemSpec, flags: &Flags, except: &[String]) -> Result<Set
 
 fn workloads(flags: &Flags, main: &Settings, except: &[String]) -> Vec<Supported> {
     let system = &main.system;
+    let has_fixed_keys = flags.contains_key("ops-per-key");
     let runs = |workload: &AnyWorkload| {
         !flags.contains_key("workload")
             && *workload != main.workload
             // It checks no consistency model, so it is not what a user who names one asks for.
             && (*workload != AnyWorkload::Exercise || !flags.contains_key("consistency"))
+            // A store may have only the keys that the user's flags allow.
+            && (!has_fixed_keys || !workload.chooses_own_keys())
             // Membership workloads are not needed: the search adds membership changes to every workload.
             && !workload.is_about_members()
             && !except.iter().any(|name| name == workload.name())
@@ -315,10 +335,12 @@ fn workloads(flags: &Flags, main: &Settings, except: &[String]) -> Vec<Supported
             .map(|it| it.load_for(system, &options).shares());
         let tests_more =
             |it: &Workload| !it.is_over_cas(system) && it.needs.iter().any(|f| !BASIC.contains(f));
+        let is_distinct = workload != main.workload && workload.built_in().is_none_or(tests_more);
         Supported {
             workload,
             operations: shares.into_iter().flatten().map(|(f, _)| f).collect(),
-            is_distinct: workload != main.workload && workload.built_in().is_none_or(tests_more),
+            is_distinct,
+            stress: is_distinct.then(|| workload.built_in().map_or(Stress::Actions, Workload::stress)),
         }
     };
     let others = AnyWorkload::all_of(system).filter(runs);
@@ -328,5 +350,14 @@ fn workloads(flags: &Flags, main: &Settings, except: &[String]) -> Vec<Supported
         .collect();
     // Sort the transactional workloads last. They all test one feature, while each of the others tests its own.
     all[1..].sort_by_key(Supported::is_transactional);
+    // The first of them to read whole lists finds most of the bugs that the others find.
+    if let Some(best) = all
+        .iter()
+        .position(|it| it.is_distinct && it.workload.model() == "list-append")
+    {
+        let first = all[1..].partition_point(|it| !it.is_transactional()) + 1;
+        all.swap(first.min(best), best);
+        all[first + 1..].iter_mut().for_each(|it| it.stress = None);
+    }
     all
 }

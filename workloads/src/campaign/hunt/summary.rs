@@ -11,7 +11,9 @@ use super::crash::CrashStage;
 use super::experiment::{Entry, Experiment, Scenario};
 use super::observe::{Behaviours, Kind};
 use super::reach::{self, Row};
-use super::search::Search;
+use super::schedule::{self, List};
+use super::search::{Item, Search};
+use super::space::nodes;
 use crate::analysis::count;
 use crate::campaign::bugs::{Bug, Bugs};
 use crate::campaign::reduce::Reduced;
@@ -115,6 +117,9 @@ pub(super) struct Summary<'a> {
     faults: BTreeMap<String, usize>,
     failover_ms: Option<u64>,
     reach: Vec<Row>,
+    /// The cells of the closing table: each list, and whatever more time would not reach.
+    #[serde(skip)]
+    shown: Vec<[String; 3]>,
     pub(super) skipped: Vec<String>,
     behaviours: BTreeMap<Kind, usize>,
     /// After each run: the seconds searched, and the behaviours seen.
@@ -143,12 +148,11 @@ impl<'a> Summary<'a> {
         };
         let mut scenarios = BTreeMap::new();
         for scenario in judged().flat_map(Entry::scenarios) {
-            *scenarios.entry(scenario.name()).or_default() += 1;
+            *scenarios.entry(scenario.to_string()).or_default() += 1;
         }
         let seconds = past.last().map_or(0.0, |entry| entry.elapsed_s);
-        let search = Search::new(space, args, past, Duration::MAX);
-        let (rest, time) = search.forecast();
-        let is_known = judged().next().is_some() && !rest.is_empty();
+        let items = Search::new(space, args, past, Duration::MAX).items();
+        let needed = |list| needed_budget(list, &items, seconds, width).filter(|_| judged().next().is_some());
         let invalid = (1..).zip(past).filter(|(_, entry)| entry.is_new_finding());
         let findings: Vec<Finding> = invalid.map(|(run, entry)| Finding::of(run, entry, out)).collect();
         let crash = CrashStage::read(out).filter(|_| end != End::Running || CrashStage::is_complete(out));
@@ -159,8 +163,8 @@ impl<'a> Summary<'a> {
             .filter(|entry| entry.trial.has_finding())
             .filter_map(|entry| entry.folder(out));
         let folders = crash.iter().filter_map(CrashStage::folder).chain(found);
-        let needed_s = is_known.then(|| (seconds + time.as_secs_f64() / width as f64).round());
-        let more = match needed_s.filter(|needed| *needed > args.budget.as_secs_f64()) {
+        let needed_s = List::ALL.into_iter().filter_map(needed).reduce(f64::max);
+        let remedy = |needed: Option<f64>| match needed.filter(|needed| *needed > args.budget.as_secs_f64()) {
             _ if verdict == Outcome::Invalid && !args.keep_going => "use --keep-going".to_owned(),
             _ if verdict == Outcome::Error => "run `workloads doctor`".to_owned(),
             _ if end != End::Finished => "let the hunt finish".to_owned(),
@@ -168,12 +172,25 @@ impl<'a> Summary<'a> {
             Some(needed) => format!("use --budget {}m", advised_minutes(needed)),
             None => "increase --budget".to_owned(),
         };
-        let mut reach = reach::goals(&search, space, past, &more);
-        reach.extend(reach::lists(space, past, &rest, &more));
-        let lists = reach
+        let (more, lists) = (
+            remedy(needed_s),
+            reach::lists(space, past, &items, |list| match needed(list) {
+                None if end == End::Finished && verdict != Outcome::Invalid => {
+                    "see the reports of the unknown runs".to_owned()
+                }
+                needed => remedy(needed),
+            }),
+        );
+        let mut others = reach::situations(space, past, &more);
+        others.extend(reach::details(space, past, &more));
+        let needs_change = |row: &&Row| row.remedy.as_ref().is_some_and(|it| *it != more);
+        let shown = lists
             .iter()
-            .filter(|row| [reach::SCENARIOS, reach::WORKLOADS].contains(&&*row.name));
-        let mut untested = Vec::from_iter(lists.filter_map(Row::shortfall));
+            .chain(others.iter().filter(needs_change))
+            .map(Row::cells)
+            .collect();
+        let mut untested = Vec::from_iter(lists.iter().filter_map(Row::shortfall));
+        let reach = Vec::from_iter(lists.into_iter().chain(others));
         untested.extend((hunt.crash.is_some() && crash.is_none()).then(|| "the crash states".to_owned()));
         if grade.is_pass() && !untested.is_empty() {
             sentence += &format!(". Not tested: {}", untested.join(", "));
@@ -205,6 +222,7 @@ impl<'a> Summary<'a> {
                 .max(),
             skipped: reach.iter().filter_map(Row::skipped).collect(),
             reach,
+            shown,
             faults,
             behaviours: behaviours.counts(),
             coverage,
@@ -212,7 +230,7 @@ impl<'a> Summary<'a> {
         }
     }
 
-    /// Whether the budget does not suffice for the sweep.
+    /// Whether the budget does not suffice to try every entry once.
     pub(super) fn is_short_of_time(&self) -> bool {
         self.findings.is_empty() && self.needed_s.is_some_and(|needed| needed > self.budget_s)
     }
@@ -241,8 +259,32 @@ impl<'a> Summary<'a> {
             took_s: self.seconds,
             ..self.tally.clone()
         };
+        // The lines of the runs name these two kinds of unknown result, so count them separately.
+        let unknown = || {
+            self.past
+                .iter()
+                .filter(|it| matches!(it.trial.verdict, Verdict::Unknown(_)))
+        };
+        let kinds = [
+            (Contribution::Pass, "valid in part"),
+            (Contribution::CutShort, "cut short"),
+        ];
+        let kinds =
+            kinds.map(|(kind, name)| (unknown().filter(|it| it.contribution() == kind).count(), name));
+        let kinds = Vec::from_iter(
+            kinds
+                .iter()
+                .filter(|it| it.0 > 0)
+                .map(|(count, name)| format!("{count} {name}")),
+        );
+        let runs = match &kinds[..] {
+            [] => tally.line(),
+            kinds => tally
+                .line()
+                .replacen(" unknown", &format!(" unknown ({})", kinds.join(", ")), 1),
+        };
         let mut facts = vec![
-            ("Runs", tally.line()),
+            ("Runs", runs),
             (
                 "Crash states",
                 self.crash.as_ref().map(CrashStage::line).unwrap_or_default(),
@@ -256,8 +298,8 @@ impl<'a> Summary<'a> {
 
     /// The cells of the closing table, its heading first. A hunt that has found a bug needs no advice, and has no table.
     pub(super) fn table(&self) -> impl Iterator<Item = [String; 3]> {
-        let heading = ["goal", "reached", "missed, and the remedy"].map(str::to_owned);
-        let rows = std::iter::once(heading).chain(self.reach.iter().map(Row::cells));
+        let heading = ["", "tried", "not tried, and the remedy"].map(str::to_owned);
+        let rows = std::iter::once(heading).chain(self.shown.iter().cloned());
         rows.filter(|_| self.verdict != Outcome::Invalid)
     }
 
@@ -347,7 +389,10 @@ pub(super) fn verdict(
         search.count(Contribution::Pass),
         search.count(Contribution::KnownBug),
     );
-    let last_failure = past.iter().rfind(|entry| !entry.has_passed());
+    let cut = search.count(Contribution::CutShort);
+    let last_failure = past
+        .iter()
+        .rfind(|entry| !entry.has_passed() && !entry.is_cut_short());
     let why = last_failure.map_or_else(String::new, |entry| entry.trial.verdict.describe(None));
     let (conclusion, undecided) = (search.conclude(), search.undecided_faults().join(" or "));
     let of_stage = stage.and_then(CrashStage::problem).unwrap_or_default();
@@ -362,6 +407,9 @@ pub(super) fn verdict(
         }
         Conclusion::Unfinished => {
             "UNKNOWN: no bug is confirmed so far, but the hunt is not finished".to_owned()
+        }
+        Conclusion::OnlyCutShort => {
+            "UNKNOWN: the budget ended before any run did; increase --budget".to_owned()
         }
         Conclusion::Unrecovered(run) => format!(
             "UNKNOWN: run {} ended while the system had not recovered; repeat it with a longer --extend-to or \
@@ -392,7 +440,7 @@ pub(super) fn verdict(
         }
         Conclusion::TooFewPasses => format!(
             "UNKNOWN: only {passes} of {} runs were valid. The last of the others: {why}",
-            past.len()
+            past.len() - cut
         ),
         Conclusion::NoPassWithFaults => {
             "UNKNOWN: no run with faults was valid; increase --budget or --runs".to_owned()
@@ -407,9 +455,9 @@ pub(super) fn verdict(
         Conclusion::Passed => {
             let has_known = past.iter().any(|it| !it.is_finding() && it.trial.has_finding());
             let mut sentence = format!(
-                "VALID: no {}violation in {} runs, of which {passes} were conclusive",
+                "VALID: no {}violation in {} finished runs, of which {passes} were conclusive",
                 if has_known { "new " } else { "" },
-                past.len() - known,
+                past.len() - known - cut,
             );
             let is_partial = |it: &&Entry| it.has_passed() && matches!(it.trial.verdict, Verdict::Unknown(_));
             if let partial @ 1.. = past.iter().filter(is_partial).count() {
@@ -430,23 +478,37 @@ pub(super) fn verdict(
     (conclusion.grade(), sentence)
 }
 
-/// A budget for a sweep that is expected to take `seconds`. It has a margin, since a larger budget has longer runs.
+/// The budget, in seconds, with which a hunt that has searched for `elapsed` seconds would try all of a list. `None` if
+/// no entry is waiting for its first try.
+fn needed_budget(list: List, items: &[Item<'_>], elapsed: f64, width: usize) -> Option<f64> {
+    let slots = Vec::from_iter(items.iter().map(Item::slot));
+    let waiting = items.iter().filter(|it| it.list == list && !it.is_repeat());
+    let rest = waiting.map(|it| it.cost).reduce(Duration::saturating_add)?;
+    let longest = items
+        .iter()
+        .filter(|it| it.list == list)
+        .map(|it| it.cost)
+        .max()?;
+    let shared = rest.as_secs_f64() / width as f64 / schedule::share(list, &slots);
+    Some((elapsed + shared.max(longest.as_secs_f64())).round())
+}
+
+/// A budget for a search that is expected to take `seconds`. It has a margin, since a larger budget has longer runs.
 fn advised_minutes(seconds: f64) -> f64 {
     (seconds * 1.15 / 60.0).ceil()
 }
 
 /// The name of a run in the progress display.
 pub(super) fn label(experiment: &Experiment) -> String {
-    let nodes = format!(
-        "{} node{}",
-        experiment.nodes,
-        if experiment.nodes == 1 { "" } else { "s" }
-    );
-    let mut scenarios = experiment.scenario.name();
+    let mut scenarios = experiment.scenario.to_string();
     if !experiment.later.is_empty() {
         scenarios += &format!(" +{}", experiment.later.len());
     }
-    format!("{scenarios:16} {:13} {nodes:7}", experiment.workload)
+    format!(
+        "{scenarios:16} {:13} {:7}",
+        experiment.workload,
+        nodes(experiment.nodes)
+    )
 }
 
 /// The progress line of a finished run.
@@ -467,6 +529,9 @@ pub(super) fn line(number: usize, entry: &Entry) -> String {
 pub(super) fn result(entry: &Entry) -> String {
     match &entry.trial.verdict {
         Verdict::Unknown(_) if entry.is_finding() => entry.trial.anomaly.clone().unwrap_or_default(),
+        Verdict::Unknown(_) if entry.contribution() == Contribution::CutShort => {
+            "cut short by the budget".to_owned()
+        }
         Verdict::Unknown(_) if entry.observation.doubts == [DoubtKind::CheckUndecided] => {
             "unknown: the check reached no verdict".to_owned()
         }

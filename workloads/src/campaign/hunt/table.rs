@@ -1,39 +1,43 @@
-//! The table of scenarios: all that the search knows about each one.
+//! The table of scenarios, storms and holds: all that the search knows about each one.
 
 use std::time::Duration;
 
+use serde::{Deserialize, Deserializer, de};
+
 use super::experiment::{Faults, Scenario};
-use super::goal::Goal;
-use super::load::Style::{self, Contended, Flood, Plain, Readers, Sparse, Writes, WritesOnly};
+use super::load::Style;
+use super::pace::{Failover, Pace};
+use super::schedule::List;
+use super::space::{Space, Supported};
 use super::timeline::Timeline;
 use super::{bursts, scenarios, storms, timeouts, triggered, walks};
+use crate::workload::Stress;
 
-/// What a system must have for a scenario, besides the faults of its plan.
+/// What a system must have for a row, besides the faults of its plan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Needs {
     Nothing,
     Replicas,
-    /// A leader that the system file identifies, or that the hunt is still looking for.
-    Leader,
-    /// Nodes that take over from each other.
+    /// Nodes that take over from each other, as far as the hunt knows.
     Takeover,
+    /// The workload `exercise`, which no other row can use.
+    Exercise,
 }
 
-/// How a scenario shares its cluster and its load.
+/// The cluster sizes on which a row is first tried. Each is an entry of its list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Sharing {
-    /// It may precede or follow others in one run.
-    Chained,
-    /// It always gets another scenario, because its triggers may never fire.
-    Accompanied,
-    /// It has a run to itself, with the load of `workloads run`. A role may never recover from the restart of another, and
-    /// any later fault that restarts it would hide that.
-    Alone,
-    /// It has a run to itself, with the load of a storm. Its plan needs no measured times.
-    Stormy,
+pub(super) enum Sizes {
+    Usual,
+    Largest,
+    /// The size that `workloads run` uses.
+    OfRun,
+    /// One node, where no replica hides a loss, or else the usual size.
+    Single,
+    UsualAndSingle,
+    Each,
 }
 
-/// The function that draws a scenario's faults. It returns `None` if the system lacks the faults that it needs.
+/// The function that draws a row's faults. It returns `None` if the system lacks the faults that it needs.
 #[derive(Clone, Copy)]
 enum Plan {
     Steps(fn(&mut Timeline<'_>) -> Option<()>),
@@ -41,98 +45,132 @@ enum Plan {
     Any(fn(Timeline<'_>) -> Option<(Faults, Duration)>),
 }
 
-/// One scenario.
+/// One scenario, storm or hold.
 pub(super) struct Row {
-    pub(super) name: Scenario,
-    pub(super) goal: Goal,
-    pub(super) needs: Needs,
-    /// Its share of the time after the sweep.
-    pub(super) weight: f64,
-    pub(super) sharing: Sharing,
-    /// The kinds of load that suit it, the best first.
-    pub(super) styles: &'static [Style],
+    /// Journals store this name.
+    name: &'static str,
+    /// `None` if the scheduler never chooses it.
+    pub(super) list: Option<List>,
     plan: Plan,
+    /// Whether it is tried before the cheaper entries of its list.
+    pub(super) is_first: fn(&Space) -> bool,
+    pub(super) needs: Needs,
+    pub(super) style: Style,
+    pub(super) sizes: Sizes,
+    /// Whether it is first tried with this workload, in place of the main one.
+    pub(super) prefers: fn(&Space, &Supported) -> bool,
+    /// A workload that needs this kind of stress is first tried with this row.
+    pub(super) offers: Option<Stress>,
+    /// Further flags of its runs.
+    pub(super) flags: &'static [(&'static str, &'static str)],
+    /// How many runs it takes to try it once.
+    pub(super) turns: fn(&Space, &Pace) -> usize,
+    /// Whether it may share a run with other rows.
+    pub(super) is_chained: bool,
     /// Whether each of its runs builds on the results of the previous one.
     pub(super) is_continued: bool,
 }
 
-const fn row(
-    name: Scenario,
-    goal: Goal,
-    needs: Needs,
-    weight: f64,
-    sharing: Sharing,
-    styles: &'static [Style],
-    plan: Plan,
-) -> Row {
-    Row {
-        name,
-        goal,
-        needs,
-        weight,
-        sharing,
-        styles,
-        plan,
-        is_continued: false,
-    }
-}
+const SCENARIO: Row = Row {
+    name: "",
+    list: Some(List::Scenarios),
+    plan: Plan::Any(|_| None),
+    is_first: |_| false,
+    needs: Needs::Nothing,
+    style: Style::Plain,
+    sizes: Sizes::Usual,
+    prefers: |_, _| false,
+    offers: None,
+    flags: &[],
+    turns: |_, _| 1,
+    is_chained: true,
+    is_continued: false,
+};
+const CLASSIC: Row = Row {
+    is_first: |_| true,
+    ..SCENARIO
+};
+/// A scenario that has a run to itself, with the system's usual load. A role may never recover from the restart of
+/// another, and any later fault that restarts it would hide that.
+const ALONE: Row = Row {
+    style: Style::Usual,
+    is_chained: false,
+    ..SCENARIO
+};
+const STORM: Row = Row {
+    list: Some(List::Storms),
+    needs: Needs::Takeover,
+    style: Style::Storm,
+    prefers: Space::is_for_storms,
+    is_chained: false,
+    ..CLASSIC
+};
+const HOLD: Row = Row {
+    list: Some(List::Holds),
+    is_continued: true,
+    ..ALONE
+};
 
-const ANY: &[Style] = &[Plain, Contended, Writes, Readers];
-const RACES: &[Style] = &[Contended, Contended, Plain, Readers];
-const BRIEF: &[Style] = &[Contended, Plain, Writes, Readers];
-const READS: &[Style] = &[Readers, Readers, Plain, Writes];
-const SYNCS: &[Style] = &[Writes, Writes, WritesOnly, Plain];
-const LOGS: &[Style] = &[Writes, Writes, Plain, Sparse];
-const FEW: &[Style] = &[Sparse, Sparse, Writes];
-const STORM: &[Style] = &[Style::Storm];
+const QUIET_PERIOD: &[(&str, &str)] = &[("quiet-period", scenarios::QUIET_PERIOD)];
 
-/// The scenarios in the order of the sweep. Those without a weight are never drawn at random.
+/// The first row is the first run of a hunt.
 #[rustfmt::skip]
-pub(super) static TABLE: &[Row] = {
-    use {Needs::*, Plan::*, Scenario::*, Sharing::*};
+static TABLE: &[Row] = {
+    use {Needs::*, Plan::*, Sizes::{Each, Largest, OfRun, Single, UsualAndSingle}, Style::*};
     &[
-        row(Storm,         Goal::Failover,         Takeover, 30.0, Stormy,      STORM, Steps(storms::storm)),
-        row(Default,       Goal::Faults,           Nothing,   0.0, Alone,       ANY,   Any(scenarios::standard)),
-        row(Role,          Goal::Recovery,         Nothing,   2.0, Alone,       ANY,   Steps(scenarios::role)),
-        row(Exchanges,     Goal::Recovery,         Nothing,   4.0, Alone,       ANY,   Steps(walks::exchanges)).continued(),
-        row(Quiet,         Goal::Overlap,          Nothing,   2.0, Chained,     RACES, Any(scenarios::calm)),
-        row(Survey,        Goal::Faults,           Nothing,   0.5, Chained,     BRIEF, Steps(scenarios::survey)).continued(),
-        row(Failover,      Goal::Failover,         Leader,    2.0, Chained,     READS, Any(scenarios::failover)),
-        row(Outage,        Goal::UnsyncedDataLost, Nothing,   3.0, Chained,     SYNCS, Steps(scenarios::outage)),
-        row(Membership,    Goal::Faults,           Nothing,   2.0, Chained,     ANY,   Steps(scenarios::membership)),
-        row(Stragglers,    Goal::Failover,         Replicas,  2.0, Chained,     FEW,   Steps(scenarios::stragglers)),
-        row(Lagging,       Goal::SnapshotTransfer, Replicas,  1.5, Chained,     LOGS,  Steps(scenarios::lagging)),
-        row(Catchup,       Goal::SnapshotTransfer, Replicas,  4.0, Alone,       ANY,   Steps(walks::catch_up)).continued(),
-        row(Saves,         Goal::Recovery,         Takeover,  4.0, Stormy,      STORM, Steps(storms::saves)),
-        row(Relay,         Goal::Failover,         Replicas,  2.0, Chained,     LOGS,  Steps(scenarios::relay)),
-        row(Elections,     Goal::Failover,         Replicas,  3.0, Chained,     READS, Steps(scenarios::elections)),
-        row(Clocks,        Goal::Faults,           Nothing,   1.0, Chained,     ANY,   Steps(scenarios::clocks)),
-        row(Damage,        Goal::Faults,           Nothing,   3.0, Chained,     SYNCS, Steps(scenarios::damage)),
-        row(Actions,       Goal::Faults,           Nothing,   2.0, Chained,     ANY,   Steps(scenarios::actions)),
-        row(Triggered,     Goal::Faults,           Nothing,   2.5, Accompanied, ANY,   Steps(triggered::scenario)).continued(),
-        row(Crashes,       Goal::Recovery,         Nothing,   1.5, Chained,     LOGS,  Steps(bursts::crashes)),
-        row(Tears,         Goal::UnsyncedDataLost, Nothing,   2.0, Chained,     SYNCS, Steps(scenarios::tears)),
-        row(Interruptions, Goal::Faults,           Nothing,   1.0, Accompanied, FEW,   Steps(triggered::interruptions)),
-        row(Upgrade,       Goal::Faults,           Nothing,   1.0, Chained,     ANY,   Any(scenarios::upgrade)),
-        row(Clients,       Goal::Faults,           Nothing,   1.0, Chained,     ANY,   Steps(scenarios::clients)),
-        row(Network,       Goal::Faults,           Nothing,   2.0, Chained,     ANY,   Steps(scenarios::network)),
-        row(Mixed,         Goal::Faults,           Nothing,   1.0, Chained,     ANY,   Steps(scenarios::mixed)),
-        row(Absence,       Goal::SnapshotTransfer, Replicas,  1.0, Chained,     &[Flood], Steps(scenarios::absence)),
-        row(Disks,         Goal::Faults,           Nothing,   1.0, Chained,     SYNCS, Steps(scenarios::disks)),
-        row(Timeouts,      Goal::Timeout,          Nothing,   1.0, Alone,       ANY,   Steps(timeouts::scenario)),
-        row(Exercise,      Goal::Faults,           Nothing,   4.0, Alone,       ANY,   Any(scenarios::calm)),
-        row(Jitter,        Goal::Faults,           Nothing,   0.0, Chained,     ANY,   Any(scenarios::retired)),
+        Row { name: "measure",       plan: Any(scenarios::measure), list: None, is_chained: false, ..SCENARIO },
+
+        Row { name: "role",          plan: Steps(scenarios::role), is_first: |_| true, turns: |space, _| space.sizes[0].roles.len(), ..ALONE },
+        Row { name: "quiet",         plan: Any(scenarios::calm), style: Races, offers: Some(Stress::Races), ..CLASSIC },
+        Row { name: "outage",        plan: Steps(scenarios::outage), style: Writes, sizes: UsualAndSingle, ..CLASSIC },
+        Row { name: "restart",       plan: Steps(scenarios::restart), flags: QUIET_PERIOD, ..CLASSIC },
+        Row { name: "failover",      plan: Any(scenarios::failover), needs: Takeover, style: Readers, turns: failover_turns, is_continued: true, ..CLASSIC },
+        Row { name: "lagging",       plan: Steps(scenarios::lagging), needs: Replicas, style: Fill, offers: Some(Stress::Lag), ..CLASSIC },
+        Row { name: "lull",          plan: Steps(scenarios::lull), needs: Replicas, flags: QUIET_PERIOD, ..CLASSIC },
+        Row { name: "survey",        plan: Steps(scenarios::survey), is_continued: true, ..SCENARIO },
+        Row { name: "membership",    plan: Steps(scenarios::membership), ..SCENARIO },
+        Row { name: "actions",       plan: Steps(scenarios::actions), offers: Some(Stress::Actions), ..SCENARIO },
+        Row { name: "clocks",        plan: Steps(scenarios::clocks), ..SCENARIO },
+        Row { name: "clients",       plan: Steps(scenarios::clients), ..SCENARIO },
+        Row { name: "network",       plan: Steps(scenarios::network), ..SCENARIO },
+        Row { name: "mixed",         plan: Steps(scenarios::mixed), ..SCENARIO },
+        Row { name: "upgrade",       plan: Any(scenarios::upgrade), ..SCENARIO },
+        Row { name: "relay",         plan: Steps(scenarios::relay), needs: Replicas, style: Writes, ..SCENARIO },
+        Row { name: "damage",        plan: Steps(scenarios::damage), style: Writes, ..SCENARIO },
+        Row { name: "disks",         plan: Steps(scenarios::disks), style: Writes, ..SCENARIO },
+        Row { name: "crashes",       plan: Steps(bursts::crashes), style: Writes, ..SCENARIO },
+        // Only a transaction can survive in part.
+        Row { name: "tears",         plan: Steps(scenarios::tears), style: Fill, sizes: Single, prefers: |_, it| it.is_distinct && it.is_transactional(), ..SCENARIO },
+        Row { name: "elections",     plan: Steps(scenarios::elections), needs: Replicas, style: Readers, ..SCENARIO },
+        Row { name: "stragglers",    plan: Steps(scenarios::stragglers), needs: Replicas, style: Sparse, sizes: Largest, ..SCENARIO },
+        Row { name: "absence",       plan: Steps(scenarios::absence), needs: Replicas, style: Flood, offers: Some(Stress::Absence), prefers: |_, it| it.stress == Some(Stress::Absence), ..SCENARIO },
+        Row { name: "default",       plan: Any(scenarios::standard), sizes: OfRun, is_first: |space| space.config.own.is_some(), ..ALONE },
+        Row { name: "timeouts",      plan: Steps(timeouts::scenario), style: Idle, is_first: |space| space.lease_runs() > 0, turns: |space, _| space.lease_runs(), ..ALONE },
+        // A system with a leader has more bugs in its protocol than in its formats.
+        Row { name: "exercise",      plan: Any(scenarios::exercise), needs: Exercise, is_first: |space| !space.config.knows_leader(), ..ALONE },
+
+        Row { name: "storm",         plan: Steps(storms::storm), sizes: Each, ..STORM },
+
+        Row { name: "exchanges",     plan: Steps(walks::exchanges), is_first: |_| true, turns: walks::exchange_turns, ..HOLD },
+        Row { name: "saves",         plan: Steps(storms::saves), list: HOLD.list, style: Saves, ..STORM },
+        Row { name: "catchup",       plan: Steps(walks::catch_up), needs: Replicas, style: Fill, flags: &[("check-gap", "1200ms")], ..HOLD },
+        Row { name: "triggered",     plan: Steps(triggered::scenario), style: Fill, ..HOLD },
+        Row { name: "interruptions", plan: Steps(triggered::interruptions), style: Sparse, is_continued: false, ..HOLD },
+
+        // Only stored hunts have this one.
+        Row { name: "jitter",        list: None, ..SCENARIO },
     ]
 };
 
-impl Row {
-    const fn continued(self) -> Self {
-        Self {
-            is_continued: true,
-            ..self
-        }
+/// The other plans need the failover time, so a stall without a failover is tried again with longer faults.
+fn failover_turns(_: &Space, pace: &Pace) -> usize {
+    match pace.failover {
+        Failover::Unseen(stalled) if !stalled.is_zero() => 3,
+        _ => 1,
     }
+}
 
+impl Row {
     /// The faults of one turn, and the exact length of its load.
     pub(super) fn draw(&self, mut timeline: Timeline<'_>) -> Option<(Faults, Duration)> {
         match self.plan {
@@ -143,23 +181,27 @@ impl Row {
 }
 
 impl Scenario {
+    /// The run that measures the system.
+    pub(super) fn first() -> Self {
+        Self(TABLE[0].name)
+    }
+
+    pub(super) fn all() -> impl Iterator<Item = Self> {
+        TABLE.iter().map(|row| Self(row.name))
+    }
+
     pub(super) fn row(self) -> &'static Row {
         TABLE
             .iter()
-            .find(|row| row.name == self)
+            .find(|row| row.name == self.0)
             .expect("each scenario has a row")
     }
+}
 
-    pub(super) fn is_alone(self) -> bool {
-        self.row().sharing == Sharing::Alone
-    }
-
-    pub(super) fn is_storm(self) -> bool {
-        self.row().sharing == Sharing::Stormy
-    }
-
-    /// Whether it can share a run with other scenarios.
-    pub(super) fn is_chained(self) -> bool {
-        !self.is_alone() && !self.is_storm()
+impl<'de> Deserialize<'de> for Scenario {
+    fn deserialize<D: Deserializer<'de>>(input: D) -> Result<Self, D::Error> {
+        let name = String::deserialize(input)?;
+        let known = Self::all().find(|it| it.0 == name);
+        known.ok_or_else(|| de::Error::custom(format!("unknown scenario `{name}`")))
     }
 }

@@ -9,12 +9,15 @@ use nemesis::plan::FaultStep;
 use nemesis::{Ability, FaultKind, FaultSpec, NodeId, Target};
 
 use super::executed::Suspect;
+use super::experiment::Scenario;
 use super::faults::{is_damage, killed, plain, target};
+use super::schedule::List;
 use super::summary::Outcome;
 use super::*;
 use crate::campaign::tally::tests::trial;
 use crate::config::schedule::removes_leader;
 use crate::verdict::search::Minimum;
+use crate::verdict::situation::Situation;
 
 fn hunt(flags: &str) -> Result<Hunt> {
     crate::cli::hunt(format!("workloads hunt {flags}").split_whitespace()).expect("well-formed")
@@ -34,7 +37,7 @@ fn verdict(past: &[Entry], has_faults: bool, end: End) -> (Outcome, String) {
 fn passed(experiment: Experiment) -> Entry {
     let isolates = matches!(
         experiment.scenario,
-        Scenario::Storm | Scenario::Default | Scenario::Failover
+        Scenario("measure") | Scenario("storm") | Scenario("default") | Scenario("failover")
     );
     let mut observation = Observation {
         startup_ms: Some(500),
@@ -73,6 +76,34 @@ fn simulate(hunt: &Hunt, runs: usize, change: impl Fn(&mut Entry)) -> Vec<Entry>
         past.push(entry);
     }
     past
+}
+
+/// Simulates a hunt until it has tried every entry of its lists.
+fn first_tries(hunt: &Hunt) -> Vec<Entry> {
+    first_tries_with(hunt, |_| {})
+}
+
+fn first_tries_with(hunt: &Hunt, change: impl Fn(&mut Entry)) -> Vec<Entry> {
+    let mut past = Vec::new();
+    loop {
+        let search = Search::new(&hunt.space, &hunt.args, &past, Duration::MAX);
+        if search.has_tried_all() {
+            return past;
+        }
+        let mut entry = passed(search.candidates().next().expect("there is a run"));
+        change(&mut entry);
+        past.push(entry);
+        assert!(past.len() < 200, "some entry never has its turn");
+    }
+}
+
+/// The runs of [`first_tries`] with these flags.
+fn all_once(flags: &str) -> Vec<Entry> {
+    first_tries(&hunt(flags).expect(flags))
+}
+
+fn is_storm(entry: &Entry) -> bool {
+    entry.experiment.scenario == Scenario("storm")
 }
 
 /// Simulates a hunt to the end of its budget, in a system whose cluster costs `overhead` seconds for each run.
@@ -152,10 +183,9 @@ fn faults(past: &[Entry]) -> Vec<(FaultSpec, u8)> {
     past.iter().flat_map(of_run).collect()
 }
 
-/// The first run that is not a storm.
 fn default_run(past: Vec<Entry>) -> Entry {
     past.into_iter()
-        .find(|it| !it.experiment.scenario.is_storm())
+        .find(|it| it.experiment.scenario == Scenario("default"))
         .expect("there is one")
 }
 
@@ -188,39 +218,30 @@ fn run_accepts_every_experiment() {
 
 #[test]
 #[ignore = "needs FUSE"]
-fn the_sweep_reaches_every_feature_and_operator_action() {
-    let past = runs("--system etcd", 31);
+fn first_tries_reach_every_feature_and_operator_action() {
+    let past = first_tries(&hunt("--system etcd").expect("valid"));
     let of_run = |entry: &Entry| {
         let Experiment { workload, nodes, .. } = &entry.experiment;
-        Vec::from_iter(
-            entry
-                .scenarios()
-                .map(|scenario| (scenario, workload.clone(), *nodes)),
-        )
+        Vec::from_iter(entry.scenarios().map(|it| format!("{it} {workload} {nodes}")))
     };
-    let pairs: BTreeSet<_> = past.iter().flat_map(of_run).collect();
-    for (scenario, workload, nodes) in [
-        (Scenario::Actions, "watch-delete", 3),
-        (Scenario::Actions, "lease", 3),
-        (Scenario::Actions, "create", 3),
-        (Scenario::Quiet, "list-append", 3),
-        (Scenario::Failover, "mix", 3),
-        (Scenario::Outage, "mix", 1),
-        (Scenario::Absence, "long-watch", 3),
-        (Scenario::Tears, "list-append", 1),
-        (Scenario::Stragglers, "mix", 5),
-        (Scenario::Interruptions, "mix", 3),
+    let tried: BTreeSet<_> = past.iter().flat_map(of_run).collect();
+    for wanted in [
+        "actions watch-delete 3",
+        "actions lease 3",
+        "quiet create 3",
+        "quiet list-append 3",
+        "failover mix 3",
+        "outage mix 1",
+        "absence long-watch 3",
+        "lagging watch 3",
+        "tears list-append 1",
+        "stragglers mix 5",
+        "interruptions mix 3",
     ] {
-        assert!(
-            pairs.contains(&(scenario, workload.to_owned(), nodes)),
-            "{scenario:?}, {workload}: {pairs:?}"
-        );
+        assert!(tried.contains(wanted), "{wanted}: {tried:?}");
     }
     let faults = faults(&past);
-    let actions: BTreeSet<&str> = faults
-        .iter()
-        .filter_map(|(fault, _)| fault.kind.action())
-        .collect();
+    let actions = BTreeSet::from_iter(faults.iter().filter_map(|(fault, _)| fault.kind.action()));
     assert!(
         actions.is_superset(&["compact", "defragment"].into()),
         "{actions:?}"
@@ -228,80 +249,154 @@ fn the_sweep_reaches_every_feature_and_operator_action() {
 }
 
 #[test]
-fn sweep_gives_every_workload_and_scenario_a_turn_before_it_tries_harder() {
+fn every_workload_and_scenario_has_a_turn_before_any_is_repeated() {
     for system in ["kvnode", "etcd"] {
         let hunt = hunt(&format!("--system {system}")).expect(system);
-        let past = simulate(&hunt, 60, |entry| reach_all_but(Some(goal::Goal::Overlap), entry));
-        let sweep = &past[..past
-            .iter()
-            .position(|it| it.experiment.effort > 0)
-            .expect("a pursuit")];
-        for run in sweep.iter().map(|it| &it.experiment) {
-            let scenarios = Vec::from_iter(run.scenarios_within(usize::MAX));
+        let first = first_tries(&hunt);
+        for run in first.iter().map(|it| &it.experiment) {
+            let scenarios = Vec::from_iter(run.scenarios_within(usize::MAX).map(|it| it.0));
             println!("{} {} {} {scenarios:?}", run.length, run.workload, run.nodes);
         }
         let scenarios = |runs: &[Entry]| BTreeSet::from_iter(runs.iter().flat_map(Entry::scenarios));
-        assert_eq!(scenarios(sweep), scenarios(&past));
         assert_eq!(
-            values(sweep, |it| it.workload.clone()).len(),
+            scenarios(&first),
+            scenarios(&simulate(&hunt, first.len() + 30, |_| {}))
+        );
+        assert_eq!(
+            values(&first, |it| it.workload.clone()).len(),
             hunt.space.workloads.len()
         );
-        assert_eq!(turns(sweep, Scenario::Absence).len(), 1);
-        assert_eq!(
-            turns(&sweep[..7], Scenario::Exercise).len(),
-            usize::from(hunt.space.config.system.exercise.is_some())
-        );
-        let seconds: f64 = sweep.iter().map(|it| it.trial.wall_s).sum();
+        assert_eq!(turns(&first, Scenario("absence")).len(), 1);
+        let of_list = first
+            .iter()
+            .filter(|it| it.experiment.scenario.row().list == Some(List::Scenarios));
         assert!(
-            seconds < 2.0 * hunt.args.budget.as_secs_f64(),
-            "{system}: {seconds}"
+            of_list
+                .map(|it| &it.experiment)
+                .all(|it| !it.load.contains_key("param"))
         );
     }
 }
 
 #[test]
 #[ignore = "needs FUSE"]
-fn pass_says_how_much_was_not_tested() {
+fn classic_trials_come_first() {
+    let past = runs("--system etcd", 16);
+    let first = |list: List, count: usize| {
+        let all = past.iter().flat_map(Entry::scenarios);
+        let of_list = all.filter(|it| it.row().list == Some(list));
+        BTreeSet::from_iter(of_list.take(count).map(|it| it.0))
+    };
+    // There is an outage on each of two sizes.
+    let classic = ["quiet", "outage", "restart", "lull", "failover", "lagging"];
+    assert_eq!(first(List::Scenarios, 7), classic.into());
+    assert_eq!(first(List::Holds, 1), ["saves"].into());
+    assert!(past[..4].iter().any(is_storm));
+    let restart = past
+        .iter()
+        .find(|it| it.reached(Scenario("restart")))
+        .expect("tried");
+    assert!(restart.experiment.load.contains_key("quiet-period"));
+}
+
+#[test]
+fn storms_that_stall_get_only_their_share_of_the_time() {
+    let past = simulate(&hunt(RAFT).expect("valid"), 60, |it| {
+        it.trial.wall_s = if is_storm(it) { 140.0 } else { 10.0 };
+    });
+    assert_eq!(past.iter().filter(|it| is_storm(it)).count(), 3);
+}
+
+#[test]
+#[ignore = "needs FUSE"]
+fn pass_says_how_much_was_not_tested_and_the_table_agrees() {
     let hunt = hunt("--system etcd").expect("valid");
-    let sentence = summary(&hunt, &simulate(&hunt, 2, |_| {})).sentence;
-    let workloads = hunt.space.workloads.len();
-    let end = format!(
-        " scenarios, {} of {workloads} workloads, the crash states",
-        workloads - 1
+    let past = simulate(&hunt, 3, |_| {});
+    let summary = summary(&hunt, &past);
+    let (_, untested) = summary.sentence.split_once("Not tested: ").expect("a list");
+    assert!(summary.sentence.starts_with("VALID") && untested.ends_with("the crash states"));
+    let rows = Vec::from_iter(summary.table().skip(1).take(4));
+    assert_eq!(
+        Vec::from_iter(rows.iter().map(|it| it[0].as_str())),
+        ["scenarios", "storms", "holds", "workloads"]
     );
-    assert!(
-        sentence.starts_with("VALID") && sentence.ends_with(&end),
-        "{sentence}"
-    );
+    for [name, tried, rest] in rows {
+        let counts = Vec::from_iter(
+            tried
+                .split(" of ")
+                .map(|it| it.parse::<usize>().expect("a count")),
+        );
+        assert!(
+            untested.contains(&format!("{} of {} {name}", counts[1] - counts[0], counts[1])),
+            "{untested}"
+        );
+        assert!(rest.contains("--budget"), "{rest}");
+    }
+}
+
+#[test]
+fn run_that_the_budget_cut_short_counts_neither_way() {
+    let mut past = runs("", 6);
+    for entry in &mut past[1..] {
+        (entry.trial.verdict, entry.observation.is_stopped) =
+            (Verdict::Unknown(vec!["cut".to_owned()]), true);
+        entry.observation.doubts = vec![crate::verdict::DoubtKind::CutShort];
+    }
+    assert_eq!(verdict(&past, true, End::Finished).0, Outcome::Valid);
+    assert_eq!(verdict(&past[1..], true, End::Finished).0, Outcome::Unknown);
+    past[1]
+        .observation
+        .doubts
+        .push(crate::verdict::DoubtKind::Unrecovered);
+    assert_eq!(verdict(&past, true, End::Finished).0, Outcome::Unknown);
 }
 
 #[test]
 fn runs_in_progress_are_not_chosen_again_and_plans_wait_for_the_first_result() {
-    let hunt = hunt("--system etcd").expect("valid");
-    let beside = |past: &[Entry]| {
+    let (typed, hunt) = (
+        hunt("--system etcd --rate 100").expect("valid"),
+        hunt("--system etcd").expect("valid"),
+    );
+    let beside = |hunt: &Hunt, past: &[Entry]| {
         let (search, mut running) = (
             Search::new(&hunt.space, &hunt.args, past, Duration::MAX),
             Vec::new(),
         );
         while let Some(next) = search
-            .first_beside(&Vec::from_iter(&running), Some)
+            .first_beside(
+                &Vec::from_iter(running.iter().map(|it| (it, Duration::ZERO))),
+                Some,
+            )
             .filter(|_| running.len() < 12)
         {
             running.push(next);
         }
         running
     };
-    let first = beside(&[]);
+    assert_eq!(
+        beside(&hunt, &[]).len(),
+        1,
+        "the load depends on the first result"
+    );
+    let first = beside(&typed, &[]);
     assert!(
-        first.len() > 4
-            && first[3..]
+        first.len() > 3
+            && first[1..]
                 .iter()
-                .all(|it| it.scenario.is_storm() || it.faults == Faults::Planned(Vec::new())),
+                .all(|it| it.scenario == Scenario("storm") || it.is_calm()),
         "{first:?}"
     );
-    let later = beside(&simulate(&hunt, 3, |_| {}));
-    let distinct = BTreeSet::from_iter(later.iter().map(|it| (it.scenario, &it.workload, it.nodes)));
-    assert_eq!(distinct.len(), 12, "{distinct:?}");
+    let later = beside(&hunt, &simulate(&hunt, 3, |_| {}));
+    let others = Vec::from_iter(
+        later
+            .iter()
+            .filter(|it| it.scenario != Scenario("storm") && it.scenario != Scenario("saves")),
+    );
+    let distinct = BTreeSet::from_iter(others.iter().map(|it| (it.scenario, &it.workload, it.nodes)));
+    assert!(
+        later.len() == 12 && distinct.len() == others.len(),
+        "{distinct:?}"
+    );
 }
 
 #[test]
@@ -319,10 +414,11 @@ fn keep_going_continues_when_its_only_workload_fails_without_faults() {
 fn cluster_gets_a_crash_stage_on_one_node_with_few_writes_if_it_starts_slowly() {
     let limits = |flags: &str, left, width, startup: Option<u64>| {
         let (left, startup) = (Duration::from_secs(left), startup.map(Duration::from_secs));
-        let job = hunt(flags)
+        let stage = hunt(flags)
             .expect(flags)
-            .crash?
-            .job(Path::new("out"), left, width, startup)?;
+            .crash
+            .filter(|it| it.is_due(startup.is_some(), left, || width > 1))?;
+        let job = stage.job(Path::new("out"), left, width, startup)?;
         let is_limit = |word: &String| word.starts_with("--budget") || word.starts_with("--writes");
         Some(Vec::from_iter(job.arguments.into_iter().filter(is_limit)).join(" "))
     };
@@ -353,8 +449,8 @@ fn cluster_gets_a_crash_stage_on_one_node_with_few_writes_if_it_starts_slowly() 
 
 #[test]
 fn elections_are_slow_and_the_writes_between_them_are_not() {
-    let past = runs("--workload mix", 11);
-    let steps = turns(&past, Scenario::Elections).remove(0);
+    let past = all_once("--workload mix");
+    let steps = turns(&past, Scenario("elections")).remove(0);
     assert!(steps.len() >= 8, "{steps:?}");
     for (episode, next) in steps.chunks(2).zip(steps.chunks(2).skip(1)) {
         let (slow, crash) = (&episode[0], &episode[1]);
@@ -459,23 +555,23 @@ fn typed_flags_hold_for_every_run() {
 fn faults_grow_until_they_outlast_a_slow_failover() {
     let slow = |entry: &mut Entry| {
         let length = entry.experiment.length.0.as_millis() as u64;
-        if entry.experiment.scenario == Scenario::Failover {
+        if entry.experiment.scenario == Scenario("failover") {
             entry.observation.failover_ms = (length > 12_000).then_some(12_000);
             entry.observation.stalled_ms = Some(length).filter(|_| length <= 12_000);
         } else {
             entry.observation.failover_ms = None;
         }
     };
-    let past = simulate(&hunt("--system etcd").expect("valid"), 30, slow);
+    let past = first_tries_with(&hunt("--system etcd").expect("valid"), slow);
     assert!(
-        past[..7]
+        past[..14]
             .iter()
             .any(|entry| entry.observation.failover_ms.is_some())
     );
     let of_three = |entry: &Entry| entry.experiment.nodes == 3;
     let steps = turns(
         &Vec::from_iter(past.into_iter().filter(of_three)),
-        Scenario::Relay,
+        Scenario("relay"),
     )
     .remove(0);
     assert!(
@@ -518,7 +614,7 @@ fn faults_wait_for_events_unless_triggers_are_off() {
 #[test]
 fn a_single_node_gets_no_fault_while_it_is_down() {
     let past = runs("--system valkey --nodes 1", 120);
-    let steps = turns(&past, Scenario::Mixed);
+    let steps = turns(&past, Scenario("mixed"));
     assert!(steps.len() > 2);
     for pair in steps.iter().flat_map(|steps| steps.windows(2)) {
         let is_up = killed(&pair[0].fault).is_none() || pair[0].at.0 + pair[0].lasting.0 <= pair[1].at.0;
@@ -591,10 +687,10 @@ fn a_fault_that_was_in_no_conclusive_run_is_not_tested() {
 }
 
 #[test]
-fn first_run_besides_the_storms_is_a_default_run() {
+fn default_run_has_the_settings_of_run() {
     for system in ["kvnode", "etcd", "zookeeper", "valkey"] {
         let hunt = hunt(&format!("--system {system} --budget 1h")).expect(system);
-        let first = default_run(simulate(&hunt, 3, |_| {})).experiment;
+        let first = default_run(first_tries(&hunt)).experiment;
         let configured = hunt.configure(&first, Path::new("unused"), Duration::from_secs(3600));
         let (seed, workload) = (first.seed.to_string(), first.workload);
         let flags = [
@@ -609,7 +705,7 @@ fn first_run_besides_the_storms_is_a_default_run() {
         let default = args::configure(&hunt.space.config.system, &flags).expect(system);
         assert_eq!(configured.expect(system).arguments(), default.arguments());
     }
-    let first = default_run(runs("--except kill-all", 3)).experiment.faults;
+    let first = default_run(all_once("--except kill-all")).experiment.faults;
     assert!(
         matches!(&first, Faults::Paced(names) if names.contains("kill-one") && !names.contains("kill-all") && !names.contains("power")),
         "{first:?}"
@@ -620,7 +716,7 @@ fn first_run_besides_the_storms_is_a_default_run() {
 fn default_run_gets_at_most_a_third_of_the_budget() {
     for budget in [30, 90, 300] {
         let hunt = hunt(&format!("--budget {budget}s --except storm")).expect("valid");
-        let first = spend(&hunt, 2).remove(0).experiment;
+        let first = default_run(first_tries(&hunt)).experiment;
         let config = hunt.configure(&first, Path::new("unused"), hunt.args.budget);
         assert_eq!(config.expect("valid").longest_load().as_secs(), budget / 3);
     }
@@ -628,23 +724,21 @@ fn default_run_gets_at_most_a_third_of_the_budget() {
 
 #[test]
 #[ignore = "needs FUSE"]
-fn second_run_has_each_family_that_the_default_run_missed_and_a_stop() {
-    let second = |flags: &str| {
-        let past = simulate(
-            &hunt(&format!("{flags} --except storm")).expect(flags),
-            2,
-            |entry| {
-                entry.observation.faults = [("partition".to_owned(), 5), ("pause".to_owned(), 1)].into();
-                (entry.observation.failover_ms, entry.observation.stalled_ms) = (None, Some(5000));
-            },
-        );
-        let steps = turns(&past, Scenario::Survey).concat();
+fn survey_has_each_basic_family_and_a_stop() {
+    let survey = |flags: &str| {
+        let steps = turns(&all_once(&format!("{flags} --workload mix")), Scenario("survey")).concat();
         Vec::from_iter(steps.iter().map(|step| step.fault.label())).join(" ")
     };
-    assert_eq!(second("--system etcd"), "kill power-failure torn-write stop");
-    assert_eq!(second("--system etcd --except stop,power-failure"), "kill");
-    assert_eq!(second("--system etcd --nemesis kill,pause"), "kill");
-    assert!(!second("--system etcd --except kill").contains("stop"));
+    assert_eq!(
+        survey("--system etcd"),
+        "kill power-failure pause torn-write partition stop"
+    );
+    assert_eq!(
+        survey("--system etcd --except stop,power-failure"),
+        "kill pause partition"
+    );
+    assert_eq!(survey("--system etcd --nemesis kill,pause"), "kill pause");
+    assert!(!survey("--system etcd --except kill").contains("stop"));
 }
 
 /// The steps of each turn of a walk, in a system where each event occurs `occurrences` times.
@@ -668,7 +762,7 @@ fn walked(flags: &str, scenario: Scenario, occurrences: u32) -> Vec<Vec<FaultSte
 fn catchup_restarts_the_receiver_after_each_point_and_resumes_its_walk() {
     let turns = walked(
         "--system etcd --nodes 3 --workload mix",
-        Scenario::Catchup,
+        Scenario("catchup"),
         u32::MAX,
     );
     for episode in turns[0].chunks(4) {
@@ -691,7 +785,7 @@ fn exchanges_are_walked_in_order_and_not_beyond_their_end() {
     let nths = |steps: &Vec<FaultStep>| {
         Vec::from_iter(steps.iter().filter_map(|it| Some(it.fault.trigger.as_ref()?.nth)))
     };
-    let turns = Vec::from_iter(walked(flags, Scenario::Exchanges, 6).iter().map(nths));
+    let turns = Vec::from_iter(walked(flags, Scenario("exchanges"), 6).iter().map(nths));
     assert!(turns[0].starts_with(&[1, 2, 3, 4, 5, 6, 7]), "{turns:?}");
     assert_eq!([turns[1][0], turns[2][0]], [7, 1], "{turns:?}");
 }
@@ -703,7 +797,7 @@ fn exchanges_aim_at_each_regular_command_of_the_role_first() {
     let past = simulate(&hunt, 5, |it| {
         it.observation.commands = serde_json::from_str(sent).expect("JSON");
     });
-    let steps = turns(&past, Scenario::Exchanges).remove(0);
+    let steps = turns(&past, Scenario("exchanges")).remove(0);
     assert_eq!(
         [1, 3, 5].map(|step| steps[step].fault.to_string()),
         [
@@ -718,7 +812,7 @@ fn exchanges_aim_at_each_regular_command_of_the_role_first() {
 fn a_stated_lease_expires_at_an_exchange_in_the_second_turn() {
     let mut hunt = hunt("--system templates/jobs/system.toml").expect("valid");
     hunt.space.config.system.defaults.longest_timeout = Some(nemesis::Span::from_secs(4));
-    let steps = turns(&simulate(&hunt, 6, |_| {}), Scenario::Exchanges).remove(1);
+    let steps = turns(&first_tries(&hunt), Scenario("exchanges")).remove(1);
     assert!(
         steps
             .iter()
@@ -729,8 +823,8 @@ fn a_stated_lease_expires_at_an_exchange_in_the_second_turn() {
 #[test]
 fn worker_has_a_backlog_and_no_rival_when_its_long_pause_begins() {
     let steps = turns(
-        &runs("--system examples/lease/system.toml", 8),
-        Scenario::Timeouts,
+        &runs("--system examples/lease/system.toml", 14),
+        Scenario("timeouts"),
     )
     .remove(0);
     let paused_at = |at| {
@@ -753,9 +847,9 @@ fn long_simulated_fault_lowers_the_rate_unless_it_was_typed() {
         let mut hunt = hunt(&format!("--system examples/lease/system.toml {flag}")).expect("valid");
         hunt.space.config.simulation = Some(Default::default());
         hunt.space.config.system.defaults.longest_timeout = Some(nemesis::Span::from_secs(600));
-        let mut runs = simulate(&hunt, 6, |_| {}).into_iter().map(|it| it.experiment);
+        let mut runs = simulate(&hunt, 14, |_| {}).into_iter().map(|it| it.experiment);
         let run = runs
-            .find(|it| it.scenario == Scenario::Timeouts)
+            .find(|it| it.scenario == Scenario("timeouts"))
             .expect("an early run");
         let dir = tempfile::tempdir().expect("a folder");
         let config = hunt
@@ -768,7 +862,7 @@ fn long_simulated_fault_lowers_the_rate_unless_it_was_typed() {
 #[test]
 #[ignore = "needs FUSE"]
 fn disk_faults_go_to_the_role_with_files() {
-    let mut all = faults(&runs("--system templates/jobs/system.toml", 30));
+    let mut all = faults(&all_once("--system templates/jobs/system.toml"));
     all.retain(|(it, _)| matches!(it.kind, FaultKind::Disk { .. }));
     assert!(
         !all.is_empty() && all.iter().all(|(it, _)| it.kind.names(&NodeId::numbered(1))),
@@ -808,12 +902,12 @@ fn each_role_has_an_early_run_in_which_no_other_node_restarts() {
     let roles = |flags: &str| {
         let hunt = hunt(&format!("--system {} {flags}", path.display())).expect(flags);
         let mut past = simulate(&hunt, 5, |_| {});
-        past.retain(|entry| entry.experiment.includes(Scenario::Role));
+        past.retain(|entry| entry.experiment.includes(Scenario("role")));
         let faults = |entry: &Entry| {
             let config = hunt
                 .configure(&entry.experiment, &plan, Duration::MAX)
                 .expect("valid");
-            assert!(entry.experiment.later.is_empty() && entry.experiment.load.is_empty());
+            assert!(entry.experiment.later.is_empty() && entry.experiment.load.keys().eq(["rate"]));
             let faults = config.families.concat();
             let faults = faults.iter().map(|fault| fault.to_string().replace("n3", "n2"));
             Vec::from_iter(BTreeSet::from_iter(faults)).join(", ")
@@ -833,12 +927,15 @@ fn each_role_has_an_early_run_in_which_no_other_node_restarts() {
 #[test]
 fn a_costly_cluster_is_kept_for_many_scenarios_with_a_check_between_them() {
     let folder = tempfile::tempdir().expect("a folder");
-    let hunt = hunt("--system zookeeper --budget 20m").expect("valid");
+    let hunt = hunt("--system zookeeper --budget 1h").expect("valid");
     let mut past = spend(&hunt, 20);
-    let load: Duration = past.iter().map(Entry::load).sum();
-    assert!(load > hunt.args.budget * 7 / 10, "{load:?}");
-    past.retain(|it| !it.experiment.scenario.is_storm());
-    assert!(past.iter().flat_map(stages).count() > 5 * past.len());
+    // First tries are short, so that every entry has its turn soon.
+    let repeats = &past[past.len() * 2 / 3..];
+    let load: Duration = repeats.iter().map(Entry::load).sum();
+    let wall: f64 = repeats.iter().map(|it| it.trial.wall_s).sum();
+    assert!(load.as_secs_f64() > wall * 0.7, "{load:?} of {wall} s");
+    past.retain(|it| it.experiment.scenario.row().is_chained);
+    assert!(past.iter().flat_map(stages).count() > 2 * past.len());
     for entry in past.iter().filter(|entry| !entry.experiment.later.is_empty()) {
         let config = hunt.configure(&entry.experiment, &folder.path().join("plan"), Duration::MAX);
         let gap = config.expect("valid").check_gap.expect("it checks");
@@ -868,21 +965,30 @@ fn no_scenario_follows_one_that_may_cost_a_copy() {
 
 #[test]
 fn sizes_rates_and_kinds_of_fault_vary() {
-    let past = runs("--system zookeeper", 60);
+    let past = runs("--system zookeeper", 100);
     let rate = |entry: &Entry| entry.experiment.load.get("rate")?.parse::<u32>().ok();
     let is_slow_and_large =
         |entry: &Entry| entry.experiment.nodes == 5 && rate(entry).is_some_and(|rate| rate <= 50);
-    assert!(past[..8].iter().any(is_slow_and_large));
+    assert!(past.iter().any(is_slow_and_large));
     let rates: BTreeSet<u32> = past.iter().filter_map(rate).collect();
     assert!(
-        rates.len() > 15 && rates.first() < Some(&25) && rates.last() > Some(&4000),
+        rates.len() > 15 && rates.first() < Some(&40) && rates.last() > Some(&4000),
         "{rates:?}"
     );
-    assert!(turns(&past, Scenario::Crashes)[0].len() >= 24);
+    assert!(turns(&past, Scenario("crashes"))[0].len() >= 24);
     let kinds = |steps: &Vec<FaultStep>| BTreeSet::from_iter(steps.iter().map(|step| step.fault.label()));
-    // Only about one outage in twelve lacks all three kinds of power failure, so this needs a larger sample.
-    let past = runs("--system zookeeper --except storm", 200);
-    let outages: Vec<_> = turns(&past, Scenario::Outage).iter().map(kinds).collect();
+    // Only about one outage in twelve lacks all three kinds of power failure, so draw many repeats of it.
+    let mut hunt = hunt("--system zookeeper --except storm --workload mix").expect("valid");
+    let first = first_tries(&hunt);
+    let mut repeats = |scenario: Scenario| {
+        let draw = |seed| {
+            hunt.args.seed = seed;
+            let search = Search::new(&hunt.space, &hunt.args, &first, Duration::MAX);
+            search.candidates().find(|it| it.includes(scenario)).map(passed)
+        };
+        turns(&Vec::from_iter((0..60).filter_map(draw)), scenario)
+    };
+    let outages: Vec<_> = repeats(Scenario("outage")).iter().map(kinds).collect();
     assert!(
         outages
             .iter()
@@ -892,7 +998,7 @@ fn sizes_rates_and_kinds_of_fault_vary() {
     // Whether the node that left first is the first to return.
     let in_order =
         |steps: &Vec<FaultStep>| steps[0].at.0 + steps[0].lasting.0 < steps[1].at.0 + steps[1].lasting.0;
-    let orders: BTreeSet<bool> = turns(&past, Scenario::Stragglers).iter().map(in_order).collect();
+    let orders: BTreeSet<bool> = repeats(Scenario("stragglers")).iter().map(in_order).collect();
     assert_eq!(orders.len(), 2);
 }
 
@@ -903,9 +1009,9 @@ fn jitter_has_many_brief_faults_in_the_second_round_of_network() {
     let pace = Search::new(&hunt.space, &hunt.args, &past, Duration::MAX).pace(3);
     let (set, length) = (&hunt.space.sizes[0], Duration::from_secs(20));
     let mut random = rand::SeedableRng::seed_from_u64(1);
-    let mut plan = timeline::Timeline::new(set, &pace, &hunt.space.config, length, &mut random);
+    let mut plan = timeline::Timeline::new(Scenario("network"), set, &pace, &hunt.space, length, &mut random);
     plan.round = 1;
-    let Some((Faults::Planned(steps), _)) = Scenario::Network.row().draw(plan) else {
+    let Some((Faults::Planned(steps), _)) = Scenario("network").row().draw(plan) else {
         panic!("no plan");
     };
     let (delays, brief): (Vec<_>, Vec<_>) = steps.iter().partition(|step| step.fault.label() == "delay");
@@ -925,13 +1031,13 @@ fn jitter_has_many_brief_faults_in_the_second_round_of_network() {
     );
 }
 
-/// The first runs of a hunt on five nodes that take seconds to restart and to fail over, and serve 400 operations a second.
+/// The first runs of a hunt on five nodes that take seconds to restart and to fail over, and serve 200 operations a second.
 fn slow_runs(flags: &str) -> Vec<Entry> {
     let hunt = hunt(&format!("--system zookeeper --nodes 5 {flags}")).expect(flags);
-    simulate(&hunt, 16, |entry| {
+    first_tries_with(&hunt, |entry| {
         entry.observation.restart_ms = Some(4000);
         entry.observation.failover_ms = Some(4000);
-        entry.observation.succeeded = 400 * entry.load().as_secs();
+        (entry.observation.peak_rate, entry.observation.planned_rate) = (200, 1500);
     })
 }
 
@@ -940,7 +1046,7 @@ fn a_minority_crashes_again_while_it_recovers_unless_crash_loops_are_excluded() 
     let end = |step: &FaultStep| step.at.0 + step.lasting.0;
     let is_delay = |step: &&FaultStep| step.fault.label() == "delay";
     let past = slow_runs("");
-    let steps = turns(&past, Scenario::Crashes).remove(0);
+    let steps = turns(&past, Scenario("crashes")).remove(0);
     let mut crashes = 0;
     for delay in steps.iter().filter(is_delay) {
         let burst =
@@ -953,12 +1059,10 @@ fn a_minority_crashes_again_while_it_recovers_unless_crash_loops_are_excluded() 
         crashes += burst.len();
     }
     assert!(crashes >= 24, "{steps:?}");
-    let run = past
-        .iter()
-        .find(|entry| entry.experiment.scenario == Scenario::Crashes);
-    assert_eq!(run.expect("it leads a run").experiment.load["rate"], "100");
+    let run = past.iter().find(|entry| entry.reached(Scenario("crashes")));
+    assert_eq!(run.expect("it has a run").experiment.load["rate"], "100");
 
-    let steps = turns(&slow_runs("--except crash-loop"), Scenario::Crashes).remove(0);
+    let steps = turns(&slow_runs("--except crash-loop"), Scenario("crashes")).remove(0);
     assert!(
         steps.windows(2).all(|pair| end(&pair[0]) < pair[1].at.0),
         "{steps:?}"
@@ -967,7 +1071,7 @@ fn a_minority_crashes_again_while_it_recovers_unless_crash_loops_are_excluded() 
 
 #[test]
 fn a_relay_reaches_a_second_minority_however_slow_the_failover() {
-    let steps = turns(&slow_runs(""), Scenario::Relay).remove(0);
+    let steps = turns(&slow_runs(""), Scenario("relay")).remove(0);
     let absences = steps.iter().filter(|step| step.lasting.0.as_secs() >= 4);
     let absences = BTreeSet::from_iter(absences.map(|step| step.fault.to_string()));
     assert_eq!(absences.len(), 4, "{steps:?}");
@@ -976,14 +1080,14 @@ fn a_relay_reaches_a_second_minority_however_slow_the_failover() {
 #[test]
 fn scenarios_are_counted_by_the_result_of_their_run() {
     let hunt = hunt("--except exercise,storm").expect("valid");
-    let mut past = simulate(&hunt, 5, |_| {});
+    let mut past = simulate(&hunt, 5, |it| it.trial.wall_s += 10.0);
     past[1].trial.verdict = Verdict::Illegal;
     past[2].trial.verdict = Verdict::Unknown(vec!["never fired".to_owned()]);
     past[2].observation.missing_faults = vec!["never fired".to_owned()];
     past[3].trial.verdict = Verdict::Unknown(vec!["too few".to_owned()]);
     (past[4].trial.verdict, past[4].executed) = (Verdict::Broken("not ready".to_owned()), None);
     let count = |run: usize| stages(&past[run]).len();
-    assert!(count(3) > 1);
+    assert!((1..4).any(|run| count(run) > 1));
     assert_eq!(
         serde_json::to_value(summary(&hunt, &past)).expect("plain data")["scenario_tally"],
         serde_json::json!({"conclusive": 1 + count(1), "valid_in_part": count(2), "inconclusive": count(3) + 1})
@@ -993,8 +1097,8 @@ fn scenarios_are_counted_by_the_result_of_their_run() {
 #[test]
 fn a_node_that_has_caught_up_is_left_as_the_only_one_with_every_write() {
     for nodes in [3, 5] {
-        let past = runs(&format!("--system zookeeper --nodes {nodes}"), 12);
-        let steps = turns(&past, Scenario::Stragglers).remove(0);
+        let past = all_once(&format!("--system zookeeper --nodes {nodes}"));
+        let steps = turns(&past, Scenario("stragglers")).remove(0);
         let steps = &steps[..nodes];
         let absent = BTreeSet::from_iter(steps.iter().map(|step| step.fault.to_string()));
         assert_eq!(absent.len(), nodes, "{steps:?}");
@@ -1012,12 +1116,10 @@ fn a_node_that_has_caught_up_is_left_as_the_only_one_with_every_write() {
 }
 
 #[test]
-fn each_workload_of_the_sweep_meets_the_actions_without_other_faults() {
+fn first_try_of_each_workload_meets_the_actions_without_other_faults() {
     for seed in 1..=5 {
         let hunt = hunt(&format!("--system etcd --seed {seed}")).expect("valid");
-        let first = spend(&hunt, 2).remove(0);
-        let (sweep, _) = Search::new(&hunt.space, &hunt.args, &[first], Duration::MAX).forecast();
-        let turns = turns(&Vec::from_iter(sweep.into_iter().map(passed)), Scenario::Actions);
+        let turns = turns(&first_tries(&hunt), Scenario("actions"));
         assert!(turns.len() >= 3, "seed {seed}");
         let is_action = |step: &FaultStep| step.fault.kind.action().is_some();
         assert!(turns.iter().flatten().all(is_action), "seed {seed}: {turns:?}");
@@ -1026,8 +1128,8 @@ fn each_workload_of_the_sweep_meets_the_actions_without_other_faults() {
 
 #[test]
 fn an_fsync_fails_alone_and_then_the_power() {
-    let past = runs("--system valkey --nodes 1 --nemesis disk-error,power-failure", 12);
-    let steps = turns(&past, Scenario::Disks).remove(0);
+    let past = all_once("--system valkey --nodes 1 --nemesis disk-error,power-failure");
+    let steps = turns(&past, Scenario("disks")).remove(0);
     let is_fsync_only = |step: &FaultStep| matches!(step.fault.kind, FaultKind::Disk { disk: DiskFault::Errors { write, fsync, .. }, .. } if write.get() == 0.0 && fsync.get() > 0.0);
     let is_wanted = |pair: &[FaultStep]| is_fsync_only(&pair[0]) && pair[1].fault.label() == "power-failure";
     assert!(steps.windows(2).any(is_wanted), "{steps:?}");
@@ -1038,8 +1140,13 @@ fn the_budget_is_kept_and_a_short_one_is_reported_after_the_first_run() {
     for (budget, overhead) in [(40, 2), (180, 2), (180, 15), (600, 30)] {
         let hunt = hunt(&format!("--system etcd --budget {budget}s")).expect("valid");
         let past = spend(&hunt, overhead);
-        let spent = past.last().expect("a run").elapsed_s / f64::from(budget);
-        assert!((0.9..=1.1).contains(&spent), "{budget} s, {overhead} s: {spent}");
+        // What is left is too little for the shortest run.
+        let left = f64::from(budget) - past.last().expect("a run").elapsed_s;
+        let shortest = overhead as f64 + 5.0;
+        assert!(
+            (0.0..shortest).contains(&left),
+            "{budget} s, {overhead} s: {left}"
+        );
         assert!(summary(&hunt, &past[..1]).is_short_of_time());
         assert!(untested(&hunt, &past).starts_with("scenarios "));
     }
@@ -1076,12 +1183,6 @@ fn a_trigger_needs_a_sign_that_it_can_fire() {
     let waiting = |event| past.chunks(1).filter(|run| events(run).contains(event)).count();
     assert_eq!([waiting("log"), waiting("rename")], [0, 1]);
     assert!(waiting("fsync") > 2);
-    // No run depends on its triggers alone. A catch-up has three timed faults for each.
-    let has_more = |run: &Experiment| !run.later.is_empty() || run.scenario == Scenario::Catchup;
-    assert!(
-        past.chunks(1)
-            .all(|run| events(run).is_empty() || has_more(&run[0].experiment))
-    );
     assert!(untested(&hunt, &past).contains("triggers on log, rename"));
 }
 
@@ -1100,7 +1201,7 @@ fn runs_with_known_bugs_neither_fail_a_hunt_nor_pass_it() {
 
 #[test]
 #[ignore = "needs FUSE"]
-fn hunt_that_ends_at_a_finding_lists_the_rest_of_its_sweep_as_not_tested() {
+fn hunt_that_ends_at_a_finding_lists_the_rest_as_not_tested() {
     let hunt = hunt("").expect("the default");
     let past = simulate(&hunt, 1, |entry| {
         (entry.trial.verdict, entry.trial.anomaly) = (Verdict::Illegal, Some("crash".to_owned()));
@@ -1115,7 +1216,7 @@ fn hunt_that_ends_at_a_finding_lists_the_rest_of_its_sweep_as_not_tested() {
 #[ignore = "needs FUSE"]
 fn keep_going_works_around_the_fault_of_a_finding() {
     let hunt = hunt("--system zookeeper --keep-going").expect("valid");
-    let past = simulate(&hunt, 40, |entry| {
+    let past = simulate(&hunt, 80, |entry| {
         let steps = entry.experiment.plan().map(|plan| plan.steps).unwrap_or_default();
         if let Some(place) = steps
             .iter()
@@ -1129,7 +1230,7 @@ fn keep_going_works_around_the_fault_of_a_finding() {
     });
     let findings = past.iter().filter(|entry| entry.is_finding());
     assert_eq!(findings.count(), 2);
-    assert!(!turns(&past[20..], Scenario::Outage).is_empty());
+    assert!(!turns(&past[20..], Scenario("outage")).is_empty());
     assert!(untested(&hunt, &past).contains("other bugs under power-failure"));
 }
 
@@ -1177,36 +1278,35 @@ fn known_bug_without_a_trigger_neither_ends_the_search_nor_prevents_a_pass() {
     assert_eq!(verdict(&past, false, End::Finished).0, Outcome::Valid);
 }
 
-/// Records that a run reached the situation of every goal but `missed`.
-fn reach_all_but(missed: Option<goal::Goal>, entry: &mut Entry) {
-    let goals = goal::Goal::ALL.into_iter().filter(|goal| Some(*goal) != missed);
-    entry.observation.situations = goals.filter_map(|goal| Some((goal.situation()?, 1))).collect();
+/// Records that a run reached every situation but `missed`.
+fn reach_all_but(missed: Option<Situation>, entry: &mut Entry) {
+    let names = [
+        "overlap",
+        "recovery",
+        "failover",
+        "snapshot-transfer",
+        "unsynced-data-lost",
+    ];
+    let all = names
+        .map(|name| name.parse::<Situation>().expect(name))
+        .into_iter();
+    entry.observation.situations = all
+        .filter(|it| Some(it) != missed.as_ref())
+        .map(|it| (it, 1))
+        .collect();
 }
 
 #[test]
-fn missed_goal_is_pursued_twice_with_more_effort_and_then_has_a_remedy() {
+fn missing_snapshot_gets_advice_once() {
     let hunt = hunt("--workload mix").expect("valid");
-    let pursuits = |past: &[Entry]| {
-        let runs = past.iter().map(|entry| entry.experiment.clone());
-        Vec::from_iter(runs.filter(|run| run.effort > 0 && run.scenario != Scenario::Survey))
-    };
-    let past = simulate(&hunt, 30, |entry| reach_all_but(None, entry));
-    assert_eq!(pursuits(&past), []);
-    assert!(!untested(&hunt, &past).contains("snapshot-transfer"));
-
-    let past = simulate(&hunt, 30, |entry| {
-        reach_all_but(Some(goal::Goal::SnapshotTransfer), entry);
-    });
-    let [first, second] = &pursuits(&past)[..] else {
-        panic!("{:?}", pursuits(&past));
-    };
-    assert_eq!([first.scenario, second.scenario], [Scenario::Absence; 2]);
-    assert!(second.length.0 > first.length.0 + Duration::from_secs(5));
-    assert!(
+    let advice = |missed: Option<Situation>| {
+        let past = simulate(&hunt, 10, |entry| reach_all_but(missed.clone(), entry));
         summary(&hunt, &past)
             .text(0)
-            .contains("0  check `snapshot_log` against the logs, or make the system keep a shorter log")
-    );
+            .matches("take snapshots early")
+            .count()
+    };
+    assert_eq!([advice(None), advice(Some(Situation::SnapshotTransfer))], [0, 1]);
 }
 
 #[test]
@@ -1215,19 +1315,19 @@ fn service_gets_early_long_pauses_and_no_scenario_that_needs_replicas() {
     for (timeout, lasting) in [(None, 30), (Some(nemesis::Span::from_secs(40)), 52)] {
         hunt.space.config.system.defaults.longest_timeout = timeout;
         let past = simulate(&hunt, 30, |entry| {
-            reach_all_but(Some(goal::Goal::Failover), entry);
+            reach_all_but(Some(Situation::Failover), entry);
             (entry.observation.failover_ms, entry.observation.stalled_ms) = (None, Some(2000));
         });
-        let step = &turns(&past[..7], Scenario::Timeouts)[0][0];
+        let step = &turns(&past[..12], Scenario("timeouts"))[0][0];
         assert_eq!(
             (step.fault.label().as_str(), step.lasting.0.as_secs()),
             ("pause-client", lasting)
         );
         for scenario in [
-            Scenario::Failover,
-            Scenario::Elections,
-            Scenario::Lagging,
-            Scenario::Absence,
+            Scenario("failover"),
+            Scenario("elections"),
+            Scenario("lagging"),
+            Scenario("absence"),
         ] {
             assert!(turns(&past, scenario).is_empty(), "{scenario:?}");
         }
@@ -1267,6 +1367,7 @@ fn runs_draw_the_settings_that_the_user_has_not_fixed() {
 #[test]
 fn undecided_rule_under_the_usual_load_prevents_a_pass() {
     let mut past = runs("--except storm", 5);
+    past[0] = default_run(all_once("--except storm"));
     past[0].trial.verdict = Verdict::Unknown(vec![past[0].trial.sentence.clone()]);
     past[0].executed.as_mut().expect("it ran").is_history_valid = false;
     assert_eq!(verdict(&past, true, End::Finished).0, Outcome::Valid);
@@ -1277,7 +1378,7 @@ fn undecided_rule_under_the_usual_load_prevents_a_pass() {
 #[test]
 fn table_lists_the_settings_that_no_run_drew() {
     let hunt = hunt("--workload mix").expect("valid");
-    let past = simulate(&hunt, 25, |_| ());
+    let past = simulate(&hunt, 60, |_| ());
     assert!(untested(&hunt, &past[..1]).contains("log_keep=20"));
     assert!(!untested(&hunt, &past).contains("log_keep=20"));
 }
@@ -1290,7 +1391,7 @@ fn kinds_of_doubt_decide_what_an_unknown_run_contributes() {
     };
     use crate::verdict::search::Contribution;
 
-    let mut entry = default_run(runs("", 3));
+    let mut entry = default_run(all_once(""));
     entry.trial.verdict = Verdict::Unknown(vec!["any words".to_owned()]);
     entry.experiment.workload = "jobs".to_owned();
     for (doubts, has_fault, expected) in [
@@ -1331,17 +1432,29 @@ fn storm_parts(past: &[Entry]) -> Vec<StormPart> {
 }
 
 #[test]
-fn store_with_a_leader_gets_storms_on_both_sizes_and_a_kill_first() {
+fn store_with_a_leader_is_measured_briefly_and_then_gets_storms_on_both_sizes() {
     for flags in ["", "--system etcd", RAFT] {
-        let past = runs(flags, 3);
-        let [first, second, third] = [0, 1, 2].map(|run| &past[run].experiment);
-        assert_eq!(
-            [first, second].map(|it| (it.scenario, &*it.workload, it.nodes)),
-            [3, 5].map(|nodes| (Scenario::Storm, "write-once", nodes))
+        let past = runs(flags, 9);
+        assert!(
+            past[0].experiment.length.0.as_secs() < 8
+                && storm_parts(&past[..1]).contains(&StormPart::KillAll)
         );
-        assert!(first.length.0.as_secs() < 15 && storm_parts(&past[..1]).contains(&StormPart::KillAll));
-        assert_eq!(third.scenario, Scenario::Default);
+        let storms = past
+            .iter()
+            .filter(|it| is_storm(it))
+            .map(|it| (&*it.experiment.workload, it.experiment.nodes));
+        assert_eq!(
+            Vec::from_iter(storms.take(2)),
+            [("write-once", 3), ("write-once", 5)]
+        );
     }
+}
+
+#[test]
+fn hunt_keeps_to_the_keys_that_the_user_has_chosen() {
+    let past = runs(&format!("{RAFT} --keys 1 --ops-per-key 100000"), 30);
+    assert!(past.iter().any(is_storm));
+    assert!(past.iter().all(|it| it.experiment.workload != "write-once"));
 }
 
 #[test]
@@ -1383,14 +1496,24 @@ fn hunt_without_a_kill_passes_only_if_it_was_narrowed() {
 #[test]
 fn rate_is_fitted_to_a_saturated_store_unless_it_was_typed() {
     let dir = tempfile::tempdir().expect("a folder");
-    for (flag, peak, expected) in [("", 50, 40.0), ("", 190, 200.0), ("--rate 200", 50, 200.0)] {
+    for (flag, peak, expected) in [
+        ("", 50, [25.0, 100.0]),
+        ("", 190, [150.0, 200.0]),
+        ("--rate 200", 50, [200.0, 200.0]),
+    ] {
         let hunt = hunt(&format!("{RAFT} --nodes 3 {flag}")).expect(flag);
-        let past = simulate(&hunt, 8, |it| {
+        let past = simulate(&hunt, 4, |it| {
             (it.observation.peak_rate, it.observation.planned_rate) = (peak, 200);
         });
-        for entry in &past[2..] {
-            let config = hunt.configure(&entry.experiment, &dir.path().join("plan"), Duration::MAX);
-            assert_eq!(config.expect("valid").rate, expected, "{:?}", entry.experiment);
-        }
+        let rate = |scenario| {
+            let run = past.iter().find(|it| it.reached(scenario)).expect("an early run");
+            let config = hunt.configure(&run.experiment, &dir.path().join("plan"), Duration::MAX);
+            config.expect("valid").rate
+        };
+        assert_eq!(
+            [Scenario("storm"), Scenario("quiet")].map(rate),
+            expected,
+            "{flag}"
+        );
     }
 }

@@ -8,9 +8,10 @@ use nemesis::{FaultKind, FaultSpec, NodeId, Target};
 use rand::RngExt;
 use rand::seq::{IndexedRandom, SliceRandom};
 
-use super::experiment::{Entry, Faults, Random};
+use super::experiment::{Entry, Faults, Random, Scenario};
 use super::faults::{FaultSet, is_damage, killed};
 use super::pace::{Failover, Pace};
+use super::space::Space;
 use crate::config::Settings;
 use crate::config::schedule::removes_leader;
 use crate::config::triggers::holds_fsyncs;
@@ -18,12 +19,14 @@ use crate::config::triggers::holds_fsyncs;
 /// The duration of the load before the first fault, so that there is data to lose.
 const WARM_UP: Duration = Duration::from_millis(500);
 /// The operations that the system should serve between two faults.
-const FRESH_OPERATIONS: u32 = 80;
+const FRESH_OPERATIONS: u32 = 30;
 /// The operations that a lagging node misses.
 const MISSED_OPERATIONS: u32 = 1200;
 
 /// A plan under construction.
 pub(super) struct Timeline<'a> {
+    pub(super) scenario: Scenario,
+    pub(super) space: &'a Space,
     pub(super) faults: &'a FaultSet,
     pub(super) pace: &'a Pace,
     pub(super) random: &'a mut Random,
@@ -31,8 +34,6 @@ pub(super) struct Timeline<'a> {
     pub(super) past: &'a [Entry],
     /// The number of earlier turns of this scenario.
     pub(super) round: usize,
-    /// The number of runs that have missed its goal, as long as none has reached it.
-    pub(super) misses: u32,
     /// When the next step starts.
     pub(super) now: Duration,
     /// Stretches or shortens every time that is drawn.
@@ -44,9 +45,10 @@ pub(super) struct Timeline<'a> {
 
 impl<'a> Timeline<'a> {
     pub(super) fn new(
+        scenario: Scenario,
         faults: &'a FaultSet,
         pace: &'a Pace,
-        config: &'a Settings,
+        space: &'a Space,
         until: Duration,
         random: &'a mut Random,
     ) -> Self {
@@ -54,10 +56,11 @@ impl<'a> Timeline<'a> {
             faults,
             pace,
             random,
-            config,
+            scenario,
+            space,
+            config: &space.config,
             past: &[],
             round: 0,
-            misses: 0,
             now: WARM_UP,
             stretch: 1.0,
             until,

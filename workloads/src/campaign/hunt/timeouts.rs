@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use nemesis::{FaultKind, FaultSpec, Target};
 
-use super::faults::{FaultSet, killed};
+use super::faults::{is_pause, killed};
 use super::timeline::Timeline;
 use crate::config::Settings;
 
@@ -28,7 +28,7 @@ pub(super) fn scenario(plan: &mut Timeline<'_>) -> Option<()> {
     let pause = (plan.named(&["pause-leader"])).or_else(|| plan.matching(is_pause));
     let outage =
         plan.matching(|it| matches!(it.kind, FaultKind::Kill { .. }) && killed(it) == Some(Target::All));
-    let mut rounds = holders(plan.faults);
+    let mut rounds = plan.faults.lease_holders();
     rounds.extend(
         pause
             .into_iter()
@@ -80,23 +80,4 @@ fn start_all(plan: &mut Timeline<'_>, faults: &[FaultSpec], lasting: Duration) -
         .iter()
         .map(|fault| plan.start(fault.clone(), lasting))
         .fold(lasting, Duration::max)
-}
-
-/// For each group of processes that may share a lock, two turns of simultaneous pauses. The holder is unknown, and
-/// another process must be running to take the lock from it. So a turn pauses half of a role, or all clients but one.
-pub(super) fn holders(set: &FaultSet) -> Vec<Vec<Vec<FaultSpec>>> {
-    let clients = set
-        .named(&["pause-client"])
-        .into_iter()
-        .map(|fault| vec![vec![fault]; 2]);
-    let roles = set.roles.iter().filter_map(|faults| {
-        let mut first = Vec::from_iter(faults.iter().filter(|fault| is_pause(fault)).cloned());
-        let second = first.split_off(first.len() / 2);
-        (!first.is_empty()).then(|| vec![first, second])
-    });
-    clients.chain(roles).collect()
-}
-
-fn is_pause(fault: &FaultSpec) -> bool {
-    matches!(fault.kind, FaultKind::Pause { .. }) && fault.trigger.is_none()
 }

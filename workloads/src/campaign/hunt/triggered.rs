@@ -33,8 +33,8 @@ pub(super) fn scenario(plan: &mut Timeline<'_>) -> Option<()> {
     events.retain(|event| plan.faults.observes(event));
     events.shuffle(plan.random);
     let mut failures = 0;
-    for event in events.iter().cycle() {
-        if !plan.has_time() || failures == events.len() {
+    for (turn, event) in events.iter().cycle().enumerate() {
+        if turn >= events.len() && !plan.has_time() || failures == events.len() {
             break;
         }
         failures = if episode(plan, event).is_some() {

@@ -1,6 +1,5 @@
 //! Draws the settings of a run from `[vary]`.
 
-use rand::SeedableRng;
 use rand::seq::IndexedRandom;
 
 use super::experiment::{Experiment, Random};
@@ -20,17 +19,17 @@ pub(super) fn applies(space: &Space) -> bool {
     !is_fixed && config.is_in_lab()
 }
 
-pub(super) fn draw(space: &Space, workload: &Supported, varied: bool, experiment: &mut Experiment) {
+/// The params that a repeat changes.
+pub(super) fn draw(space: &Space, workload: &Supported, random: &mut Random) -> Params {
     let (config, vary) = (&space.config, &space.config.system.vary);
     if !applies(space) {
-        return;
+        return Params::new();
     }
-    let mut random = Random::seed_from_u64(experiment.seed);
-    let pick = |name: &String| Some((name.clone(), vary.of(name).choose(&mut random)?.clone()));
+    let pick = |name: &String| Some((name.clone(), vary.of(name).choose(random)?.clone()));
     let mut params = Params::from_iter(vary.values.keys().filter_map(pick));
     if let Some(size) = SIZES
-        .choose(&mut random)
-        .filter(|_| varied && config.system.has_strings() && !space.pins.contains_key("rate"))
+        .choose(random)
+        .filter(|_| config.system.has_strings() && !space.pins.contains_key("rate"))
     {
         params.entry(VALUE_SIZE.to_owned()).or_insert((*size).to_owned());
     }
@@ -42,7 +41,12 @@ pub(super) fn draw(space: &Space, workload: &Supported, varied: bool, experiment
         }
         _ => config.system.params.get(name) != Some(&*value),
     });
-    let load = &mut experiment.load;
+    params
+}
+
+/// Adds the `params` to a run, and limits its load if its values are large.
+pub(super) fn apply(space: &Space, params: &Params, experiment: &mut Experiment) {
+    let (config, load) = (&space.config, &mut experiment.load);
     if let Some(size) = params.get(VALUE_SIZE).and_then(|size| size.parse::<f64>().ok()) {
         let rate = load
             .get("rate")
@@ -55,5 +59,5 @@ pub(super) fn draw(space: &Space, workload: &Supported, varied: bool, experiment
             load.insert("ops-per-key".to_owned(), "1000".to_owned());
         }
     }
-    load.extend(assignments(&params).map(|params| ("param".to_owned(), params)));
+    load.extend(assignments(params).map(|params| ("param".to_owned(), params)));
 }

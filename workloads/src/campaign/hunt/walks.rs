@@ -9,8 +9,9 @@ use nemesis::fault::{Event, Side, Trigger};
 use nemesis::{FaultSpec, NodeId, Span, Target};
 
 use super::chain::CHECK_GAP;
-use super::experiment::Scenario;
 use super::faults::{aimed, at_node, killed, target};
+use super::pace::Pace;
+use super::space::Space;
 use super::timeline::{Timeline, whole_millis};
 use crate::config::{Settings, promises_recovery};
 use crate::verdict::situation::Situation;
@@ -53,10 +54,11 @@ pub(super) fn catch_up(plan: &mut Timeline<'_>) -> Option<()> {
     let cut = plan.named(&["partition-one"]).filter(|_| outage.is_some());
     let away = cut.map_or(restart.clone(), |cut| at_node(&cut[0], receiver));
     // Each turn in which most triggers did not fire makes the later ones more patient.
+    let scenario = plan.scenario;
     let turns = plan
         .past
         .iter()
-        .filter(|run| run.experiment.scenario == Scenario::Catchup)
+        .filter(|run| run.experiment.scenario == scenario)
         .flat_map(|run| &run.executed);
     let misses =
         turns.filter(|run| run.points.iter().filter(|it| has_fired(it)).count() * 2 < run.points.len());
@@ -120,16 +122,27 @@ fn transfer_points(plan: &Timeline<'_>, receiver: &NodeId) -> Vec<FaultSpec> {
         (rename(Side::After), 1),
         (rename(side), 4),
     ];
-    walk(plan, &faults, &events, &tried(plan, Scenario::Catchup))
+    walk(
+        plan,
+        &faults,
+        &events,
+        &tried(plan, plan.config.system.snapshot_log.is_some()),
+    )
 }
 
 /// Whether the system has a lease that can expire within a turn.
-pub(super) fn has_short_lease(config: &Settings) -> bool {
+fn has_short_lease(config: &Settings) -> bool {
     config
         .system
         .defaults
         .beyond_timeouts()
         .is_some_and(|it| it <= TURN)
+}
+
+/// The number of runs in which [`exchanges`] kills each role, and then pauses it if a lease can expire.
+pub(super) fn exchange_turns(space: &Space, _: &Pace) -> usize {
+    let config = &space.config;
+    config.system.deployment.callers(config.nodes).len() * (1 + usize::from(has_short_lease(config)))
 }
 
 /// The plan of the scenario `exchanges`. Each round takes another role.
@@ -151,7 +164,7 @@ pub(super) fn exchanges(plan: &mut Timeline<'_>) -> Option<()> {
             .into_iter()
             .chain(pause.clone().map(|it| (it, DEPTH / 2))),
     );
-    let tried = tried(plan, Scenario::Exchanges);
+    let tried = tried(plan, false);
     let events = exchange_events(plan, members);
     let points = walk(plan, &faults, &events, &tried);
     // A point that waits for a lease is slow, but each command should get one.
@@ -213,14 +226,13 @@ fn armed(mut point: FaultSpec, node: &NodeId, within: Duration) -> FaultSpec {
 }
 
 /// The points of earlier turns, with their outcomes. A run that missed its snapshot has tried nothing.
-fn tried<'a>(plan: &Timeline<'a>, scenario: Scenario) -> Vec<&'a FaultSpec> {
-    let needs_snapshot = scenario == Scenario::Catchup && plan.config.system.snapshot_log.is_some();
+fn tried<'a>(plan: &Timeline<'a>, needs_snapshot: bool) -> Vec<&'a FaultSpec> {
     let runs = plan.past.iter().filter(|run| {
         let has_snapshot = run
             .observation
             .situations
             .contains_key(&Situation::SnapshotTransfer);
-        run.experiment.scenario == scenario && (has_snapshot || !needs_snapshot)
+        run.experiment.scenario == plan.scenario && (has_snapshot || !needs_snapshot)
     });
     runs.flat_map(|run| &run.executed)
         .flat_map(|it| &it.points)

@@ -112,6 +112,14 @@ pub(super) enum Turn {
     Probe(usize, Invocation),
 }
 
+/// A request that an audit is retrying.
+pub(super) struct Obstacle {
+    pub(super) function: &'static str,
+    pub(super) node: String,
+    /// When the audit began.
+    pub(super) since: Nanos,
+}
+
 /// Runs the audits of one run.
 pub(super) struct Auditor {
     options: Options,
@@ -196,14 +204,15 @@ impl Auditor {
         }
     }
 
-    /// Describes a request that the audit is retrying.
-    pub(super) fn obstacle(&self) -> Option<String> {
-        let mut requirements = self.round.as_ref()?.requirements.iter().flatten();
+    pub(super) fn obstacle(&self) -> Option<Obstacle> {
+        let round = self.round.as_ref()?;
+        let mut requirements = round.requirements.iter().flatten();
         let (node, setback) = requirements.find_map(requirement::Requirement::worst_setback)?;
-        Some(format!(
-            "{} still fails at {}",
-            setback.step.f, self.options.nodes[node]
-        ))
+        Some(Obstacle {
+            function: setback.step.f,
+            node: self.options.nodes[node].clone(),
+            since: round.began,
+        })
     }
 
     /// Resumes the load. Attempts in progress are completed, so that they leave no lock or message behind.

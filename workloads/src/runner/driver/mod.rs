@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use self::background::Background;
+use super::audit::Obstacle;
 use super::events::Events;
 use super::faults::Watch;
 use super::named::NamedFaults;
@@ -153,7 +154,13 @@ impl<'a> Driver<'a> {
             match self.pacing.next(now, !self.waiting.is_empty()) {
                 Action::CutPower(place, why) => self.cut_power(place, &why).await,
                 Action::End(place) => {
+                    self.run
+                        .steering
+                        .set_quiet(self.run.config.quiet_period.is_some());
                     self.end(place).await;
+                    self.run
+                        .steering
+                        .set_quiet(self.run.config.quiet_period.is_some() && self.is_calm());
                     if self.is_calm() {
                         self.recover(ready()).await;
                     }
@@ -311,6 +318,25 @@ impl<'a> Driver<'a> {
             no_recovery_promised: !self.is_recovery_promised(),
         })
         .record(&self.run.recorder, "measured");
+    }
+
+    /// Records the request that an audit was still retrying when a signal ended the run, if there is one.
+    pub(super) fn record_open_audit(&self) {
+        let obstacle = self.run.steering.auditor().obstacle();
+        if let Some(Obstacle {
+            function,
+            node,
+            since,
+        }) = obstacle
+        {
+            let lasted_ms = (self.run.recorder.now().0 - since.0) / 1_000_000;
+            Note::Unrecovered {
+                node,
+                function: function.to_owned(),
+                lasted_ms,
+            }
+            .record(&self.run.recorder, "unrecovered");
+        }
     }
 
     /// Starts tracking recovery from now. Called after healing the faults that were still active when the load ended.
@@ -614,6 +640,7 @@ impl<'a> Driver<'a> {
         if is_ready == Some(true) {
             Note::Ready {}.record(&self.run.recorder, "ready");
         }
+        self.keep_quiet(healed).await;
         if !self.waiting.is_empty() {
             return;
         }
@@ -629,6 +656,21 @@ impl<'a> Driver<'a> {
         } else if self.await_writes(healed).await {
             self.pacing.recovered(healed, self.now());
             self.await_fresh_writes().await;
+        }
+    }
+
+    /// Lets the load only read for `--quiet-period`, from when the system can have recovered from the heal at `healed`.
+    async fn keep_quiet(&mut self, healed: Duration) {
+        if let Some(period) = self.run.config.quiet_period {
+            self.run.steering.set_quiet(true);
+            // The nodes may be ready before they have a leader.
+            let election = self
+                .pacing
+                .recovery
+                .slowest_failover
+                .unwrap_or(self.pacing.cluster.startup);
+            self.sleep_until(self.now().max(healed + election) + period).await;
+            self.run.steering.set_quiet(false);
         }
     }
 

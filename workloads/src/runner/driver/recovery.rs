@@ -12,7 +12,7 @@ use super::{Driver, TICK};
 use crate::analysis::{NEEDS_REPAIR, Note};
 use crate::config::killed;
 use crate::finding::fault_kind;
-use crate::runner::audit::{Occasion, Progress};
+use crate::runner::audit::{Obstacle, Occasion, Progress};
 
 /// How long the first fault may be delayed to measure the widths. The delay is also capped at a sixth of the load's
 /// time limit.
@@ -199,10 +199,12 @@ impl Driver<'_> {
                 }
             }
             let obstacle = self.run.steering.auditor().obstacle();
-            if let Some(obstacle) = obstacle.filter(|_| now > began + SILENCE && !is_announced) {
+            if let Some(Obstacle { function, node, .. }) =
+                obstacle.filter(|_| now > began + SILENCE && !is_announced)
+            {
                 let limit = self.pacing.recovery_limit();
                 self.say(&format!(
-                    "{obstacle}; waiting up to {limit:.0?} for it to recover"
+                    "{function} still fails at {node}; waiting up to {limit:.0?} for it to recover"
                 ));
                 is_announced = true;
             }

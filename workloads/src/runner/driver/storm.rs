@@ -17,6 +17,7 @@ use crate::runner::pacing::whole_millis;
 use crate::runner::storm::rounds::{Progress, Round, Rounds};
 use crate::runner::storm::saves::Saves;
 use crate::runner::storm::traffic::Traffic;
+use crate::runner::takeover::SHORTEST_GAP;
 use crate::simulation::guest;
 
 /// How often a round checks its progress.
@@ -27,8 +28,8 @@ const FEWEST_ROUNDS: u32 = 3;
 const LEAST_TIMEOUT: Duration = Duration::from_secs(1);
 /// The number of reads that [`Progress::Reads`] waits for.
 const READS: u32 = 20;
-/// How long a majority that serves gets to reach an untried step of saving.
-const SAVE_WITHIN: Duration = Duration::from_secs(3);
+/// A majority that serves gets this many writes to reach an untried step of saving, or else this much time.
+const SAVE_WITHIN: (u64, Duration) = (400, Duration::from_secs(12));
 
 /// The state of a storm in progress.
 struct Storm {
@@ -40,9 +41,12 @@ struct Storm {
     since: Duration,
     /// How long each round took that made progress, in ascending order.
     takeovers: Vec<Duration>,
+    /// How long the first failover took. `None` until the storm has looked for one, and zero if it saw none.
+    failover: Option<Duration>,
     /// How many rounds in a row have made none.
     misses: u32,
-    /// When the load ends at the latest.
+    /// When the storm should end, and when the load ends at the latest.
+    end: Duration,
     deadline: Duration,
     saves: Arc<Mutex<Saves>>,
     /// How many nodes were killed while they saved.
@@ -53,8 +57,8 @@ impl Storm {
     /// How long a round waits for progress. The time grows after each miss, so that even a slow system gets to serve.
     fn timeout(&self, limit: Duration) -> Duration {
         let usual = self.takeovers.get(self.takeovers.len() * 3 / 4);
-        usual.map_or(limit, |usual| {
-            (LEAST_TIMEOUT.max(*usual * 3) * (1 << self.misses.min(8))).min(limit)
+        usual.zip(self.failover).map_or(limit, |(usual, failover)| {
+            (LEAST_TIMEOUT.max(*usual * 3).max(failover * 2) * (1 << self.misses.min(8))).min(limit)
         })
     }
 }
@@ -73,7 +77,9 @@ impl Driver<'_> {
             delay: None,
             since: began.saturating_sub(LEAST_TIMEOUT),
             takeovers: Vec::new(),
+            failover: None,
             misses: 0,
+            end: began + turn.lasting,
             deadline: config.longest_load().saturating_sub(self.pacing.schedule.calm),
             saves: Arc::default(),
             save_kills: 0,
@@ -87,21 +93,20 @@ impl Driver<'_> {
         } else {
             FEWEST_ROUNDS
         };
+        self.measure_failover(&mut storm).await;
         // More rounds do not help a system that has stopped making progress.
         while !self.is_cut_short(&storm)
-            && (self.now() < began + turn.lasting
+            && (self.now() < storm.end
                 || storm.rounds.count < fewest && storm.misses as usize <= storm.takeovers.len().min(1))
         {
             self.announce_extension(self.now());
-            let leader = self.latest_leader(&storm);
-            let round = storm.rounds.next(leader);
-            if kills_at_saves && storm.rounds.count > 1 {
-                self.kill_at_save(&mut storm, &round).await;
-                continue;
+            let mut round = storm.rounds.next(self.latest_leader(&storm));
+            if round.until == Progress::Reads && !config.follows_storms() {
+                round.until = Progress::Write;
             }
-            self.play(&mut storm, &round).await;
-            if storm.rounds.count == 1 && leader.is_some() && !round.faults.is_empty() {
-                self.record_first_failover(&storm);
+            match kills_at_saves {
+                true => self.kill_at_save(&mut storm, &round).await,
+                false => self.play(&mut storm, &round).await,
             }
         }
         for id in storm.active.into_iter().chain(storm.delay) {
@@ -163,12 +168,36 @@ impl Driver<'_> {
             .or(only_writer.copied())
     }
 
-    fn record_first_failover(&mut self, storm: &Storm) {
-        let (failover, recovery) = (storm.takeovers.first().copied(), &mut self.pacing.recovery);
+    /// Plays the first round, which cuts off the leader until another node has taken over. If the leader is unknown, it
+    /// cuts off one node after another, until the writes stall.
+    async fn measure_failover(&mut self, storm: &mut Storm) {
+        let mut failover = None;
+        for suspect in 0..self.pacing.cluster.nodes.len() {
+            if self.is_cut_short(storm) {
+                break;
+            }
+            let leader = self.latest_leader(storm);
+            let round = storm.rounds.first(leader.unwrap_or(suspect));
+            storm.takeovers.clear();
+            self.play(storm, &round).await;
+            let took = storm.takeovers.first().copied();
+            if round.faults.is_empty() {
+                break;
+            } else if leader.is_some() || took.is_none_or(|took| took >= SHORTEST_GAP) {
+                self.record_failover(storm, took, leader.is_some());
+                failover = took;
+                break;
+            }
+        }
+        storm.failover = Some(failover.unwrap_or_default());
+    }
+
+    fn record_failover(&mut self, storm: &Storm, failover: Option<Duration>, aimed: bool) {
+        let recovery = &mut self.pacing.recovery;
         recovery.slowest_failover = recovery.slowest_failover.max(failover);
         let millis = |time: Duration| time.as_millis() as u64;
         let isolation = Isolation {
-            aimed: true,
+            aimed,
             lasted_ms: millis(self.now() - storm.since),
             failover_ms: failover.map(millis),
             limit_ms: millis(self.pacing.schedule.limit),
@@ -290,7 +319,11 @@ impl Driver<'_> {
         };
         let traps = Vec::from_iter(round.majority.iter().filter_map(trap));
         self.await_progress(storm, round).await;
-        self.await_condition(storm, SAVE_WITHIN, || false).await;
+        let observer = &self.run.observer;
+        let enough = observer.acknowledged() + SAVE_WITHIN.0;
+        // Steps such as a vote recur in every round, so a new round would catch them before any snapshot.
+        let is_over = || observer.acknowledged() >= enough || self.now() >= storm.end;
+        self.await_condition(storm, SAVE_WITHIN.1, is_over).await;
         let Some((node, what)) = storm.saves.lock().caught.clone() else {
             // Every step that the system takes has had its turn, so start again.
             drop(traps);

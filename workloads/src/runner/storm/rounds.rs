@@ -75,6 +75,12 @@ impl Rounds {
         }
     }
 
+    /// Draws the first round again, to cut off this node.
+    pub(in crate::runner) fn first(&mut self, leader: usize) -> Round {
+        self.count = 0;
+        self.next(Some(leader))
+    }
+
     /// The next round. The first is a plain partition that waits for a write, and so measures the failover time.
     pub(in crate::runner) fn next(&mut self, leader: Option<usize>) -> Round {
         let number = self.count;

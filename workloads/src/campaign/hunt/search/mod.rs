@@ -1,41 +1,26 @@
 //! Chooses the next run: a pure function of the search space, the seed, the time left and the runs so far.
 //!
-//! A hunt opens with a default run, and before that with storms if the system has a leader. That is followed
-//! by the sweep, a phase that tries each scenario and each workload
-//! once, starting with those that find the most bugs. Next, the search retries the scenarios that their runs did not
-//! reach, and makes further attempts at each coverage goal that was missed. After that, the scenarios share the time by
-//! weight, and all other settings are drawn at random.
-//!
-//! Each run is built around one scenario. Further scenarios that suit its load are added until the run is long enough
-//! to justify the cost of starting a cluster.
+//! The first run measures the system. After it, `lists.rs` builds the entries of the three lists, the
+//! [scheduler](super::schedule) orders them, and `compose.rs` builds a run around the first one that fits.
 
 mod compose;
 mod eligible;
-mod sweep;
-mod variation;
+mod lists;
 
 use std::time::Duration;
 
 use rand::SeedableRng;
 
 use super::args::HuntArgs;
-use super::experiment::{Entry, Experiment, Faults, Random, Scenario};
-use super::faults::FaultSet;
+use super::experiment::{Entry, Experiment, Random, Scenario};
+use super::load::{self, Style};
 use super::pace::Pace;
-use super::space::{Space, Supported};
+use super::schedule::{self, List, Tries};
+use super::space::Space;
+pub(super) use lists::Item;
 
-/// The length of a default run's load, and the number of its nodes unless the system file lists sizes.
-pub(super) const DEFAULT_RUN: (Duration, u8) = (Duration::from_secs(30), 5);
-/// The load of a default run gets at most the budget divided by this.
-pub(super) const DEFAULT_SHARE: u32 = 3;
-
-/// However long a simulated fault is, its load has as many operations as the usual one has in this time.
-const BUSY: Duration = Duration::from_secs(30);
 /// How much faster than real time an idle guest is assumed to run.
 const IDLE_SPEEDUP: u32 = 100;
-
-/// A scenario, with the workload and the cluster size to run it on.
-type Choice<'a> = (Scenario, &'a Supported, &'a FaultSet);
 
 /// The state of the search.
 #[derive(Clone, Copy)]
@@ -62,76 +47,68 @@ impl<'a> Search<'a> {
 
     /// Candidates for the next run that fit the budget, the best first.
     pub(super) fn candidates(&self) -> impl Iterator<Item = Experiment> {
+        let first = (self.past.iter().all(Entry::is_broken)).then(|| self.first_run(&mut self.random()));
         // With `--keep-going`, fall back to runs that may repeat an earlier finding, rather than run nothing.
         let last_resort = self.args.keep_going.then_some(Self {
             repeats_findings: true,
             ..*self
         });
-        let variations = [*self].into_iter().chain(last_resort).flat_map(Self::variations);
+        let scheduled = [*self].into_iter().chain(last_resort).flat_map(Self::scheduled);
         // The first run starts however short the budget is.
         let fits = |run: &Experiment| self.past.is_empty() || self.cost(run) <= self.left;
-        self.sweep_runs().chain(variations).filter(fits)
+        first.flatten().into_iter().chain(scheduled).filter(fits)
     }
 
-    fn has_failed_over(&self) -> bool {
-        self.past.iter().any(|it| it.observation.failover_ms.is_some())
+    /// A run for each entry of the lists, in the scheduler's order.
+    fn scheduled(self) -> impl Iterator<Item = Experiment> {
+        let (mut items, mut random) = (self.items(), self.random());
+        items.retain(Item::is_scheduled);
+        let slots = Vec::from_iter(items.iter().map(Item::slot));
+        let order = schedule::order(&slots, |list| self.spent(list));
+        let queue = Vec::from_iter(order.into_iter().map(|place| items[place].clone()));
+        (0..queue.len()).filter_map(move |place| self.run(&queue[place], &queue, &mut random))
     }
 
-    /// Returns the first `Some` that `accept` gives for a candidate, trying the best candidates first. Only candidates
-    /// that can start while the `running` runs are in progress are considered.
+    /// Whether no entry is still waiting for its first run.
+    pub(super) fn has_tried_all(&self) -> bool {
+        self.items().iter().all(|it| it.tries != Tries::None)
+    }
+
+    /// The time that the runs of a list have taken.
+    fn spent(&self, list: List) -> Duration {
+        let runs = self.runs(|it| it.scenario.row().list == Some(list));
+        Duration::from_secs_f64(runs.map(|it| it.trial.wall_s).sum::<f64>().max(0.0))
+    }
+
+    /// Returns the first `Some` that `accept` gives for a candidate, trying the best candidates first. `running` has the
+    /// runs in progress, each with the time that it has taken so far.
     pub(super) fn first_beside<T>(
         &self,
-        running: &[&Experiment],
+        running: &[(&Experiment, Duration)],
         accept: impl FnMut(Experiment) -> Option<T>,
     ) -> Option<T> {
-        let assumed = running
-            .iter()
-            .map(|run| Entry::assumed((*run).clone(), self.cost(run)));
+        let assumed =
+            (running.iter()).map(|(run, took)| Entry::assumed((*run).clone(), self.cost(run).max(*took)));
         let all = Vec::from_iter(self.past.iter().cloned().chain(assumed));
         let search = Search { past: &all, ..*self };
-        // A candidate's seed is derived from the number of runs so far. If a run was started but never recorded, that
-        // number can recur and give a seed that is already in use, so skip such candidates.
+        let is_measuring = running.iter().any(|(it, _)| it.scenario == Scenario::first());
         let is_free = |run: &Experiment| {
+            let is_timed = !run.is_calm() && run.scenario.row().style != Style::Storm;
+            let needs_measurement = is_timed || !self.space.is_rate_typed;
+            // A candidate's seed is derived from the number of runs so far. If a run was started but never recorded,
+            // that number can recur and give a seed that is already in use.
             all.iter().all(|it| it.experiment.seed != run.seed)
-                && !running.iter().any(|it| it.must_precede(run))
+                && !(is_measuring && needs_measurement)
+                && !running.iter().any(|(it, _)| it.must_precede(run))
         };
-        if running.iter().any(|it| it.scenario == Scenario::Default) {
-            // Most plans depend on timings that the default run measures. Until it ends, start only the others.
-            let (storms, mut calm): (Vec<_>, Vec<_>) =
-                search.sweep_runs().partition(|it| it.scenario.is_storm());
-            calm.retain(|run| run.faults == Faults::Planned(Vec::new()));
-            let more = (self.has_failed_over() && self.is_open(Scenario::Storm))
-                .then(|| search.any_variation(Scenario::Storm, &mut search.random(1)));
-            let all = storms.into_iter().chain(more.flatten()).chain(calm);
-            return all
-                .filter(|run| search.cost(run) <= self.left)
-                .filter(is_free)
-                .find_map(accept);
-        }
         search.candidates().filter(is_free).find_map(accept)
-    }
-
-    /// The runs that remain of the sweep, if all of them pass, and the time that they take.
-    pub(super) fn forecast(&self) -> (Vec<Experiment>, Duration) {
-        let (mut past, mut time) = (self.past.to_vec(), Duration::ZERO);
-        while !past.is_empty() {
-            let search = Search::new(self.space, self.args, &past, Duration::MAX);
-            let Some(experiment) = search.sweep_runs().next() else {
-                break;
-            };
-            let took = search.cost(&experiment);
-            time += took;
-            past.push(Entry::assumed(experiment, took));
-        }
-        let runs = past.drain(self.past.len()..).map(|entry| entry.experiment);
-        (runs.collect(), time)
     }
 
     /// The real time that a run is expected to take.
     pub(super) fn cost(&self, run: &Experiment) -> Duration {
         let length = run.length.0;
-        let load = match self.space.is_mostly_idle(run.scenario) {
-            true => length.min(BUSY + length / IDLE_SPEEDUP),
+        let load = match self.space.is_mostly_idle(run.scenario.row().style == Style::Idle) {
+            true => length.min(load::BUSY + length / IDLE_SPEEDUP),
             false => length,
         };
         load + self.pace(run.nodes).overhead
@@ -141,10 +118,10 @@ impl<'a> Search<'a> {
         Pace::of(self.past, nodes, &self.space.config)
     }
 
-    /// One of two independent generators for the next run.
-    fn random(&self, which: u64) -> Random {
+    /// The generator for the next run.
+    fn random(&self) -> Random {
         let mut random = Random::seed_from_u64(self.args.seed);
-        random.set_stream(2 * self.past.len() as u64 + which);
+        random.set_stream(self.past.len() as u64);
         random
     }
 

@@ -1,0 +1,152 @@
+//! Builds the entries of the three lists from the table and the workloads, and counts how often each was tried.
+
+use std::time::Duration;
+
+use super::Search;
+use crate::campaign::hunt::experiment::{Entry, Experiment, Scenario};
+use crate::campaign::hunt::faults::FaultSet;
+use crate::campaign::hunt::schedule::{List, Slot, Tries};
+use crate::campaign::hunt::space::{Supported, nodes};
+use crate::campaign::hunt::table::Sizes;
+use crate::workload::Stress;
+
+/// An entry of a list: a row of the table on one cluster size, or a workload other than the main one.
+#[derive(Clone)]
+pub(in crate::campaign::hunt) struct Item<'a> {
+    pub(in crate::campaign::hunt) list: List,
+    /// Its name in the closing table.
+    pub(in crate::campaign::hunt) name: String,
+    /// Whether it stands for its workload. Such an entry is not repeated, because repeats draw their workloads.
+    pub(in crate::campaign::hunt) is_workload: bool,
+    /// Whether it has had a conclusive try.
+    pub(in crate::campaign::hunt) is_done: bool,
+    /// How long the runs of its first try are expected to take, if it has had none.
+    pub(in crate::campaign::hunt) cost: Duration,
+    pub(super) tries: Tries,
+    /// The scenario, the workload and the cluster of its first try. Any scenario suits a workload that has none.
+    pub(super) scenario: Option<Scenario>,
+    pub(super) workload: &'a Supported,
+    pub(super) set: &'a FaultSet,
+    /// Whether its repeats keep that cluster size.
+    pub(super) is_size_fixed: bool,
+}
+
+impl Item<'_> {
+    pub(in crate::campaign::hunt) fn slot(&self) -> Slot {
+        (self.list, self.tries)
+    }
+
+    pub(in crate::campaign::hunt) fn is_repeat(&self) -> bool {
+        matches!(self.tries, Tries::Some(_))
+    }
+
+    pub(super) fn is_scheduled(&self) -> bool {
+        !(self.is_workload && self.is_repeat())
+    }
+}
+
+/// Counts the tries of an entry. Of its `all` runs, `first` had the settings of its first try, and `done` of those were
+/// conclusive. A try takes `turns` runs.
+fn tries(all: usize, first: usize, done: usize, turns: usize) -> Tries {
+    match first - done {
+        0 if done < turns => Tries::None,
+        1 if done < turns => Tries::Failed,
+        _ => Tries::Some(all / turns),
+    }
+}
+
+impl<'a> Search<'a> {
+    /// The entries that the system allows. The classic trials come first, and the others by their cost. Workloads that
+    /// resemble the main one come last.
+    pub(in crate::campaign::hunt) fn items(&self) -> Vec<Item<'a>> {
+        let scenarios = Scenario::all().filter(|it| self.is_open(*it));
+        let mut items = Vec::from_iter(scenarios.flat_map(|it| self.items_of(it)));
+        let others = self.workloads().into_iter().skip(1);
+        items.extend(others.filter_map(|it| self.item_of_workload(it)));
+        items.sort_by_key(|it| match it.scenario {
+            Some(scenario) if !it.is_workload && (scenario.row().is_first)(self.space) => Duration::ZERO,
+            Some(_) => it.cost,
+            None => Duration::MAX,
+        });
+        items
+    }
+
+    /// The entries of a row, one for each of its cluster sizes.
+    fn items_of(&self, scenario: Scenario) -> Vec<Item<'a>> {
+        let (row, sizes, workloads) = (scenario.row(), self.sizes(), self.workloads_for(scenario));
+        let preferred = workloads.iter().find(|it| (row.prefers)(self.space, it));
+        let (Some(list), Some(&workload)) = (row.list, preferred.or(workloads.first())) else {
+            return Vec::new();
+        };
+        let (usual, single) = (sizes[0], sizes.iter().copied().find(|set| set.nodes == 1));
+        let mut sets = match row.sizes {
+            Sizes::Usual => vec![usual],
+            Sizes::OfRun if !self.space.config.system.scope.nodes.is_empty() => vec![usual],
+            Sizes::Largest | Sizes::OfRun => {
+                Vec::from_iter(sizes.iter().copied().max_by_key(|set| set.nodes))
+            }
+            Sizes::Single => vec![single.unwrap_or(usual)],
+            Sizes::UsualAndSingle => Vec::from_iter([usual].into_iter().chain(single)),
+            Sizes::Each => sizes,
+        };
+        sets.dedup_by_key(|set| set.nodes);
+        let is_size_fixed = sets.len() > 1;
+        let item = |set: &'a FaultSet| {
+            let is_own = |it: &Experiment| it.includes(scenario) && (!is_size_fixed || it.nodes == set.nodes);
+            let is_first = |it: &Experiment| is_own(it) && it.workload == workload.workload.name();
+            let done = self
+                .runs(is_first)
+                .filter(|it| it.is_conclusive() && it.reached(scenario))
+                .count();
+            let turns = (row.turns)(self.space, &self.pace(set.nodes)).max(1);
+            let cost = match turns.saturating_sub(done) {
+                0 => Duration::ZERO,
+                left => self.first_cost(scenario, workload, set)? * left as u32,
+            };
+            Some(Item {
+                list,
+                name: match is_size_fixed {
+                    true => format!("{scenario} on {}", nodes(set.nodes)),
+                    false => scenario.to_string(),
+                },
+                is_workload: false,
+                is_done: done >= turns,
+                cost,
+                tries: tries(
+                    self.runs(is_own).count(),
+                    self.runs(is_first).count(),
+                    done,
+                    turns,
+                ),
+                scenario: Some(scenario),
+                workload,
+                set,
+                is_size_fixed,
+            })
+        };
+        sets.into_iter().filter_map(item).collect()
+    }
+
+    /// The entry of a workload. It is tried under the stress that it needs, or else with races.
+    fn item_of_workload(&self, workload: &'a Supported) -> Option<Item<'a>> {
+        let (name, set) = (workload.workload.name(), self.sizes()[0]);
+        let runs = Vec::from_iter(self.runs(|it| it.workload == name));
+        let done = runs.iter().filter(|it| Entry::is_conclusive(it)).count();
+        let offering =
+            |stress| Scenario::all().find(|it| it.row().offers == Some(stress) && self.is_open(*it));
+        let mut suitable = (workload.stress.into_iter().chain([Stress::Races])).filter_map(offering);
+        let (scenario, cost) = suitable.find_map(|it| Some((it, self.first_cost(it, workload, set)?)))?;
+        Some(Item {
+            list: List::Scenarios,
+            name: name.to_owned(),
+            is_workload: true,
+            is_done: done > 0,
+            cost: if done > 0 { Duration::ZERO } else { cost },
+            tries: tries(runs.len(), runs.len(), done, 1),
+            scenario: workload.stress.map(|_| scenario),
+            workload,
+            set,
+            is_size_fixed: false,
+        })
+    }
+}
