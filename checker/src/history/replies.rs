@@ -145,6 +145,15 @@ fn omitted_fields(history: &History) -> Vec<String> {
 /// `swapped=absent`.
 fn replies(operation: Operation<'_>, omitted: &[String]) -> Vec<String> {
     let (record, is_cas) = (operation.record(), is_cas(operation.f()));
+    // Go writes a zero value beside `found: false`.
+    if record.outcome == Outcome::Ok && record.output != Word::NIL && is_read(operation.f()) {
+        let fields = fields(operation).into_iter();
+        let absent =
+            fields.filter(|(name, value)| matches!(&*letters(name), "found" | "exists") && value == false);
+        return absent
+            .map(|(name, _)| format!("{}=false", letters(&name)))
+            .collect();
+    }
     let is_settled = match record.outcome {
         Outcome::Ok => !is_cas,
         Outcome::Fail => record.mismatched,

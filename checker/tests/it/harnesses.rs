@@ -169,6 +169,23 @@ fn not_found_is_a_failed_read_with_a_hint() {
 }
 
 #[test]
+fn found_false_beside_a_result_gets_a_hint() {
+    let read = "{:process 0 :type :invoke :f :read :value nil}
+        {:process 0 :type :ok :f :read :value nil}
+        {:process 0 :type :invoke :f :read :value nil}
+        {:process 0 :type :ok :f :read :value 0 :found false}";
+    assert_run(
+        &[read],
+        "check a",
+        1,
+        "valid with --missing-key-error 'found=false'",
+    );
+    assert_run(&[read], "check --missing-key-error found=false a", 0, "");
+    let cas = records(r#""op":"cas","expected":"b","new":"c","found":false"#, "a");
+    assert_run(&[&cas], "check a", 1, "valid with --mismatch-error 'found=false'");
+}
+
+#[test]
 fn indeterminate_errors_get_no_hint() {
     let history = sample("hint-on-indeterminate/history.txt");
     for error in ["", "java.net.SocketException", "context canceled"] {

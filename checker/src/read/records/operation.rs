@@ -49,7 +49,7 @@ impl Assumption {
             }
             Assumption::FailedRead => format!(
                 "reads that returned an error or \"ok\": false are not checked {which}; if that means that the key \
-                 does not exist, record \"found\": false instead, or a lost key goes unnoticed"
+                 does not exist, record \"found\": false and no error, or a lost key goes unnoticed"
             ),
             Assumption::FailedWrite => format!(
                 "operations that returned an error or false count as indeterminate {which}; if they certainly had \
@@ -61,7 +61,8 @@ impl Assumption {
             ),
             Assumption::VersionedPut => format!(
                 "puts with a version count as a cas, as in MIT 6.5840 {which}: a key starts at version 0, and each \
-                 put requires its version and adds 1; if yours differ, rename that field"
+                 put requires its version and adds 1; a put without one is a plain write; if yours differ, rename \
+                 that field"
             ),
             Assumption::OmittedFalse => format!(
                 "an absent \"swapped\", \"found\", \"ok\" or \"applied\" counts as false where other records have \
@@ -264,6 +265,11 @@ impl Meaning {
         if is_unapplied && is_cas(&f) {
             // Keep the reply for --mismatch-error and its hint.
             error.get_or_insert_with(|| "applied=false".to_owned());
+        }
+        let is_confirmed = is(Role::Swapped, true) || is(Role::Success, true);
+        if kind == EventKind::Ok && is_cas(&f) && is(Role::Exists, false) && !is_confirmed && !mode.is_legacy
+        {
+            error.get_or_insert_with(|| "found=false".to_owned());
         }
         // The output is empty, and no other record shows whether that means false.
         let answers = [Role::Output, Role::Swapped, Role::Success];
