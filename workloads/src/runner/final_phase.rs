@@ -109,6 +109,8 @@ impl Run<'_> {
         let ready = Note::Healed { not_ready }.record(recorder, "healed");
         // Read through every node, even if the load had fewer workers.
         workers.concurrency = workers.concurrency.max(node_count);
+        // A worker ends when its node has no reads left, so one that moves would leave its own node unread.
+        workers.moves_sessions = false;
         let load_lasted = Duration::from_nanos(recorder.now().0).min(self.config.longest_load());
         let (explained, _timer) = self.stop_after_violation(violation);
         let settling =

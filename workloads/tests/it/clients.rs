@@ -100,6 +100,16 @@ fn processes_of_a_client_share_a_session_only_if_the_file_allows_it() {
     }
 }
 
+#[test]
+fn final_reads_reach_every_node_although_a_session_moves() {
+    let dir = folder();
+    let flags = "run --nodes 3 --concurrency 2 --nemesis none --seed 1 --workload register --ops 120 --rate 100 \
+                 --time-limit 120s --consistency read-your-writes";
+    let output = workloads(dir.path()).args(flags.split(' ')).output();
+    let (exit, out, errors) = said(&output.expect("starts"));
+    assert_eq!(exit, Some(0), "{out}{errors}");
+}
+
 fn latest(dir: &Path, name: &str) -> String {
     fs::read_to_string(dir.join("store/latest").join(name)).expect(name)
 }
