@@ -280,7 +280,15 @@ pub(crate) fn is_in_scope(system: &SystemSpec, fault: &FaultSpec) -> bool {
 
 /// Whether the system promises to serve again by itself after `fault`.
 pub(crate) fn promises_recovery(system: &SystemSpec, fault: &FaultSpec) -> bool {
-    !is_excluded(fault, &all_named(system, &system.scope.no_recovery))
+    let unpromised = all_named(system, &system.scope.no_recovery);
+    // The kill of one named node is a case of `kill-one`.
+    let general = match &fault.kind {
+        FaultKind::Kill {
+            target: Target::Named(nodes),
+        } if nodes.len() == 1 => &FaultKind::Kill { target: Target::One }.into(),
+        _ => fault,
+    };
+    !is_excluded(fault, &unpromised) && !is_excluded(general, &unpromised)
 }
 
 fn all_named(system: &SystemSpec, names: &[impl AsRef<str>]) -> Vec<FaultSpec> {
@@ -478,6 +486,17 @@ mod tests {
 
     fn names(words: &[&str]) -> Vec<String> {
         words.iter().map(|word| (*word).to_owned()).collect()
+    }
+
+    #[test]
+    fn no_recovery_covers_the_kill_of_a_named_node() {
+        let mut system = SystemSpec::find("kvnode").expect("shipped");
+        let target = Target::Named(vec!["n1".parse().expect("a node")]);
+        let kill = FaultKind::Kill { target }.into();
+        for (name, is_promised) in [("kill", false), ("kill-one", false), ("kill-all", true)] {
+            system.scope.no_recovery = names(&[name]);
+            assert_eq!(promises_recovery(&system, &kill), is_promised, "{name}");
+        }
     }
 
     #[test]
