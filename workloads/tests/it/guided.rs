@@ -95,7 +95,8 @@ fn advice_about_a_client_program_names_no_rules() {
     typed(dir.path(), &format!("init program {}", dir.path().display()));
     let client = dir.path().join("client.py");
     let text = std::fs::read_to_string(&client).expect("written");
-    std::fs::write(&client, text.replace("def cas(", "def other_name(")).expect("written");
+    let does_nothing = "def cas(self, *_):\n        pass\n\n    def other_name(";
+    std::fs::write(&client, text.replace("def cas(", does_nothing)).expect("written");
     let doctor = format!("doctor --nodes 1 {}/system.toml", dir.path().display());
     let (code, out) = typed(dir.path(), &doctor);
     assert_eq!(code, Some(1), "{out}");
