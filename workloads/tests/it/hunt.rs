@@ -195,8 +195,7 @@ fn final_reads_end_soon_after_a_violation() {
     let dir = folder();
     // Each request takes 10 ms, so the final reads of all keys would take half a minute.
     let system = crate::pacing::fragile_with(dir.path(), "[variant.drop.params]\nmode = 'drop'");
-    let flags =
-        "--nemesis none --keys 3000 --key-distribution zipf --rate 60";
+    let flags = "--nemesis none --keys 3000 --key-distribution zipf --rate 60";
     exits(dir.path(), &format!("run {system}:drop {flags}"), 1);
     let history = fs::read_to_string(dir.path().join("store/latest/history.jsonl")).expect("a history");
     assert!(history.contains(r#""unread":"#) && !history.contains(r#""unread":0"#));
