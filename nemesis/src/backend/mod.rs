@@ -5,6 +5,7 @@ pub mod docker;
 pub mod doctor;
 pub mod kubernetes;
 pub mod lab;
+pub(crate) mod latch;
 pub(crate) mod linux;
 mod listener;
 mod overload;
@@ -12,6 +13,7 @@ pub(crate) mod proxy;
 pub mod ssh;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::fault::link::{Link, LinkMatrix};
@@ -168,6 +170,13 @@ pub trait Backend: Send {
         on_call: OnDiskCall,
     ) -> Result<DiskTrap, BackendError> {
         let _ = (trigger, on_call);
+        Err(BackendError::unsupported(self.name(), Ability::Disk, node))
+    }
+
+    /// Lets `latch` catch a call or a connection of `node`. Dropping the result wakes what it has caught.
+    #[doc(hidden)]
+    fn watch_for_hold(&mut self, node: &NodeId, latch: &Arc<latch::Latch>) -> Result<DiskTrap, BackendError> {
+        let _ = latch;
         Err(BackendError::unsupported(self.name(), Ability::Disk, node))
     }
 

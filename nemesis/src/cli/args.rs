@@ -247,6 +247,22 @@ pub(super) enum Verb {
         #[command(subcommand)]
         disk: DiskVerb,
     },
+    /// Make the next matching file call or connection of a node wait, while the rest of the node goes on (requires a lab)
+    #[command(
+        after_help = "A file call requires simulated disks.\n\nExamples:\n  nemesis hold leader before fsync '*.wal' --for 5s\n  nemesis hold n1 connection to n2 --for 2s --reset"
+    )]
+    Hold {
+        /// Node names (n1,n3), or one, minority, majority, all, leader, followers
+        target: Target,
+        /// before|after write|fsync|rename|truncate|delete [FILES], or connection [to NODES]
+        #[arg(required = true)]
+        point: Vec<String>,
+        /// Reset the connection when the hold ends, instead of delivering its bytes
+        #[arg(long)]
+        reset: bool,
+        #[command(flatten)]
+        lasting: Lasting,
+    },
     /// Kill nodes and damage their data files; undoing restarts them but does not repair the files
     #[command(
         after_help = "Examples:\n  nemesis damage n1 truncate --bytes 100\n  nemesis damage leader bit-flip --bits 3 --for 5s"

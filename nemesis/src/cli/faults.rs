@@ -5,7 +5,7 @@ use crate::backend::kubernetes::DELETE_POD;
 use crate::fault::duration::Span;
 use crate::fault::grudge::{Direction, Shape, ShapeError};
 use crate::fault::link::{Delay, Link};
-use crate::fault::{ClockFault, Damage, DiskFault, FaultKind, MembershipChange};
+use crate::fault::{ClockFault, Damage, DiskFault, FaultKind, HoldPoint, Meanwhile, MembershipChange};
 
 impl Verb {
     /// The fault that this subcommand asks for, and its `--for`.
@@ -96,6 +96,21 @@ impl Verb {
             Verb::Disk { target, disk } => {
                 let (disk, lasting) = disk.fault();
                 (FaultKind::Disk { target, disk }, lasting)
+            }
+            Verb::Hold {
+                target,
+                point,
+                reset,
+                lasting,
+            } => {
+                let point = point.join(" ").parse()?;
+                if reset && !matches!(point, HoldPoint::Connection { .. }) {
+                    return Err("only a connection can be reset; remove --reset".to_owned());
+                }
+                (
+                    FaultKind::hold(target, point, Vec::from_iter(reset.then_some(Meanwhile::Reset))),
+                    lasting,
+                )
             }
             Verb::Damage {
                 target,
@@ -211,6 +226,11 @@ mod tests {
                 "nemesis links all leader --delay 50ms --jitter 20ms",
                 "links all -> leader: delay 50ms +- 20ms",
             ),
+            ("nemesis hold n1 after write", "hold n1 after write *"),
+            (
+                "nemesis hold n1 connection to n2 --reset",
+                "hold n1 connection to n2, while it is reset",
+            ),
             ("nemesis clock n1 jump --ms -500", "clock n1: -500 ms"),
             ("nemesis disk n1 error --fsync 20%", "disk n1: EIO on fsync 20%"),
             (
@@ -240,6 +260,7 @@ mod tests {
             "nemesis links all all",
             "nemesis links all all --loss 120%",
             "nemesis clock n1 rate 0",
+            "nemesis hold n1 before fsync --reset",
         ] {
             assert!(fault(line).is_err(), "{line}");
         }

@@ -28,6 +28,7 @@ pub(super) const SHORT_HELP: ShortHelp = ShortHelp {
         "nemesis resume all",
         "nemesis crash-loop n2 --for 30s",
         "nemesis power-failure all",
+        "nemesis hold n1 connection to n2 --for 2s",
         "nemesis undo 1",
         "nemesis play store/latest/plan.json",
         "nemesis doctor",

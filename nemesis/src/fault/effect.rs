@@ -196,9 +196,9 @@ impl Effect {
                 effect.disks = hit.iter().map(|node| (node.clone(), HELD_FSYNC)).collect();
                 join(&hit)
             }
-            FaultKind::Action { target, .. } | FaultKind::Clients { target, .. } => {
-                join(&target.resolve(nodes, leader, rng)?)
-            }
+            FaultKind::Action { target, .. }
+            | FaultKind::Clients { target, .. }
+            | FaultKind::Hold { target, .. } => join(&target.resolve(nodes, leader, rng)?),
             FaultKind::Damage { target, damage, .. } => {
                 let hit = target.resolve(nodes, leader, rng)?;
                 effect.processes = hit

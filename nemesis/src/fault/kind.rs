@@ -13,7 +13,10 @@ use super::link::{Link, Probability};
 use super::node::NodeId;
 use super::pattern::FilePattern;
 use super::target::Target;
-use super::{Ability, ClientFault, ClockFault, Damage, DiskFault, MembershipChange, StormPart};
+use super::{
+    Ability, ClientFault, ClockFault, Damage, DiskFault, During, HoldPoint, Meanwhile, MembershipChange,
+    StormPart,
+};
 
 /// What a fault does, and to which nodes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -167,6 +170,27 @@ pub enum FaultKind {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         with: Vec<StormPart>,
     },
+    /// Makes one file call or one connection of a node late, while the rest of the node goes on. Only `workloads` can
+    /// bring about a situation, or make anything happen meanwhile but a reset.
+    Hold {
+        /// The nodes to watch. The first that reaches the point is held.
+        target: Target,
+        /// What is held.
+        point: HoldPoint,
+        /// The situation in which the node reaches the point.
+        #[serde(default)]
+        during: During,
+        /// What happens while it is held. Several are tried in turn. If this is empty, the hold lasts as long as its step.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        meanwhile: Vec<Meanwhile>,
+        /// Which of `partition` and `kill` the run may use, besides those that the other fields need. They help to bring
+        /// about a snapshot transfer, and to expose the node's state after the hold.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        with: Vec<StormPart>,
+        /// The combinations that come last, because they were tried already.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        tried: Vec<(HoldPoint, Meanwhile)>,
+    },
 }
 
 /// The `target` of a kind, as a shared or mutable reference to match `$kind`.
@@ -188,6 +212,7 @@ macro_rules! target_of {
             | Self::Upgrade { target }
             | Self::Downgrade { target }
             | Self::Wipe { target }
+            | Self::Hold { target, .. }
             | Self::Action { target, .. } => Some(target),
             Self::Partition { .. }
             | Self::Flap { .. }
@@ -210,6 +235,18 @@ enum Lasting {
 }
 
 impl FaultKind {
+    /// A hold that needs no other fault.
+    pub fn hold(target: Target, point: HoldPoint, meanwhile: Vec<Meanwhile>) -> Self {
+        Self::Hold {
+            target,
+            point,
+            during: During::Load,
+            meanwhile,
+            with: Vec::new(),
+            tried: Vec::new(),
+        }
+    }
+
     /// The `f` of its events in a history.
     pub fn name(&self) -> &'static str {
         match self {
@@ -233,6 +270,7 @@ impl FaultKind {
             Self::Downgrade { .. } => "downgrade",
             Self::Wipe { .. } => "wipe",
             Self::Storm { .. } => "storm",
+            Self::Hold { .. } => "hold",
         }
     }
 
@@ -243,6 +281,11 @@ impl FaultKind {
             Self::PowerFailure { torn: true, .. } => "torn-write",
             Self::HoldFsync { .. } => "hold-fsync",
             Self::Clients { clients, .. } => clients.name(),
+            Self::Hold { point, .. } => match point {
+                HoldPoint::Nothing => "hold",
+                HoldPoint::EachCall | HoldPoint::Call { .. } => "hold-call",
+                HoldPoint::Connection { .. } => "hold-connection",
+            },
             Self::Disk { disk, .. } => match disk {
                 DiskFault::Full => "disk-full",
                 DiskFault::Errors { .. } => "disk-error",
@@ -292,6 +335,11 @@ impl FaultKind {
             Self::Stop { .. } | Self::Upgrade { .. } | Self::Downgrade { .. } => Ability::Kill,
             Self::Damage { .. } | Self::Wipe { .. } => Ability::Damage,
             Self::Clock { .. } => Ability::Clock,
+            Self::Hold { point, .. } => match point {
+                HoldPoint::Nothing => Ability::Kill,
+                HoldPoint::EachCall | HoldPoint::Call { .. } => Ability::Disk,
+                HoldPoint::Connection { .. } => Ability::Partition,
+            },
             // The backend has no part in these.
             Self::Membership { .. } | Self::Action { .. } | Self::Clients { .. } => Ability::Membership,
         }
@@ -325,6 +373,9 @@ impl FaultKind {
             Self::Links { from, to, .. } => from.needs_leader() || to.needs_leader(),
             Self::KillElection => true,
             Self::Storm { .. } => false,
+            Self::Hold { target, point, .. } => {
+                target.needs_leader() || matches!(point, HoldPoint::Connection { to } if to.needs_leader())
+            }
             Self::Kill { target }
             | Self::Pause { target }
             | Self::Restart { target, .. }
@@ -374,6 +425,7 @@ impl FaultKind {
             | Self::Clock { .. }
             | Self::Clients { .. }
             | Self::Storm { .. }
+            | Self::Hold { .. }
             | Self::Membership { .. } => Lasting::Degrading,
         }
     }
@@ -430,6 +482,7 @@ impl FaultKind {
             | Self::Downgrade { .. }
             | Self::Wipe { .. }
             | Self::Storm { .. }
+            | Self::Hold { .. }
             | Self::Action { .. } => return None,
         };
         is_nothing.then_some(why)
@@ -496,6 +549,28 @@ impl fmt::Display for FaultKind {
             Self::Storm { with } => {
                 let parts = Vec::from_iter(with.iter().map(ToString::to_string));
                 write!(f, "storm with {}", parts.join(", "))
+            }
+            Self::Hold {
+                target,
+                point,
+                during,
+                meanwhile,
+                ..
+            } => {
+                match point {
+                    HoldPoint::Nothing => write!(f, "hold nothing at {target}")?,
+                    HoldPoint::EachCall => write!(f, "hold {target} at each file call")?,
+                    HoldPoint::Call { .. } | HoldPoint::Connection { .. } => {
+                        write!(f, "hold {target} {point}")?;
+                    }
+                }
+                if *during != During::Load {
+                    write!(f, ", during {during}")?;
+                }
+                match &meanwhile[..] {
+                    [only] if *only != Meanwhile::Load => write!(f, ", while {only}"),
+                    _ => Ok(()),
+                }
             }
             Self::Action { name, target } => write!(f, "{name} {target}"),
             Self::Clients { target, clients } => write!(f, "clients of {target}: {clients}"),

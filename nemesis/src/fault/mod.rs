@@ -6,6 +6,7 @@ pub mod duration;
 pub mod effect;
 pub(crate) mod events;
 pub mod grudge;
+mod hold;
 mod kind;
 pub mod link;
 mod loss;
@@ -21,6 +22,7 @@ mod trigger;
 
 pub use ability::Ability;
 pub use client::ClientFault;
+pub use hold::{During, FileCall, HoldPoint, Meanwhile};
 pub use kind::FaultKind;
 pub use loss::{Loss, LostFile};
 pub use pattern::FilePattern;

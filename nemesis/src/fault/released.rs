@@ -191,6 +191,7 @@ macro_rules! convert {
                     | FaultKind::Upgrade { .. }
                     | FaultKind::Downgrade { .. }
                     | FaultKind::Storm { .. }
+                    | FaultKind::Hold { .. }
                     | FaultKind::Wipe { .. } => Self::Kill { target: pack(spec) },
                 }
             }

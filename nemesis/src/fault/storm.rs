@@ -29,6 +29,12 @@ pub enum StormPart {
     KillAtSave,
     /// Some rounds have no partition.
     Rest,
+    /// Now and then, one connection between two nodes is held for an election or two.
+    LateConnection,
+    /// Some rounds ask the leader to hand over its role, and the next partition may interrupt that.
+    Handover,
+    /// Some rounds remove a member and add it again, just before the next partition.
+    MemberChange,
 }
 
 impl fmt::Display for StormPart {

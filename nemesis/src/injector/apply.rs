@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use super::action::PendingAction;
+use super::holds::ArmedHold;
 use super::{Active, KILLED, Nemesis, NemesisError, millis, since_1970_ms};
 use crate::fault::effect::{Effect, ProcessChange};
 use crate::fault::events::{Applied, FaultId, Record};
 use crate::fault::node::NodeId;
 use crate::fault::probe::Probe;
 use crate::fault::target::Target;
-use crate::fault::{DiskFault, FaultKind, FaultSpec};
+use crate::fault::{DiskFault, FaultKind, FaultSpec, Meanwhile};
 
 impl Nemesis {
     /// See [`Nemesis::inject`].
@@ -28,6 +29,19 @@ impl Nemesis {
 
         self.require_running(&fault.kind)?;
         let kind = self.narrow(fault)?;
+        if let FaultKind::Hold {
+            target,
+            point,
+            meanwhile,
+            ..
+        } = &kind
+        {
+            let hold = ArmedHold::new(self, target, point, meanwhile.contains(&Meanwhile::Reset))?;
+            let applied = hold.report(self, fault)?;
+            self.find_mut(applied.id).expect("the fault was just added").until =
+                lasting.map(|it| Instant::now() + it);
+            return Ok(applied);
+        }
         let (effect, description) = self.effect_for(&kind)?;
         self.choices += 1;
         let until = lasting.map(|lasting| Instant::now() + lasting);
@@ -53,6 +67,7 @@ impl Nemesis {
             until,
             restarts: Vec::new(),
             later: Vec::new(),
+            hold: None,
         });
         let seen = self.apply_effect(id, &kind, &effect).and_then(|mut seen| {
             let mut effect = self.effect_of(id);

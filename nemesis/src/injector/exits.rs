@@ -165,6 +165,6 @@ impl Nemesis {
     }
 
     pub(super) fn has_failing_disk(&self, node: &NodeId) -> bool {
-        self.disks.get(node).is_some_and(DiskState::may_end_its_node)
+        self.disks.get(node).is_some_and(DiskState::may_end_its_node) || self.is_stalled_by_hold(node)
     }
 }

@@ -57,6 +57,7 @@ impl Nemesis {
             until,
             restarts: Vec::new(),
             later: Vec::new(),
+            hold: None,
         });
     }
 }

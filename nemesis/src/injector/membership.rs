@@ -37,6 +37,18 @@ pub fn set_rejoin(nemesis: &mut Nemesis, rejoin: Rejoin) {
     nemesis.rejoin = Some(rejoin);
 }
 
+/// Defines the action `name`, which asks the leader to hand over to the action's node. Unlike the membership fault, it
+/// does not wait for the result, so other faults can interrupt the handover.
+pub fn define_handover(nemesis: &mut Nemesis, name: &str) {
+    if let Some(admin) = nemesis.admin.clone() {
+        nemesis.define_action(name, move |node| {
+            admin
+                .change(MembershipChange::Transfer, node, LEADER_TIMEOUT)
+                .map(drop)
+        });
+    }
+}
+
 impl Nemesis {
     fn needs_empty_disk(&self) -> bool {
         self.rejoin.is_some_and(|it| it.empty_disk)
@@ -65,7 +77,7 @@ impl Nemesis {
             true if is_member => Ok("it is a member again".to_owned()),
             true => self.make_new(node)?,
             // An earlier attempt may have removed it.
-            false if !is_member && self.admin.as_ref().is_some_and(AdminClient::knows_members) => {
+            false if !is_member && self.admin.as_deref().is_some_and(AdminClient::knows_members) => {
                 self.make_new(node)?
             }
             false => self.replace(node)?,
@@ -203,7 +215,7 @@ impl Nemesis {
     fn make_new(&mut self, node: &NodeId) -> Result<Result<String, String>, NemesisError> {
         let lists_members =
             |admin: &AdminClient| admin.knows_members() && admin.members(LEADER_TIMEOUT).is_ok();
-        if self.unconfirmed.contains(node) && !self.admin.as_ref().is_some_and(lists_members) {
+        if self.unconfirmed.contains(node) && !self.admin.as_deref().is_some_and(lists_members) {
             return Ok(Err(
                 "its removal was never confirmed, so its data was not wiped".to_owned()
             ));
@@ -336,7 +348,7 @@ impl Nemesis {
 
     /// Completes a replacement that failed partway or was interrupted by a crash of the nemesis.
     fn replace_the_rest(&mut self, node: &NodeId) -> Result<Result<String, String>, NemesisError> {
-        let knows_members = self.admin.as_ref().is_some_and(AdminClient::knows_members);
+        let knows_members = self.admin.as_deref().is_some_and(AdminClient::knows_members);
         if knows_members || self.outside.contains(node) {
             return self.make_new(node);
         }

@@ -7,6 +7,7 @@ mod dependencies;
 mod election;
 mod enforce;
 pub(crate) mod exits;
+pub(crate) mod holds;
 mod inherited;
 mod instances;
 pub(crate) mod journal;
@@ -106,7 +107,7 @@ type Observer = Box<dyn FnMut(&Record) + Send>;
 /// - every application and every undo is verified by probes.
 pub struct Nemesis {
     backend: Box<dyn Backend>,
-    admin: Option<AdminClient>,
+    admin: Option<Arc<AdminClient>>,
     journal: Journal,
     seed: u64,
     /// The RNG stream of the next fault. Each fault has its own, so that its draws do not affect later faults.
@@ -150,6 +151,8 @@ pub struct Nemesis {
     supervisor: supervisor::Supervisor,
     /// How a member returns, if the system file says so.
     rejoin: Option<membership::Rejoin>,
+    /// Whether a node stops itself on purpose when a file call hangs.
+    exits_on_stall: bool,
     /// Whether its cluster is being taken down.
     over: Arc<AtomicBool>,
 }
@@ -192,6 +195,7 @@ struct Active {
     restarts: Vec<(Instant, NodeId)>,
     /// Probes made after it was applied, such as those of later restarts.
     later: Vec<Probe>,
+    hold: Option<holds::ArmedHold>,
 }
 
 impl Active {
@@ -215,12 +219,12 @@ impl Active {
             rhythm: self.entry.effect.rhythm,
             ..Effect::default()
         };
-        self.entry.effect == nothing && !self.is_of_clients()
+        self.entry.effect == nothing && !self.lacks_effect()
     }
 
-    /// Whether it is a fault of the clients' connections, which has no [`Effect`].
-    fn is_of_clients(&self) -> bool {
-        matches!(self.kind, FaultKind::Clients { .. })
+    /// Whether it is a hold or a fault of the clients' connections, which have no [`Effect`].
+    fn lacks_effect(&self) -> bool {
+        matches!(self.kind, FaultKind::Clients { .. } | FaultKind::Hold { .. })
     }
 }
 
@@ -266,6 +270,7 @@ impl Nemesis {
             dependencies: dependencies::Dependencies::default(),
             supervisor: supervisor::Supervisor::default(),
             rejoin: None,
+            exits_on_stall: false,
             over: Arc::default(),
         };
         for begun in found {
@@ -278,7 +283,7 @@ impl Nemesis {
 
     /// Sets the client for leader queries and membership changes.
     pub fn set_asker(&mut self, admin: AdminClient) {
-        self.admin = Some(admin);
+        self.admin = Some(Arc::new(admin));
     }
 
     /// Sets the timeout for a membership request, and for the member list to show the change. The default is 20 s,

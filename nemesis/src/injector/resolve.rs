@@ -37,6 +37,7 @@ impl Nemesis {
                 "a storm follows the progress of a load, which the nemesis alone does not have",
                 "use `workloads run --nemesis storm`",
             )),
+            FaultKind::Hold { .. } => self.can_hold(&fault.kind),
             FaultKind::Action { name, .. } => self.can_act(name),
             FaultKind::Damage { files: Some(_), .. } if !self.backend.selects_files() => {
                 Err(Unsupported::new(

@@ -54,7 +54,7 @@ impl Nemesis {
         let spent: Vec<Entry> = self
             .active
             .iter()
-            .filter(|active| active.entry.effect == Effect::default() && !active.is_of_clients())
+            .filter(|active| active.entry.effect == Effect::default() && !active.lacks_effect())
             .map(|active| active.entry.clone())
             .collect();
         for entry in &spent {
@@ -124,7 +124,7 @@ impl Nemesis {
         self.active[at].restarts.clear();
         let effect = self.active[at].entry.effect.clone();
         self.dependencies.note_undo(&effect);
-        let mut seen = Vec::new();
+        let mut seen = Vec::from_iter(self.active[at].hold.take().map(|hold| self.release_hold(hold)));
         if matches!(self.active[at].kind, FaultKind::Wipe { .. }) {
             for node in effect.processes.keys() {
                 seen.extend(self.readmit_wiped(node)?);

@@ -7,7 +7,8 @@ use crate::fault::link::{Delay, Distribution, Link, Probability};
 use crate::fault::node::NodeId;
 use crate::fault::target::Target;
 use crate::fault::{
-    ClientFault, ClockFault, Damage, DiskFault, FaultKind, FaultSpec, MembershipChange, StormPart,
+    ClientFault, ClockFault, Damage, DiskFault, During, FaultKind, FaultSpec, HoldPoint, Meanwhile,
+    MembershipChange, StormPart,
 };
 
 /// A named set of faults.
@@ -171,6 +172,10 @@ pub const LATER_FAULT_NAMES: &[&str] = &[
     "pause-client",
     "storm",
     "kill-at-save",
+    "hold-call",
+    "hold-connection",
+    "handover",
+    "member-change",
 ];
 
 impl Preset {
@@ -239,6 +244,18 @@ pub fn specs_named(name: &str) -> Option<Vec<FaultSpec>> {
             target: Target::All,
             clients,
         }]
+    };
+    // A run leaves out the situations and the events that its system does not allow.
+    let holds = |point: HoldPoint, situations: &[During], meanwhile: &[Meanwhile]| {
+        let hold = |during: &During| FaultKind::Hold {
+            target: Target::All,
+            point: point.clone(),
+            during: during.clone(),
+            meanwhile: meanwhile.to_vec(),
+            with: Vec::new(),
+            tried: Vec::new(),
+        };
+        situations.iter().map(hold).collect()
     };
     let both = Direction::Both;
     let kinds = match name {
@@ -384,6 +401,33 @@ pub fn specs_named(name: &str) -> Option<Vec<FaultSpec>> {
             member(Target::One, MembershipChange::Transfer),
             member(Target::One, MembershipChange::Replace),
         ],
+        "handover" => vec![member(Target::One, MembershipChange::Transfer)],
+        "member-change" => vec![
+            member(Target::One, MembershipChange::Remove),
+            member(Target::One, MembershipChange::Replace),
+        ],
+        "hold-call" => holds(
+            HoldPoint::EachCall,
+            &[During::Load, During::Election, During::Snapshot, During::Restart],
+            &[
+                Meanwhile::Again,
+                Meanwhile::Kill,
+                Meanwhile::LeaderChange,
+                Meanwhile::PowerFailure,
+                Meanwhile::Load,
+            ],
+        ),
+        "hold-connection" => holds(
+            HoldPoint::Connection { to: Target::All },
+            &[During::Load, During::Election, During::Snapshot],
+            &[
+                Meanwhile::Again,
+                Meanwhile::LeaderChange,
+                Meanwhile::Reset,
+                Meanwhile::Kill,
+                Meanwhile::Load,
+            ],
+        ),
         "hold-fsync" => [Target::All, Target::Majority]
             .map(|target| FaultKind::HoldFsync { target })
             .into(),

@@ -1,5 +1,6 @@
 //! The lab's implementation of [`Backend`].
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use rand::SeedableRng;
@@ -9,13 +10,15 @@ use crate::backend::lab::disk::Disk;
 use crate::backend::lab::loopback::{needs_full_lab, works_on_loopback};
 use crate::backend::lab::machine::Machine;
 use crate::backend::lab::{Lab, Network};
+use crate::backend::latch::Latch;
 use crate::backend::linux::damage;
 use crate::backend::linux::rules::Rules;
 use crate::backend::{Backend, BackendError, DiskTrap, OnDiskCall, Unsupported};
 use crate::fault::link::{Link, LinkMatrix};
 use crate::fault::node::{NodeId, NodeState};
 use crate::fault::probe::{LinkProbe, Probe};
-use crate::fault::{Ability, ClockFault, Damage, DiskFault, FilePattern, LostFile, Trigger};
+use crate::fault::target::Target;
+use crate::fault::{Ability, ClockFault, Damage, DiskFault, FilePattern, HoldPoint, LostFile, Trigger};
 
 /// How long a torn power failure waits for the node to start an fsync that the failure can interrupt.
 const BUSY: Duration = Duration::from_millis(100);
@@ -289,6 +292,38 @@ impl Backend for LabBackend {
             .machine(node)?
             .with_disk(|disk| disk.set_trap(trigger, on_call));
         trap.ok_or_else(|| BackendError::unsupported("lab", Ability::Disk, node))
+    }
+
+    fn watch_for_hold(&mut self, node: &NodeId, latch: &Arc<Latch>) -> Result<DiskTrap, BackendError> {
+        let HoldPoint::Connection {
+            to: Target::Named(receivers),
+        } = &latch.point
+        else {
+            let trap = self
+                .lab
+                .machine(node)?
+                .with_disk(|disk| disk.watch_for_hold(node, latch));
+            return trap.ok_or_else(|| BackendError::unsupported("lab", Ability::Disk, node));
+        };
+        let (latches, trap) = match self.network() {
+            Network::Switch { switch, .. } => (&*switch.latches, switch.wake_on_drop()),
+            // The proxies poll for the release.
+            Network::Loopback(loopback) => (&loopback.links().latches, DiskTrap::new(|| ())),
+            Network::Bridge(_) => {
+                let why = Unsupported::new("only the lab's switch can hold a connection", "use --net switch");
+                return Err(BackendError::Unsupported {
+                    ability: Ability::Links,
+                    why,
+                });
+            }
+        };
+        let nodes = self.lab.nodes();
+        let place = |node: &NodeId| nodes.iter().position(|it| it == node);
+        let receivers = receivers.iter().filter(|it| *it != node);
+        for link in receivers.filter_map(|receiver| place(node).zip(place(receiver))) {
+            latches.arm(nodes, link, latch);
+        }
+        Ok(trap)
     }
 
     fn set_clock(&mut self, node: &NodeId, fault: Option<ClockFault>) -> Result<Probe, BackendError> {

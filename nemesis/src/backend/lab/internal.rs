@@ -11,14 +11,15 @@ use std::time::Instant;
 pub use super::disk::CallKind;
 use super::disk::Disk;
 pub use super::disk::caller::calling_thread;
-pub use super::disk::gate::{Call as GatedCall, CallStep, Catcher};
+pub use super::disk::gate::{CallStep, Catcher};
 pub use super::enter::plain::enter_without_namespaces;
 use super::error_hook::ErrorHook;
 pub use super::error_hook::PendingCall;
 pub use super::exchanges::{ExchangeTrap, OnExchange};
 pub use super::loopback::{Addresses, Reservation, Routing, start_on_loopback, works_on_loopback};
-pub use super::replies::{Replies, split_tcp};
+pub use super::replies::Replies;
 pub use super::tap::{Fate, OnPacket, TappedPacket};
+pub use super::tcp::split_tcp;
 use super::{Lab, LabHandle, LabOptions, Launch, Network, NodeExtras};
 pub use crate::backend::overload::take_overload;
 use crate::backend::{DiskTrap, Unsupported, doctor};
@@ -87,6 +88,11 @@ pub fn set_localhost_ports(extras: &mut NodeExtras, ports: Vec<u16>) {
 /// Makes a node's data directory the working directory of its commands.
 pub fn run_in_data(extras: &mut NodeExtras) {
     extras.runs_in_data = true;
+}
+
+/// Lets a hold stop a node's rename or deletion without stopping the other calls in that folder.
+pub fn expect_holds(extras: &mut NodeExtras) {
+    extras.expects_holds = true;
 }
 
 /// Keeps the node stopped when the lab starts. The caller can start it later through the backend.

@@ -81,6 +81,8 @@ pub struct NodeExtras {
     pub(super) runs_in_data: bool,
     /// Whether the node stays stopped when the lab starts, until the caller starts it.
     pub(super) is_deferred: bool,
+    /// Whether its renames and deletions are intercepted, so that one can be held.
+    pub(super) expects_holds: bool,
 }
 
 /// Everything that a node runs.
@@ -110,6 +112,7 @@ impl Default for NodeExtras {
             localhost_ports: Vec::new(),
             runs_in_data: false,
             is_deferred: false,
+            expects_holds: false,
         }
     }
 }

@@ -36,6 +36,7 @@ mod enter;
 mod error_hook;
 mod exchanges;
 mod forward;
+mod held_flows;
 #[doc(hidden)]
 pub mod internal;
 mod launch;
@@ -49,6 +50,7 @@ pub(crate) mod replies;
 mod sockets;
 mod switch;
 mod tap;
+mod tcp;
 mod user;
 
 use std::collections::BTreeMap;

@@ -8,14 +8,11 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::exchanges::{ExchangeTrap, Segment};
+use super::tcp::{self, ACK, SYN, split_tcp};
 
 /// The shortest time between two lost replies of one node.
 const INTERVAL: Duration = Duration::from_millis(100);
-const TCP: u8 = 6;
-/// The length of an IPv4 or TCP header without options.
-const HEADER: usize = 20;
-const RST: u8 = 0x04;
-const SYN_ACK: u8 = 0x12;
+const SYN_ACK: u8 = SYN | ACK;
 
 /// The state that the injector shares with the switch. Nodes are numbered from 0.
 #[derive(Debug, Default)]
@@ -90,7 +87,8 @@ impl Replies {
     }
 
     /// Examines an IPv4 packet that the node `from` sends to another node. Returns the reset that replaces it, if any.
-    pub(super) fn intercept(&self, from: usize, packet: &[u8]) -> Option<[u8; 2 * HEADER]> {
+    /// The receiver then resets the sender in turn.
+    pub(super) fn intercept(&self, from: usize, packet: &[u8]) -> Option<Vec<u8>> {
         let (segment, data) = split_tcp(packet)?;
         let server = (from, [segment[0], segment[1]]);
         if segment[13] & SYN_ACK == SYN_ACK {
@@ -101,49 +99,16 @@ impl Replies {
         }
         let (state, now) = (&mut *self.state.lock(), Instant::now());
         let due = state.due.get_mut(&from)?;
-        (*due <= now && state.servers.contains(&server)).then(|| {
-            *due = now + INTERVAL;
-            *state.lost.entry(from).or_default() += 1;
-            reset(packet, segment)
-        })
+        (*due <= now && state.servers.contains(&server)).then_some(())?;
+        *due = now + INTERVAL;
+        *state.lost.entry(from).or_default() += 1;
+        Some(tcp::Segment::parse(packet)?.reset().packet())
     }
-}
-
-/// The TCP header and the data of an IPv4 packet.
-pub fn split_tcp(packet: &[u8]) -> Option<(&[u8], &[u8])> {
-    let segment = packet
-        .get(usize::from(packet[0] & 0xf) * 4..)
-        .filter(|_| packet[9] == TCP)?;
-    segment.split_at_checked((usize::from(*segment.get(12)? >> 4) * 4).max(HEADER))
-}
-
-/// A reset with the addresses, ports and sequence number of `segment`. The receiver then resets the sender in turn.
-fn reset(packet: &[u8], segment: &[u8]) -> [u8; 2 * HEADER] {
-    let mut reset = [0; 2 * HEADER];
-    let (ip, tcp) = reset.split_at_mut(HEADER);
-    (ip[0], ip[3], ip[8], ip[9]) = (0x45, 2 * HEADER as u8, 64, TCP);
-    ip[12..].copy_from_slice(&packet[12..HEADER]);
-    let sum = checksum(ip);
-    ip[10..12].copy_from_slice(&sum);
-    tcp[..8].copy_from_slice(&segment[..8]);
-    (tcp[12], tcp[13]) = (0x50, RST);
-    let sum = checksum(&[&ip[12..], &[0, TCP, 0, HEADER as u8], &tcp[..]].concat());
-    tcp[16..18].copy_from_slice(&sum);
-    reset
-}
-
-/// The Internet checksum (RFC 1071) of an even number of bytes.
-fn checksum(bytes: &[u8]) -> [u8; 2] {
-    let words = bytes.chunks(2).map(|word| u16::from_be_bytes([word[0], word[1]]));
-    let sum = words.fold(0u16, |sum, word| {
-        let (sum, carry) = sum.overflowing_add(word);
-        sum + u16::from(carry)
-    });
-    (!sum).to_be_bytes()
 }
 
 #[cfg(test)]
 mod tests {
+    use super::tcp::{HEADER, RST, TCP, checksum};
     use super::*;
 
     fn packet(port: u8, flags: u8, payload: &[u8]) -> Vec<u8> {

@@ -17,9 +17,12 @@ use nix::sys::time::TimeSpec;
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
+use crate::backend::DiskTrap;
+use crate::backend::lab::held_flows::{Forged, HeldFlows};
 use crate::backend::lab::localhost::Localhost;
 use crate::backend::lab::replies::Replies;
 use crate::backend::lab::tap::{Fate, Tap};
+use crate::backend::latch::ConnectionLatches;
 use crate::backend::linux::rules::{Board, Count, Rules};
 use crate::backend::overload;
 use crate::fault::duration::Span;
@@ -57,6 +60,7 @@ pub(crate) struct Switch {
     board: Arc<Board>,
     pub(super) replies: Arc<Replies>,
     pub(super) tap: Arc<Tap>,
+    pub(super) latches: Arc<ConnectionLatches>,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
@@ -73,7 +77,7 @@ impl Switch {
         let stop = Arc::new(AtomicBool::new(false));
         let mut works = Works::new(ports, localhost, Arc::clone(&board), seed);
         let (stopped, replies) = (Arc::clone(&stop), Arc::clone(&works.replies));
-        let tap = Arc::clone(&works.tap);
+        let (tap, latches) = (Arc::clone(&works.tap), Arc::clone(&works.flows.latches));
         let thread = std::thread::Builder::new()
             .name("lab-switch".into())
             .spawn(move || works.run(&stopped))?;
@@ -81,6 +85,7 @@ impl Switch {
             board,
             replies,
             tap,
+            latches,
             stop,
             thread: Some(thread),
         })
@@ -90,6 +95,12 @@ impl Switch {
     pub(crate) fn busy(&self) -> Duration {
         let thread = self.thread.as_ref().map(JoinHandleExt::as_pthread_t);
         thread.map_or(Duration::ZERO, processor_time)
+    }
+
+    /// Returns a value that wakes the switch when it is dropped, so that the switch notices the release of a hold.
+    pub(super) fn wake_on_drop(&self) -> DiskTrap {
+        let board = Arc::clone(&self.board);
+        DiskTrap::new(move || _ = board.wake.write(1))
     }
 
     /// Its rules and counters.
@@ -167,6 +178,7 @@ struct Works {
     paths: Vec<Path>,
     /// The packets that wait for the end of a cut, by sender and receiver.
     held: BTreeMap<(usize, usize), Vec<Held>>,
+    flows: HeldFlows,
     number: u64,
     rng: ChaCha8Rng,
 }
@@ -191,6 +203,7 @@ impl Works {
             version,
             late: BinaryHeap::new(),
             held: BTreeMap::new(),
+            flows: HeldFlows::default(),
             number: 0,
             rng: ChaCha8Rng::seed_from_u64(seed),
         }
@@ -214,7 +227,16 @@ impl Works {
                 board.obey(self.version);
             }
             let now = Instant::now();
-            let due = self.deliver_late(now);
+            self.deliver_late(now);
+            let retry = self.flows.advance(now);
+            self.send_forged();
+            let due = self
+                .late
+                .peek()
+                .map(|Reverse(late)| late.at)
+                .into_iter()
+                .chain(retry)
+                .min();
             let timeout = due.map(|due| due.saturating_duration_since(now));
             let ready = ppoll(&mut fds, timeout.map(TimeSpec::from_duration), None).unwrap_or(0);
             if ready == 0 {
@@ -248,15 +270,33 @@ impl Works {
             if length < 20 || packet[0] >> 4 != 4 {
                 continue;
             }
-            let to = match &mut self.localhost {
-                Some(localhost) if packet[16] == 127 => localhost.destination(from, packet),
-                _ => self.to_port[usize::from(packet[19])],
-            };
-            if let Some(to) = to {
-                self.forward(from, to, packet);
-            }
+            self.flows.observe(from, packet);
+            self.route(from, packet);
         }
         most
+    }
+
+    fn route(&mut self, from: usize, packet: &mut [u8]) {
+        let to = match &mut self.localhost {
+            Some(localhost) if packet[16] == 127 => localhost.destination(from, packet),
+            _ => self.to_port[usize::from(packet[19])],
+        };
+        if let Some(to) = to {
+            self.forward(from, to, packet);
+        }
+    }
+
+    fn send_forged(&mut self) {
+        while !self.flows.forged.is_empty() {
+            for forged in std::mem::take(&mut self.flows.forged) {
+                match forged {
+                    Forged::From(node, mut packet) => self.route(node, &mut packet),
+                    Forged::ToReceiver((from, to), packet, sent) => {
+                        self.deliver(from, to, &packet, sent.map(|_| Fate::Delayed), sent);
+                    }
+                }
+            }
+        }
     }
 
     fn forward(&mut self, from: usize, to: usize, packet: &mut [u8]) {
@@ -286,8 +326,15 @@ impl Works {
         }
     }
 
-    /// Delivers a packet. The tap sees it only if it has a `fate`.
+    /// Delivers a packet that has crossed its link, unless its connection is held. A corrupted one has no `fate`.
     fn write(&mut self, from: usize, to: usize, packet: &[u8], fate: Option<Fate>, sent: Option<Instant>) {
+        if fate.is_none() || !self.flows.withholds((from, to), packet) {
+            self.deliver(from, to, packet, fate, sent);
+        }
+    }
+
+    /// Delivers a packet. The tap sees it only if it has a `fate`.
+    fn deliver(&mut self, from: usize, to: usize, packet: &[u8], fate: Option<Fate>, sent: Option<Instant>) {
         // The receiver may preempt this thread and respond, so the tap must date the packet first.
         if let Some(fate) = fate {
             self.tap.show(from, to, packet, fate, sent);
@@ -408,10 +455,11 @@ impl Works {
         if at <= now { Arrival::Now } else { Arrival::At(at) }
     }
 
-    /// Delivers the packets that are due, and returns when the next one is due.
-    fn deliver_late(&mut self, now: Instant) -> Option<Instant> {
-        while self.late.peek().is_some_and(|Reverse(late)| late.at <= now) {
-            let Reverse(late) = self.late.pop()?;
+    /// Delivers the packets that are due.
+    fn deliver_late(&mut self, now: Instant) {
+        while self.late.peek().is_some_and(|Reverse(late)| late.at <= now)
+            && let Some(Reverse(late)) = self.late.pop()
+        {
             // A cut also drops the packets in flight.
             if self.rules.link(late.from, late.to).is_some_and(|link| link.cut) {
                 self.stop_at_cut(late.from, late.to, &late.packet, late.sent);
@@ -419,7 +467,6 @@ impl Works {
                 self.write(late.from, late.to, &late.packet, late.fate, Some(late.sent));
             }
         }
-        self.late.peek().map(|Reverse(late)| late.at)
     }
 }
 

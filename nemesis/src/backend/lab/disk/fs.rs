@@ -21,11 +21,13 @@ use nix::libc;
 use rand::RngExt;
 
 use super::caller::{Caller, calling_thread};
-use super::gate::{self, Call as Gated};
+use super::gate::{self, CallStep};
+use super::holds;
 use super::{Shared, State};
 use crate::backend::lab::error_hook::{ErrorHook, PendingCall};
 use crate::disk::{Call, Change, Entry, Image, Inode, Kind, Node, PAGE, Pages, Paths, ROOT, SyncScope};
 use crate::fault::link::Probability;
+use crate::fault::{FileCall as Gated, Side};
 
 /// A file that is created with this name prefix gets no directory entry. This emulates `O_TMPFILE`.
 pub(super) const UNNAMED: &str = ".ordeal-tmpfile-";
@@ -571,7 +573,7 @@ impl Fs {
 }
 
 /// Serves a call that may wait, so that the disk can serve others meanwhile.
-fn on_own_thread(serve: impl FnOnce() + Send + 'static) {
+pub(super) fn on_own_thread(serve: impl FnOnce() + Send + 'static) {
     // The call must not fail just because no thread can be spawned. So the job goes through a channel: if the
     // thread did not start, `send` returns the job and it runs here.
     let (jobs, job) = std::sync::mpsc::channel::<Box<dyn FnOnce() + Send>>();
@@ -930,7 +932,17 @@ impl Filesystem for Fs {
         let _caller = Caller::enter(request.pid());
         let mut state = self.0.state.lock();
         let is_mapped = write_flags.contains(WriteFlags::FUSE_WRITE_CACHE);
-        let written = state.write(inode.0, offset, data, is_mapped);
+        // A hold catches a single call, so this thread can wait while the others serve the disk.
+        let is_watched = !is_mapped && !state.gate.latches.is_empty();
+        let paths = &Vec::from_iter(is_watched.then(|| state.model.live().path_of(inode.0)).flatten());
+        let step = |side| CallStep {
+            call: Gated::Write,
+            side,
+            paths,
+        };
+        let written = holds::offer(&self.0, &mut state, step(Side::Before))
+            .and_then(|()| state.write(inode.0, offset, data, is_mapped))
+            .and_then(|written| holds::offer(&self.0, &mut state, step(Side::After)).map(|()| written));
         // A thread of another PID namespace has the id 0. Its sync covers the whole file.
         if written.is_ok() && !is_mapped && flags.0 & libc::O_DSYNC != 0 && request.pid() != 0 {
             let has_metadata = flags.0 & libc::O_SYNC == libc::O_SYNC;

@@ -10,26 +10,15 @@ use std::time::{Duration, Instant};
 use nix::errno::Errno;
 use parking_lot::MutexGuard;
 
-use super::{Shared, State};
+use super::{Shared, State, holds};
+use crate::backend::latch::Latch;
 use crate::backend::{DiskTrap, OnDiskCall};
 use crate::disk::Image;
-use crate::fault::{Event, Side, Trigger};
+use crate::fault::node::NodeId;
+use crate::fault::{Event, FileCall as Call, Side, Trigger};
 
 /// The longest that a caught call waits for its fault.
 const LONGEST_CATCH: Duration = Duration::from_secs(5);
-
-/// A kind of call that can be made to wait.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Call {
-    /// Syncs a file or a directory.
-    Fsync,
-    /// Renames a file or a directory.
-    Rename,
-    /// Makes a file shorter.
-    Truncate,
-    /// Unlinks a file.
-    Delete,
-}
 
 /// The moment just before or just after the disk performs a call.
 #[derive(Clone, Copy, Debug)]
@@ -49,6 +38,7 @@ impl std::fmt::Display for CallStep<'_> {
             Call::Rename => ("rename", "renamed"),
             Call::Truncate => ("truncate", "truncated"),
             Call::Delete => ("delete", "deleted"),
+            Call::Write => ("write to", "wrote to"),
         };
         let names = match self.paths {
             [] => "an unlinked file".to_owned(),
@@ -73,7 +63,7 @@ pub(crate) enum Interrupt {
     Complete,
 }
 
-/// The state that decides whether a call must wait: the hold on fsyncs, and the traps.
+/// The state that decides whether a call must wait: the hold on fsyncs, the traps and the latches.
 #[derive(Debug, Default)]
 pub(super) struct Gate {
     pub(super) holds_fsyncs: bool,
@@ -82,6 +72,8 @@ pub(super) struct Gate {
     pub(super) interrupt: Option<Interrupt>,
     traps: Vec<Trap>,
     traps_set: u64,
+    /// The holds that watch this disk, each with the name of its node.
+    pub(super) latches: Vec<(NodeId, Arc<Latch>)>,
 }
 
 struct Trap {
@@ -100,7 +92,7 @@ impl std::fmt::Debug for Trap {
 impl Gate {
     /// Whether a call may have to wait.
     pub(super) fn is_active(&self) -> bool {
-        self.holds_fsyncs || !self.traps.is_empty()
+        self.holds_fsyncs || !self.traps.is_empty() || !self.latches.is_empty()
     }
 
     /// Whether an fsync would wait now.
@@ -172,9 +164,19 @@ pub(super) fn pass(
     // While one call is caught, the others wait uncounted, so that the fault sees the disk in the same state
     // as that call.
     wait(shared, &mut state, false)?;
-    let is_watched = !state.gate.traps.is_empty() && !state.off && state.gate.interrupt.is_none();
+    let has_watchers = !state.gate.traps.is_empty() || !state.gate.latches.is_empty();
+    let is_watched = has_watchers && !state.off && state.gate.interrupt.is_none();
     let paths = is_watched.then(|| paths(state.model.live()));
     if let Some(paths) = &paths {
+        holds::offer(
+            shared,
+            &mut state,
+            CallStep {
+                call,
+                side: Side::Before,
+                paths,
+            },
+        )?;
         state.gate.count(call, Side::Before, paths);
     }
     let is_fsync = call == Call::Fsync;
@@ -183,6 +185,15 @@ pub(super) fn pass(
     MutexGuard::unlocked(&mut state, perform)?;
     if let Some(paths) = &paths {
         state.gate.count(call, Side::After, paths);
+        holds::offer(
+            shared,
+            &mut state,
+            CallStep {
+                call,
+                side: Side::After,
+                paths,
+            },
+        )?;
     }
     wait(shared, &mut state, false)
 }

@@ -5,6 +5,7 @@
 pub(super) mod caller;
 mod fs;
 pub(super) mod gate;
+mod holds;
 mod syscalls;
 #[cfg(test)]
 mod tests;
@@ -25,10 +26,12 @@ use rand::{RngExt, SeedableRng};
 
 use crate::backend::lab::error_hook::ErrorHook;
 use crate::backend::lab::launch::NodeExtras;
+use crate::backend::latch::Latch;
 use crate::backend::linux::damage::{self, DataFile, Wound};
 use crate::backend::{DiskTrap, OnDiskCall};
 use crate::disk::{Call, CallLog, Change, Image, Inode, Kind, Model, Node, Pages, SyncScope, Trace, Unseen};
 use crate::fault::link::Probability;
+use crate::fault::node::NodeId;
 use crate::fault::{Damage, DiskFault, FilePattern, LostFile, Trigger};
 use gate::Gate;
 pub(crate) use gate::Interrupt;
@@ -274,6 +277,7 @@ pub(crate) struct Disk {
     path: PathBuf,
     shared: Arc<Shared>,
     session: Option<BackgroundSession>,
+    expects_holds: bool,
 }
 
 impl std::fmt::Debug for Disk {
@@ -326,6 +330,7 @@ impl Disk {
                 path: path.to_owned(),
                 shared,
                 session: Some(session),
+                expects_holds: extras.expects_holds,
             }),
             Err(error) => {
                 let _ = umount2(path, MntFlags::MNT_DETACH);
@@ -343,7 +348,8 @@ impl Disk {
     /// calls that FUSE does not deliver, for every process that this thread starts afterwards.
     pub(crate) fn interceptor(&self) -> impl FnOnce() + Send + use<> {
         let (shared, path) = (Arc::clone(&self.shared), self.path.clone());
-        move || syscalls::Interceptor { shared, path }.install()
+        let expects_holds = self.expects_holds;
+        move || syscalls::Interceptor { shared, path }.install(expects_holds)
     }
 
     pub(crate) fn before_each_call(&self, hook: Arc<dyn Fn(CallKind) + Send + Sync>) {
@@ -409,6 +415,11 @@ impl Disk {
     /// Sets a trap for the calls that `catches` selects.
     pub(crate) fn catch_calls(&self, catches: gate::Catcher) -> DiskTrap {
         gate::catch_calls(&self.shared, catches)
+    }
+
+    /// Shows the calls to a hold's latch.
+    pub(crate) fn watch_for_hold(&self, node: &NodeId, latch: &Arc<Latch>) -> DiskTrap {
+        holds::watch(&self.shared, node, latch)
     }
 
     /// Builds up unsynced writes before a torn power failure. Holds one fsync while more writes accumulate,

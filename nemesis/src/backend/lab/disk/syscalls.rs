@@ -1,7 +1,7 @@
 //! Intercepts the system calls that FUSE does not deliver, through a seccomp notification (seccomp_unotify(2)).
 //!
 //! The kernel passes on neither `sync`, `syncfs` and `sync_file_range` nor the range of an `msync`, and the FUSE library
-//! lacks `O_TMPFILE`.
+//! lacks `O_TMPFILE`. In a run with [holds](super::holds), renames and deletions are intercepted too.
 
 use std::collections::HashMap;
 use std::fs::{self, File, OpenOptions};
@@ -18,9 +18,12 @@ use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::unistd::Pid;
 
 use super::Shared;
-use super::fs::UNNAMED;
-use super::gate::{self, Call};
+use super::fs::{UNNAMED, on_own_thread};
+use super::gate::{self, CallStep};
+use super::holds;
+use crate::backend::latch::Latch;
 use crate::disk::{self, Inode, PAGE, SyncScope};
+use crate::fault::{FileCall as Call, Side};
 use crate::os::process_tree::shown_thread;
 
 /// The bit of `O_TMPFILE` that is not `O_DIRECTORY`.
@@ -37,6 +40,10 @@ const ARCHITECTURE: Option<u32> = if cfg!(target_arch = "x86_64") {
 const SYNC_FILE_RANGE: libc::c_long = if cfg!(target_arch = "x86_64") { 277 } else { 84 };
 /// The number of `open`, which musl uses. Other architectures have only `openat`.
 const OPEN: libc::c_long = if cfg!(target_arch = "x86_64") { 2 } else { -1 };
+/// The numbers of `rename`, `unlink` and `renameat`, which other architectures lack or the `libc` crate does.
+const RENAME: libc::c_long = if cfg!(target_arch = "x86_64") { 82 } else { -2 };
+const UNLINK: libc::c_long = if cfg!(target_arch = "x86_64") { 87 } else { -3 };
+const RENAMEAT: libc::c_long = if cfg!(target_arch = "x86_64") { 264 } else { 38 };
 
 nix::ioctl_readwrite!(receive, b'!', 0, libc::seccomp_notif);
 nix::ioctl_readwrite!(respond, b'!', 1, libc::seccomp_notif_resp);
@@ -51,7 +58,7 @@ pub(super) struct Interceptor {
 }
 
 /// Filters the calls of this thread and of the processes that it starts. Returns the descriptor that receives them.
-fn install_filter() -> io::Result<OwnedFd> {
+fn install_filter(expects_holds: bool) -> io::Result<OwnedFd> {
     let architecture = ARCHITECTURE.ok_or(io::ErrorKind::Unsupported)?;
     let step = |code: u32, k: u32, jt, jf| libc::sock_filter {
         code: code as u16,
@@ -63,10 +70,16 @@ fn install_filter() -> io::Result<OwnedFd> {
     let equals = |value: libc::c_long, yes, no| step(libc::BPF_JMP | libc::BPF_JEQ, value as u32, yes, no);
     let has = |bit: i32, yes, no| step(libc::BPF_JMP | libc::BPF_JSET, bit as u32, yes, no);
     // The offsets are those of `seccomp_data`: the number, the architecture, and the second and third arguments.
-    let mut steps = [
-        load(4),
-        equals(architecture.into(), 0, 14),
-        load(0),
+    // A signal can interrupt an intercepted call, so these are left alone unless they may have to be held.
+    let held = [RENAME, RENAMEAT, libc::SYS_renameat2, UNLINK, libc::SYS_unlinkat];
+    let count = if expects_holds { held.len() as u8 } else { 0 };
+    let mut steps = vec![load(4), equals(architecture.into(), 0, 14 + count), load(0)];
+    steps.extend(
+        (0..count)
+            .zip(held)
+            .map(|(place, call)| equals(call, 11 + count - place, 0)),
+    );
+    steps.extend([
         equals(SYNC_FILE_RANGE, 11, 0),
         equals(libc::SYS_sync, 10, 0),
         equals(libc::SYS_syncfs, 9, 0),
@@ -81,7 +94,7 @@ fn install_filter() -> io::Result<OwnedFd> {
         has(TMPFILE, 0, 1),
         step(libc::BPF_RET, libc::SECCOMP_RET_USER_NOTIF, 0, 0),
         step(libc::BPF_RET, libc::SECCOMP_RET_ALLOW, 0, 0),
-    ];
+    ]);
     let program = libc::sock_fprog {
         len: steps.len() as u16,
         filter: steps.as_mut_ptr(),
@@ -117,15 +130,50 @@ fn unavailable(error: &io::Error) -> String {
     }
 }
 
+/// Ends an intercepted call with this result. `None` lets the kernel perform it.
+fn reply(listener: &OwnedFd, id: u64, result: Option<Result<i64, Errno>>) {
+    let (val, error, flags) = match result {
+        Some(Ok(value)) => (value, 0, 0),
+        Some(Err(errno)) => (0, -(errno as i32), 0),
+        None => (0, 0, libc::SECCOMP_USER_NOTIF_FLAG_CONTINUE as u32),
+    };
+    let mut response = libc::seccomp_notif_resp {
+        id,
+        val,
+        error,
+        flags,
+    };
+    // SAFETY: the kernel reads the response. It fails if the caller has been killed meanwhile.
+    let _ = unsafe { respond(listener.as_raw_fd(), &raw mut response) };
+}
+
+/// The path at `address` in the memory of `process`, which is its folder in /proc.
+fn read_path(process: &Path, address: u64) -> Option<PathBuf> {
+    let mut bytes = [0; libc::PATH_MAX as usize];
+    let length = File::open(process.join("mem"))
+        .ok()?
+        .read_at(&mut bytes, address)
+        .ok()?;
+    Some(std::ffi::OsStr::from_bytes(bytes[..length].split(|byte| *byte == 0).next()?).into())
+}
+
+/// The link in /proc to the folder that the first argument of a call such as `openat` stands for.
+fn base_of(process: &Path, descriptor: u64) -> PathBuf {
+    match descriptor as i32 {
+        libc::AT_FDCWD => process.join("cwd"),
+        descriptor => process.join(format!("fd/{descriptor}")),
+    }
+}
+
 impl Interceptor {
     /// Intercepts the calls of the processes that this thread starts from now on, or notes that this is impossible.
-    pub(super) fn install(self) {
+    pub(super) fn install(self, expects_holds: bool) {
         let shared = Arc::clone(&self.shared);
         let (send, listeners) = std::sync::mpsc::channel();
         // The serving thread starts first, so that it does not inherit the filter.
         let thread = std::thread::Builder::new().name("lab-disk-syscalls".into());
         let started = thread.spawn(move || listeners.into_iter().for_each(|listener| self.serve(&listener)));
-        match started.and_then(|_| install_filter()) {
+        match started.and_then(|_| install_filter(expects_holds)) {
             Ok(listener) => drop(send.send(listener)),
             Err(error) => {
                 let why = unavailable(&error);
@@ -176,20 +224,56 @@ impl Interceptor {
             let entry = entries.entry(request.pid).or_default();
             *entry = shown_thread(Pid::from_raw(request.pid as i32), *entry);
             let process = entry.map(|shown| PathBuf::from(format!("/proc/{shown}")));
-            let (val, error, flags) = match self.perform(listener, &request, process.as_deref()) {
-                Some(Ok(value)) => (value, 0, 0),
-                Some(Err(errno)) => (0, -(errno as i32), 0),
-                None => (0, 0, libc::SECCOMP_USER_NOTIF_FLAG_CONTINUE as u32),
-            };
-            let mut response = libc::seccomp_notif_resp {
-                id: request.id,
-                val,
-                error,
-                flags,
-            };
-            // SAFETY: the kernel reads the response. It fails if the caller has been killed meanwhile.
-            let _ = unsafe { respond(listener.as_raw_fd(), &raw mut response) };
+            let caught = process
+                .as_deref()
+                .and_then(|process| self.catch(&request, process));
+            if let Some(latch) = caught
+                && let Ok(listener) = listener.try_clone()
+            {
+                let shared = Arc::clone(&self.shared);
+                on_own_thread(move || {
+                    let released = holds::await_release(&shared, &mut shared.state.lock(), &latch);
+                    reply(&listener, request.id, released.err().map(Err));
+                });
+            } else {
+                reply(
+                    listener,
+                    request.id,
+                    self.perform(listener, &request, process.as_deref()),
+                );
+            }
         }
+    }
+
+    /// Shows a rename or a deletion to the holds, and returns the latch that catches it.
+    fn catch(&self, request: &libc::seccomp_notif, process: &Path) -> Option<Arc<Latch>> {
+        let ([first, second, third, fourth, ..], here) = (request.data.args, libc::AT_FDCWD as u64);
+        let (call, names) = match libc::c_long::from(request.data.nr) {
+            _ if self.shared.state.lock().gate.latches.is_empty() => return None,
+            RENAME => (Call::Rename, vec![(here, first), (here, second)]),
+            RENAMEAT | libc::SYS_renameat2 => (Call::Rename, vec![(first, second), (third, fourth)]),
+            UNLINK => (Call::Delete, vec![(here, first)]),
+            libc::SYS_unlinkat => (Call::Delete, vec![(first, second)]),
+            _ => return None,
+        };
+        // A path that leads through a symbolic link is not recognised here. FUSE then offers the call.
+        let on_disk = |(base, address): (u64, u64)| {
+            let path = fs::read_link(base_of(process, base))
+                .ok()?
+                .join(read_path(process, address)?);
+            Some(path.strip_prefix(&self.path).ok()?.components().collect())
+        };
+        let paths: &Vec<PathBuf> = &names.into_iter().map(on_disk).collect::<Option<_>>()?;
+        let state = self.shared.state.lock();
+        state.model.live().find(&paths[0]).ok()?;
+        holds::catch(
+            &state,
+            CallStep {
+                call,
+                side: Side::Before,
+                paths,
+            },
+        )
     }
 
     /// Handles an intercepted call and returns its result; `None` lets the kernel perform it. `process` is the
@@ -253,7 +337,10 @@ impl Interceptor {
                 process?,
                 [libc::AT_FDCWD as u64, first, second, third],
             ),
-            _ => self.open_unnamed(listener, request, process?, [first, second, third, fourth]),
+            libc::SYS_openat => {
+                self.open_unnamed(listener, request, process?, [first, second, third, fourth])
+            }
+            _ => None,
         }
     }
 
@@ -271,18 +358,8 @@ impl Interceptor {
         process: &Path,
         [base, path, flags, mode]: [u64; 4],
     ) -> Option<Result<i64, Errno>> {
-        let mut bytes = [0; libc::PATH_MAX as usize];
-        let length = File::open(process.join("mem"))
-            .ok()?
-            .read_at(&mut bytes, path)
-            .ok()?;
-        let path = std::ffi::OsStr::from_bytes(bytes[..length].split(|byte| *byte == 0).next()?);
-        let base = match base as i32 {
-            libc::AT_FDCWD => process.join("cwd"),
-            descriptor => process.join(format!("fd/{descriptor}")),
-        };
-        let folder = base
-            .join(path)
+        let folder = base_of(process, base)
+            .join(read_path(process, path)?)
             .canonicalize()
             .ok()
             .filter(|folder| folder.starts_with(&self.path))?;

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::os::fd::AsFd;
-use std::sync::{Condvar, PoisonError};
+use std::sync::{Arc, Condvar, PoisonError};
 use std::time::{Duration, Instant};
 
 use nix::poll::{PollFd, PollFlags, ppoll};
@@ -15,6 +15,7 @@ use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 
 use crate::backend::lab::switch::draw;
+use crate::backend::latch::{ConnectionLatches, Latch};
 use crate::fault::link::LinkMatrix;
 use crate::fault::node::NodeId;
 use crate::fault::probe::LinkProbe;
@@ -23,6 +24,8 @@ use crate::fault::probe::LinkProbe;
 const IN_FLIGHT: usize = 1024;
 /// How often a connection that waits for a cut to end checks whether its sender has given up.
 const HANG_UP_POLL: Duration = Duration::from_millis(250);
+/// How often a held connection checks whether it was released.
+const RELEASE_POLL: Duration = Duration::from_millis(2);
 
 /// The state of all links. A link from a node to itself is always healthy.
 #[derive(Debug)]
@@ -31,6 +34,7 @@ pub(in crate::backend::lab) struct Links {
     /// The mutex of `parking_lot` is fair, so it would release the waiting connections only one at a time.
     changed: (std::sync::Mutex<()>, Condvar),
     random: Mutex<ChaCha8Rng>,
+    pub(in crate::backend::lab) latches: ConnectionLatches,
 }
 
 impl Links {
@@ -39,6 +43,7 @@ impl Links {
             matrix: RwLock::new(LinkMatrix::good(nodes)),
             changed: Default::default(),
             random: Mutex::new(ChaCha8Rng::seed_from_u64(seed)),
+            latches: ConnectionLatches::default(),
         }
     }
 
@@ -52,8 +57,9 @@ impl Links {
         self.matrix.read().clone()
     }
 
+    /// Whether all links are alike, and no hold waits for a connection on one of them.
     pub(super) fn are_good(&self) -> bool {
-        self.matrix.read().is_good()
+        self.matrix.read().is_good() && !self.latches.is_active()
     }
 
     /// Reports what a link would do to one message now. Nothing is sent, because the node would receive it.
@@ -113,18 +119,25 @@ impl Links {
         // The results of reads, each with its time of arrival. The end of the stream is delayed like its bytes.
         let mut in_flight: VecDeque<(Instant, io::Result<Vec<u8>>)> = VecDeque::new();
         let mut has_ended = false;
+        // While it is held, the stream is still read, so that its sender does not back off.
+        let mut hold: Option<Arc<Latch>> = None;
         loop {
-            while let Some((_, read)) = in_flight.pop_front_if(|(due, _)| *due <= Instant::now()) {
+            if hold.take_if(|it| it.is_released()).is_some_and(|it| it.resets) {
+                return Err(io::ErrorKind::ConnectionReset.into());
+            }
+            while let Some((_, read)) =
+                in_flight.pop_front_if(|(due, _)| hold.is_none() && *due <= Instant::now())
+            {
                 self.await_open(&[link()?], Duration::MAX);
                 match &read?[..] {
                     [] => return Ok(()),
                     bytes => sink.write_all(bytes)?,
                 }
             }
-            match in_flight
+            let until_due = in_flight
                 .front()
-                .map(|(due, _)| due.saturating_duration_since(Instant::now()))
-            {
+                .map(|(due, _)| due.saturating_duration_since(Instant::now()));
+            match hold.as_ref().map(|_| RELEASE_POLL).or(until_due) {
                 Some(wait) if has_ended || in_flight.len() == IN_FLIGHT => std::thread::sleep(wait),
                 Some(wait) if !is_ready(source, PollFlags::POLLIN, wait) => {}
                 _ => {
@@ -132,6 +145,8 @@ impl Links {
                     has_ended = !matches!(read, Ok(1..));
                     let bytes = read.map(|length| buffer[..length].to_vec());
                     let (from, to) = link()?;
+                    hold =
+                        hold.or_else(|| self.latches.catch((from, to), bytes.as_ref().map_or(0, Vec::len)));
                     in_flight.push_back((Instant::now() + self.delay(from, to), bytes));
                 }
             }

@@ -1,0 +1,208 @@
+//! Holds one direction of a TCP connection at the receiving end of its link in the lab's switch.
+//!
+//! A sender whose packets just waited would back off, and would lose its unsent bytes if it gave up on the connection.
+//! So the switch acknowledges the bytes in the receiver's name, and becomes responsible for them: after the release, it
+//! sends them until the receiver acknowledges them. It forges no acknowledgement before the receiver has confirmed all
+//! earlier bytes, because the sender would otherwise never fill that gap.
+//!
+//! The forged segments have no options. A receiver would refuse old bytes with an old timestamp.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use super::tcp::{ACK, FIN, RST, SYN, Segment};
+use crate::backend::latch::{ConnectionLatches, Latch};
+
+/// The most bytes that are held. A sender of more must retransmit them.
+const MOST_BYTES: usize = 4 << 20;
+/// The most bytes in one segment to the receiver.
+const CHUNK: usize = 8192;
+/// How long the receiver has to acknowledge a segment before it is sent again.
+const RETRY: Duration = Duration::from_millis(50);
+/// The window of a forged acknowledgement, before it is scaled.
+const WINDOW: u16 = 512;
+
+/// A packet that the switch must send.
+#[derive(Debug)]
+pub(super) enum Forged {
+    /// For the receiver of a link, past its faults. It has the time at which its bytes were caught, if it has any.
+    ToReceiver((usize, usize), Vec<u8>, Option<Instant>),
+    /// To be switched as if this node had sent it.
+    From(usize, Vec<u8>),
+}
+
+/// The connections that are held, or whose bytes are still being delivered.
+#[derive(Debug, Default)]
+pub(super) struct HeldFlows {
+    pub(super) latches: Arc<ConnectionLatches>,
+    flows: Vec<Flow>,
+    pub(super) forged: Vec<Forged>,
+}
+
+#[derive(Debug)]
+struct Flow {
+    latch: Arc<Latch>,
+    link: (usize, usize),
+    /// An empty segment for the receiver. It has the sequence number of the first byte that the receiver lacks, and the
+    /// sender's latest acknowledgement and window.
+    head: Segment<'static>,
+    bytes: Vec<u8>,
+    has_fin: bool,
+    /// Whether the receiver has acknowledged everything before `bytes`.
+    is_confirmed: bool,
+    /// When the next segment may be sent to the receiver.
+    due: Instant,
+}
+
+/// How far the sequence number `later` is ahead of `earlier`; `None` if it is behind.
+fn distance(earlier: u32, later: u32) -> Option<usize> {
+    usize::try_from(later.wrapping_sub(earlier) as i32).ok()
+}
+
+impl Flow {
+    fn end(&self) -> u32 {
+        self.head.sequence.wrapping_add(self.bytes.len() as u32)
+    }
+
+    fn acknowledgement(&self) -> Segment<'static> {
+        Segment {
+            ends: self.head.ends.reversed(),
+            sequence: self.head.acknowledged,
+            acknowledged: self.end(),
+            window: WINDOW,
+            ..self.head
+        }
+    }
+
+    fn to_receiver(&self, segment: Segment<'_>) -> Forged {
+        let caught = self.latch.caught.get().filter(|_| !segment.data.is_empty());
+        Forged::ToReceiver(self.link, segment.packet(), caught.map(|it| it.since))
+    }
+
+    fn to_sender(&self, segment: Segment<'_>) -> Forged {
+        Forged::From(self.link.1, segment.packet())
+    }
+
+    /// Whether it has something to send to the receiver once it is due.
+    fn is_sending(&self) -> bool {
+        self.latch.is_released() || !self.is_confirmed
+    }
+}
+
+impl HeldFlows {
+    /// Examines a packet that is about to arrive. Returns whether it is withheld.
+    pub(super) fn withholds(&mut self, link: (usize, usize), packet: &[u8]) -> bool {
+        let is_watched = !self.flows.is_empty() || self.latches.is_active();
+        let segment = is_watched.then(|| Segment::parse(packet)).flatten();
+        let Some(segment) = segment.filter(|it| it.flags & SYN == 0) else {
+            return false;
+        };
+        let head = Segment {
+            flags: ACK,
+            data: &[],
+            ..segment
+        };
+        let is_own = |flow: &Flow| (flow.link, flow.head.ends) == (link, segment.ends);
+        if !self.flows.iter().any(is_own) {
+            self.flows
+                .extend(self.latches.catch(link, segment.data.len()).map(|latch| Flow {
+                    latch,
+                    link,
+                    head: Segment {
+                        acknowledged: segment.acknowledged.wrapping_sub(1),
+                        ..head
+                    },
+                    bytes: Vec::new(),
+                    has_fin: false,
+                    is_confirmed: false,
+                    due: Instant::now(),
+                }));
+        }
+        let Some(flow) = self.flows.iter_mut().find(|flow| is_own(flow)) else {
+            return false;
+        };
+        // A sender that has given up resets the connection again when the receiver acknowledges the held bytes.
+        if segment.flags & RST != 0 {
+            return true;
+        }
+        let head = Segment {
+            sequence: flow.head.sequence,
+            ..head
+        };
+        let has_news = head != flow.head && distance(flow.head.acknowledged, head.acknowledged).is_some();
+        if has_news {
+            flow.head = head;
+        }
+        if flow.latch.is_released() || distance(flow.head.sequence, segment.sequence).is_none() {
+            return false;
+        }
+        let new = distance(segment.sequence, flow.end()).and_then(|known| segment.data.get(known..));
+        if let Some(new) = new.filter(|_| flow.bytes.len() < MOST_BYTES) {
+            flow.bytes.extend(new);
+            flow.has_fin |= segment.flags & FIN != 0;
+        }
+        // The other direction goes on, so it needs the acknowledgement in this segment.
+        self.forged.extend(has_news.then(|| flow.to_receiver(flow.head)));
+        if flow.is_confirmed && !segment.data.is_empty() {
+            self.forged.push(flow.to_sender(flow.acknowledgement()));
+        }
+        true
+    }
+
+    /// Examines a packet that the node `from` has just sent, which may come from the receiver of a held connection.
+    pub(super) fn observe(&mut self, from: usize, packet: &[u8]) {
+        let Some(segment) = self.flows.first().and_then(|_| Segment::parse(packet)) else {
+            return;
+        };
+        let is_own = |flow: &Flow| (flow.link.1, flow.head.ends) == (from, segment.ends.reversed());
+        if segment.flags & RST != 0 {
+            self.flows.retain(|flow| !is_own(flow));
+        } else if segment.flags & ACK != 0
+            && let Some(flow) = self.flows.iter_mut().find(|flow| is_own(flow))
+            && let Some(taken) = distance(flow.head.sequence, segment.acknowledged)
+            && (taken > 0 || !flow.is_confirmed)
+        {
+            flow.has_fin &= taken <= flow.bytes.len();
+            flow.bytes.drain(..taken.min(flow.bytes.len()));
+            (flow.head.sequence, flow.due) = (segment.acknowledged, Instant::now());
+            if !std::mem::replace(&mut flow.is_confirmed, true) {
+                self.forged.push(flow.to_sender(flow.acknowledgement()));
+            }
+        }
+    }
+
+    /// Forges the segments that are due, and returns when the next one is.
+    pub(super) fn advance(&mut self, now: Instant) -> Option<Instant> {
+        self.flows.retain_mut(|flow| {
+            if !flow.is_sending() || now < flow.due {
+                return true;
+            }
+            flow.due = now + RETRY;
+            let mut segment: Segment<'_> = flow.head;
+            if !flow.latch.is_released() {
+                // The receiver answers an old sequence number with an acknowledgement, as it does a keep-alive.
+                segment.sequence = segment.sequence.wrapping_sub(1);
+            } else if flow.latch.resets {
+                self.forged.push(flow.to_receiver(segment.reset()));
+                self.forged.push(flow.to_sender(flow.acknowledgement().reset()));
+                return false;
+            } else if flow.bytes.is_empty() && !flow.has_fin {
+                return false;
+            } else {
+                segment.data = &flow.bytes[..flow.bytes.len().min(CHUNK)];
+                segment.flags |= if flow.has_fin && flow.bytes.len() <= CHUNK {
+                    FIN
+                } else {
+                    0
+                };
+            }
+            self.forged.push(flow.to_receiver(segment));
+            true
+        });
+        self.flows
+            .iter()
+            .filter(|it| it.is_sending())
+            .map(|it| it.due)
+            .min()
+    }
+}

@@ -1,0 +1,117 @@
+//! [`Latch`]: the state that a hold shares with the disks, the switch or the proxies that look for its point.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Instant;
+
+use parking_lot::Mutex;
+
+use crate::fault::node::NodeId;
+use crate::fault::{FileCall, HoldPoint};
+
+/// Catches one file call or connection, and keeps it until it is released.
+#[derive(Debug)]
+pub struct Latch {
+    /// The target of a connection names its nodes.
+    pub(crate) point: HoldPoint,
+    /// Whether the release resets a connection, instead of delivering its bytes.
+    pub(crate) resets: bool,
+    pub(crate) caught: OnceLock<Caught>,
+    is_released: AtomicBool,
+    /// How often each call has completed on each file.
+    pub(crate) calls: Mutex<BTreeMap<(FileCall, PathBuf), u32>>,
+}
+
+/// What a hold has caught.
+#[derive(Clone, Debug)]
+pub struct Caught {
+    /// The node that is held.
+    pub node: NodeId,
+    /// The receiver, if a connection is held.
+    pub(crate) to: Option<NodeId>,
+    /// A sentence that starts with the node's name.
+    pub what: String,
+    pub(crate) since: Instant,
+}
+
+impl Latch {
+    pub(crate) fn new(point: HoldPoint, resets: bool) -> Arc<Self> {
+        Arc::new(Self {
+            point,
+            resets,
+            caught: OnceLock::new(),
+            is_released: AtomicBool::new(false),
+            calls: Mutex::default(),
+        })
+    }
+
+    /// Catches `node`, unless the latch has caught something or is released. Returns whether it did.
+    pub(crate) fn catch(&self, node: &NodeId, to: Option<&NodeId>, what: impl std::fmt::Display) -> bool {
+        let caught = Caught {
+            node: node.clone(),
+            to: to.cloned(),
+            what: format!("{node} {what}"),
+            since: Instant::now(),
+        };
+        !self.is_released() && self.caught.set(caught).is_ok()
+    }
+
+    pub(crate) fn release(&self) {
+        self.is_released.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn is_released(&self) -> bool {
+        self.is_released.load(Ordering::Acquire)
+    }
+}
+
+/// The latches that wait for a connection. Nodes are numbered from 0.
+#[derive(Debug, Default)]
+pub(crate) struct ConnectionLatches {
+    /// Whether `armed` has an entry. It is read for every packet.
+    is_active: AtomicBool,
+    armed: Mutex<Vec<Armed>>,
+}
+
+#[derive(Debug)]
+struct Armed {
+    link: (usize, usize),
+    names: (NodeId, NodeId),
+    latch: Arc<Latch>,
+}
+
+impl ConnectionLatches {
+    /// Lets `latch` catch a connection on which the first node sends to the second.
+    pub(crate) fn arm(&self, nodes: &[NodeId], link: (usize, usize), latch: &Arc<Latch>) {
+        let (names, latch) = ((nodes[link.0].clone(), nodes[link.1].clone()), Arc::clone(latch));
+        let mut armed = self.armed.lock();
+        armed.push(Armed { link, names, latch });
+        self.is_active.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_active(&self) -> bool {
+        self.is_active.load(Ordering::Relaxed)
+    }
+
+    /// The latch that catches a connection on which `length` bytes are about to arrive, if one does.
+    pub(crate) fn catch(&self, link: (usize, usize), length: usize) -> Option<Arc<Latch>> {
+        if length == 0 || !self.is_active() {
+            return None;
+        }
+        let mut armed = self.armed.lock();
+        armed.retain(|it| !it.latch.is_released() && it.latch.caught.get().is_none());
+        self.is_active.store(!armed.is_empty(), Ordering::Relaxed);
+        let catches = |it: &&Armed| {
+            let (from, to) = &it.names;
+            it.link == link
+                && (it.latch).catch(
+                    from,
+                    Some(to),
+                    format_args!("sent {length} bytes on a connection to {to}"),
+                )
+        };
+        armed.iter().find(catches).map(|it| Arc::clone(&it.latch))
+    }
+}

@@ -1,0 +1,192 @@
+//! The parts of a [hold](super::FaultKind::Hold): its point, its situation, and what happens meanwhile.
+
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+use super::pattern::FilePattern;
+use super::target::Target;
+use super::trigger::Side;
+
+/// A kind of file call. The kinds that stores make least often come first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum FileCall {
+    /// Renames a file or a directory.
+    Rename,
+    /// Unlinks a file.
+    Delete,
+    /// Makes a file shorter.
+    Truncate,
+    /// Syncs a file or a directory.
+    Fsync,
+    /// Writes to a file.
+    Write,
+}
+
+/// Where a hold stops a node. A plan has it as text, such as `before rename snap/*.db` or `connection to n2`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
+#[serde(try_from = "String", into = "String")]
+#[non_exhaustive]
+pub enum HoldPoint {
+    /// Nothing is held, but everything else happens. This is the control of a hold.
+    #[display("none")]
+    Nothing,
+    /// Each file call of the situation in turn.
+    #[display("each call")]
+    EachCall,
+    /// The next matching file call.
+    #[display("{side} {call} {files}")]
+    Call {
+        /// Whether the call waits before or after it takes effect.
+        side: Side,
+        /// Its kind.
+        call: FileCall,
+        /// Its file. For a rename, this is the old name.
+        files: FilePattern,
+    },
+    /// One direction of the next TCP connection on which the node sends to another.
+    #[display("connection to {to}")]
+    Connection {
+        /// The receivers that count.
+        to: Target,
+    },
+}
+
+/// The situation that a run brings about to reach a point.
+#[derive(
+    Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, derive_more::Display,
+)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum During {
+    /// Only the load runs.
+    #[default]
+    #[display("the load")]
+    Load,
+    /// The leader is cut off, and the others elect a new one.
+    #[display("an election")]
+    Election,
+    /// The node falls behind, and receives a snapshot.
+    #[display("a snapshot transfer")]
+    Snapshot,
+    /// The node starts again after a kill.
+    #[display("a restart")]
+    Restart,
+    /// The operator action of this name runs.
+    #[serde(untagged)]
+    #[display("`{_0}`")]
+    Action(String),
+}
+
+/// What happens while a node is held. The hold ends when it has happened.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Meanwhile {
+    /// Only the load goes on.
+    #[display("the load goes on")]
+    Load,
+    /// The node is killed.
+    #[display("it is killed")]
+    Kill,
+    /// The node loses power.
+    #[display("it loses power")]
+    PowerFailure,
+    /// The leader is cut off until another has acknowledged a write.
+    #[display("the leader changes")]
+    LeaderChange,
+    /// The election or the snapshot transfer happens again.
+    #[display("that happens again")]
+    Again,
+    /// The held connection is reset, and its bytes are lost.
+    #[display("it is reset")]
+    Reset,
+    /// The operator action of this name runs.
+    #[serde(untagged)]
+    #[display("`{_0}` runs")]
+    Action(String),
+}
+
+impl FromStr for HoldPoint {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        use FileCall::{Delete, Fsync, Rename, Truncate, Write};
+        let refusal = || {
+            format!(
+                "`{text}` is not a point of a hold; write `connection to NODE`, or `before` or `after`, one of write, \
+                 fsync, rename, truncate and delete, and optionally a file pattern"
+            )
+        };
+        let (side, call, files) = match Vec::from_iter(text.trim().splitn(3, ' '))[..] {
+            ["none"] => return Ok(Self::Nothing),
+            ["each", "call"] => return Ok(Self::EachCall),
+            ["connection"] => return Ok(Self::Connection { to: Target::All }),
+            ["connection", "to", to] => {
+                let to = to.parse().map_err(|error| format!("in `{text}`: {error}"))?;
+                return Ok(Self::Connection { to });
+            }
+            [side, call] => (side, call, "*"),
+            [side, call, files] => (side, call, files),
+            _ => return Err(refusal()),
+        };
+        let side = [Side::Before, Side::After]
+            .into_iter()
+            .find(|it| it.to_string() == side);
+        let call = [Rename, Delete, Truncate, Fsync, Write]
+            .into_iter()
+            .find(|it| it.to_string() == call);
+        let ((side, call), files) = (side.zip(call).ok_or_else(refusal)?, files.parse()?);
+        Ok(Self::Call { side, call, files })
+    }
+}
+
+impl TryFrom<String> for HoldPoint {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse()
+    }
+}
+
+impl From<HoldPoint> for String {
+    fn from(point: HoldPoint) -> Self {
+        point.to_string()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::FaultSpec;
+
+    #[test]
+    fn hold_is_saved_and_shown_as_written() {
+        for (json, shown, label) in [
+            (
+                r#"{"fault":"hold","target":"n3","point":"before rename snap/a b*.db","during":"snapshot","meanwhile":["again"]}"#,
+                "hold n3 before rename snap/a b*.db, during a snapshot transfer, while that happens again",
+                "hold-call",
+            ),
+            (
+                r#"{"fault":"hold","target":"one","point":"connection to leader","during":"compact","meanwhile":["defragment"]}"#,
+                "hold one connection to leader, during `compact`, while `defragment` runs",
+                "hold-connection",
+            ),
+        ] {
+            let fault: FaultSpec = serde_json::from_str(json).expect(json);
+            assert_eq!(serde_json::to_string(&fault).expect("plain data"), json);
+            assert_eq!([fault.to_string(), fault.label()], [shown, label]);
+        }
+    }
+
+    #[test]
+    fn bad_point_is_refused_with_the_syntax() {
+        for text in ["", "rename", "before open x", "during write x", "connection n2"] {
+            let error = text.parse::<HoldPoint>().expect_err(text);
+            assert!(error.contains("`connection to NODE`"), "{error}");
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! Holds. They live in this process, in the lab's disks, switch and proxies, so a crash of it leaves nothing held.
+//!
+//! A run arms a hold before it brings about the situation, and makes it a fault only once it has caught something.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Instant;
+
+use super::{Active, Nemesis, NemesisError, millis};
+use crate::backend::latch::{Caught, Latch};
+use crate::backend::{DiskTrap, Unsupported};
+use crate::fault::effect::Effect;
+use crate::fault::events::{Applied, Record};
+use crate::fault::node::{NodeId, join};
+use crate::fault::probe::Probe;
+use crate::fault::target::Target;
+use crate::fault::{During, FaultKind, FaultSpec, FileCall, HoldPoint, Meanwhile};
+
+/// A hold that waits for its point, or has caught it. Dropping it releases the node.
+pub struct ArmedHold {
+    latch: Arc<Latch>,
+    nodes: Vec<NodeId>,
+    _watches: Vec<DiskTrap>,
+}
+
+impl ArmedHold {
+    /// Watches the nodes of `target` for `point`. With `resets`, the release resets the connection.
+    ///
+    /// # Errors
+    /// If a target cannot be resolved, or the cluster cannot hold such a point.
+    pub fn new(
+        nemesis: &mut Nemesis,
+        target: &Target,
+        point: &HoldPoint,
+        resets: bool,
+    ) -> Result<Self, NemesisError> {
+        let (nodes, mut point) = (nemesis.select(target)?, point.clone());
+        nemesis.choices += 1;
+        if let HoldPoint::Connection { to } = &mut point {
+            *to = Target::Named(nemesis.select(to)?);
+        }
+        let latch = Latch::new(point, resets);
+        let watches = nodes
+            .iter()
+            .map(|node| nemesis.backend.watch_for_hold(node, &latch));
+        Ok(Self {
+            _watches: watches.collect::<Result<_, _>>()?,
+            latch,
+            nodes,
+        })
+    }
+
+    /// What it has caught, if anything.
+    pub fn caught(&self) -> Option<&Caught> {
+        self.latch.caught.get()
+    }
+
+    /// Returns a function that says how often each file call of the watched nodes has completed, also after the release.
+    pub fn calls(&self) -> impl Fn() -> BTreeMap<(FileCall, PathBuf), u32> + Send + use<> {
+        let latch = Arc::clone(&self.latch);
+        move || latch.calls.lock().clone()
+    }
+
+    /// Makes it the active fault `fault`, which began when it caught its node. Undoing that fault releases the node.
+    ///
+    /// # Errors
+    /// If the journal cannot be written.
+    pub fn report(self, nemesis: &mut Nemesis, fault: &FaultSpec) -> Result<Applied, NemesisError> {
+        let (description, probe) = match self.caught() {
+            Some(Caught { node, to, what, .. }) => {
+                let place = to
+                    .as_ref()
+                    .map_or(node.to_string(), |to| format!("{node} -> {to}"));
+                (place, Probe::trial(node, format!("held when {what}"), true))
+            }
+            None => (
+                join(&self.nodes),
+                Probe::trial(&self.nodes[0], "it will be held at that point", true),
+            ),
+        };
+        let since = self.caught().map_or_else(Instant::now, |caught| caught.since);
+        let (instances, effect) = (nemesis.backend.instances(), Effect::default());
+        let entry = nemesis
+            .journal
+            .begin_on(instances.clone(), fault, &effect, &description, None)?;
+        let applied = Applied {
+            id: entry.id,
+            fault: fault.clone(),
+            description,
+            effect,
+            seen: vec![probe],
+            bit: true,
+            idle: false,
+            over: false,
+            took_ms: millis(since.elapsed()),
+        };
+        nemesis.active.push(Active {
+            kind: fault.kind.clone(),
+            entry,
+            instances,
+            withdrawn: false,
+            since: Some(since),
+            until: None,
+            restarts: Vec::new(),
+            later: Vec::new(),
+            hold: Some(self),
+        });
+        nemesis.notify(&Record::Applied(applied.clone()));
+        Ok(applied)
+    }
+
+    /// The node whose file call it holds.
+    fn stalled(&self) -> Option<&NodeId> {
+        let caught = self
+            .caught()
+            .filter(|_| matches!(self.latch.point, HoldPoint::Call { .. }));
+        caught.map(|it| &it.node)
+    }
+}
+
+impl Drop for ArmedHold {
+    fn drop(&mut self) {
+        self.latch.release();
+    }
+}
+
+/// Tells `nemesis` that the nodes stop themselves on purpose when a file call hangs.
+pub fn expect_exits_on_stall(nemesis: &mut Nemesis) {
+    nemesis.exits_on_stall = true;
+}
+
+impl Nemesis {
+    pub(super) fn can_hold(&self, hold: &FaultKind) -> Result<(), Unsupported> {
+        let needs_no_run = matches!(hold, FaultKind::Hold {
+            point: HoldPoint::Call { .. } | HoldPoint::Connection { .. },
+            during: During::Load,
+            meanwhile,
+            ..
+        } if matches!(meanwhile[..], [] | [Meanwhile::Load | Meanwhile::Reset]));
+        if !needs_no_run {
+            let reason = "this hold follows the progress of a load, which the nemesis alone does not have";
+            Err(Unsupported::new(
+                reason,
+                "use `workloads run` with --nemesis or --plan",
+            ))
+        } else if self.backend.name() != "lab" {
+            Err(Unsupported::new(
+                "only local nodes can be held",
+                "run the cluster in the lab",
+            ))
+        } else {
+            self.can(hold.needs())
+        }
+    }
+
+    /// Whether the node may exit, because one of its file calls is held.
+    pub(super) fn is_stalled_by_hold(&self, node: &NodeId) -> bool {
+        let mut holds = self.active.iter().filter_map(|active| active.hold.as_ref());
+        self.exits_on_stall && holds.any(|hold| hold.stalled() == Some(node))
+    }
+
+    /// Releases a hold, and says how long it has lasted.
+    pub(super) fn release_hold(&mut self, hold: ArmedHold) -> Probe {
+        if let Some(node) = hold.stalled().filter(|_| self.exits_on_stall) {
+            self.repaired_disks.insert(node.clone(), Instant::now());
+        }
+        match hold.caught() {
+            Some(it) => Probe::trial(
+                &it.node,
+                format!("it was held for {:.1?}", it.since.elapsed()),
+                true,
+            ),
+            None => Probe::trial(&hold.nodes[0], "it never reached that point", true),
+        }
+    }
+}
