@@ -15,6 +15,8 @@ const MEMORY_SHARE: f64 = 0.6;
 /// Without `--jobs`, the number of clusters is at most this multiple of the largest number at which a run has been
 /// measured.
 const GROWTH: usize = 4;
+/// The machine is full if the clusters use this share of its processors.
+const FULL: f64 = 0.85;
 
 /// The limit on the clusters of one command.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -23,6 +25,8 @@ pub(crate) struct Limit {
     /// The factor by which the clusters' total demand for processors may exceed the number of processors: 1.0 allows no
     /// excess. `None` if the number of clusters is not derived from the machine's resources.
     booking: Option<f64>,
+    /// Whether the number also follows the load of the machine, through a [`Throttle`].
+    is_throttled: bool,
     /// Whether two clusters might use the same file or server, because a system file does not allow parallel runs.
     pub(super) may_collide: bool,
 }
@@ -31,6 +35,7 @@ impl Limit {
     pub(crate) const ONE: Self = Self {
         most: 1,
         booking: None,
+        is_throttled: false,
         may_collide: false,
     };
 
@@ -50,16 +55,28 @@ impl Limit {
         Self {
             most,
             booking,
+            is_throttled: false,
             may_collide,
         }
     }
 
-    /// Returns a limit that allows 50% more demand for processors than the machine can meet. This suits a search for
-    /// bugs, which gains more from the additional runs than it loses when several clusters are busy at the same moment.
+    /// Returns a limit for runs whose needs differ widely, as in a hunt. Their mean says little about the next run, so
+    /// the limit allows 50% more than that mean suggests, and lets a [`Throttle`] decide within it.
     pub(crate) fn overbooked(self) -> Self {
         Self {
             booking: self.booking.map(|it| it * 1.5),
+            is_throttled: self.booking.is_some(),
             ..self
+        }
+    }
+
+    /// Like [`Self::width`], but within `throttle` if this limit has one.
+    pub(super) fn throttled_width(self, machine: Machine, runs: &[Usage], throttle: Throttle) -> usize {
+        match self.booking.filter(|_| self.is_throttled) {
+            Some(booking) => fitting(machine, booking, runs)
+                .min(throttle.0)
+                .clamp(1, self.most),
+            None => self.width(machine, runs),
         }
     }
 
@@ -73,6 +90,26 @@ impl Limit {
             .booking
             .map_or(self.most, |booking| fitting(machine, booking, runs));
         fitting.min(self.most).min(ceiling(runs)).max(1)
+    }
+}
+
+/// A number of clusters that follows the load of the last second, so that the processors are busy and no cluster starves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Throttle(usize);
+
+impl Throttle {
+    pub(super) fn new(machine: Machine) -> Self {
+        Self(machine.processors * 2)
+    }
+
+    /// The next number, after `running` clusters have used this many `processors`. If the machine is full, the next run
+    /// that ends is not replaced.
+    pub(super) fn after(self, machine: Machine, running: usize, processors: f64, is_starved: bool) -> Self {
+        if is_starved || processors > machine.processors as f64 * FULL {
+            Self(self.0.min(running.saturating_sub(1)).max(1))
+        } else {
+            Self(self.0.max(running + machine.processors.div_ceil(2)))
+        }
     }
 }
 
@@ -122,6 +159,7 @@ pub(super) mod tests {
     const AUTOMATIC: Limit = Limit {
         most: MOST,
         booking: Some(1.0),
+        is_throttled: false,
         may_collide: false,
     };
 
@@ -155,6 +193,25 @@ pub(super) mod tests {
         assert_eq!(AUTOMATIC.width(machine(16, 9), &[alone, beside]), 5);
         assert_eq!(AUTOMATIC.width(machine(16, 1), &[alone, beside]), 1);
         assert_eq!(AUTOMATIC.overbooked().width(machine(2, 64), &[alone]), 3);
+    }
+
+    #[test]
+    fn hunt_adds_clusters_while_processors_are_idle_and_replaces_none_while_they_are_full() {
+        let (machine, runs) = (machine(2, 64), [run(0.2, 1, false), run(0.2, 4, true)]);
+        let mut throttle = Throttle::new(machine);
+        for (running, processors, is_starved, expected) in [
+            (1, 0.2, false, 4),
+            (4, 1.0, false, 5),
+            (5, 1.9, false, 4),
+            (4, 0.5, true, 3),
+            (3, 0.5, false, 4),
+        ] {
+            throttle = throttle.after(machine, running, processors, is_starved);
+            assert_eq!(
+                AUTOMATIC.overbooked().throttled_width(machine, &runs, throttle),
+                expected
+            );
+        }
     }
 
     #[test]

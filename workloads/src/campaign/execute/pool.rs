@@ -13,6 +13,7 @@ use nix::sys::statvfs::{Statvfs, statvfs};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::limit::Throttle;
 use super::progress::{Progress, TICK};
 use super::shared_files::open_for_writing;
 use super::usage::{Machine, Meter, Process, Usage};
@@ -87,6 +88,7 @@ pub(crate) struct Pool<'a> {
     executor: Executor<'a>,
     limit: Limit,
     machine: Machine,
+    throttle: Throttle,
     running: BTreeMap<Ticket, Running>,
     /// The results that `take` has not retrieved yet. `Ok(None)` stands for a run that a signal interrupted.
     finished: BTreeMap<Ticket, Result<Option<Finished>>>,
@@ -106,10 +108,12 @@ type Ending = (Ticket, Result<Exit>);
 
 impl<'a> Pool<'a> {
     pub(crate) fn new(executor: Executor<'a>, limit: Limit) -> Self {
+        let machine = Machine::now();
         Self {
             executor,
             limit,
-            machine: Machine::now(),
+            machine,
+            throttle: Throttle::new(machine),
             running: BTreeMap::new(),
             finished: BTreeMap::new(),
             used: Vec::new(),
@@ -124,7 +128,8 @@ impl<'a> Pool<'a> {
 
     /// How many clusters may run now.
     pub(crate) fn width(&self) -> usize {
-        self.limit.width(self.machine, &self.used)
+        self.limit
+            .throttled_width(self.machine, &self.used, self.throttle)
     }
 
     /// Whether another run may start now.
@@ -222,7 +227,7 @@ impl<'a> Pool<'a> {
     /// Blocks until a run ends, a run becomes overdue, or the number of clusters that may run increases. Displays
     /// progress while it waits.
     pub(crate) fn wait(&mut self) {
-        let (width, has_heartbeat) = (self.width(), self.executor.attempts.has_heartbeat);
+        let has_heartbeat = self.executor.attempts.has_heartbeat;
         let overdue = self.overdue_runs();
         let mut progress = Progress::new(
             self.running.values().map(|it| (&*it.label, it.meter.started)),
@@ -238,6 +243,7 @@ impl<'a> Pool<'a> {
                 return;
             }
             if self.limit.is_parallel() && self.sampled.elapsed() >= SAMPLE {
+                let width = self.width();
                 self.sample();
                 if self.width() > width || self.overdue_runs() > overdue {
                     return;
@@ -264,13 +270,17 @@ impl<'a> Pool<'a> {
     fn sample(&mut self) {
         let processes = Process::all();
         let inherited = Vec::from_iter(open_for_writing(std::process::id().into()));
+        let (mut processor_s, mut is_starved) = (0.0, false);
         for run in self.running.values_mut() {
+            let before = run.meter.usage;
             let files = run
                 .meter
                 .sample(&processes)
                 .into_iter()
                 .flat_map(open_for_writing);
             run.written.extend(files.filter(|it| !inherited.contains(it)));
+            processor_s += run.meter.usage.processor_s - before.processor_s;
+            is_starved |= run.meter.usage.starved_s > before.starved_s;
             let wall_s = run.meter.usage.wall_s;
             if run.load_began_s.is_none() && run.links.path("current").join("history.jsonl").exists() {
                 run.load_began_s = Some(wall_s);
@@ -291,6 +301,10 @@ impl<'a> Pool<'a> {
         {
             self.shared_file = Some(path.clone());
         }
+        let processors = processor_s / self.sampled.elapsed().as_secs_f64();
+        self.throttle = self
+            .throttle
+            .after(self.machine, self.running.len(), processors, is_starved);
         self.sampled = Instant::now();
     }
 
