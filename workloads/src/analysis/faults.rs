@@ -88,11 +88,11 @@ impl FaultLog {
     pub(crate) fn read(&mut self, at: Nanos, entry: &Entry) -> Option<&Interval> {
         match entry {
             Entry::Record(Record::Applied(applied)) => {
-                if !applied.over {
-                    self.active.insert(applied.id, self.intervals.len());
-                }
                 let interval = Interval::applied(self.begun.take(), at, applied);
                 let place = self.push(interval);
+                if !applied.over {
+                    self.active.insert(applied.id, place);
+                }
                 return self
                     .intervals
                     .last()
@@ -125,9 +125,9 @@ impl FaultLog {
             interval.record.family = family;
             interval.record.description += &format!(", because {why}");
         }
-        // An action is recorded when it ends, after the faults that started while it ran.
-        let is_later =
-            |other: &&Interval| interval.action.is_some() && other.record.from_ns > interval.record.from_ns;
+        // An action is recorded when it ends, after the faults that started while it ran. So may a hold be.
+        let is_recorded_late = interval.action.is_some() || interval.record.kind == "hold";
+        let is_later = |other: &&Interval| is_recorded_late && other.record.from_ns > interval.record.from_ns;
         let place = self.intervals.len() - self.intervals.iter().rev().take_while(is_later).count();
         let later = place..self.intervals.len();
         self.active

@@ -168,7 +168,7 @@ pub(super) fn injections(history: &History, log: &FaultLog) -> Vec<Injection> {
             harm: match &*fault.record.kind {
                 _ if fault.deletes_pods() => Harm::Restart,
                 "wipe" => Harm::Damage,
-                "clients" => Harm::Slowness,
+                "clients" | "hold" => Harm::Slowness,
                 _ => harm,
             },
             nodes: hit,

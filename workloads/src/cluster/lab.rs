@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use nemesis::cluster_file::BackendKind;
-use nemesis::internal::{lose_replies_with, supervise};
+use nemesis::internal::{expect_exits_on_stall, lose_replies_with, supervise};
 use nemesis::lab::internal::{Addresses, Reservation};
 use nemesis::lab::{self, Forwarding, Lab, LabOptions, Launch, NodeExtras, NodeSpec, Seat};
 use nemesis::{Ability, FaultSpec, NodeId, NodeState};
@@ -23,6 +23,7 @@ use super::provisioner::{Provisioned, Provisioner, StartPlan};
 use super::roles::{LivenessProbe, Probe, Roles};
 use super::shell::{self, Script};
 use super::{Cluster, Member};
+use crate::config::hold::Hold;
 use crate::simulation::HINT;
 use crate::system::{ARGS, Bindings, Deployment, Role, SystemSpec, Template};
 
@@ -178,6 +179,9 @@ impl Cluster {
         }
         let watches_disk = |fault: &FaultSpec| match &fault.kind {
             nemesis::FaultKind::Storm { with } => with.contains(&nemesis::fault::StormPart::KillAtSave),
+            nemesis::FaultKind::Hold { meanwhile, .. } => {
+                meanwhile.contains(&nemesis::fault::Meanwhile::PowerFailure)
+            }
             _ => (fault.trigger.iter()).any(|trigger| trigger.event.disk_call().is_some()),
         };
         let options = LabOptions {
@@ -226,6 +230,9 @@ impl Cluster {
         cluster.roles = roles(plan, deployment)?;
         let mut nemesis = cluster.nemesis.lock();
         lose_replies_with(&mut nemesis, replies);
+        if plan.start.system.scope.exits_on_stall {
+            expect_exits_on_stall(&mut nemesis);
+        }
         for (node, policy) in &cluster.roles.supervised {
             supervise(&mut nemesis, node, *policy);
         }
@@ -360,6 +367,14 @@ pub(super) fn spec(
     }
     if startup.localhost {
         lab::internal::set_localhost_ports(&mut extras, system.ports_of(place));
+    }
+    if plan
+        .start
+        .faults
+        .iter()
+        .any(|it| Hold::of(it).is_some_and(|hold| hold.is_of_call()))
+    {
+        lab::internal::expect_holds(&mut extras);
     }
     if startup.run_in_data {
         lab::internal::run_in_data(&mut extras);

@@ -1,7 +1,7 @@
 //! Chooses between the lab in namespaces and plain processes on loopback, and knows what the latter cannot do.
 
 use anyhow::{Context, Result, bail};
-use nemesis::fault::{ClientFault, Event, StormPart};
+use nemesis::fault::{ClientFault, Event, Meanwhile, StormPart};
 use nemesis::lab::internal::{Routing, enter_without_namespaces, why_unavailable, works_on_loopback};
 use nemesis::lab::{self, Net, Seat};
 use nemesis::{Ability, FaultKind, FaultSpec};
@@ -131,6 +131,11 @@ pub(super) fn needs_namespaces(fault: &FaultSpec) -> bool {
     let works = match &fault.kind {
         FaultKind::Links { link, .. } => works_on_loopback(link.needs(), Some(link)),
         FaultKind::Storm { with } => !with.contains(&StormPart::KillAtSave),
+        FaultKind::Hold { meanwhile, .. }
+            if meanwhile.contains(&Meanwhile::PowerFailure) && meanwhile.len() == 1 =>
+        {
+            false
+        }
         FaultKind::Clients { clients, .. } => *clients != ClientFault::LostReplyToNode,
         kind => works_on_loopback(kind.needs(), None),
     };

@@ -14,6 +14,7 @@ use nemesis::plan::{FAULT_NAMES, FaultPlan, LATER_FAULT_NAMES, Preset, specs_nam
 use nemesis::target::Target;
 use nemesis::{Ability, FaultKind, FaultSpec, NodeId};
 
+use super::hold::Hold;
 use super::triggers::holds_fsyncs;
 use super::{ClusterKind, RunArgs, Settings};
 use crate::analysis::SKIPPED;
@@ -288,7 +289,11 @@ pub(crate) fn promises_recovery(system: &SystemSpec, fault: &FaultSpec) -> bool 
         } if nodes.len() == 1 => &FaultKind::Kill { target: Target::One }.into(),
         _ => fault,
     };
-    !is_excluded(fault, &unpromised) && !is_excluded(general, &unpromised)
+    let companions = Hold::of(fault).map_or(Vec::new(), |hold| hold.companions());
+    !companions
+        .iter()
+        .chain([fault, general])
+        .any(|it| is_excluded(it, &unpromised))
 }
 
 fn all_named(system: &SystemSpec, names: &[impl AsRef<str>]) -> Vec<FaultSpec> {
@@ -326,6 +331,7 @@ pub(crate) fn is_excluded(fault: &FaultSpec, excluded: &[FaultSpec]) -> bool {
             FaultKind::Partition { shape: other, .. } | FaultKind::Flap { shape: other, .. },
         ) if *direction == Direction::Both => shape == other,
         (FaultKind::Storm { with }, FaultKind::Storm { .. }) if with.is_empty() => true,
+        (FaultKind::Hold { .. }, _) => excluded.kind.family() == kind.family(),
         _ => excluded.kind == *kind,
     };
     excluded.iter().any(covers)
@@ -343,12 +349,14 @@ pub(crate) fn killed(fault: &FaultSpec) -> Option<Target> {
     }
 }
 
-/// Whether `hold-fsync` or a fault with a trigger needs the simulated disk.
+/// Whether a hold or a fault with a trigger needs the simulated disk.
 fn needs_disk(fault: &FaultSpec) -> bool {
     let waits = |trigger: &Trigger| {
         trigger.event.disk_call().is_some() || fault.kind.needs() == Ability::PowerFailure
     };
-    holds_fsyncs(fault) || fault.trigger.as_ref().is_some_and(waits)
+    holds_fsyncs(fault)
+        || Hold::of(fault).is_some_and(|it| it.is_of_call())
+        || fault.trigger.as_ref().is_some_and(waits)
 }
 
 /// The program that starts a node, as the system file names it. The path of one that cargo builds is not known yet.

@@ -5,6 +5,7 @@ mod display;
 mod exercise;
 mod faults;
 mod fit;
+pub(crate) mod hold;
 mod jobs;
 mod load;
 mod options;

@@ -160,7 +160,7 @@ impl RunOptions {
             .unwrap_or(args.concurrency);
         let is_storm = |name: &String| {
             !system.deployment.faults.contains_key(name)
-                && specs_named(name).is_some_and(|faults| storm::parts(&faults[0]).is_some())
+                && specs_named(name).is_some_and(|faults| storm::is_composite(&faults[0]))
         };
         if !args.nemesis.is_empty() && args.nemesis.iter().all(is_storm) {
             let consistency = self.consistency.as_ref().or(system.defaults.consistency.as_ref());

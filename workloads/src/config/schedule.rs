@@ -102,12 +102,12 @@ impl Schedule {
         Ok(schedule)
     }
 
-    /// Gives each storm one long turn. The storms share the `load`, or a third of it if the run has other faults too.
+    /// Gives each storm and each hold one long turn. They share the `load`, or a third of it if the run has other faults too.
     fn lengthen_storms(&mut self, config: &Settings, load: Duration) {
-        let is_storm = |fault: &&FaultSpec| matches!(fault.kind, FaultKind::Storm { .. });
+        let is_storm = |fault: &&FaultSpec| super::storm::is_composite(fault);
         let mut storms = Vec::from_iter(config.families.iter().flatten().filter(is_storm));
         let shares = storms.len()
-            * if storms.len() == config.families.len() {
+            * if storms.len() == config.families.iter().flatten().count() {
                 1
             } else {
                 3

@@ -1,7 +1,7 @@
 //! Chooses the parts of a storm, within what the cluster supports and the system promises to withstand.
 
 use anyhow::{Result, bail};
-use nemesis::fault::StormPart;
+use nemesis::fault::{HoldPoint, StormPart};
 use nemesis::plan::specs_named;
 use nemesis::{FaultKind, FaultSpec};
 use rand::rngs::ChaCha8Rng;
@@ -9,6 +9,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::Settings;
 use super::faults::{is_in_scope, promises_recovery};
+use super::hold::Hold;
 use crate::analysis::consistency::Consistency;
 use crate::cluster::ClusterSpec;
 use crate::system::DriverKind;
@@ -19,10 +20,12 @@ pub(crate) const RATE: f64 = 300.0;
 pub(crate) const CLIENTS: u16 = 96;
 /// The number of rounds that a storm should have, however slow the system is.
 pub(crate) const ROUNDS: u32 = 24;
+/// The operator action with which a storm asks for a handover. By default it sends the request `transfer`.
+pub(crate) const STEP_DOWN: &str = "step-down";
 
 /// Each part, the share of storms that have it, and the names of the faults that it amounts to. A node that restarts in
 /// a bare majority may have the only other copy of a write, so any kill needs a system that survives all kills.
-const PARTS: [(StormPart, f64, &[&str]); 10] = [
+const PARTS: [(StormPart, f64, &[&str]); 13] = [
     (
         StormPart::Partition,
         1.0,
@@ -43,6 +46,9 @@ const PARTS: [(StormPart, f64, &[&str]); 10] = [
     (StormPart::KillAll, 0.25, &["kill"]),
     (StormPart::KillAtSave, 0.0, &["kill"]),
     (StormPart::Rest, 0.3, &[]),
+    (StormPart::LateConnection, 0.5, &["hold-connection"]),
+    (StormPart::Handover, 0.5, &["handover"]),
+    (StormPart::MemberChange, 0.2, &["member-change"]),
 ];
 
 /// The parts of a fault, if it is a storm.
@@ -59,25 +65,43 @@ pub(crate) fn faults_of(part: StormPart) -> Vec<FaultSpec> {
     names.filter_map(|name| specs_named(name)).flatten().collect()
 }
 
-/// One fault for each part of a storm, or else the fault itself. A history records a storm as faults of these families.
+/// Whether a fault is a storm or a hold, which the run composes of other faults as the load makes progress.
+pub(crate) fn is_composite(fault: &FaultSpec) -> bool {
+    matches!(fault.kind, FaultKind::Storm { .. } | FaultKind::Hold { .. })
+}
+
+/// One fault of each kind that a storm or a hold injects, or else the fault itself. A history records faults of these
+/// families.
 pub(crate) fn components(fault: &FaultSpec) -> Vec<FaultSpec> {
     let example = |part: &StormPart| faults_of(*part).into_iter().next();
-    parts(fault).map_or_else(
-        || vec![fault.clone()],
-        |parts| parts.iter().filter_map(example).collect(),
-    )
+    match (parts(fault), Hold::of(fault)) {
+        (Some(parts), _) => parts.iter().filter_map(example).collect(),
+        (_, Some(hold)) => {
+            let own = (hold.point != HoldPoint::Nothing).then(|| fault.clone());
+            own.into_iter().chain(hold.companions()).collect()
+        }
+        _ => vec![fault.clone()],
+    }
 }
 
 /// The parts that a storm of this run may draw.
 pub(crate) fn allowed(config: &Settings, cluster: &ClusterSpec) -> Vec<StormPart> {
     let system = &config.system;
     let is_fair = |fault: &FaultSpec| {
+        // A hold uses only the other faults that are allowed.
+        let fault = &Hold::of(fault).map_or(fault.clone(), |it| {
+            FaultKind::hold(it.target, it.point, Vec::new()).into()
+        });
         is_in_scope(system, fault) && promises_recovery(system, fault) && cluster.cannot(fault).is_none()
     };
+    let has_switch =
+        cluster.is_on_loopback() || matches!(cluster, ClusterSpec::Lab(network) if network.has_switch());
     let is_supported = |part: &StormPart| match part {
-        StormPart::Hold | StormPart::Delay => {
-            cluster.is_on_loopback() || matches!(cluster, ClusterSpec::Lab(network) if network.has_switch())
-        }
+        StormPart::Hold | StormPart::Delay => has_switch,
+        StormPart::LateConnection => has_switch && system.driver != DriverKind::StdinJson,
+        StormPart::Handover => system.can_transfer() || system.deployment.faults.contains_key(STEP_DOWN),
+        // A cluster that outlives the run is not reconfigured.
+        StormPart::MemberChange => system.can_change_members() && matches!(cluster, ClusterSpec::Lab(_)),
         // Most nodes written for Maelstrom keep everything in memory.
         StormPart::Kill | StormPart::KillAll | StormPart::KillAtSave => {
             system.driver != DriverKind::StdinJson

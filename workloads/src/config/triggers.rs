@@ -1,11 +1,12 @@
 //! Checks, before a cluster starts, that it can observe the events that a run's faults wait for.
 
 use anyhow::{Result, bail};
-use nemesis::fault::{Event, StormPart};
+use nemesis::fault::{Event, HoldPoint, Meanwhile, StormPart};
 use nemesis::lab::Net;
 use nemesis::{FaultKind, FaultSpec, NodeId};
 use regex_lite::Regex;
 
+use super::hold::Hold;
 use super::{ClusterKind, Settings};
 use crate::system::DriverKind;
 
@@ -54,6 +55,20 @@ pub(crate) fn unsupported(config: &Settings, fault: &FaultSpec) -> Option<String
         && let Some(why) = no_disk(config, in_lab)
     {
         return Some(why);
+    }
+    if let Some(hold) = Hold::of(fault) {
+        let needs_disk = hold.is_of_call() || hold.meanwhile.contains(&Meanwhile::PowerFailure);
+        let lacks_switch = config.net == Net::Iptables || config.system.driver == DriverKind::StdinJson;
+        return match hold.point {
+            _ if fault.trigger.is_some() => Some("a hold waits for its `point`; remove `when`".to_owned()),
+            HoldPoint::Connection { .. } if !in_lab || lacks_switch => Some(
+                "only TCP between local nodes can be held; run the cluster in the lab, with --net switch"
+                    .to_owned(),
+            ),
+            _ => no_disk(config, in_lab)
+                .filter(|_| needs_disk)
+                .or_else(|| hold.problem(config)),
+        };
     }
     let Some(trigger) = &fault.trigger else {
         // Only checked in the lab: in other clusters, a node may really be named `trigger` or `others`.

@@ -137,6 +137,7 @@ impl Settings {
     /// Derives the settings that depend on the others, and checks that the load and the faults can be planned.
     fn complete(&mut self, options: &RunOptions, spec: &ClusterSpec) -> Result<()> {
         self.mix_storms(spec)?;
+        self.fit_holds(spec);
         self.adapt_to_exercise()?;
         self.bursts = self.largest_burst(options);
         self.own = OwnWorkload::examine(self.workload, &self.system, self.seed)?;

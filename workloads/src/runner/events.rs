@@ -9,7 +9,7 @@ use nemesis::backend::DiskTrap;
 use nemesis::effect::Effect;
 use nemesis::fault::{Event, Trigger};
 use nemesis::lab::internal::{ExchangeTrap, Replies, replies};
-use nemesis::{FaultPlan, Nemesis, NodeId, Target};
+use nemesis::{FaultKind, FaultPlan, Nemesis, NodeId, Target};
 use parking_lot::Mutex;
 use regex_lite::Regex;
 use tokio::sync::{Notify, broadcast};
@@ -21,6 +21,7 @@ use super::rereads::Returned;
 use super::sides::returning;
 use crate::client::Client;
 use crate::cluster::{Cluster, LeaderProber, Member};
+use crate::config::hold::Hold;
 use crate::config::storm;
 use crate::record::recorder::Recorder;
 use crate::system::{Deployment, System, SystemSpec};
@@ -38,7 +39,10 @@ const QUOTED: usize = 200;
 pub(super) fn check_plan(plan: &FaultPlan, nemesis: &Nemesis, deployment: &Deployment) -> Result<()> {
     let (mut plain, nodes) = (plan.clone(), nemesis.nodes());
     for (number, step) in (1..).zip(&mut plain.steps) {
-        if storm::parts(&step.fault).is_some() {
+        if let Some(hold) = Hold::of(&step.fault) {
+            // The other needs of a hold were checked with the settings.
+            step.fault = FaultKind::Pause { target: hold.target }.into();
+        } else if storm::parts(&step.fault).is_some() {
             let mut faults = storm::components(&step.fault);
             faults.sort_by_key(|fault| nemesis.can(fault.kind.needs()).is_ok());
             // Check the storm through one of its faults: one that the cluster lacks, if there is any.
@@ -205,7 +209,7 @@ impl Events {
         }
     }
 
-    async fn select(&self, target: &Target, turn: u64) -> Result<Vec<NodeId>> {
+    pub(super) async fn select(&self, target: &Target, turn: u64) -> Result<Vec<NodeId>> {
         let nemesis = self.nemesis.clone();
         let target = self.deployment.expand_roles(target, self.members.len());
         let select = move || {

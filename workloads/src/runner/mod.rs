@@ -39,6 +39,7 @@ mod observer;
 mod online;
 mod pacing;
 mod pods;
+mod points;
 mod probes;
 pub(crate) mod progress;
 mod pulse;

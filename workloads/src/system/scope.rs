@@ -21,6 +21,8 @@ pub(crate) struct Scope {
     pub(crate) no_recovery: Vec<String>,
     /// False if no node ever takes over from another.
     pub(crate) failover: Option<bool>,
+    /// Whether a node stops itself on purpose when one of its file calls hangs.
+    pub(crate) exits_on_stall: bool,
 }
 
 impl Scope {

@@ -2,7 +2,7 @@
 
     kv.py --id 1 --addr 127.0.0.1:8001 --peers 127.0.0.1:8002,127.0.0.1:8003
 
-It keeps its log in the working directory, and serves GET /status, GET /kv/KEY and PUT /kv/KEY.
+It keeps its log in the working directory, and serves GET /status, GET /kv/KEY, PUT /kv/KEY and POST /handover.
 """
 
 from __future__ import annotations
@@ -47,7 +47,12 @@ class Raft:
         self.votes: set[str] = set()
         self.next: dict[str, int] = {}
         self.matched: dict[str, int] = {}
+        self.successor, self.handover_until = "", 0.0
         self.postpone_election()
+
+    def is_handing_over(self) -> bool:
+        """Meanwhile the leader accepts no request, so that its successor can catch up and win an election."""
+        return time.monotonic() < self.handover_until
 
     def postpone_election(self) -> None:
         self.election_at = time.monotonic() + random.uniform(5, 10) * self.heartbeat
@@ -116,6 +121,8 @@ class Raft:
         if self.log[last + 1 : last + 1 + len(entries)] != entries:
             self.store(last + 1, entries)
         self.commit(min(request["committed"], last + len(entries)))
+        if request["successor"] == self.name:
+            self.election_at = 0
         return True
 
     def next_request(self, peer: str) -> Message | None:
@@ -123,7 +130,9 @@ class Raft:
         last = self.next[peer] - 1 if self.role == "leader" else len(self.log) - 1
         request = {"from": self.name, "term": self.term, "last": (self.log[last][0], last)}
         if self.role == "leader":
-            return {**request, "entries": self.log[last + 1 : last + 501], "committed": self.committed}
+            entries = self.log[last + 1 : last + 501]
+            successor = self.successor if self.is_handing_over() and not entries else None
+            return {**request, "entries": entries, "committed": self.committed, "successor": successor}
         return request if self.role == "candidate" else None
 
     def handle_response(self, peer: str, request: Message, response: Message) -> None:
@@ -183,8 +192,11 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if self.path == "/raft":
             granted = raft.receive(json.loads(body))
             return 200, {"granted": granted, "term": raft.term, "committed": raft.committed}
-        if raft.role != "leader":
+        if raft.role != "leader" or raft.is_handing_over():
             return 421, {"error": "not the leader"}
+        if self.path == "/handover":
+            raft.successor, raft.handover_until = body.removeprefix("n"), time.monotonic() + 5 * raft.heartbeat
+            return 200, {}
         key = self.path.removeprefix("/kv/")
         if not raft.propose(key, body if self.command == "PUT" else None):
             return 503, {"error": "not committed yet"}

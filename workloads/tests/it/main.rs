@@ -21,6 +21,7 @@ mod faults;
 mod findings;
 mod guided;
 mod harmless;
+mod holds;
 mod hunt;
 mod inert;
 mod jobs;

@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
+use nemesis::fault::Meanwhile;
 use nemesis::plan::{FaultPlan, FaultStep};
 use nemesis::{FaultKind, FaultSpec, Span, Target};
 use serde::{Deserialize, Serialize};
 
+use crate::config::hold::Hold;
 use crate::config::storm;
 use crate::finding::{fault_kind, weaker};
 use crate::system::vary::{Params, assignments};
@@ -182,10 +184,14 @@ impl Recipe {
         self.keeping_kinds(|other| other == kind)
     }
 
-    /// The recipe with only some kinds of fault. A storm loses its parts of the other kinds.
+    /// The recipe with only some kinds of fault. A storm or a hold loses its parts of the other kinds.
     fn keeping_kinds(&self, keep: impl Fn(&str) -> bool) -> Self {
         let mut recipe = self.clone();
         recipe.plan.steps.retain_mut(|step| {
+            if let Some(hold) = Hold::of(&step.fault) {
+                step.fault = hold.keeping(&keep).fault();
+                return !storm::components(&step.fault).is_empty();
+            }
             let FaultKind::Storm { with } = &mut step.fault.kind else {
                 return keep(&kind_of(step));
             };
@@ -249,14 +255,24 @@ impl Recipe {
                 .plan
                 .steps
                 .iter_mut()
-                .filter(|step| kind_of(step) == kind)
+                .filter(|step| kind_of(step) == kind && !storm::is_composite(&step.fault))
                 .for_each(edit);
             recipe.plan.length = recipe.plan.length.max(recipe.plan.calm_from());
             recipe
         };
         let changed = match change {
             Change::Without(kind) => self.keeping_kinds(|other| other != kind),
-            Change::Weaker(kind) => edit(kind, &weaken),
+            Change::Weaker(kind) => {
+                let mut recipe = edit(kind, &weaken);
+                for step in recipe.plan.steps.iter_mut().filter(|_| kind == "power-failure") {
+                    if let FaultKind::Hold { meanwhile, .. } = &mut step.fault.kind
+                        && *meanwhile == [Meanwhile::PowerFailure]
+                    {
+                        *meanwhile = vec![Meanwhile::Kill];
+                    }
+                }
+                recipe
+            }
             Change::OneTarget(kind) => edit(kind, &|step| {
                 if let (2.., Some(target @ (Target::All | Target::Majority))) =
                     (self.nodes, step.fault.kind.target_mut())

@@ -5,8 +5,8 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use nemesis::FaultSpec;
 use nemesis::plan::{FaultPlan, FaultStep};
+use nemesis::{FaultKind, FaultSpec};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -24,6 +24,9 @@ pub(super) struct Executed {
     pub(super) unfired: BTreeSet<String>,
     /// The faults that waited for an event, with their outcomes.
     pub(super) points: Vec<FaultSpec>,
+    /// The holds that it tried.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) holds: Vec<FaultSpec>,
     /// `None` unless the run is invalid, and a fault preceded the violation.
     pub(super) suspect: Option<Suspect>,
     /// Whether the checker found the history valid. The run may still be inconclusive.
@@ -67,7 +70,11 @@ impl Executed {
         };
         let mut latest = Duration::ZERO;
         for step in executed {
-            let is_same = |other: &FaultStep| other.fault.kind == step.fault.kind;
+            // A sweep is executed as one step for each of its holds.
+            let is_hold = |step: &FaultStep| matches!(step.fault.kind, FaultKind::Hold { .. });
+            course.holds.extend(is_hold(step).then(|| step.fault.clone()));
+            let is_same =
+                |other: &FaultStep| other.fault.kind == step.fault.kind || is_hold(other) && is_hold(step);
             let skipped = planned[course.steps..].iter().position(is_same);
             course.steps += skipped.map_or(0, |skipped| skipped + 1);
             let mut injected = Some(step.at.0);

@@ -43,6 +43,10 @@ pub(super) struct FaultSet {
     pub(super) roles: Vec<Vec<FaultSpec>>,
     /// The parts that a storm may have.
     pub(super) storm: Vec<StormPart>,
+    /// Whether the scope allows every kill.
+    may_kill: bool,
+    /// Whether the hunt may use holds. It may unless the user chose other faults.
+    pub(super) may_hold: bool,
     /// What the system does not promise to withstand.
     excluded: Vec<FaultSpec>,
     /// The names of the events that faults can wait for.
@@ -62,7 +66,11 @@ impl FaultSet {
             .spec(config.cluster, config.net, &config.system)?;
         let names = (spec.nodes()).unwrap_or_else(|| (1..=config.nodes).map(NodeId::numbered).collect());
         let mut all = config.families.concat();
-        // Storms have scenarios of their own.
+        // Storms and holds have lists of their own.
+        let has_holds = all
+            .extract_if(.., |it| matches!(it.kind, FaultKind::Hold { .. }))
+            .count()
+            > 0;
         let named_storms = Vec::from_iter(all.extract_if(.., |it| storm::parts(it).is_some()));
         if !chosen && !spec.is_faultless() {
             all.extend(further(config, &spec, &names, &all));
@@ -101,6 +109,8 @@ impl FaultSet {
         let mut set = Self {
             events: events.iter().filter(is_observed).map(Event::name).collect(),
             nodes: config.nodes as u8,
+            may_kill: storm::allowed(config, &spec).contains(&StormPart::Kill),
+            may_hold: has_holds || !chosen,
             names,
             excluded,
             ..Self::default()
@@ -194,8 +204,14 @@ impl FaultSet {
         let mut parts = storm::allowed(config, spec);
         parts.retain(|part| {
             let faults = storm::faults_of(*part);
-            let is_used =
-                !named_storms.is_empty() || faults.first().is_none_or(|it| self.faults.contains(it));
+            let is_used = !named_storms.is_empty()
+                || *part == StormPart::Handover
+                    && self
+                        .faults
+                        .iter()
+                        .any(|it| it.kind.action() == Some(storm::STEP_DOWN))
+                || *part == StormPart::LateConnection && !self.events.is_empty()
+                || faults.first().is_none_or(|it| self.faults.contains(it));
             is_used
                 && faults.iter().all(|it| self.permits(it))
                 && (may_trap || *part != StormPart::KillAtSave)
@@ -259,6 +275,11 @@ impl FaultSet {
     /// Whether the system promises to survive the loss of all nodes at once.
     pub(super) fn survives_outage(&self) -> bool {
         self.faults.iter().any(|it| killed(it) == Some(Target::All))
+    }
+
+    /// Whether it promises to survive any kill, and to recover from it.
+    pub(super) fn survives_kills(&self) -> bool {
+        self.may_kill && self.survives_outage() && named("kill").iter().all(|it| self.permits(it))
     }
 
     /// Whether neither the fault nor a milder form of it is excluded.

@@ -13,6 +13,7 @@ mod crash;
 mod executed;
 mod experiment;
 mod faults;
+mod holds;
 mod load;
 mod observe;
 mod pace;

@@ -10,7 +10,7 @@ use super::pace::{Failover, Pace};
 use super::schedule::List;
 use super::space::{Space, Supported};
 use super::timeline::Timeline;
-use super::{bursts, scenarios, storms, timeouts, triggered, walks};
+use super::{bursts, holds, scenarios, storms, timeouts, triggered, walks};
 use crate::workload::Stress;
 
 /// What a system must have for a row, besides the faults of its plan.
@@ -110,6 +110,13 @@ const HOLD: Row = Row {
     is_continued: true,
     ..ALONE
 };
+/// A hold that tries one point after another, and reads the new keys through every node after each.
+const SWEEP: Row = Row {
+    style: Style::Saves,
+    prefers: Space::is_for_storms,
+    flags: &[("check-gap", "1200ms")],
+    ..HOLD
+};
 
 const QUIET_PERIOD: &[(&str, &str)] = &[("quiet-period", scenarios::QUIET_PERIOD)];
 
@@ -153,9 +160,13 @@ static TABLE: &[Row] = {
 
         Row { name: "exchanges",     plan: Steps(walks::exchanges), is_first: |_| true, turns: walks::exchange_turns, ..HOLD },
         Row { name: "saves",         plan: Steps(storms::saves), list: HOLD.list, style: Saves, ..STORM },
-        Row { name: "catchup",       plan: Steps(walks::catch_up), needs: Replicas, style: Fill, flags: &[("check-gap", "1200ms")], ..HOLD },
+        Row { name: "catchup",       plan: Steps(holds::catch_up), needs: Replicas, ..SWEEP },
+        Row { name: "interruptions", plan: Steps(holds::interruptions), ..SWEEP },
+        Row { name: "votes",         plan: Steps(holds::votes), needs: Takeover, ..SWEEP },
+        Row { name: "calls",         plan: Steps(holds::calls), ..SWEEP },
+        Row { name: "startup",       plan: Steps(holds::startup), ..SWEEP },
+        Row { name: "connections",   plan: Steps(holds::connections), needs: Takeover, ..SWEEP },
         Row { name: "triggered",     plan: Steps(triggered::scenario), style: Fill, ..HOLD },
-        Row { name: "interruptions", plan: Steps(triggered::interruptions), style: Sparse, is_continued: false, ..HOLD },
 
         // Only stored hunts have this one.
         Row { name: "jitter",        list: None, ..SCENARIO },

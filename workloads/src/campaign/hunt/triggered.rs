@@ -13,8 +13,6 @@ use super::timeline::{Timeline, whole_millis};
 
 /// Most stores log this word when a node sends or installs a snapshot.
 const SNAPSHOT: &str = "[Ss]napshot";
-/// How long a trigger waits for a disk call of an action.
-const ACTION: Duration = Duration::from_secs(2);
 /// An fsync is expected within this many operations.
 const SYNCED_OPERATIONS: u32 = 200;
 
@@ -55,33 +53,6 @@ pub(super) fn scenario(plan: &mut Timeline<'_>) -> Option<()> {
         trigger.within = Some(Span(whole_millis(end)));
         plan.start(fault.when(trigger), Duration::from_millis(100));
         plan.now = end;
-    }
-    Some(())
-}
-
-/// The plan of the scenario `interruptions`: each action starts together with a trigger on a disk call.
-pub(super) fn interruptions(plan: &mut Timeline<'_>) -> Option<()> {
-    let actions = plan.matching(|fault| fault.kind.action().is_some())?;
-    let (count, mut actions) = (actions.len(), plan.deck(actions));
-    let calls = [Side::Before, Side::After].map(|side| {
-        [
-            Event::Fsync { side, files: None },
-            Event::Rename { side, files: None },
-        ]
-    });
-    let mut calls = calls.concat();
-    calls.retain(|event| plan.faults.observes(event));
-    while plan.has_time() || plan.count() < 2 * count {
-        let mut trigger = Trigger::new(calls.choose(plan.random)?.clone());
-        let fault = response(plan.faults, &trigger.event, plan.random)?;
-        if trigger.event.name() == "fsync" {
-            trigger.nth = plan.random.random_range(1..=3);
-        }
-        trigger.within = Some(Span(ACTION));
-        let (lasting, recovery) = (plan.millis(100..400), plan.recovery(&fault));
-        let lasting = plan.start(fault.when(trigger), lasting);
-        plan.start(actions.next()?, Duration::ZERO);
-        plan.now += ACTION + lasting + recovery;
     }
     Some(())
 }

@@ -1,20 +1,18 @@
-//! Scenarios that inject one fault at each successive event of a snapshot transfer, or of a job.
+//! The hold `exchanges`, which injects one fault at each successive request of a job.
 //!
 //! A point is a fault with its trigger. A walk is longer than a run, so each turn takes the points that were tried least.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use nemesis::fault::{Event, Side, Trigger};
+use nemesis::fault::{Event, Trigger};
 use nemesis::{FaultSpec, NodeId, Span, Target};
 
-use super::chain::CHECK_GAP;
-use super::faults::{aimed, at_node, killed, target};
+use super::faults::{aimed, at_node, killed};
 use super::pace::Pace;
 use super::space::Space;
 use super::timeline::{Timeline, whole_millis};
-use crate::config::{Settings, promises_recovery};
-use crate::verdict::situation::Situation;
+use crate::config::Settings;
 
 /// No point starts later than this in a run.
 const TURN: Duration = Duration::from_secs(24);
@@ -24,111 +22,12 @@ const FEWEST_POINTS: usize = 6;
 const DEPTH: u32 = 40;
 /// How long a killed node stays down.
 const DOWN: Duration = Duration::from_millis(200);
-/// Matches what a node logs while it receives a snapshot, but not while it takes its own.
-const TRANSFER: &str =
-    r#"(?i)(install|appl[yi]|receiv|restor|load|incoming)[^"]{0,40}snapshot|\b(re)?sync\b"#;
-/// The writes that a node misses before the others restart.
-const MISSED_OPERATIONS: u32 = 500;
 /// A role is paused for this many operations for each member. The exchanges of an idle one are empty polls.
 const BACKLOG: f64 = 4.0;
 /// A command that a node sent less often in every run belongs to its start, and not to a job.
 const REGULAR: u64 = 15;
 /// How long a trigger waits for its exchange at first.
 const EXCHANGE_WITHIN: Duration = Duration::from_millis(1200);
-
-/// The plan of the scenario `catchup`.
-pub(super) fn catch_up(plan: &mut Timeline<'_>) -> Option<()> {
-    let (system, names) = (&plan.config.system, plan.faults.names.clone());
-    let has_snapshots =
-        system.snapshot_log.is_some() || plan.past.iter().any(|it| it.observation.logs_snapshots);
-    // The first node is often the primary.
-    let place = (1..names.len()).rfind(|place| has_snapshots && system.deployment.serves_clients(*place))?;
-    let receiver = &names[place];
-    let restart = at_node(&plan.named(&["kill-one"])?[0], receiver);
-    // Nodes that have restarted keep no log from before their last snapshot, so a short absence is enough.
-    let outage = plan
-        .named(&["kill-all"])
-        .filter(|all| promises_recovery(system, &all[0]));
-    let outage = outage.map(|all| aimed(&all[0], all_but(&names, &names[place..=place])));
-    // A node that starts has events of its own, so prefer a partition.
-    let cut = plan.named(&["partition-one"]).filter(|_| outage.is_some());
-    let away = cut.map_or(restart.clone(), |cut| at_node(&cut[0], receiver));
-    // Each turn in which most triggers did not fire makes the later ones more patient.
-    let scenario = plan.scenario;
-    let turns = plan
-        .past
-        .iter()
-        .filter(|run| run.experiment.scenario == scenario)
-        .flat_map(|run| &run.executed);
-    let misses =
-        turns.filter(|run| run.points.iter().filter(|it| has_fired(it)).count() * 2 < run.points.len());
-    let lag = match outage {
-        Some(_) => plan
-            .pace
-            .time_for(MISSED_OPERATIONS, TURN / 8)
-            .max(plan.millis(900..1100)),
-        None => plan.lag(),
-    };
-    let lag = lag * (1_u32 << misses.count().min(3));
-    let transfer = plan.pace.restart + DOWN * 2;
-    for (number, point) in transfer_points(plan, receiver).into_iter().enumerate() {
-        if plan.now > TURN && (number >= FEWEST_POINTS || plan.now > TURN * 2) {
-            break;
-        }
-        // Only at first is the receiver likely to be the leader.
-        let absence = lag + plan.pace.takeover() * u32::from(number == 0);
-        let absence = plan.start(away.clone(), absence);
-        plan.now += absence - DOWN / 2;
-        let down = outage.clone().map_or(DOWN, |outage| plan.start(outage, DOWN));
-        // The wait ends just before the next one begins.
-        let lasting = plan.start(armed(point, receiver, down + transfer + CHECK_GAP + lag), DOWN);
-        plan.now += down + transfer + lasting;
-        // Damage to the files shows only after a restart. The gap lets the run read every key through every node,
-        // before the next snapshot repairs the receiver.
-        let down = plan.start(restart.clone(), DOWN / 4);
-        plan.now += down + (CHECK_GAP + DOWN).max(plan.pace.least_rest);
-    }
-    Some(())
-}
-
-fn transfer_points(plan: &Timeline<'_>, receiver: &NodeId) -> Vec<FaultSpec> {
-    let mut faults = Vec::new();
-    for mut fault in plan.matching(|it| it.kind.action().is_some()).unwrap_or_default() {
-        // An action for the leader or for named nodes keeps its target.
-        if let Some(target @ (Target::One | Target::Minority | Target::Followers)) = fault.kind.target_mut() {
-            *target = Target::Named(vec![receiver.clone()]);
-        }
-        faults.push((fault, 1));
-    }
-    // A finding ends the run, so the faults that assume less of the disk lead.
-    for (name, cost) in [("kill-one", 1), ("power-failure", 3)] {
-        let of_one = plan
-            .faults
-            .named(&[name])
-            .into_iter()
-            .filter(|it| target(it) == Some(Target::One));
-        faults.extend(of_one.map(|fault| (at_node(&fault, receiver), cost)));
-    }
-    let pattern = match &plan.config.system.snapshot_log {
-        Some(text) => format!("{TRANSFER}|{}", regex_lite::escape(text)),
-        None => TRANSFER.to_owned(),
-    };
-    let rename = |side| Event::Rename { side, files: None };
-    let side = Side::Before;
-    // Renames are few, and each commits a stage of the transfer.
-    let events = [
-        (Event::Log { pattern }, 3),
-        (Event::Fsync { side, files: None }, 3),
-        (rename(Side::After), 1),
-        (rename(side), 4),
-    ];
-    walk(
-        plan,
-        &faults,
-        &events,
-        &tried(plan, plan.config.system.snapshot_log.is_some()),
-    )
-}
 
 /// Whether the system has a lease that can expire within a turn.
 fn has_short_lease(config: &Settings) -> bool {
@@ -164,7 +63,7 @@ pub(super) fn exchanges(plan: &mut Timeline<'_>) -> Option<()> {
             .into_iter()
             .chain(pause.clone().map(|it| (it, DEPTH / 2))),
     );
-    let tried = tried(plan, false);
+    let tried = tried(plan);
     let events = exchange_events(plan, members);
     let points = walk(plan, &faults, &events, &tried);
     // A point that waits for a lease is slow, but each command should get one.
@@ -225,15 +124,12 @@ fn armed(mut point: FaultSpec, node: &NodeId, within: Duration) -> FaultSpec {
     point
 }
 
-/// The points of earlier turns, with their outcomes. A run that missed its snapshot has tried nothing.
-fn tried<'a>(plan: &Timeline<'a>, needs_snapshot: bool) -> Vec<&'a FaultSpec> {
-    let runs = plan.past.iter().filter(|run| {
-        let has_snapshot = run
-            .observation
-            .situations
-            .contains_key(&Situation::SnapshotTransfer);
-        run.experiment.scenario == plan.scenario && (has_snapshot || !needs_snapshot)
-    });
+/// The points of earlier turns, with their outcomes.
+fn tried<'a>(plan: &Timeline<'a>) -> Vec<&'a FaultSpec> {
+    let runs = plan
+        .past
+        .iter()
+        .filter(|run| run.experiment.scenario == plan.scenario);
     runs.flat_map(|run| &run.executed)
         .flat_map(|it| &it.points)
         .collect()

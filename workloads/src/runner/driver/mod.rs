@@ -4,7 +4,9 @@
 
 mod actions;
 mod background;
+mod hold;
 mod recovery;
+mod situation;
 mod storm;
 
 use std::path::PathBuf;
@@ -27,6 +29,7 @@ use super::faults::Watch;
 use super::named::NamedFaults;
 use super::observer::Observer;
 use super::pacing::{Action, Ended, JUST_NOW, Pacing, SETTLE, whole_millis};
+use super::points::Points;
 use super::progress::Live;
 use super::rereads::Returned;
 use super::steering::Steering;
@@ -36,8 +39,9 @@ use super::{absent, checks};
 use crate::analysis::rule::Backlog;
 use crate::analysis::{Measurements, Note};
 use crate::cluster::Cluster;
+use crate::config::hold::Hold;
 use crate::config::schedule::Turn;
-use crate::config::{Settings, promises_recovery};
+use crate::config::{Settings, promises_recovery, storm as storm_config};
 use crate::record::recorder::Recorder;
 use crate::simulation::guest;
 
@@ -98,6 +102,9 @@ pub(super) struct Driver<'a> {
     waited: Duration,
     /// Whether the widths of the functions are still to be measured.
     needs_baseline: bool,
+    points: Points,
+    /// How many writes a node must miss to need a snapshot, as far as the run knows.
+    missed_writes: u64,
     pub(super) check: checks::Request,
 }
 
@@ -126,6 +133,8 @@ impl<'a> Driver<'a> {
             ready_since: None,
             waited: Duration::ZERO,
             needs_baseline: !config.families.is_empty() && config.ops.is_none(),
+            points: Points::default(),
+            missed_writes: situation::WRITES,
             check: checks::Request::default(),
         }
     }
@@ -395,8 +404,14 @@ impl<'a> Driver<'a> {
         if actions::runs_in_background(&turn.fault) {
             return self.start_action(turn).await;
         }
-        if let Some(parts) = crate::config::storm::parts(&turn.fault) {
-            self.storm(&turn, parts).await;
+        if storm_config::is_composite(&turn.fault) {
+            match Hold::of(&turn.fault) {
+                Some(hold) => self.hold(&turn, &hold, ready).await,
+                None => {
+                    self.storm(&turn, storm_config::parts(&turn.fault).unwrap_or_default())
+                        .await;
+                }
+            }
             if self.is_calm() {
                 self.recover(ready()).await;
             }

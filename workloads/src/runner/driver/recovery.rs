@@ -101,6 +101,7 @@ impl Driver<'_> {
                     | FaultKind::Downgrade { .. }
                     | FaultKind::Damage { .. }
                     | FaultKind::HoldFsync { .. }
+                    | FaultKind::Hold { .. }
                     | FaultKind::Storm { .. }
             );
             stops || killed(&turn.fault).is_some()

@@ -3,18 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use nemesis::fault::StormPart;
+use nemesis::fault::{HoldPoint, MembershipChange, StormPart};
+use nemesis::internal::{ArmedHold, define_handover};
 use nemesis::lab::internal::{Catcher, hold_cut_packets, trap_calls};
-use nemesis::{FaultId, FaultKind, Span, Target};
+use nemesis::{FaultId, FaultKind, FaultSpec, Span, Target};
 use parking_lot::Mutex;
 
 use super::Driver;
 use super::recovery::CALM_START;
+use super::situation::Action;
 use crate::analysis::{Isolation, Note};
 use crate::config::schedule::Turn;
-use crate::config::storm::ROUNDS;
+use crate::config::storm::{ROUNDS, STEP_DOWN};
 use crate::runner::pacing::whole_millis;
-use crate::runner::storm::rounds::{Progress, Round, Rounds};
+use crate::runner::storm::rounds::{Change, Progress, Round, Rounds};
 use crate::runner::storm::saves::Saves;
 use crate::runner::storm::traffic::Traffic;
 use crate::runner::takeover::SHORTEST_GAP;
@@ -32,30 +34,41 @@ const READS: u32 = 20;
 const SAVE_WITHIN: (u64, Duration) = (400, Duration::from_secs(12));
 
 /// The state of a storm in progress.
-struct Storm {
-    rounds: Rounds,
+pub(super) struct Storm {
+    pub(super) rounds: Rounds,
     /// The faults of the current round, and the current delay.
     active: Vec<FaultId>,
     delay: Option<FaultId>,
+    late: Vec<LateConnection>,
+    /// The last request for a handover, until its result is recorded.
+    handover: Option<Action>,
     /// When the current round began.
-    since: Duration,
+    pub(super) since: Duration,
     /// How long each round took that made progress, in ascending order.
     takeovers: Vec<Duration>,
     /// How long the first failover took. `None` until the storm has looked for one, and zero if it saw none.
     failover: Option<Duration>,
     /// How many rounds in a row have made none.
-    misses: u32,
+    pub(super) misses: u32,
     /// When the storm should end, and when the load ends at the latest.
-    end: Duration,
+    pub(super) end: Duration,
     deadline: Duration,
     saves: Arc<Mutex<Saves>>,
     /// How many nodes were killed while they saved.
     save_kills: u32,
 }
 
+/// A hold of a connection, which may still be waiting for one.
+struct LateConnection {
+    hold: ArmedHold,
+    fault: FaultSpec,
+    /// In how many half rounds it ends.
+    left: u32,
+}
+
 impl Storm {
     /// How long a round waits for progress. The time grows after each miss, so that even a slow system gets to serve.
-    fn timeout(&self, limit: Duration) -> Duration {
+    pub(super) fn timeout(&self, limit: Duration) -> Duration {
         let usual = self.takeovers.get(self.takeovers.len() * 3 / 4);
         usual.zip(self.failover).map_or(limit, |(usual, failover)| {
             (LEAST_TIMEOUT.max(*usual * 3).max(failover * 2) * (1 << self.misses.min(8))).min(limit)
@@ -64,17 +77,19 @@ impl Storm {
 }
 
 impl Driver<'_> {
-    /// Runs the storm of `turn` to its end. No other fault starts or ends meanwhile.
-    pub(super) async fn storm(&mut self, turn: &Turn, parts: &[StormPart]) {
+    /// Starts to route the requests as a storm with these `parts` needs.
+    pub(super) async fn begin_storm(&mut self, turn: &Turn, parts: &[StormPart]) -> Storm {
         if self.executed.is_empty() && self.await_writes(Duration::ZERO).await {
             self.measure_widths(self.now() + CALM_START.min(turn.lasting / 6))
                 .await;
         }
         let (config, began, cluster) = (self.run.config, self.now(), &self.pacing.cluster);
-        let mut storm = Storm {
+        let storm = Storm {
             rounds: Rounds::new(parts, &cluster.nodes, config.seed ^ self.number.rotate_left(32)),
             active: Vec::new(),
             delay: None,
+            late: Vec::new(),
+            handover: None,
             since: began.saturating_sub(LEAST_TIMEOUT),
             takeovers: Vec::new(),
             failover: None,
@@ -84,8 +99,14 @@ impl Driver<'_> {
             saves: Arc::default(),
             save_kills: 0,
         };
-        let traffic = Traffic::new(cluster.clients, config.concurrency, config.system.sends_on());
-        self.set_storm(Some(traffic), parts.contains(&StormPart::Hold));
+        self.set_storm(true, parts.contains(&StormPart::Hold));
+        storm
+    }
+
+    /// Runs the storm of `turn` to its end. No other fault starts or ends meanwhile.
+    pub(super) async fn storm(&mut self, turn: &Turn, parts: &[StormPart]) {
+        let mut storm = self.begin_storm(turn, parts).await;
+        let (config, began) = (self.run.config, self.now());
         let step = self.add_step(began, &turn.fault, turn.lasting);
         let kills_at_saves = parts.contains(&StormPart::KillAtSave);
         let fewest = if self.pacing.is_paced() && !kills_at_saves {
@@ -109,10 +130,9 @@ impl Driver<'_> {
                 false => self.play(&mut storm, &round).await,
             }
         }
-        for id in storm.active.into_iter().chain(storm.delay) {
-            self.undo(id).await;
-        }
-        self.set_storm(None, false);
+        self.heal(&mut storm).await;
+        self.end_action(storm.handover.take(), Some("the storm")).await;
+        self.set_storm(false, false);
         let shortfall = match storm.rounds.count {
             count @ ..FEWEST_ROUNDS => Some(format!("the storm ended in round {count}. Check that the system fails over, or give a longer --time-limit")),
             _ if kills_at_saves && storm.save_kills == 0 => Some(
@@ -126,8 +146,21 @@ impl Driver<'_> {
         self.pacing.started(turn, self.now().saturating_sub(turn.lasting));
     }
 
-    fn set_storm(&self, traffic: Option<Traffic>, holds_packets: bool) {
-        *self.run.observer.storm.lock() = traffic;
+    /// Undoes all faults of the storm.
+    pub(super) async fn heal(&self, storm: &mut Storm) {
+        self.release_connections(storm, |_| true).await;
+        for id in std::mem::take(&mut storm.active)
+            .into_iter()
+            .chain(storm.delay.take())
+        {
+            self.undo(id).await;
+        }
+    }
+
+    pub(super) fn set_storm(&self, routes_requests: bool, holds_packets: bool) {
+        let (config, clients) = (self.run.config, self.pacing.cluster.clients);
+        let traffic = || Traffic::new(clients, config.concurrency, config.system.sends_on());
+        *self.run.observer.storm.lock() = routes_requests.then(traffic);
         if let Some(lab) = self.run.cluster.lab() {
             hold_cut_packets(&lab, holds_packets);
         }
@@ -144,12 +177,12 @@ impl Driver<'_> {
         )
     }
 
-    fn is_cut_short(&self, storm: &Storm) -> bool {
+    pub(super) fn is_cut_short(&self, storm: &Storm) -> bool {
         self.stopped() || self.now() >= storm.deadline || guest::branched().is_some()
     }
 
     /// The node that claims the highest term, or else the only one that has acknowledged writes in this round.
-    fn latest_leader(&self, storm: &Storm) -> Option<usize> {
+    pub(super) fn latest_leader(&self, storm: &Storm) -> Option<usize> {
         let observer = &self.run.observer;
         let writers = observer.writers(storm.since);
         let rank = |node: &usize| {
@@ -192,6 +225,15 @@ impl Driver<'_> {
         storm.failover = Some(failover.unwrap_or_default());
     }
 
+    /// Takes the failover time from earlier faults of the run, or else measures it.
+    pub(super) async fn learn_failover(&mut self, storm: &mut Storm) {
+        match self.pacing.recovery.slowest_failover {
+            Some(took) => (storm.takeovers, storm.failover) = (vec![took], Some(took)),
+            None => self.measure_failover(storm).await,
+        }
+        self.heal(storm).await;
+    }
+
     fn record_failover(&mut self, storm: &Storm, failover: Option<Duration>, aimed: bool) {
         let recovery = &mut self.pacing.recovery;
         recovery.slowest_failover = recovery.slowest_failover.max(failover);
@@ -205,9 +247,18 @@ impl Driver<'_> {
         Note::Isolation(isolation).record(&self.run.recorder, "isolation");
     }
 
-    async fn play(&mut self, storm: &mut Storm, round: &Round) {
+    pub(super) async fn play(&mut self, storm: &mut Storm, round: &Round) {
         self.begin_round(storm, round).await;
+        self.turn_late_connections(storm, round).await;
+        let change = self.request_change(storm, round).await;
         self.await_progress(storm, round).await;
+        self.turn_late_connections(storm, round).await;
+        self.end_action(storm.handover.take_if(|it| it.is_finished()), None)
+            .await;
+        if let Some(removal) = change {
+            self.release_connections(storm, |_| true).await;
+            self.undo(removal).await;
+        }
         let least = self
             .run
             .config
@@ -217,8 +268,57 @@ impl Driver<'_> {
             .await;
     }
 
+    /// Requests the handover or the removal of a round. Returns the removal, which is left to undo.
+    async fn request_change(&mut self, storm: &mut Storm, round: &Round) -> Option<FaultId> {
+        match round.change? {
+            Change::Handover(node) => {
+                self.end_action(storm.handover.take(), Some("the storm")).await;
+                let system = &self.run.config.system;
+                if !system.deployment.faults.contains_key(STEP_DOWN) {
+                    define_handover(&mut self.run.nemesis.lock(), STEP_DOWN);
+                }
+                storm.handover = self.begin_action(STEP_DOWN, node).await;
+                None
+            }
+            Change::Removal(node) => {
+                self.release_connections(storm, |_| true).await;
+                let (target, change) = (self.target_of([node]), MembershipChange::Remove);
+                self.inject(FaultKind::Membership { target, change }).await
+            }
+        }
+    }
+
+    /// Called twice in each round. Releases the connections that are due, and may hold another.
+    async fn turn_late_connections(&self, storm: &mut Storm, round: &Round) {
+        storm.late.iter_mut().for_each(|late| late.left -= 1);
+        self.release_connections(storm, |late| late.left == 0).await;
+        // The first round measures the failover time.
+        if let Some((link, left)) = storm
+            .rounds
+            .late_connection(&round.majority)
+            .filter(|_| storm.failover.is_some())
+        {
+            let [from, to] = link.map(|node| Target::Named(storm.rounds.names(&[node])));
+            let fault = FaultKind::hold(from, HoldPoint::Connection { to }, Vec::new()).into();
+            storm.late.extend(
+                self.arm(&fault)
+                    .await
+                    .map(|hold| LateConnection { hold, fault, left }),
+            );
+        }
+    }
+
+    /// Releases some of the late connections. The history gets those that have caught anything.
+    async fn release_connections(&self, storm: &mut Storm, is_due: fn(&LateConnection) -> bool) {
+        for late in Vec::from_iter(storm.late.extract_if(.., |it| is_due(it))) {
+            if let Some(id) = self.report_hold(late.hold, &late.fault).await {
+                self.undo(id).await;
+            }
+        }
+    }
+
     /// Injects the faults of a round before it undoes those of the last, so that no node catches up in between.
-    async fn begin_round(&mut self, storm: &mut Storm, round: &Round) {
+    pub(super) async fn begin_round(&mut self, storm: &mut Storm, round: &Round) {
         self.traffic(|it| it.only_reads = (round.until == Progress::Reads).then_some(0));
         let mut ending = std::mem::take(&mut storm.active);
         for fault in &round.faults {
@@ -242,7 +342,7 @@ impl Driver<'_> {
         }
     }
 
-    async fn inject(&mut self, fault: FaultKind) -> Option<FaultId> {
+    pub(super) async fn inject(&mut self, fault: FaultKind) -> Option<FaultId> {
         let (applied, _) = self.apply(&fault.into(), self.number, self.now()).await?;
         Some(applied.id)
     }
@@ -283,6 +383,10 @@ impl Driver<'_> {
         if round.until == Progress::Leader {
             self.traffic(|it| it.electing.clone_from(&round.majority));
         }
+        // A bare majority may need a connection that is held.
+        if !storm.late.is_empty() && !self.await_condition(storm, timeout / 2, has_progress).await {
+            self.release_connections(storm, |_| true).await;
+        }
         if !self.await_condition(storm, timeout, has_progress).await {
             storm.misses += u32::from(storm.saves.lock().caught.is_none());
         } else if round.until != Progress::Nothing {
@@ -294,7 +398,12 @@ impl Driver<'_> {
     }
 
     /// Returns whether `is_met` became true within `timeout`, and before a node was caught while it saves.
-    async fn await_condition(&self, storm: &Storm, timeout: Duration, is_met: impl Fn() -> bool) -> bool {
+    pub(super) async fn await_condition(
+        &self,
+        storm: &Storm,
+        timeout: Duration,
+        is_met: impl Fn() -> bool,
+    ) -> bool {
         let end = self.now() + timeout;
         while !is_met() {
             if self.now() >= end || self.is_cut_short(storm) || storm.saves.lock().caught.is_some() {

@@ -21,6 +21,8 @@ const DELAY_MS: Range<f64> = 4.0..30.0;
 const OUTAGE_EVERY: u32 = 16;
 /// How long a round lasts after its progress, in milliseconds: from less than a round trip to hundreds of writes.
 const DWELL_MS: Range<f64> = 15.0..900.0;
+/// How soon the next round interrupts a handover, in milliseconds.
+const INTERRUPT_MS: Range<f64> = 2.0..120.0;
 /// How long clients read from a node that was made to lead.
 const READING: Duration = Duration::from_millis(300);
 
@@ -35,6 +37,15 @@ pub(in crate::runner) enum Progress {
     Reads,
 }
 
+/// A request to the cluster about one of its nodes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::runner) enum Change {
+    /// The node is to lead.
+    Handover(usize),
+    /// The node is removed, and added again once the others have acknowledged a write.
+    Removal(usize),
+}
+
 /// One step of a storm. Nodes are identified by their index in the cluster.
 #[derive(Debug, Clone, PartialEq)]
 pub(in crate::runner) struct Round {
@@ -45,6 +56,8 @@ pub(in crate::runner) struct Round {
     pub(in crate::runner) delay: Option<FaultKind>,
     /// The nodes that are killed and started again as the round begins.
     pub(in crate::runner) restarts: Vec<usize>,
+    /// What is requested once the faults of the previous round have ended.
+    pub(in crate::runner) change: Option<Change>,
     pub(in crate::runner) until: Progress,
     /// How long it lasts after that.
     pub(in crate::runner) dwell: Duration,
@@ -102,6 +115,15 @@ impl Rounds {
             if number == 1 || self.random.random_bool(0.5) {
                 round.until = Progress::Reads;
             }
+        } else if let Some(change) = self.change(order[0]).filter(|_| number > 0) {
+            (round.majority, round.faults, round.change) = (order, Vec::new(), Some(change));
+            match change {
+                Change::Handover(_) if self.random.random_bool(0.5) => {
+                    (round.until, round.dwell) = (Progress::Nothing, self.log_uniform(INTERRUPT_MS));
+                }
+                Change::Handover(_) => round.until = Progress::Leader,
+                Change::Removal(_) => {}
+            }
         } else if number > 0 && self.chance(StormPart::Rest, 0.25) {
             (round.majority, round.faults) = (order, Vec::new());
         } else if number > 0 && !self.parts.contains(&StormPart::KillAtSave) {
@@ -112,6 +134,33 @@ impl Rounds {
         }
         self.has_just_voted = round.dwell.is_zero();
         round
+    }
+
+    /// The change that a round requests, if any. `node` is not the leader, and may be behind.
+    fn change(&mut self, node: usize) -> Option<Change> {
+        let handover = self
+            .chance(StormPart::Handover, 0.2)
+            .then_some(Change::Handover(node));
+        handover.or(self
+            .chance(StormPart::MemberChange, 0.1)
+            .then_some(Change::Removal(node)))
+    }
+
+    /// A connection to hold from now on, if any: its sender and its receiver in `majority`, and for how many half rounds.
+    pub(in crate::runner) fn late_connection(&mut self, majority: &[usize]) -> Option<([usize; 2], u32)> {
+        let link = majority.sample_array(&mut self.random)?;
+        (self.chance(StormPart::LateConnection, 0.4)).then(|| (link, self.random.random_range(1..=5)))
+    }
+
+    /// A round whose majority has `node`, and the `leader` too. A [succession](Self::succession) can follow it.
+    pub(in crate::runner) fn around(&mut self, node: usize, leader: Option<usize>) -> Round {
+        let mut order = Vec::from_iter(0..self.nodes.len());
+        order.shuffle(&mut self.random);
+        order.sort_by_key(|other| *other != node && Some(*other) != leader);
+        Round {
+            dwell: Duration::ZERO,
+            ..self.split(&order)
+        }
     }
 
     /// A round that joins `heir`, a node of the last majority, to the last minority. If that majority acknowledged a
@@ -131,6 +180,7 @@ impl Rounds {
             faults: self.partition(&[minority, majority], Direction::Both),
             delay: None,
             restarts: Vec::new(),
+            change: None,
             until: Progress::Write,
             dwell: READING,
         }

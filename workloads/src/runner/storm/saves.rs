@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use nemesis::lab::internal::{CallStep, GatedCall};
+use nemesis::fault::FileCall;
+use nemesis::lab::internal::CallStep;
 
 use crate::finding::file_pattern;
 
@@ -19,7 +20,7 @@ pub(in crate::runner) struct Saves {
 impl Saves {
     /// Whether `node` is to be killed at this step.
     pub(in crate::runner) fn catches(&mut self, node: usize, step: CallStep<'_>) -> bool {
-        if step.call == GatedCall::Fsync || self.caught.is_some() {
+        if step.call == FileCall::Fsync || self.caught.is_some() {
             return false;
         }
         let pattern = |path: &PathBuf| PathBuf::from(file_pattern(&path.to_string_lossy()));
@@ -40,12 +41,12 @@ mod tests {
     fn each_side_of_each_kind_of_call_is_caught_once() {
         let mut saves = Saves::default();
         for (call, side, path, expected) in [
-            (GatedCall::Delete, Before, "wal/0001.log", true),
-            (GatedCall::Delete, Before, "wal/0002.log", false),
-            (GatedCall::Delete, After, "wal/0002.log", true),
-            (GatedCall::Truncate, After, "wal/0003.log", true),
-            (GatedCall::Delete, Before, "snapshot", true),
-            (GatedCall::Fsync, Before, "snapshot", false),
+            (FileCall::Delete, Before, "wal/0001.log", true),
+            (FileCall::Delete, Before, "wal/0002.log", false),
+            (FileCall::Delete, After, "wal/0002.log", true),
+            (FileCall::Truncate, After, "wal/0003.log", true),
+            (FileCall::Delete, Before, "snapshot", true),
+            (FileCall::Fsync, Before, "snapshot", false),
         ] {
             let step = CallStep {
                 call,

@@ -1,0 +1,284 @@
+//! What a hold needs from its run, and how to fit it to what the system allows.
+
+use nemesis::fault::{During, HoldPoint, Meanwhile, StormPart};
+use nemesis::plan::specs_named;
+use nemesis::{FaultKind, FaultSpec, Target};
+
+use super::faults::simulates_disk;
+use super::{Settings, storm};
+use crate::cluster::ClusterSpec;
+
+/// The fields of [`FaultKind::Hold`].
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Hold {
+    pub(crate) target: Target,
+    pub(crate) point: HoldPoint,
+    pub(crate) during: During,
+    pub(crate) meanwhile: Vec<Meanwhile>,
+    pub(crate) with: Vec<StormPart>,
+    pub(crate) tried: Vec<(HoldPoint, Meanwhile)>,
+}
+
+fn part_for_situation(during: &During) -> Option<StormPart> {
+    match during {
+        During::Election | During::Snapshot => Some(StormPart::Partition),
+        During::Restart => Some(StormPart::Kill),
+        _ => None,
+    }
+}
+
+fn part_for_event(meanwhile: &Meanwhile) -> Option<StormPart> {
+    match meanwhile {
+        Meanwhile::LeaderChange | Meanwhile::Again => Some(StormPart::Partition),
+        Meanwhile::Kill => Some(StormPart::Kill),
+        _ => None,
+    }
+}
+
+impl Hold {
+    pub(crate) fn of(fault: &FaultSpec) -> Option<Self> {
+        let FaultKind::Hold {
+            target,
+            point,
+            during,
+            meanwhile,
+            with,
+            tried,
+        } = fault.kind.clone()
+        else {
+            return None;
+        };
+        Some(Self {
+            target,
+            point,
+            during,
+            meanwhile,
+            with,
+            tried,
+        })
+    }
+
+    pub(crate) fn fault(self) -> FaultSpec {
+        let Self {
+            target,
+            point,
+            during,
+            meanwhile,
+            with,
+            tried,
+        } = self;
+        FaultKind::Hold {
+            target,
+            point,
+            during,
+            meanwhile,
+            with,
+            tried,
+        }
+        .into()
+    }
+
+    /// Whether it tries one combination of a point and an event after another.
+    pub(crate) fn is_sweep(&self) -> bool {
+        self.point == HoldPoint::EachCall || self.meanwhile.len() > 1
+    }
+
+    pub(crate) fn is_of_call(&self) -> bool {
+        matches!(self.point, HoldPoint::EachCall | HoldPoint::Call { .. })
+    }
+
+    /// Whether the run injects partitions or kills for it.
+    pub(crate) fn uses(&self, part: StormPart) -> bool {
+        self.with.contains(&part)
+            || part_for_situation(&self.during) == Some(part)
+            || self.meanwhile.iter().any(|it| part_for_event(it) == Some(part))
+    }
+
+    /// The names of the operator actions that it runs.
+    pub(crate) fn actions(&self) -> impl Iterator<Item = &String> {
+        let of_events = self.meanwhile.iter().filter_map(|it| match it {
+            Meanwhile::Action(name) => Some(name),
+            _ => None,
+        });
+        let of_situation = if let During::Action(name) = &self.during {
+            Some(name)
+        } else {
+            None
+        };
+        of_situation.into_iter().chain(of_events)
+    }
+
+    /// An example of each other kind of fault that the run injects for it.
+    pub(crate) fn companions(&self) -> Vec<FaultSpec> {
+        let names = [
+            (self.uses(StormPart::Partition), "partition-one"),
+            (self.uses(StormPart::Kill), "kill-all"),
+            (self.meanwhile.contains(&Meanwhile::PowerFailure), "power-failure"),
+        ];
+        let built_in = names
+            .into_iter()
+            .filter_map(|(is_used, name)| specs_named(name).filter(|_| is_used));
+        let action = |name: &String| {
+            FaultKind::Action {
+                name: name.clone(),
+                target: Target::One,
+            }
+            .into()
+        };
+        built_in
+            .map(|mut faults| faults.remove(0))
+            .chain(self.actions().map(action))
+            .collect()
+    }
+
+    /// The hold without the kinds of fault that `keep` refuses. Everything else still happens.
+    pub(crate) fn keeping(mut self, keep: impl Fn(&str) -> bool) -> Self {
+        let keeps = |part: &StormPart| keep(&part.to_string());
+        if !keep(&self.clone().fault().label()) {
+            self.point = HoldPoint::Nothing;
+        }
+        if !part_for_situation(&self.during).iter().all(keeps)
+            || matches!(&self.during, During::Action(name) if !keep(name))
+        {
+            self.during = During::Load;
+        }
+        self.with.retain(keeps);
+        let had_event = !self.meanwhile.is_empty();
+        self.meanwhile.retain(|event| match event {
+            Meanwhile::PowerFailure => keep("power-failure"),
+            Meanwhile::Action(name) => keep(name),
+            Meanwhile::Reset => matches!(self.point, HoldPoint::Connection { .. }),
+            Meanwhile::Again if !matches!(self.during, During::Election | During::Snapshot) => false,
+            // A second election is a change of leader.
+            Meanwhile::LeaderChange
+                if self.during == During::Election && self.point == HoldPoint::EachCall =>
+            {
+                false
+            }
+            event => part_for_event(event).iter().all(keeps),
+        });
+        self.meanwhile
+            .extend((had_event && self.meanwhile.is_empty()).then_some(Meanwhile::Load));
+        self
+    }
+
+    /// Fits a sweep to a system that allows these `parts` of a storm. `None` if its situation needs another.
+    pub(crate) fn fitted(mut self, parts: &[StormPart], may_cut_power: bool) -> Option<Self> {
+        self.with = vec![StormPart::Partition, StormPart::Kill];
+        let during = self.during.clone();
+        let hold = self.keeping(|kind| match kind {
+            "partition" => parts.contains(&StormPart::Partition),
+            "kill" => parts.contains(&StormPart::Kill),
+            "power-failure" => may_cut_power && parts.contains(&StormPart::Kill),
+            _ => true,
+        });
+        (hold.during == during).then_some(hold)
+    }
+
+    /// Why it cannot run, apart from the needs of its point.
+    pub(super) fn problem(&self, config: &Settings) -> Option<String> {
+        let unknown = self
+            .actions()
+            .find(|name| !config.system.deployment.faults.contains_key(*name));
+        let is_connection = matches!(self.point, HoldPoint::Connection { .. });
+        let why = if let Some(name) = unknown {
+            return Some(format!(
+                "the system file has no [fault.{name}]. Besides such actions, `during` takes load, election, snapshot \
+                 and restart, and `meanwhile` takes load, kill, power-failure, leader-change, again and reset"
+            ));
+        } else if self.uses(StormPart::Partition) && config.nodes < 3 {
+            "it needs a majority that can go on without a node; use --nodes 3"
+        } else if is_connection && config.nodes < 2 {
+            "the cluster has one node, and so no connection to hold; use --nodes"
+        } else if self.meanwhile.contains(&Meanwhile::Reset) && !is_connection {
+            "only a connection can be reset; remove `reset` from `meanwhile`"
+        } else if self.meanwhile.contains(&Meanwhile::Again)
+            && !matches!(self.during, During::Election | During::Snapshot)
+        {
+            "only an election or a snapshot transfer can happen again during a hold; change `during`"
+        } else if self
+            .with
+            .iter()
+            .any(|it| !matches!(it, StormPart::Partition | StormPart::Kill))
+        {
+            "`with` takes only `partition` and `kill`"
+        } else {
+            return None;
+        };
+        Some(why.to_owned())
+    }
+}
+
+impl Settings {
+    /// Fits the holds that `--nemesis` names to the system.
+    pub(super) fn fit_holds(&mut self, cluster: &ClusterSpec) {
+        if self.plan.is_some() || !self.families.iter().flatten().any(|it| Hold::of(it).is_some()) {
+            return;
+        }
+        let (mut parts, may_cut_power) = (storm::allowed(self, cluster), simulates_disk(&self.system));
+        parts.retain(|part| *part != StormPart::Partition || self.nodes >= 3 && self.may_fail_over());
+        let may_cut_power = may_cut_power && !cluster.is_on_loopback();
+        for family in &mut self.families {
+            let fit = |fault: FaultSpec| match Hold::of(&fault) {
+                Some(hold) => hold.fitted(&parts, may_cut_power).map(Hold::fault),
+                None => Some(fault),
+            };
+            *family = std::mem::take(family).into_iter().filter_map(fit).collect();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hold(fields: &str) -> Hold {
+        let json = format!(r#"{{"fault":"hold","target":"n1",{fields}}}"#);
+        Hold::of(&serde_json::from_str(&json).expect("a fault")).expect("a hold")
+    }
+
+    #[test]
+    fn control_removes_one_kind_of_fault_and_keeps_the_rest() {
+        let full =
+            hold(r#""point":"before rename a","during":"snapshot","meanwhile":["kill"],"with":["kill"]"#);
+        for (kind, expected) in [
+            (
+                "hold-call",
+                r#""point":"none","during":"snapshot","meanwhile":["kill"],"with":["kill"]"#,
+            ),
+            (
+                "kill",
+                r#""point":"before rename a","during":"snapshot","meanwhile":["load"]"#,
+            ),
+            (
+                "partition",
+                r#""point":"before rename a","meanwhile":["kill"],"with":["kill"]"#,
+            ),
+        ] {
+            assert_eq!(
+                full.clone().keeping(|other| other != kind),
+                hold(expected),
+                "{kind}"
+            );
+        }
+    }
+
+    #[test]
+    fn sweep_without_kills_has_no_restart_and_no_power_failure() {
+        let sweeps = specs_named("hold-call").expect("a name");
+        let fitted = sweeps
+            .iter()
+            .filter_map(|it| Hold::of(it)?.fitted(&[StormPart::Partition], true));
+        let fitted = Vec::from_iter(fitted);
+        assert_eq!(
+            Vec::from_iter(fitted.iter().map(|it| it.during.clone())),
+            [During::Load, During::Election, During::Snapshot]
+        );
+        for hold in fitted {
+            assert_eq!(
+                Vec::from_iter(hold.companions().iter().map(FaultSpec::label)),
+                ["partition"]
+            );
+        }
+    }
+}

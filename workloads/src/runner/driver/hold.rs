@@ -1,0 +1,314 @@
+//! Carries out holds. Each try brings about a situation, stops a node at a point of it, lets something happen meanwhile,
+//! releases the node, and then exposes its state. The executed plan gets one step for each try.
+
+use std::time::Duration;
+
+use nemesis::fault::{During, HoldPoint, Meanwhile, StormPart};
+use nemesis::internal::ArmedHold;
+use nemesis::{FaultId, FaultKind, FaultSpec, Target};
+use tokio::task::spawn_blocking;
+
+use super::Driver;
+use super::situation::{Situation, WRITES};
+use super::storm::Storm;
+use crate::config::hold::Hold;
+use crate::config::schedule::Turn;
+use crate::runner::pacing::whole_millis;
+
+/// How long a node gets to act on an event that it has just reported, or that has just reached it.
+const SETTLE: Duration = Duration::from_millis(300);
+/// How long a node may work on the last messages of a leader that has been cut off.
+const LAST_MESSAGES: Duration = Duration::from_millis(30);
+/// How often a situation is brought about in vain before its step ends.
+const ATTEMPTS: u32 = 3;
+
+/// How a try ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    Held,
+    /// The situation happened, but not the point.
+    NotReached,
+    NoSituation,
+}
+
+impl Driver<'_> {
+    /// Runs the hold of `turn` to its end. No other fault starts or ends meanwhile.
+    pub(super) async fn hold<F: Future<Output = bool>>(
+        &mut self,
+        turn: &Turn,
+        step: &Hold,
+        ready: &impl Fn() -> F,
+    ) {
+        let mut storm = self.begin_storm(turn, &[StormPart::Partition]).await;
+        let began = self.now();
+        if step.uses(StormPart::Partition) {
+            self.set_storm(true, true);
+            self.learn_failover(&mut storm).await;
+        }
+        let (mut held, mut misses) = (0, 0);
+        while !self.is_cut_short(&storm) && misses < ATTEMPTS {
+            self.announce_extension(self.now());
+            let hold = if step.is_sweep() {
+                self.points.next(step)
+            } else {
+                step.clone()
+            };
+            let (since, is_control) = (self.now(), step.point == HoldPoint::Nothing);
+            let (outcome, executed) = self.try_hold(&mut storm, hold, ready).await;
+            self.add_step(since, &executed.fault(), whole_millis(self.now() - since));
+            held += u32::from(outcome == Outcome::Held || is_control && outcome == Outcome::NotReached);
+            // While a sweep has time, a point that does not recur only makes it go on to the next.
+            let has_time = step.is_sweep() && self.now() < storm.end;
+            misses = match outcome {
+                Outcome::Held => 0,
+                Outcome::NotReached if has_time => 0,
+                _ => misses + 1,
+            };
+            if held > 0 && !has_time || !self.await_writes(self.now().saturating_sub(SETTLE)).await {
+                break;
+            }
+        }
+        self.set_storm(false, false);
+        let shortfall = format!(
+            "`{}` never happened: no node reached that point during {}",
+            turn.fault, step.during
+        );
+        self.named.stormed(&turn.fault, (held == 0).then_some(shortfall));
+        self.pacing
+            .started(turn, self.now().saturating_sub(turn.lasting).max(began));
+    }
+
+    /// Tries one hold. Returns it as it was executed: without its point if no node was held.
+    async fn try_hold<F: Future<Output = bool>>(
+        &mut self,
+        storm: &mut Storm,
+        mut hold: Hold,
+        ready: &impl Fn() -> F,
+    ) -> (Outcome, Hold) {
+        (self.number, storm.misses) = (self.number + 1, 0);
+        self.set_storm(true, true);
+        let (node, watched) = self.choose_nodes(storm, &mut hold).await;
+        let fault = Hold {
+            target: watched,
+            ..hold.clone()
+        }
+        .fault();
+        let mut situation = self.prepare(storm, &hold, &hold.during, node).await;
+        let mut armed = None;
+        if hold.during != During::Election {
+            armed = self.arm(&fault).await;
+        }
+        self.begin(storm, &mut situation).await;
+        if hold.during == During::Election {
+            // The followers first finish the work that the old leader has sent them.
+            self.sleep_until(self.now() + LAST_MESSAGES).await;
+            armed = self.arm(&fault).await;
+        }
+        let calls = armed.as_ref().map(ArmedHold::calls);
+        let caught = || armed.as_ref().and_then(ArmedHold::caught);
+        self.await_situation(storm, &situation, || caught().is_some())
+            .await;
+        // A plain hold in a plan waits for its point during the whole step.
+        let rest = storm.end.saturating_sub(self.now()).max(SETTLE);
+        let more = if hold.meanwhile.is_empty() { rest } else { SETTLE };
+        self.await_condition(storm, more, || caught().is_some()).await;
+
+        let nodes = &self.pacing.cluster.nodes;
+        let held = caught().and_then(|caught| nodes.iter().position(|it| *it == caught.node));
+        let outcome = match held {
+            Some(_) => Outcome::Held,
+            None if self.has_happened(storm, &situation) || hold.during == During::Load => {
+                Outcome::NotReached
+            }
+            None => Outcome::NoSituation,
+        };
+        if let (Outcome::NotReached, Some(calls)) = (outcome, calls) {
+            self.points.add(&hold.during, calls());
+        } else if outcome == Outcome::NoSituation && hold.during == During::Snapshot {
+            self.missed_writes = self
+                .missed_writes
+                .saturating_add(self.missed_writes.max(WRITES) * 2);
+        }
+        let id = match armed.filter(|_| held.is_some()) {
+            Some(armed) => self.report_hold(armed, &fault).await,
+            None => None,
+        };
+        let node = held.unwrap_or(node);
+        if held.is_some() || hold.point == HoldPoint::Nothing {
+            self.meanwhile(storm, &hold, &situation, node, id).await;
+        } else {
+            (hold.point, hold.meanwhile) = (HoldPoint::Nothing, vec![Meanwhile::Load]);
+        }
+        self.finish_situation(storm, situation, held.is_some()).await;
+        self.expose(storm, &hold, node, ready).await;
+        (outcome, hold)
+    }
+
+    /// Chooses the node that a situation is about, and the nodes to watch. If the hold itself names that node, a replay
+    /// gets the same one.
+    async fn choose_nodes(&self, storm: &Storm, hold: &mut Hold) -> (usize, Target) {
+        let nodes = &self.pacing.cluster.nodes;
+        let selected = self
+            .run
+            .events
+            .select(&hold.target, self.number)
+            .await
+            .unwrap_or_else(|_| nodes.clone());
+        let mut places = Vec::from_iter((0..nodes.len()).filter(|node| selected.contains(&nodes[*node])));
+        let leader = self.latest_leader(storm);
+        // The nodes take turns. The leader takes no part in its own succession, and cannot fall behind without one.
+        if matches!(hold.during, During::Election | During::Snapshot) && places.len() > 1 {
+            places.retain(|node| Some(*node) != leader);
+        }
+        let node = places[self.number as usize % places.len()];
+        match (&hold.during, leader) {
+            (During::Election, _) => (leader.unwrap_or(node), self.target_of(places)),
+            // Only the leader can be deposed.
+            (During::Load, Some(leader))
+                if hold.meanwhile == [Meanwhile::LeaderChange] && places.contains(&leader) =>
+            {
+                (leader, self.target_of([leader]))
+            }
+            (During::Load, _) => (node, self.target_of(places)),
+            (During::Snapshot | During::Restart, _) => {
+                hold.target = self.target_of([node]);
+                (node, hold.target.clone())
+            }
+            _ => (node, self.target_of([node])),
+        }
+    }
+
+    /// Lets the event of a hold happen, and then releases `node`, whose fault is `id`.
+    async fn meanwhile(
+        &mut self,
+        storm: &mut Storm,
+        hold: &Hold,
+        first: &Situation,
+        node: usize,
+        id: Option<FaultId>,
+    ) {
+        let (target, mut crash, mut second) = (self.target_of([node]), None, None);
+        let during = match hold.meanwhile.first() {
+            Some(Meanwhile::LeaderChange) => Some(During::Election),
+            Some(Meanwhile::Again) => Some(hold.during.clone()),
+            Some(Meanwhile::Action(name)) => Some(During::Action(name.clone())),
+            Some(Meanwhile::Load) => id.map(|_| During::Load),
+            Some(Meanwhile::Kill) => {
+                crash = self.inject_now(FaultKind::Kill { target }).await;
+                None
+            }
+            Some(Meanwhile::PowerFailure) => {
+                crash = self
+                    .inject_now(FaultKind::PowerFailure { target, torn: false })
+                    .await;
+                None
+            }
+            Some(_) => None,
+            None => {
+                self.sleep_until(storm.end).await;
+                None
+            }
+        };
+        if let Some(during) = during {
+            if during == hold.during && during != During::Load {
+                self.await_situation(storm, first, || false).await;
+                self.heal(storm).await;
+            }
+            let subject = self
+                .latest_leader(storm)
+                .filter(|_| during == During::Election)
+                .unwrap_or(node);
+            let mut situation = self.prepare(storm, hold, &during, subject).await;
+            self.begin(storm, &mut situation).await;
+            self.await_situation(storm, &situation, || false).await;
+            // A deposed leader must hear from its successor before it goes on.
+            self.heal(storm).await;
+            self.sleep_until(self.now() + SETTLE).await;
+            second = Some(situation);
+        }
+        if let Some(id) = id {
+            self.undo(id).await;
+        }
+        self.bring_back(crash).await;
+        if let Some(second) = second {
+            self.finish_situation(storm, second, id.is_some()).await;
+        }
+    }
+
+    /// Exposes the state of a node that was held. An audit comes first, because a restart would hide a stuck thread. The
+    /// node then restarts from its files, is made the leader, and is read.
+    async fn expose<F: Future<Output = bool>>(
+        &mut self,
+        storm: &mut Storm,
+        hold: &Hold,
+        node: usize,
+        ready: &impl Fn() -> F,
+    ) {
+        let healed = self.now();
+        self.set_storm(false, false);
+        if !self.await_ready(ready).await || !self.await_writes(healed).await {
+            return;
+        }
+        self.audit().await;
+        let has_crashed = matches!(hold.meanwhile[..], [Meanwhile::Kill | Meanwhile::PowerFailure]);
+        if hold.uses(StormPart::Kill) && !has_crashed && !self.is_cut_short(storm) {
+            self.restart(self.target_of([node])).await;
+            self.await_ready(ready).await;
+        }
+        if hold.uses(StormPart::Partition) && !self.is_cut_short(storm) {
+            self.set_storm(true, true);
+            let round = storm.rounds.around(node, self.latest_leader(storm));
+            self.play(storm, &round).await;
+            let round = storm.rounds.succession(node);
+            self.play(storm, &round).await;
+            self.heal(storm).await;
+            self.set_storm(false, false);
+        }
+        if self.run.config.check_gap.is_some() && self.await_writes(self.now()).await {
+            self.await_check().await;
+        }
+    }
+
+    /// Waits until all nodes are ready. Returns false if they are not, or if the load ends first.
+    async fn await_ready<F: Future<Output = bool>>(&self, ready: &impl Fn() -> F) -> bool {
+        tokio::select! {
+            is_ready = ready() => is_ready,
+            () = self.sleep_until(Duration::MAX) => false,
+        }
+    }
+
+    /// Starts to watch for the point of a hold. `None` if the cluster cannot.
+    pub(super) async fn arm(&self, fault: &FaultSpec) -> Option<ArmedHold> {
+        let (hold, nemesis, number) = (Hold::of(fault)?, self.run.nemesis.clone(), self.number);
+        let is_optional = hold.point == HoldPoint::Nothing;
+        let arm = move || {
+            let mut nemesis = nemesis.lock();
+            nemesis.set_turn(number);
+            ArmedHold::new(
+                &mut nemesis,
+                &hold.target,
+                &hold.point,
+                hold.meanwhile == [Meanwhile::Reset],
+            )
+        };
+        let armed = spawn_blocking(arm).await.expect("the nemesis does not panic");
+        if let (Err(error), false) = (&armed, is_optional) {
+            self.refuse(fault, error.to_string());
+        }
+        armed.ok()
+    }
+
+    /// Records a hold as an active fault if it has caught a node. Otherwise removes it.
+    pub(super) async fn report_hold(&self, hold: ArmedHold, fault: &FaultSpec) -> Option<FaultId> {
+        let mut fault = fault.clone();
+        *fault.kind.target_mut()? = Target::Named(vec![hold.caught()?.node.clone()]);
+        self.run.steering.auditor().disturb();
+        let nemesis = self.run.nemesis.clone();
+        let reported = spawn_blocking(move || hold.report(&mut nemesis.lock(), &fault)).await;
+        let reported = reported.expect("the nemesis does not panic");
+        reported
+            .inspect_err(|error| tracing::warn!(%error, "cannot record a hold"))
+            .ok()
+            .map(|it| it.id)
+    }
+}

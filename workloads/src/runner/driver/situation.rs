@@ -1,0 +1,246 @@
+//! Brings about the situation of a hold: an election, a snapshot transfer, a restart or an operator action.
+
+use std::time::Duration;
+
+use nemesis::fault::{During, Event, StormPart, Trigger};
+use nemesis::internal::{Applied, PendingAction};
+use nemesis::{Direction, FaultKind, FaultSpec, Shape, Target};
+use tokio::task::{JoinHandle, spawn_blocking};
+
+use super::Driver;
+use super::storm::Storm;
+use crate::config::hold::Hold;
+use crate::runner::events::Watcher;
+
+/// Matches what a node logs while it receives a snapshot, but not while it takes its own.
+const TRANSFER: &str =
+    r#"(?i)(install|appl[yi]|receiv|restor|load|incoming)[^"]{0,40}snapshot|\b(re)?sync\b"#;
+/// The writes that make up one occurrence of the load, or that a node misses at first, so that it needs a snapshot.
+pub(super) const WRITES: u64 = 300;
+/// The longest wait for those writes.
+const WRITES_WITHIN: Duration = Duration::from_secs(8);
+
+/// A situation that is ready to begin, or has begun.
+pub(super) struct Situation {
+    during: During,
+    /// The node that it is about. In an election, this is the old leader.
+    pub(super) node: usize,
+    /// The fault whose end begins it.
+    absence: Option<Applied>,
+    /// What shows that it has happened. Without a sign, it is an election.
+    sign: Option<Sign>,
+}
+
+enum Sign {
+    Event(Watcher),
+    Action(Box<Action>),
+    /// The number of acknowledged writes.
+    Writes(u64),
+}
+
+/// An operator action that runs in the background.
+pub(super) struct Action(FaultSpec, JoinHandle<PendingAction>);
+
+impl Action {
+    pub(super) fn is_finished(&self) -> bool {
+        self.1.is_finished()
+    }
+}
+
+impl Driver<'_> {
+    pub(super) fn target_of(&self, nodes: impl IntoIterator<Item = usize>) -> Target {
+        Target::Named(Vec::from_iter(
+            nodes
+                .into_iter()
+                .map(|node| self.pacing.cluster.nodes[node].clone()),
+        ))
+    }
+
+    pub(super) fn all_but(&self, node: usize) -> impl Iterator<Item = usize> + use<> {
+        (0..self.pacing.cluster.nodes.len()).filter(move |other| *other != node)
+    }
+
+    /// Injects a fault, and returns its record.
+    pub(super) async fn inject_now(&mut self, fault: FaultKind) -> Option<Applied> {
+        Some(self.apply(&fault.into(), self.number, self.now()).await?.0)
+    }
+
+    /// Undoes a fault, and lets the load read through the nodes that return.
+    pub(super) async fn bring_back(&self, fault: Option<Applied>) {
+        if let Some(fault) = fault {
+            self.undo(fault.id).await;
+            self.run.events.ended(&fault.effect);
+        }
+    }
+
+    pub(super) async fn restart(&mut self, target: Target) {
+        let kill = self.inject_now(FaultKind::Kill { target }).await;
+        self.bring_back(kill).await;
+    }
+
+    /// Waits for this many more acknowledged writes, for a limited time.
+    async fn await_more_writes(&self, storm: &Storm, count: u64) {
+        let enough = self.run.observer.acknowledged() + count;
+        self.await_condition(storm, WRITES_WITHIN, || {
+            self.run.observer.acknowledged() >= enough
+        })
+        .await;
+    }
+
+    /// Does what comes before a situation, which no hold should catch.
+    pub(super) async fn prepare(
+        &mut self,
+        storm: &Storm,
+        hold: &Hold,
+        during: &During,
+        node: usize,
+    ) -> Situation {
+        let absence = match during {
+            During::Restart => {
+                self.inject_now(FaultKind::Kill {
+                    target: self.target_of([node]),
+                })
+                .await
+            }
+            During::Snapshot => {
+                let shape = Shape::One(Some(self.pacing.cluster.nodes[node].clone()));
+                let cut = self
+                    .inject_now(FaultKind::Partition {
+                        shape,
+                        direction: Direction::Both,
+                    })
+                    .await;
+                self.await_more_writes(storm, self.missed_writes).await;
+                // Many stores keep a long log in memory, but after a restart only what follows their last snapshot.
+                if hold.uses(StormPart::Kill) {
+                    self.restart(self.target_of(self.all_but(node))).await;
+                    self.await_more_writes(storm, 1).await;
+                }
+                cut
+            }
+            _ => None,
+        };
+        Situation {
+            during: during.clone(),
+            node,
+            absence,
+            sign: None,
+        }
+    }
+
+    /// Begins a situation, and returns without waiting for it.
+    pub(super) async fn begin(&mut self, storm: &mut Storm, situation: &mut Situation) {
+        let node = situation.node;
+        situation.sign = match &situation.during {
+            During::Election => {
+                let round = storm.rounds.first(node);
+                self.begin_round(storm, &round).await;
+                None
+            }
+            During::Snapshot => {
+                let pattern = match &self.run.config.system.snapshot_log {
+                    Some(text) => format!("{TRANSFER}|{}", regex_lite::escape(text)),
+                    None => TRANSFER.to_owned(),
+                };
+                self.watch_node(Event::Log { pattern }, node).await
+            }
+            During::Restart => self.watch_node(Event::Rejoin, node).await,
+            During::Action(name) => self
+                .begin_action(name, node)
+                .await
+                .map(|it| Sign::Action(it.into())),
+            _ => Some(Sign::Writes(self.run.observer.acknowledged() + WRITES)),
+        };
+        self.bring_back(situation.absence.take()).await;
+    }
+
+    async fn watch_node(&self, event: Event, node: usize) -> Option<Sign> {
+        let mut trigger = Trigger::new(event);
+        trigger.node = self.target_of([node]);
+        self.run
+            .events
+            .watch(&trigger, self.number)
+            .await
+            .ok()
+            .map(Sign::Event)
+    }
+
+    /// Starts an action at `node`, unless the system file aims it at other nodes.
+    pub(super) async fn begin_action(&self, name: &str, node: usize) -> Option<Action> {
+        let config = self.run.config;
+        let of_file = config
+            .system
+            .deployment
+            .faults
+            .get(name)
+            .and(config.system.deployment.faults_named(name, config.nodes));
+        let built_in = FaultKind::Action {
+            name: name.to_owned(),
+            target: Target::One,
+        };
+        let mut fault = of_file
+            .and_then(|mut faults| faults.pop())
+            .unwrap_or(built_in.into());
+        if let Some(target @ (Target::One | Target::Minority | Target::Followers)) = fault.kind.target_mut() {
+            *target = self.target_of([node]);
+        }
+        let (action, _) = self
+            .attempt(&fault, self.number, self.now(), PendingAction::prepare)
+            .await?;
+        Some(Action(fault, spawn_blocking(move || action.perform())))
+    }
+
+    /// Waits for an action, and records it. Its failure is expected if it was `interrupted_by` something.
+    pub(super) async fn end_action(&self, action: Option<Action>, interrupted_by: Option<&str>) {
+        let Some(Action(fault, task)) = action else { return };
+        let mut action = task.await.expect("an action does not panic");
+        if let Some(cause) = interrupted_by {
+            (self.pacing.cluster.nodes.iter()).for_each(|node| action.interrupted(node, cause));
+        }
+        let nemesis = self.run.nemesis.clone();
+        let finished = spawn_blocking(move || action.finish(&mut nemesis.lock())).await;
+        if let Err(error) = finished.expect("the nemesis does not panic") {
+            self.refuse(&fault, error.to_string());
+        }
+    }
+
+    pub(super) fn has_happened(&self, storm: &Storm, situation: &Situation) -> bool {
+        let observer = &self.run.observer;
+        match &situation.sign {
+            Some(Sign::Event(watcher)) => watcher.fired().is_some(),
+            Some(Sign::Action(action)) => action.is_finished(),
+            Some(Sign::Writes(enough)) => observer.acknowledged() >= *enough,
+            None => observer
+                .writers(storm.since)
+                .iter()
+                .any(|node| !storm.rounds.behind.contains(node)),
+        }
+    }
+
+    /// Waits until a situation has happened or `is_enough`, for a limited time.
+    pub(super) async fn await_situation(
+        &self,
+        storm: &Storm,
+        situation: &Situation,
+        is_enough: impl Fn() -> bool,
+    ) {
+        let limit = storm.timeout(self.pacing.schedule.limit).min(WRITES_WITHIN * 2);
+        let timeout = match situation.during {
+            During::Election => limit,
+            During::Snapshot | During::Restart => limit * 2 + self.pacing.cluster.startup,
+            _ => WRITES_WITHIN / 2,
+        };
+        self.await_condition(storm, timeout, || {
+            is_enough() || self.has_happened(storm, situation)
+        })
+        .await;
+    }
+
+    /// Undoes the faults of a situation, and records its action. A failure of that is expected if a node `was_held`.
+    pub(super) async fn finish_situation(&mut self, storm: &mut Storm, situation: Situation, was_held: bool) {
+        self.heal(storm).await;
+        if let Some(Sign::Action(action)) = situation.sign {
+            self.end_action(Some(*action), was_held.then_some("a hold")).await;
+        }
+    }
+}

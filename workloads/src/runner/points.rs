@@ -1,0 +1,122 @@
+//! The file calls that a run has seen in each situation, and the choice of the next hold among them.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use nemesis::fault::{During, FileCall, HoldPoint, Meanwhile, Side};
+
+use crate::config::hold::Hold;
+use crate::finding::file_pattern;
+
+/// What a run has learned about its points.
+#[derive(Debug, Default)]
+pub(super) struct Points {
+    /// How often each call has occurred. Files that differ only in a number or a random part share a pattern.
+    seen: BTreeMap<During, BTreeMap<(FileCall, String), u32>>,
+    /// The holds that the run has armed, whether or not they caught anything.
+    tried: Vec<(During, HoldPoint, Meanwhile)>,
+}
+
+impl Points {
+    /// Adds the calls of one occurrence of a situation.
+    pub(super) fn add(&mut self, during: &During, calls: BTreeMap<(FileCall, PathBuf), u32>) {
+        let seen = self.seen.entry(during.clone()).or_default();
+        for ((call, path), count) in calls {
+            *seen
+                .entry((call, file_pattern(&path.to_string_lossy())))
+                .or_default() += count;
+        }
+    }
+
+    /// The next hold of a sweep. Its point is [`HoldPoint::Nothing`] while no call is known.
+    ///
+    /// The combination that was tried least goes first. Among equals, calls that change a name or a length come before
+    /// syncs and writes, which random faults often hit. Then the order of the events decides, and then the rarest call.
+    pub(super) fn next(&mut self, sweep: &Hold) -> Hold {
+        let mut points = Vec::new();
+        if sweep.point == HoldPoint::EachCall {
+            for ((call, files), count) in self.seen.get(&sweep.during).into_iter().flatten() {
+                let point = |side| {
+                    Some(HoldPoint::Call {
+                        side,
+                        call: *call,
+                        files: files.parse().ok()?,
+                    })
+                };
+                let sides = [Side::Before, Side::After].into_iter().filter_map(point);
+                points.extend(sides.map(|point| (point, *call >= FileCall::Fsync, *count)));
+            }
+        } else {
+            points.push((sweep.point.clone(), false, 0));
+        }
+        let events = if sweep.meanwhile.is_empty() {
+            &[Meanwhile::Load][..]
+        } else {
+            &sweep.meanwhile
+        };
+        let tries = |point: &HoldPoint, event: &Meanwhile| {
+            let own = self
+                .tried
+                .iter()
+                .filter(|it| it.0 == sweep.during)
+                .map(|it| (&it.1, &it.2));
+            let earlier = sweep.tried.iter().map(|it| (&it.0, &it.1));
+            own.chain(earlier).filter(|it| *it == (point, event)).count()
+        };
+        let all =
+            (events.iter().enumerate()).flat_map(|event| points.iter().map(move |point| (point, event)));
+        let best = all.min_by_key(|((point, is_common, count), (place, event))| {
+            (tries(point, event), *is_common, *place, *count)
+        });
+        let (point, event) = best.map_or(
+            (HoldPoint::Nothing, Meanwhile::Load),
+            |((point, ..), (_, event))| (point.clone(), event.clone()),
+        );
+        self.tried
+            .push((sweep.during.clone(), point.clone(), event.clone()));
+        Hold {
+            point,
+            meanwhile: vec![event],
+            tried: Vec::new(),
+            ..sweep.clone()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sweep_looks_first_and_then_tries_each_combination_once_with_renames_first() {
+        let json = r#"{"fault":"hold","target":"all","point":"each call","meanwhile":["kill","load"],
+            "tried":[["after rename snap/*.tmp","kill"]]}"#;
+        let sweep = Hold::of(&serde_json::from_str(json).expect("a fault")).expect("a hold");
+        let mut points = Points::default();
+        assert_eq!(points.next(&sweep).point, HoldPoint::Nothing);
+        let calls = [
+            (FileCall::Fsync, "wal"),
+            (FileCall::Rename, "snap/1.tmp"),
+            (FileCall::Rename, "snap/2.tmp"),
+        ];
+        points.add(
+            &During::Load,
+            calls.map(|(call, path)| ((call, path.into()), 1)).into(),
+        );
+        points.add(&During::Restart, [((FileCall::Delete, "lock".into()), 1)].into());
+        let order = [(); 8]
+            .map(|()| points.next(&sweep))
+            .map(|it| format!("{} {:?}", it.point, it.meanwhile[0]));
+        let expected = [
+            "before rename snap/*.tmp Kill",
+            "before rename snap/*.tmp Load",
+            "after rename snap/*.tmp Load",
+            "before fsync wal Kill",
+            "after fsync wal Kill",
+            "before fsync wal Load",
+            "after fsync wal Load",
+            "before rename snap/*.tmp Kill",
+        ];
+        assert_eq!(order, expected);
+    }
+}
