@@ -22,10 +22,9 @@ const FULL: f64 = 0.85;
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Limit {
     most: usize,
-    /// The factor by which the clusters' total demand for processors may exceed the number of processors: 1.0 allows no
-    /// excess. `None` if the number of clusters is not derived from the machine's resources.
-    booking: Option<f64>,
-    /// Whether the number also follows the load of the machine, through a [`Throttle`].
+    /// Whether the number of clusters is derived from the machine's resources.
+    is_fitted: bool,
+    /// Whether it follows the current load of the machine, instead of the mean of earlier runs.
     is_throttled: bool,
     /// Whether two clusters might use the same file or server, because a system file does not allow parallel runs.
     pub(super) may_collide: bool,
@@ -34,7 +33,7 @@ pub(crate) struct Limit {
 impl Limit {
     pub(crate) const ONE: Self = Self {
         most: 1,
-        booking: None,
+        is_fitted: false,
         is_throttled: false,
         may_collide: false,
     };
@@ -47,36 +46,25 @@ impl Limit {
             is_lab &= config.is_in_lab();
             may_collide |= !config.system.allows_parallel_runs;
         }
-        let (most, booking) = match jobs.jobs {
-            Some(jobs) if is_lab => (jobs.into(), None),
-            None if is_lab && !may_collide => (MOST, Some(1.0)),
-            _ => (1, None),
+        let (most, is_fitted) = match jobs.jobs {
+            Some(jobs) if is_lab => (jobs.into(), false),
+            None if is_lab && !may_collide => (MOST, true),
+            _ => (1, false),
         };
         Self {
             most,
-            booking,
+            is_fitted,
             is_throttled: false,
             may_collide,
         }
     }
 
     /// Returns a limit for runs whose needs differ widely, as in a hunt. Their mean says little about the next run, so
-    /// the limit allows 50% more than that mean suggests, and lets a [`Throttle`] decide within it.
-    pub(crate) fn overbooked(self) -> Self {
+    /// a [`Throttle`] decides how many the processors serve.
+    pub(crate) fn throttled(self) -> Self {
         Self {
-            booking: self.booking.map(|it| it * 1.5),
-            is_throttled: self.booking.is_some(),
+            is_throttled: self.is_fitted,
             ..self
-        }
-    }
-
-    /// Like [`Self::width`], but within `throttle` if this limit has one.
-    pub(super) fn throttled_width(self, machine: Machine, runs: &[Usage], throttle: Throttle) -> usize {
-        match self.booking.filter(|_| self.is_throttled) {
-            Some(booking) => fitting(machine, booking, runs)
-                .min(throttle.0)
-                .clamp(1, self.most),
-            None => self.width(machine, runs),
         }
     }
 
@@ -85,11 +73,13 @@ impl Limit {
     }
 
     /// The number of clusters to run now. `runs` are the measured runs, oldest first.
-    pub(super) fn width(self, machine: Machine, runs: &[Usage]) -> usize {
-        let fitting = self
-            .booking
-            .map_or(self.most, |booking| fitting(machine, booking, runs));
-        fitting.min(self.most).min(ceiling(runs)).max(1)
+    pub(super) fn width(self, machine: Machine, runs: &[Usage], throttle: Throttle) -> usize {
+        let width = match (self.is_throttled, self.is_fitted) {
+            (true, _) => fitting(machine, LEAST_PROCESSORS, runs).min(throttle.0),
+            (_, true) => fitting(machine, processors_of(runs), runs).min(ceiling(runs)),
+            _ => ceiling(runs),
+        };
+        width.clamp(1, self.most)
     }
 }
 
@@ -113,9 +103,8 @@ impl Throttle {
     }
 }
 
-/// Returns how many clusters fit the machine's processors and memory, given what `runs` have used. Returns 0 if no run
-/// has been measured yet.
-fn fitting(machine: Machine, booking: f64, runs: &[Usage]) -> usize {
+/// How many processors a cluster needs, given what `runs` have used.
+fn processors_of(runs: &[Usage]) -> f64 {
     let mean = |wanted: fn(&&Usage) -> bool| {
         let sum = |of: fn(&Usage) -> f64| runs.iter().filter(wanted).map(of).sum::<f64>();
         sum(|it| it.processor_s) / sum(|it| it.wall_s).max(f64::EPSILON)
@@ -123,10 +112,15 @@ fn fitting(machine: Machine, booking: f64, runs: &[Usage]) -> usize {
     // Clusters that compete for processors each use less than they would alone. With only the overall mean, adding
     // clusters would make each look cheaper, and so allow still more. Therefore assume that a cluster needs at least
     // the mean of the runs that ran alone.
-    let processors = mean(|_| true)
+    mean(|_| true)
         .max(mean(|it| it.clusters == 1))
-        .max(LEAST_PROCESSORS);
-    let by_processors = (machine.processors as f64 * booking / processors).round();
+        .max(LEAST_PROCESSORS)
+}
+
+/// Returns how many clusters fit the machine, if each needs this many `processors` and the memory that `runs` have used.
+/// Returns 0 if no run has been measured yet.
+fn fitting(machine: Machine, processors: f64, runs: &[Usage]) -> usize {
+    let by_processors = (machine.processors as f64 / processors).round();
     let memory = runs.iter().map(|it| it.memory).max().unwrap_or(0).max(1);
     let by_memory = machine.memory as f64 * MEMORY_SHARE / memory as f64;
     let tried = runs.iter().map(|it| it.clusters).max().unwrap_or(0);
@@ -156,9 +150,10 @@ pub(super) mod tests {
     use crate::config::ClusterKind;
 
     const GIB: u64 = 1 << 30;
+    const UNUSED: Throttle = Throttle(0);
     const AUTOMATIC: Limit = Limit {
         most: MOST,
-        booking: Some(1.0),
+        is_fitted: true,
         is_throttled: false,
         may_collide: false,
     };
@@ -187,12 +182,11 @@ pub(super) mod tests {
     #[test]
     fn default_starts_with_one_cluster_and_grows_to_what_fits() {
         let (alone, beside) = (run(1.0, 1, false), run(1.0, 4, false));
-        assert_eq!(AUTOMATIC.width(machine(16, 64), &[]), 1);
-        assert_eq!(AUTOMATIC.width(machine(16, 64), &[alone]), 4);
-        assert_eq!(AUTOMATIC.width(machine(16, 64), &[alone, beside]), 16);
-        assert_eq!(AUTOMATIC.width(machine(16, 9), &[alone, beside]), 5);
-        assert_eq!(AUTOMATIC.width(machine(16, 1), &[alone, beside]), 1);
-        assert_eq!(AUTOMATIC.overbooked().width(machine(2, 64), &[alone]), 3);
+        assert_eq!(AUTOMATIC.width(machine(16, 64), &[], UNUSED), 1);
+        assert_eq!(AUTOMATIC.width(machine(16, 64), &[alone], UNUSED), 4);
+        assert_eq!(AUTOMATIC.width(machine(16, 64), &[alone, beside], UNUSED), 16);
+        assert_eq!(AUTOMATIC.width(machine(16, 9), &[alone, beside], UNUSED), 5);
+        assert_eq!(AUTOMATIC.width(machine(16, 1), &[alone, beside], UNUSED), 1);
     }
 
     #[test]
@@ -207,10 +201,7 @@ pub(super) mod tests {
             (3, 0.5, false, 4),
         ] {
             throttle = throttle.after(machine, running, processors, is_starved);
-            assert_eq!(
-                AUTOMATIC.overbooked().throttled_width(machine, &runs, throttle),
-                expected
-            );
+            assert_eq!(AUTOMATIC.throttled().width(machine, &runs, throttle), expected);
         }
     }
 
@@ -218,13 +209,13 @@ pub(super) mod tests {
     fn competition_does_not_make_clusters_look_cheaper() {
         let mut runs = vec![run(1.0, 1, false)];
         runs.extend([run(0.4, 3, false); 20]);
-        assert_eq!(AUTOMATIC.overbooked().width(machine(2, 64), &runs), 3);
+        assert_eq!(AUTOMATIC.width(machine(2, 64), &runs, UNUSED), 2);
     }
 
     #[test]
     fn starvation_lowers_even_a_chosen_number_until_runs_are_calm_again() {
         let (mut runs, width) = (Vec::new(), |runs: &[Usage]| {
-            exactly(8).width(machine(2, 64), runs)
+            exactly(8).width(machine(2, 64), runs, UNUSED)
         });
         assert_eq!(width(&runs), 8);
         runs.extend([run(0.2, 8, true); 8]);

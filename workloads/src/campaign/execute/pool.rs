@@ -128,8 +128,7 @@ impl<'a> Pool<'a> {
 
     /// How many clusters may run now.
     pub(crate) fn width(&self) -> usize {
-        self.limit
-            .throttled_width(self.machine, &self.used, self.throttle)
+        self.limit.width(self.machine, &self.used, self.throttle)
     }
 
     /// Whether another run may start now.

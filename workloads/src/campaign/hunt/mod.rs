@@ -134,7 +134,7 @@ impl Hunt {
             store: &store,
             deadline: None,
         };
-        let limit = Limit::of(self.args.jobs, [&self.space.config]).overbooked();
+        let limit = Limit::of(self.args.jobs, [&self.space.config]).throttled();
         session.resume(executor)?;
         if executor.execute(limit, &mut session)?.interrupted {
             session.end = End::Interrupted;

@@ -30,7 +30,9 @@ pub(super) fn saves(plan: &mut Timeline<'_>) -> Option<()> {
     start(
         plan,
         vec![Partition, Hold, KillAtSave],
-        plan.pace.time_for(SAVED_OPERATIONS, LENGTHS.1 / 2),
+        plan.pace
+            .time_for(SAVED_OPERATIONS, LENGTHS.1 / 2)
+            .max(LENGTHS.0 * 2),
     )
 }
 

@@ -110,12 +110,17 @@ const HOLD: Row = Row {
     is_continued: true,
     ..ALONE
 };
-/// A hold that tries one point after another, and reads the new keys through every node after each.
+/// A hold that tries one point after another.
 const SWEEP: Row = Row {
-    style: Style::Saves,
+    style: Style::Storm,
     prefers: Space::is_for_storms,
-    flags: &[("check-gap", "1200ms")],
     ..HOLD
+};
+/// A sweep whose next try could repair a replica, so it reads the new keys through every node after each.
+const CHECKED_SWEEP: Row = Row {
+    style: Style::Saves,
+    flags: &[("check-gap", "1200ms")],
+    ..SWEEP
 };
 
 const QUIET_PERIOD: &[(&str, &str)] = &[("quiet-period", scenarios::QUIET_PERIOD)];
@@ -160,10 +165,10 @@ static TABLE: &[Row] = {
 
         Row { name: "exchanges",     plan: Steps(walks::exchanges), is_first: |_| true, turns: walks::exchange_turns, ..HOLD },
         Row { name: "saves",         plan: Steps(storms::saves), list: HOLD.list, style: Saves, ..STORM },
-        Row { name: "catchup",       plan: Steps(holds::catch_up), needs: Replicas, ..SWEEP },
+        Row { name: "catchup",       plan: Steps(holds::catch_up), needs: Replicas, ..CHECKED_SWEEP },
         Row { name: "interruptions", plan: Steps(holds::interruptions), ..SWEEP },
         Row { name: "votes",         plan: Steps(holds::votes), needs: Takeover, ..SWEEP },
-        Row { name: "calls",         plan: Steps(holds::calls), ..SWEEP },
+        Row { name: "calls",         plan: Steps(holds::calls), style: Saves, ..SWEEP },
         Row { name: "startup",       plan: Steps(holds::startup), ..SWEEP },
         Row { name: "connections",   plan: Steps(holds::connections), needs: Takeover, ..SWEEP },
         Row { name: "triggered",     plan: Steps(triggered::scenario), style: Fill, ..HOLD },

@@ -236,7 +236,7 @@ fn first_tries_reach_every_feature_and_operator_action() {
         "lagging watch 3",
         "tears list-append 1",
         "stragglers mix 5",
-        "interruptions mix 3",
+        "interruptions write-once 3",
     ] {
         assert!(tried.contains(wanted), "{wanted}: {tried:?}");
     }
@@ -759,24 +759,40 @@ fn walked(flags: &str, scenario: Scenario, occurrences: u32) -> Vec<Vec<FaultSte
 }
 
 #[test]
-fn catchup_restarts_the_receiver_after_each_point_and_resumes_its_walk() {
-    let turns = walked(
-        "--system etcd --nodes 3 --workload mix",
-        Scenario("catchup"),
-        u32::MAX,
+#[ignore = "needs FUSE"]
+fn sweep_continues_where_the_last_one_stopped_and_respects_the_scope() {
+    let done = r#"{"fault":"hold","target":"n3","point":"before rename db","during":"snapshot","meanwhile":["again"]}"#;
+    let sweeps = |flags: &str| {
+        let past = simulate(&hunt(flags).expect(flags), 120, |entry| {
+            if let Some(executed) = entry
+                .executed
+                .as_mut()
+                .filter(|_| entry.experiment.scenario.0 == "catchup")
+            {
+                executed.holds.push(serde_json::from_str(done).expect("a fault"));
+            }
+        });
+        let turns = turns(&past, Scenario("catchup"));
+        Vec::from_iter(
+            turns
+                .iter()
+                .filter_map(|steps| crate::config::hold::Hold::of(&steps[0].fault)),
+        )
+    };
+    let all = sweeps("--system etcd --nodes 3 --workload mix");
+    assert_eq!([all[0].tried.len(), all[1].tried.len()], [0, 1]);
+    let kinds =
+        |hold: &crate::config::hold::Hold| Vec::from_iter(hold.companions().iter().map(FaultSpec::label));
+    assert_eq!(
+        kinds(&all[0]),
+        ["partition", "kill", "power-failure", "compact", "defragment"]
     );
-    for episode in turns[0].chunks(4) {
-        let shown = [0, 1, 3].map(|step| episode[step].fault.to_string());
-        assert_eq!(shown, ["partition one n3", "kill n1,n2", "kill n3"]);
-        assert_eq!(target(&episode[2].fault), target(&episode[3].fault));
-    }
-    let points = turns.iter().flatten().filter(|step| step.fault.trigger.is_some());
-    let points = Vec::from_iter(points.map(|step| step.fault.to_string()));
-    assert!(
-        turns.len() > 1 && points.iter().any(|it| it.starts_with("defragment")),
-        "{points:?}"
+    let gentle = sweeps("--system etcd --nodes 3 --workload mix --except kill-all,compact");
+    assert_eq!(kinds(&gentle[0]), ["partition", "defragment"]);
+    assert_eq!(
+        sweeps("--system etcd --nodes 3 --workload mix --except hold-call"),
+        []
     );
-    assert_eq!(BTreeSet::from_iter(&points).len(), points.len(), "{points:?}");
 }
 
 #[test]

@@ -384,7 +384,7 @@ impl Driver<'_> {
             self.traffic(|it| it.electing.clone_from(&round.majority));
         }
         // A bare majority may need a connection that is held.
-        if !storm.late.is_empty() && !self.await_condition(storm, timeout / 2, has_progress).await {
+        if !storm.late.is_empty() && !self.await_condition(storm, timeout / 3, has_progress).await {
             self.release_connections(storm, |_| true).await;
         }
         if !self.await_condition(storm, timeout, has_progress).await {
@@ -426,8 +426,10 @@ impl Driver<'_> {
                 catches,
             )
         };
+        storm.saves.lock().is_serving = false;
         let traps = Vec::from_iter(round.majority.iter().filter_map(trap));
         self.await_progress(storm, round).await;
+        storm.saves.lock().is_serving = true;
         let observer = &self.run.observer;
         let enough = observer.acknowledged() + SAVE_WITHIN.0;
         // Steps such as a vote recur in every round, so a new round would catch them before any snapshot.

@@ -12,7 +12,9 @@ use crate::finding::file_pattern;
 #[derive(Debug, Default)]
 pub(in crate::runner) struct Saves {
     /// The kinds of step that have had their kill. Files that differ only in a number or a random part are of one kind.
-    pub(in crate::runner) tried: BTreeSet<String>,
+    tried: BTreeSet<(String, bool)>,
+    /// Whether the majority has acknowledged a write. A step counts again then, because only now can it lose one.
+    pub(in crate::runner) is_serving: bool,
     /// The node that waits for its kill, and what it did.
     pub(in crate::runner) caught: Option<(usize, String)>,
 }
@@ -25,7 +27,9 @@ impl Saves {
         }
         let pattern = |path: &PathBuf| PathBuf::from(file_pattern(&path.to_string_lossy()));
         let paths = &Vec::from_iter(step.paths.iter().map(pattern));
-        let is_new = self.tried.insert(CallStep { paths, ..step }.to_string());
+        let is_new = self
+            .tried
+            .insert((CallStep { paths, ..step }.to_string(), self.is_serving));
         self.caught = is_new.then(|| (node, step.to_string()));
         is_new
     }
@@ -56,5 +60,15 @@ mod tests {
             assert_eq!(saves.catches(0, step), expected, "{step}");
             saves.caught = None;
         }
+        saves.is_serving = true;
+        let step = CallStep {
+            call: FileCall::Delete,
+            side: Before,
+            paths: &["snapshot".into()],
+        };
+        assert!(
+            saves.catches(0, step),
+            "it counts again once writes are acknowledged"
+        );
     }
 }
