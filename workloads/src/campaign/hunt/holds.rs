@@ -16,42 +16,69 @@ const LENGTHS: (Duration, Duration) = (Duration::from_secs(15), Duration::from_s
 
 /// The calls of a node that receives a snapshot.
 pub(super) fn catch_up(plan: &mut Timeline<'_>) -> Option<()> {
-    let has_snapshots = plan.past.iter().any(|it| it.observation.logs_snapshots);
-    (has_snapshots || plan.config.system.snapshot_log.is_some()).then_some(())?;
-    sweep(plan, "hold-call", During::Snapshot, Target::All)
+    has_snapshots(plan).then_some(())?;
+    sweep_calls(plan, During::Snapshot, Target::All)
 }
 
 /// The calls of the nodes that elect a leader.
 pub(super) fn votes(plan: &mut Timeline<'_>) -> Option<()> {
-    sweep(plan, "hold-call", During::Election, Target::All)
+    sweep_calls(plan, During::Election, Target::All)
 }
 
 /// The calls of a node that starts again.
 pub(super) fn startup(plan: &mut Timeline<'_>) -> Option<()> {
-    sweep(plan, "hold-call", During::Restart, Target::All)
+    sweep_calls(plan, During::Restart, Target::All)
 }
 
 /// The calls that the load causes.
 pub(super) fn calls(plan: &mut Timeline<'_>) -> Option<()> {
-    sweep(plan, "hold-call", During::Load, Target::All)
+    sweep_calls(plan, During::Load, Target::All)
 }
 
 /// The calls of an operator action. Each round takes another.
 pub(super) fn interruptions(plan: &mut Timeline<'_>) -> Option<()> {
     let actions = actions(plan);
     let action = &actions[plan.round.checked_rem(actions.len())?];
-    sweep(plan, "hold-call", During::Action(action.label()), target(action)?)
+    sweep_calls(plan, During::Action(action.label()), target(action)?)
 }
 
-/// Connections between the nodes. Each round takes another situation.
+/// Connections between the nodes, in each situation.
 pub(super) fn connections(plan: &mut Timeline<'_>) -> Option<()> {
     plan.faults
         .storm
         .contains(&StormPart::LateConnection)
         .then_some(())?;
-    let situations = Vec::from_iter(named("hold-connection").iter().filter_map(Hold::of));
-    let during = situations[plan.round % situations.len()].during.clone();
-    sweep(plan, "hold-connection", during, Target::One)
+    let mut holds = Vec::from_iter(named("hold-connection").iter().filter_map(Hold::of));
+    holds.retain(|it| it.during != During::Snapshot || has_snapshots(plan));
+    let lasting = length(plan) / holds.len() as u32;
+    holds.into_iter().try_for_each(|hold| sweep(plan, hold, lasting))
+}
+
+fn has_snapshots(plan: &Timeline<'_>) -> bool {
+    plan.config.system.snapshot_log.is_some() || plan.past.iter().any(|it| it.observation.logs_snapshots)
+}
+
+fn length(plan: &Timeline<'_>) -> Duration {
+    let tries = (plan.pace.takeover() + plan.pace.restart) * PACE;
+    tries.max(plan.pace.overhead * 3).clamp(LENGTHS.0, LENGTHS.1)
+}
+
+fn sweep_calls(plan: &mut Timeline<'_>, during: During, target: Target) -> Option<()> {
+    plan.faults
+        .observes(&Event::Rename {
+            side: Side::Before,
+            files: None,
+        })
+        .then_some(())?;
+    sweep(
+        plan,
+        Hold {
+            during,
+            target,
+            ..Hold::of(&named("hold-call")[0])?
+        },
+        length(plan),
+    )
 }
 
 fn actions(plan: &Timeline<'_>) -> Vec<FaultSpec> {
@@ -60,17 +87,9 @@ fn actions(plan: &Timeline<'_>) -> Vec<FaultSpec> {
     actions
 }
 
-fn sweep(plan: &mut Timeline<'_>, name: &str, during: During, target: Target) -> Option<()> {
-    let mut hold = Hold {
-        during,
-        target,
-        ..Hold::of(&named(name)[0])?
-    };
-    let sees_calls = plan.faults.observes(&Event::Rename {
-        side: Side::Before,
-        files: None,
-    });
-    (plan.faults.may_hold && (sees_calls || !hold.is_of_call())).then_some(())?;
+/// Adds a sweep, with the operator actions among its events, and within what the system allows.
+fn sweep(plan: &mut Timeline<'_>, mut hold: Hold, lasting: Duration) -> Option<()> {
+    plan.faults.may_hold.then_some(())?;
     // An action cannot overlap itself.
     let others = actions(plan)
         .into_iter()
@@ -93,7 +112,7 @@ fn sweep(plan: &mut Timeline<'_>, name: &str, during: During, target: Target) ->
     parts.retain(|part| *part == StormPart::Partition && plan.pace.failover != Failover::Never);
     parts.extend(plan.faults.survives_kills().then_some(StormPart::Kill));
     let hold = hold.fitted(&parts, plan.named(&["power-failure"]).is_some())?;
-    let lasting = ((plan.pace.takeover() + plan.pace.restart) * PACE).clamp(LENGTHS.0, LENGTHS.1);
-    plan.start(hold.fault(), lasting.max(plan.pace.overhead * 3).min(LENGTHS.1));
+    let lasting = plan.start(hold.fault(), lasting);
+    plan.now += lasting;
     Some(())
 }

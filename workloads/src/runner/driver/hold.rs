@@ -55,7 +55,13 @@ impl Driver<'_> {
             };
             let (since, is_control) = (self.now(), step.point == HoldPoint::Nothing);
             let (outcome, executed) = self.try_hold(&mut storm, hold, ready).await;
-            self.add_step(since, &executed.fault(), whole_millis(self.now() - since));
+            // A plain hold takes its length from its step, and would grow with each replay.
+            let end = if executed.meanwhile.is_empty() {
+                storm.end.max(since)
+            } else {
+                self.now()
+            };
+            self.add_step(since, &executed.fault(), whole_millis(end - since));
             held += u32::from(outcome == Outcome::Held || is_control && outcome == Outcome::NotReached);
             // While a sweep has time, a point that does not recur only makes it go on to the next.
             let has_time = step.is_sweep() && self.now() < storm.end;
@@ -133,7 +139,8 @@ impl Driver<'_> {
             Some(armed) => self.report_hold(armed, &fault).await,
             None => None,
         };
-        let node = held.unwrap_or(node);
+        let is_about_one_node = matches!(hold.during, During::Snapshot | During::Restart);
+        let node = held.filter(|_| !is_about_one_node).unwrap_or(node);
         if held.is_some() || hold.point == HoldPoint::Nothing {
             self.meanwhile(storm, &hold, &situation, node, id).await;
         } else {
@@ -148,10 +155,19 @@ impl Driver<'_> {
     /// gets the same one.
     async fn choose_nodes(&self, storm: &Storm, hold: &mut Hold) -> (usize, Target) {
         let nodes = &self.pacing.cluster.nodes;
+        // A snapshot travels to the node that the situation is about.
+        let (senders, is_connection) = (
+            hold.target.clone(),
+            matches!(hold.point, HoldPoint::Connection { .. }),
+        );
+        let (subject, is_receiver) = match &mut hold.point {
+            HoldPoint::Connection { to } if hold.during == During::Snapshot => (to, true),
+            _ => (&mut hold.target, false),
+        };
         let selected = self
             .run
             .events
-            .select(&hold.target, self.number)
+            .select(subject, self.number)
             .await
             .unwrap_or_else(|_| nodes.clone());
         let mut places = Vec::from_iter((0..nodes.len()).filter(|node| selected.contains(&nodes[*node])));
@@ -169,10 +185,12 @@ impl Driver<'_> {
             {
                 (leader, self.target_of([leader]))
             }
+            // The nodes take turns as senders, because the leader would otherwise always be the first.
+            (During::Load, _) if is_connection => (node, self.target_of([node])),
             (During::Load, _) => (node, self.target_of(places)),
             (During::Snapshot | During::Restart, _) => {
-                hold.target = self.target_of([node]);
-                (node, hold.target.clone())
+                *subject = self.target_of([node]);
+                (node, if is_receiver { senders } else { subject.clone() })
             }
             _ => (node, self.target_of([node])),
         }
@@ -189,6 +207,7 @@ impl Driver<'_> {
     ) {
         let (target, mut crash, mut second) = (self.target_of([node]), None, None);
         let during = match hold.meanwhile.first() {
+            _ if self.is_cut_short(storm) => None,
             Some(Meanwhile::LeaderChange) => Some(During::Election),
             Some(Meanwhile::Again) => Some(hold.during.clone()),
             Some(Meanwhile::Action(name)) => Some(During::Action(name.clone())),
@@ -236,7 +255,7 @@ impl Driver<'_> {
     }
 
     /// Exposes the state of a node that was held. An audit comes first, because a restart would hide a stuck thread. The
-    /// node then restarts from its files, is made the leader, and is read.
+    /// node is then read, and read again after a restart from its files.
     async fn expose<F: Future<Output = bool>>(
         &mut self,
         storm: &mut Storm,
@@ -250,11 +269,17 @@ impl Driver<'_> {
             return;
         }
         self.audit().await;
+        self.read_through(storm, hold, node).await;
         let has_crashed = matches!(hold.meanwhile[..], [Meanwhile::Kill | Meanwhile::PowerFailure]);
         if hold.uses(StormPart::Kill) && !has_crashed && !self.is_cut_short(storm) {
             self.restart(self.target_of([node])).await;
             self.await_ready(ready).await;
+            self.read_through(storm, hold, node).await;
         }
+    }
+
+    /// Makes a node the leader, because many stores serve no read from the state of a follower.
+    async fn read_through(&mut self, storm: &mut Storm, hold: &Hold, node: usize) {
         if hold.uses(StormPart::Partition) && !self.is_cut_short(storm) {
             self.set_storm(true, true);
             let round = storm.rounds.around(node, self.latest_leader(storm));

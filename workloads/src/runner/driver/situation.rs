@@ -112,7 +112,7 @@ impl Driver<'_> {
                     .await;
                 self.await_more_writes(storm, self.missed_writes).await;
                 // Many stores keep a long log in memory, but after a restart only what follows their last snapshot.
-                if hold.uses(StormPart::Kill) {
+                if hold.uses(StormPart::Kill) && !self.is_cut_short(storm) {
                     self.restart(self.target_of(self.all_but(node))).await;
                     self.await_more_writes(storm, 1).await;
                 }
