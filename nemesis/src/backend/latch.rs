@@ -30,7 +30,7 @@ pub struct Caught {
     /// The node that is held.
     pub node: NodeId,
     /// The receiver, if a connection is held.
-    pub(crate) to: Option<NodeId>,
+    pub to: Option<NodeId>,
     /// A sentence that starts with the node's name.
     pub what: String,
     pub(crate) since: Instant,

@@ -555,6 +555,7 @@ impl fmt::Display for FaultKind {
                 point,
                 during,
                 meanwhile,
+                with,
                 ..
             } => {
                 match point {
@@ -568,9 +569,10 @@ impl fmt::Display for FaultKind {
                     write!(f, ", during {during}")?;
                 }
                 match &meanwhile[..] {
-                    [only] if *only != Meanwhile::Load => write!(f, ", while {only}"),
-                    _ => Ok(()),
+                    [only] if *only != Meanwhile::Load => write!(f, ", while {only}")?,
+                    _ => {}
                 }
+                with.iter().try_for_each(|part| write!(f, ", with {part}"))
             }
             Self::Action { name, target } => write!(f, "{name} {target}"),
             Self::Clients { target, clients } => write!(f, "clients of {target}: {clients}"),

@@ -75,7 +75,11 @@ pub(crate) fn is_composite(fault: &FaultSpec) -> bool {
 pub(crate) fn components(fault: &FaultSpec) -> Vec<FaultSpec> {
     let example = |part: &StormPart| faults_of(*part).into_iter().next();
     match (parts(fault), Hold::of(fault)) {
-        (Some(parts), _) => parts.iter().filter_map(example).collect(),
+        (Some(parts), _) => {
+            let mut parts = parts.to_vec();
+            parts.sort_by_key(|part| *part != StormPart::Partition);
+            parts.iter().filter_map(example).collect()
+        }
         (_, Some(hold)) => {
             let own = (hold.point != HoldPoint::Nothing).then(|| fault.clone());
             own.into_iter().chain(hold.companions()).collect()

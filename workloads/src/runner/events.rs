@@ -44,6 +44,7 @@ pub(super) fn check_plan(plan: &FaultPlan, nemesis: &Nemesis, deployment: &Deplo
             step.fault = FaultKind::Pause { target: hold.target }.into();
         } else if storm::parts(&step.fault).is_some() {
             let mut faults = storm::components(&step.fault);
+            faults.retain(|fault| !storm::is_composite(fault));
             faults.sort_by_key(|fault| nemesis.can(fault.kind.needs()).is_ok());
             // Check the storm through one of its faults: one that the cluster lacks, if there is any.
             step.fault = faults.into_iter().next().with_context(|| {

@@ -57,6 +57,7 @@ mod timer;
 mod waiting;
 mod workers;
 
+pub(crate) use points::{UNTRIED_FILE, Untried};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

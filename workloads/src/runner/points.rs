@@ -8,6 +8,11 @@ use nemesis::fault::{During, FileCall, HoldPoint, Meanwhile, Side};
 use crate::config::hold::Hold;
 use crate::finding::file_pattern;
 
+/// The name of the file in a run's folder that has [`Untried`].
+pub(crate) const UNTRIED_FILE: &str = "untried-holds.json";
+/// The holds that are known and were not tried, in words, by the family and the situation of their sweep.
+pub(crate) type Untried = BTreeMap<String, Vec<String>>;
+
 /// What a run has learned about its points.
 #[derive(Debug, Default)]
 pub(super) struct Points {
@@ -15,6 +20,8 @@ pub(super) struct Points {
     seen: BTreeMap<During, BTreeMap<(FileCall, String), u32>>,
     /// The holds that the run has armed, whether or not they caught anything.
     tried: Vec<(During, HoldPoint, Meanwhile)>,
+    /// For each kind of sweep that has ended, the combinations that it has left.
+    untried: Untried,
 }
 
 impl Points {
@@ -28,11 +35,41 @@ impl Points {
         }
     }
 
-    /// The next hold of a sweep. Its point is [`HoldPoint::Nothing`] while no call is known.
-    ///
-    /// The combination that was tried least goes first. Among equals, calls that change a name or a length come before
-    /// syncs and writes, which random faults often hit. Then the order of the events decides, and then the rarest call.
+    /// The next hold of a sweep. Its point is [`HoldPoint::Nothing`] while none is known.
     pub(super) fn next(&mut self, sweep: &Hold) -> Hold {
+        let first = self.combinations(sweep).into_iter().next();
+        let (_, point, event) = first.unwrap_or((0, HoldPoint::Nothing, Meanwhile::Load));
+        self.tried
+            .push((sweep.during.clone(), point.clone(), event.clone()));
+        Hold {
+            point,
+            meanwhile: vec![event],
+            tried: Vec::new(),
+            ..sweep.clone()
+        }
+    }
+
+    /// Notes that a sweep has ended, and returns what all sweeps so far have left.
+    pub(super) fn untried(&mut self, sweep: &Hold) -> &Untried {
+        let left = self
+            .combinations(sweep)
+            .into_iter()
+            .filter(|(tries, ..)| *tries == 0);
+        let words = left
+            .map(|(_, point, event)| format!("{point} while {event}"))
+            .collect();
+        self.untried.insert(
+            format!("{} during {}", sweep.clone().fault().label(), sweep.during),
+            words,
+        );
+        &self.untried
+    }
+
+    /// Each point of a sweep with each of its events, and how often that was tried.
+    ///
+    /// The combination that was tried least comes first. Among equals, calls that change a name or a length come before
+    /// syncs and writes, which random faults often hit. Then the order of the events decides, and then the rarest call.
+    fn combinations(&self, sweep: &Hold) -> Vec<(usize, HoldPoint, Meanwhile)> {
         let mut points = Vec::new();
         if sweep.point == HoldPoint::EachCall {
             for ((call, files), count) in self.seen.get(&sweep.during).into_iter().flatten() {
@@ -46,7 +83,8 @@ impl Points {
                 let sides = [Side::Before, Side::After].into_iter().filter_map(point);
                 points.extend(sides.map(|point| (point, *call >= FileCall::Fsync, *count)));
             }
-        } else {
+        } else if sweep.during != During::Snapshot || self.seen.contains_key(&sweep.during) {
+            // Some connection is caught in any case, so first make sure that the store transfers snapshots at all.
             points.push((sweep.point.clone(), false, 0));
         }
         let events = if sweep.meanwhile.is_empty() {
@@ -65,21 +103,14 @@ impl Points {
         };
         let all =
             (events.iter().enumerate()).flat_map(|event| points.iter().map(move |point| (point, event)));
-        let best = all.min_by_key(|((point, is_common, count), (place, event))| {
-            (tries(point, event), *is_common, *place, *count)
-        });
-        let (point, event) = best.map_or(
-            (HoldPoint::Nothing, Meanwhile::Load),
-            |((point, ..), (_, event))| (point.clone(), event.clone()),
-        );
-        self.tried
-            .push((sweep.during.clone(), point.clone(), event.clone()));
-        Hold {
-            point,
-            meanwhile: vec![event],
-            tried: Vec::new(),
-            ..sweep.clone()
-        }
+        let mut all = Vec::from_iter(all.map(|((point, is_common, count), (place, event))| {
+            ((tries(point, event), *is_common, place, *count), point, event)
+        }));
+        all.sort_by_key(|it| it.0);
+        Vec::from_iter(
+            all.into_iter()
+                .map(|(rank, point, event)| (rank.0, point.clone(), event.clone())),
+        )
     }
 }
 
@@ -118,5 +149,7 @@ mod tests {
             "before rename snap/*.tmp Kill",
         ];
         assert_eq!(order, expected);
+        points.add(&During::Load, [((FileCall::Delete, "old".into()), 1)].into());
+        assert_eq!(points.untried(&sweep)["hold-call during the load"].len(), 4);
     }
 }

@@ -48,13 +48,17 @@ fn held_connection_delivers_the_bytes_of_a_sender_that_gave_up_while_others_go_o
 #[test]
 fn reset_connection_loses_its_bytes() {
     for cluster in ["lab", "loopback"] {
-        let (dir, mut fault) = (folder(), hold("connection to n2"));
+        let (dir, mut fault) = (folder(), hold("connection"));
         fault["meanwhile"] = json!(["reset"]);
         let run = planned(dir.path(), &fault, 2);
         expect(
             dir.path(),
             &format!("{run} --system {MOCK}/system.toml --cluster {cluster}"),
             0,
+        );
+        assert!(
+            read(dir.path(), "plan.json").contains("connection to n2"),
+            "a replay holds the same link"
         );
         let log = read(dir.path(), "n2/node.log");
         assert!(
@@ -157,7 +161,7 @@ fn sweep_finds_the_calls_of_a_snapshot_transfer_and_records_each_try() {
 #[test]
 fn template_passes_a_storm_with_late_connections_and_handovers() {
     let dir = folder();
-    let storm = json!({"fault": "storm", "with": ["partition", "hold", "late-connection", "handover"]});
+    let storm = json!({"fault": "storm", "with": ["late-connection", "handover", "partition", "hold"]});
     let run = planned(dir.path(), &storm, 20);
     let out = expect(
         dir.path(),

@@ -45,6 +45,18 @@ fn after_script(dir: &Path, script: &str) -> String {
 }
 
 #[test]
+fn hunt_ends_at_its_budget_although_the_store_has_not_started() {
+    let dir = folder();
+    let system = after_script(dir.path(), "sleep 600");
+    let out = exits(
+        dir.path(),
+        &format!("hunt --system {system} {GENTLY} --budget 2s"),
+        2,
+    );
+    assert!(out.contains("UNKNOWN") && out.contains("--budget"), "{out}");
+}
+
+#[test]
 fn a_bug_that_needs_a_fault_is_found_reduced_and_reproduced() {
     let dir = folder();
     let out = dir.path().join("hunt");

@@ -105,7 +105,19 @@ fn sweep(plan: &mut Timeline<'_>, mut hold: Hold, lasting: Duration) -> Option<(
         .filter_map(Hold::of)
         .filter(|it| it.during == hold.during && it.point != HoldPoint::Nothing);
     hold.tried = earlier
-        .filter_map(|it| Some((it.point, it.meanwhile.first()?.clone())))
+        .filter_map(|it| {
+            // A run records the connection that it has caught.
+            let is_connection = matches!(
+                (&it.point, &hold.point),
+                (HoldPoint::Connection { .. }, HoldPoint::Connection { .. })
+            );
+            let point = if is_connection {
+                hold.point.clone()
+            } else {
+                it.point
+            };
+            Some((point, it.meanwhile.first()?.clone()))
+        })
         .collect();
 
     let mut parts = plan.faults.storm.clone();

@@ -293,6 +293,8 @@ struct Session<'a> {
     crash: Option<&'a crash::Planned>,
     /// Whether the `crash` stage has started but has no result yet.
     is_exploring: bool,
+    /// Whether this invocation has started anything.
+    has_started: bool,
     /// Whether [`Self::advise`] has considered the failover time, and the budget.
     has_timed_failover: bool,
     has_checked_budget: bool,
@@ -310,6 +312,7 @@ impl<'a> Session<'a> {
             width: 1,
             crash: None,
             is_exploring: false,
+            has_started: false,
             has_timed_failover: false,
             has_checked_budget: false,
             end: End::Running,
@@ -523,6 +526,10 @@ impl Session<'_> {
     fn choose(&mut self, running: &[&Pending]) -> Result<Option<(Job, Pending)>> {
         let (hunt, past) = (self.hunt, self.journal.entries());
         let left = hunt.args.budget.saturating_sub(self.elapsed());
+        // The first run starts however short the budget is. It leaves no entry if the deadline stops it during its start.
+        if std::mem::replace(&mut self.has_started, true) && left.is_zero() {
+            return Ok(None);
+        }
         let search = Search::new(&hunt.space, &hunt.args, past, left);
         let running = Vec::from_iter(running.iter().filter_map(|it| match it {
             Pending::Run(run, since) => Some((&run.0, since.elapsed())),

@@ -16,6 +16,7 @@ use sha2::{Digest, Sha256};
 
 use super::faults::killed;
 use crate::analysis::{Coverage, Entry, Note, Role};
+use crate::runner::{UNTRIED_FILE, Untried};
 use crate::verdict::DoubtKind;
 use crate::verdict::situation::Situations;
 
@@ -118,6 +119,8 @@ pub(super) struct Observation {
     pub(super) is_stopped: bool,
     /// Whether a node's log mentions a snapshot.
     pub(super) logs_snapshots: bool,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) untried_holds: Untried,
     /// How often each node sent each command to another.
     pub(super) commands: BTreeMap<String, BTreeMap<String, u64>>,
     /// The reasons for an inconclusive verdict that say that a fault had no effect. Empty unless some other fault of
@@ -134,6 +137,8 @@ impl Observation {
             return observation;
         };
         observation.situations = Coverage::of(&history).situations;
+        let untried = std::fs::read(folder.join(UNTRIED_FILE)).unwrap_or_default();
+        observation.untried_holds = serde_json::from_slice(&untried).unwrap_or_default();
         let faults = observation.read_events(&history);
         observation.read_errors(&history, &faults);
         for node in &history.header().nodes {

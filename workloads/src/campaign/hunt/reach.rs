@@ -19,6 +19,7 @@ use crate::verdict::situation::Situation;
 
 /// The most names in a row; `hunt.json` has them all.
 const SHOWN: usize = 5;
+const HELD_POINTS: &str = "held points";
 
 /// One row of the table.
 #[derive(Debug, Serialize)]
@@ -53,6 +54,8 @@ impl Row {
         let (name, remedy) = (self.name.clone(), self.remedy.clone().unwrap_or_default());
         let names = match missed {
             0 => return [name, reached, remedy],
+            // Their names are too long for a row.
+            _ if self.name == HELD_POINTS => count(missed as u64) + " more",
             1..=SHOWN => self.missed.join(", "),
             _ => format!(
                 "{} and {} more",
@@ -115,7 +118,27 @@ pub(super) fn lists(
         .into_iter()
         .filter_map(of_list)
         .chain(workloads)
+        .chain(hold_points(past))
         .collect()
+}
+
+/// The row of the holds of calls and connections. One run of their list tries only a few.
+fn hold_points(past: &[Entry]) -> Option<Row> {
+    // Each sweep knows what the earlier ones have tried.
+    let latest = BTreeMap::from_iter(past.iter().flat_map(|it| &it.observation.untried_holds));
+    let missed = Vec::from_iter(latest.values().flat_map(|holds| holds.iter().cloned()));
+    let tried = past
+        .iter()
+        .filter(|it| it.is_conclusive())
+        .flat_map(|it| &it.executed)
+        .flat_map(|it| &it.holds);
+    let reached = tried.filter(|it| it.kind.family() != "hold").count() as u64;
+    (reached > 0 || !missed.is_empty()).then(|| Row {
+        name: HELD_POINTS.to_owned(),
+        reached,
+        remedy: (!missed.is_empty()).then(|| "increase --budget".to_owned()),
+        missed,
+    })
 }
 
 /// The rows of the situations that the system and its faults allow. `more` is the remedy for what only lacked time.

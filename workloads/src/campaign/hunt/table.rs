@@ -170,7 +170,8 @@ static TABLE: &[Row] = {
         Row { name: "votes",         plan: Steps(holds::votes), needs: Takeover, ..SWEEP },
         Row { name: "calls",         plan: Steps(holds::calls), style: Saves, ..SWEEP },
         Row { name: "startup",       plan: Steps(holds::startup), ..SWEEP },
-        Row { name: "connections",   plan: Steps(holds::connections), needs: Takeover, ..SWEEP },
+        // A message that arrives twice harms only a key that is written again.
+        Row { name: "connections",   plan: Steps(holds::connections), needs: Takeover, prefers: HOLD.prefers, ..SWEEP },
         Row { name: "triggered",     plan: Steps(triggered::scenario), style: Fill, ..HOLD },
 
         // Only stored hunts have this one.

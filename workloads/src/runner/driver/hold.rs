@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use nemesis::fault::{During, HoldPoint, Meanwhile, StormPart};
-use nemesis::internal::ArmedHold;
+use nemesis::internal::{ArmedHold, Caught};
 use nemesis::{FaultId, FaultKind, FaultSpec, Target};
 use tokio::task::spawn_blocking;
 
@@ -13,6 +13,7 @@ use super::situation::{Situation, WRITES};
 use super::storm::Storm;
 use crate::config::hold::Hold;
 use crate::config::schedule::Turn;
+use crate::runner::UNTRIED_FILE;
 use crate::runner::pacing::whole_millis;
 
 /// How long a node gets to act on an event that it has just reported, or that has just reached it.
@@ -40,12 +41,11 @@ impl Driver<'_> {
         ready: &impl Fn() -> F,
     ) {
         let mut storm = self.begin_storm(turn, &[StormPart::Partition]).await;
-        let began = self.now();
         if step.uses(StormPart::Partition) {
             self.set_storm(true, true);
             self.learn_failover(&mut storm).await;
         }
-        let (mut held, mut misses) = (0, 0);
+        let (mut held, mut misses, waited, steps) = (0, 0, self.waited, self.executed.len());
         while !self.is_cut_short(&storm) && misses < ATTEMPTS {
             self.announce_extension(self.now());
             let hold = if step.is_sweep() {
@@ -55,6 +55,8 @@ impl Driver<'_> {
             };
             let (since, is_control) = (self.now(), step.point == HoldPoint::Nothing);
             let (outcome, executed) = self.try_hold(&mut storm, hold, ready).await;
+            // The audits of a try are a part of its step, so the load need not make up for them.
+            self.waited = waited;
             // A plain hold takes its length from its step, and would grow with each replay.
             let end = if executed.meanwhile.is_empty() {
                 storm.end.max(since)
@@ -75,13 +77,37 @@ impl Driver<'_> {
             }
         }
         self.set_storm(false, false);
-        let shortfall = format!(
-            "`{}` never happened: no node reached that point during {}",
-            turn.fault, step.during
+        let why = match self.executed.len() == steps {
+            true => "the load ended first; increase --time-limit".to_owned(),
+            false => format!("no node reached that point during {}", step.during),
+        };
+        let shortfall = (held == 0).then(|| format!("`{}` never happened: {why}", turn.fault));
+        if step.is_sweep() {
+            self.save_untried(step);
+        }
+        // A sweep only looks for points, and a store may well have none in one situation. The run is inconclusive if
+        // no hold of the whole family happens.
+        shortfall.iter().for_each(|why| self.say(why));
+        self.named
+            .stormed(&turn.fault, shortfall.filter(|_| !step.is_sweep()));
+        let period = turn.period.saturating_sub(turn.lasting);
+        self.pacing.started(
+            &Turn {
+                period,
+                ..turn.clone()
+            },
+            self.now(),
         );
-        self.named.stormed(&turn.fault, (held == 0).then_some(shortfall));
-        self.pacing
-            .started(turn, self.now().saturating_sub(turn.lasting).max(began));
+    }
+
+    /// Tells a hunt which holds of a sweep are known, and still to be tried.
+    fn save_untried(&mut self, sweep: &Hold) {
+        let untried = self.points.untried(sweep);
+        // Without the file, a hunt's table only lacks a row.
+        let _ = std::fs::write(
+            self.run.history.with_file_name(UNTRIED_FILE),
+            serde_json::json!(untried).to_string(),
+        );
     }
 
     /// Tries one hold. Returns it as it was executed: without its point if no node was held.
@@ -128,8 +154,19 @@ impl Driver<'_> {
             }
             None => Outcome::NoSituation,
         };
-        if let (Outcome::NotReached, Some(calls)) = (outcome, calls) {
-            self.points.add(&hold.during, calls());
+        if let Some(Caught {
+            node, to: Some(to), ..
+        }) = caught()
+        {
+            // A replay must hold the same connection.
+            hold.target = Target::Named(vec![node.clone()]);
+            hold.point = HoldPoint::Connection {
+                to: Target::Named(vec![to.clone()]),
+            };
+        }
+        if outcome == Outcome::NotReached {
+            self.points
+                .add(&hold.during, calls.map(|calls| calls()).unwrap_or_default());
         } else if outcome == Outcome::NoSituation && hold.during == During::Snapshot {
             self.missed_writes = self
                 .missed_writes
@@ -325,8 +362,14 @@ impl Driver<'_> {
 
     /// Records a hold as an active fault if it has caught a node. Otherwise removes it.
     pub(super) async fn report_hold(&self, hold: ArmedHold, fault: &FaultSpec) -> Option<FaultId> {
-        let mut fault = fault.clone();
-        *fault.kind.target_mut()? = Target::Named(vec![hold.caught()?.node.clone()]);
+        let target = Target::Named(vec![hold.caught()?.node.clone()]);
+        // The history records the other faults by themselves.
+        let fault = Hold {
+            target,
+            with: Vec::new(),
+            ..Hold::of(fault)?
+        }
+        .fault();
         self.run.steering.auditor().disturb();
         let nemesis = self.run.nemesis.clone();
         let reported = spawn_blocking(move || hold.report(&mut nemesis.lock(), &fault)).await;
