@@ -247,7 +247,7 @@ pub(super) enum Verb {
         #[command(subcommand)]
         disk: DiskVerb,
     },
-    /// Make the next matching file call or connection of a node wait, while the rest of the node goes on (requires a lab)
+    /// Make one file call or one connection of a node wait (requires a lab)
     #[command(
         after_help = "A file call requires simulated disks.\n\nExamples:\n  nemesis hold leader before fsync '*.wal' --for 5s\n  nemesis hold n1 connection to n2 --for 2s --reset"
     )]

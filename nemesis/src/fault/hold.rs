@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 
 use super::pattern::FilePattern;
 use super::target::Target;
-use super::trigger::Side;
 
 /// A kind of file call. The kinds that stores make least often come first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
@@ -23,6 +22,21 @@ pub enum FileCall {
     Fsync,
     /// Writes to a file.
     Write,
+}
+
+/// Whether a file call waits before or after the disk performs it. In both cases the call has not
+/// returned to the node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Side {
+    /// The disk has not performed the call.
+    #[default]
+    #[display("before")]
+    Before,
+    /// The disk has performed the call.
+    #[display("after")]
+    After,
 }
 
 /// Where a hold stops a node. A plan has it as text, such as `before rename snap/*.db` or `connection to n2`.

@@ -22,14 +22,14 @@ mod trigger;
 
 pub use ability::Ability;
 pub use client::ClientFault;
-pub use hold::{During, FileCall, HoldPoint, Meanwhile};
+pub use hold::{During, FileCall, HoldPoint, Meanwhile, Side};
 pub use kind::FaultKind;
 pub use loss::{Loss, LostFile};
 pub use pattern::FilePattern;
 pub use released::{ExtendedFault, Fault};
 pub use spec::FaultSpec;
 pub use storm::StormPart;
-pub use trigger::{Event, Outcome, Side, Trigger};
+pub use trigger::{Event, Outcome, Trigger};
 
 use std::fmt;
 

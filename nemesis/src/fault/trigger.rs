@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::duration::Span;
+use super::hold::Side;
 use super::kind::FaultKind;
 use super::node::NodeId;
 use super::pattern::FilePattern;
@@ -49,21 +50,6 @@ pub enum Event {
         /// The first word of the requests that count, such as `LPOP`; all of them by default.
         command: Option<String>,
     },
-}
-
-/// Whether a trapped disk call waits for the fault before or after the disk performs it. In both cases the call has not
-/// returned to the node.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
-#[serde(rename_all = "lowercase")]
-#[non_exhaustive]
-pub enum Side {
-    /// The disk has not performed the call.
-    #[default]
-    #[display("before")]
-    Before,
-    /// The disk has performed the call.
-    #[display("after")]
-    After,
 }
 
 /// The event that a fault waits for.

@@ -104,9 +104,9 @@ impl Generator for Rereads {
                 self.reading.insert(context.worker);
                 return at_once(context, pending.reads.pop_front().expect("it is not empty"));
             } else if is_exclusive {
-                return Next::Wait {
-                    until: pending.next_attempt,
-                };
+                // The load's clock goes back after an audit, so a reread may still be in flight.
+                let until = Nanos(pending.next_attempt.0.min(pending.since.0 + EXCLUSIVE_NS));
+                return Next::Wait { until };
             }
         }
         let next = self.load.next(context);
@@ -156,6 +156,34 @@ mod tests {
         };
         load.update(context, &invocation, outcome);
         Some(invocation)
+    }
+
+    #[test]
+    fn worker_does_not_wait_for_ever_if_the_clock_goes_back() {
+        let (cli, options) =
+            crate::cli::parse("workloads --workload register --seed 1".split(' ')).expect("flags");
+        let load = Settings::new(&cli.run, &options)
+            .expect("consistent")
+            .load()
+            .expect("a load");
+        let mut load = Rereads::new(load, Returned::default(), true);
+        (0..100).for_each(|ms| drop(perform(&mut load, ms, &Outcome::DONE)));
+        load.returned.lock().insert(1);
+        perform(&mut load, 100, &Outcome::fail("refused"));
+        let mut next = |ms: u64, worker| {
+            load.next(Context {
+                now: Nanos(ms * 1_000_000),
+                worker,
+                node: 1,
+            })
+        };
+        assert!(matches!(next(5000, 1), Next::Invoke { .. }));
+        assert!(matches!(
+            next(500, 2),
+            Next::Wait {
+                until: Nanos(1_100_000_000)
+            }
+        ));
     }
 
     #[test]

@@ -21,8 +21,9 @@ use nix::libc;
 use rand::RngExt;
 
 use super::caller::{Caller, calling_thread};
-use super::gate::{self, CallStep};
+use super::gate;
 use super::holds;
+use super::step::CallStep;
 use super::{Shared, State};
 use crate::backend::lab::error_hook::{ErrorHook, PendingCall};
 use crate::disk::{Call, Change, Entry, Image, Inode, Kind, Node, PAGE, Pages, Paths, ROOT, SyncScope};

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use nix::errno::Errno;
 use parking_lot::MutexGuard;
 
+use super::step::{CallStep, Interrupt};
 use super::{Shared, State, holds};
 use crate::backend::latch::Latch;
 use crate::backend::{DiskTrap, OnDiskCall};
@@ -20,48 +21,8 @@ use crate::fault::{Event, FileCall as Call, Side, Trigger};
 /// The longest that a caught call waits for its fault.
 const LONGEST_CATCH: Duration = Duration::from_secs(5);
 
-/// The moment just before or just after the disk performs a call.
-#[derive(Clone, Copy, Debug)]
-pub struct CallStep<'a> {
-    /// The kind of call.
-    pub call: Call,
-    /// Whether the disk has performed it.
-    pub side: Side,
-    /// Its file, or the old and the new name of a rename.
-    pub paths: &'a [PathBuf],
-}
-
-impl std::fmt::Display for CallStep<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (verb, past) = match self.call {
-            Call::Fsync => ("sync", "synced"),
-            Call::Rename => ("rename", "renamed"),
-            Call::Truncate => ("truncate", "truncated"),
-            Call::Delete => ("delete", "deleted"),
-            Call::Write => ("write to", "wrote to"),
-        };
-        let names = match self.paths {
-            [] => "an unlinked file".to_owned(),
-            paths => Vec::from_iter(paths.iter().map(|path| path.display().to_string())).join(" to "),
-        };
-        match self.side {
-            Side::Before => write!(f, "was about to {verb} {names}"),
-            Side::After => write!(f, "{past} {names}"),
-        }
-    }
-}
-
 /// Decides whether a trap catches a call. It runs while the disk is locked.
 pub type Catcher = Box<dyn FnMut(CallStep<'_>) -> bool + Send>;
-
-/// What happens to blocked calls while a signal is delivered to the node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Interrupt {
-    /// They fail without being performed. Only for a node that was sent SIGKILL, and so never sees the error.
-    Fail,
-    /// They are performed.
-    Complete,
-}
 
 /// The state that decides whether a call must wait: the hold on fsyncs, the traps and the latches.
 #[derive(Debug, Default)]

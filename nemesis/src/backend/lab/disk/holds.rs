@@ -8,8 +8,8 @@ use std::sync::Arc;
 use nix::errno::Errno;
 use parking_lot::MutexGuard;
 
-use super::gate::CallStep;
-use super::{Interrupt, Shared, State};
+use super::step::{CallStep, Interrupt};
+use super::{Shared, State};
 use crate::backend::DiskTrap;
 use crate::backend::latch::Latch;
 use crate::fault::node::NodeId;

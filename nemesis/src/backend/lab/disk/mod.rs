@@ -6,6 +6,7 @@ pub(super) mod caller;
 mod fs;
 pub(super) mod gate;
 mod holds;
+pub(super) mod step;
 mod syscalls;
 #[cfg(test)]
 mod tests;
@@ -34,7 +35,7 @@ use crate::fault::link::Probability;
 use crate::fault::node::NodeId;
 use crate::fault::{Damage, DiskFault, FilePattern, LostFile, Trigger};
 use gate::Gate;
-pub(crate) use gate::Interrupt;
+pub(crate) use step::Interrupt;
 
 /// The number of threads per disk: enough that a slow fsync does not block other calls.
 const THREADS: usize = 4;

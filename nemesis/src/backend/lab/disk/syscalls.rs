@@ -19,8 +19,9 @@ use nix::unistd::Pid;
 
 use super::Shared;
 use super::fs::{UNNAMED, on_own_thread};
-use super::gate::{self, CallStep};
+use super::gate;
 use super::holds;
+use super::step::CallStep;
 use crate::backend::latch::Latch;
 use crate::disk::{self, Inode, PAGE, SyncScope};
 use crate::fault::{FileCall as Call, Side};

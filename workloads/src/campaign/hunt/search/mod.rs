@@ -93,7 +93,7 @@ impl<'a> Search<'a> {
         let search = Search { past: &all, ..*self };
         let is_measuring = running.iter().any(|(it, _)| it.scenario == Scenario::first());
         let is_free = |run: &Experiment| {
-            let is_timed = !run.is_calm() && run.scenario.row().style != Style::Storm;
+            let is_timed = !run.is_calm() && run.scenario.row().list != Some(List::Storms);
             let needs_measurement = is_timed || !self.space.is_rate_typed;
             // A candidate's seed is derived from the number of runs so far. If a run was started but never recorded,
             // that number can recur and give a seed that is already in use.
