@@ -132,6 +132,10 @@ impl Steering {
         self.0.lock().is_quiet = is_quiet;
     }
 
+    pub(super) fn is_quiet(&self) -> bool {
+        self.0.lock().is_quiet
+    }
+
     /// Takes the next of the driver's queued reads. The worker must perform it, because it is now counted as in flight.
     fn next_read(&self, context: Context) -> Option<Next> {
         let state = &mut *self.0.lock();

@@ -225,6 +225,14 @@ impl Workers {
                 break;
             }
             let is_write = is_mutation(invocation.f, &invocation.value);
+            // The write was generated before a quiet period began, and could repair what the reads are to find.
+            if is_write
+                && !is_probe
+                && self.follows_storms
+                && self.steering.as_ref().is_some_and(Steering::is_quiet)
+            {
+                continue;
+            }
             let routed = match self.route_in_storm(is_write, is_sharded || is_probe) {
                 // A read that is due at once may be one that the run has added, and whose outcome it awaits.
                 Some(None) if is_write || at > context.now => {

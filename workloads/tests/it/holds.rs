@@ -91,7 +91,7 @@ fn exit_during_a_hold_is_a_crash_unless_the_system_file_expects_it() {
     let run = planned(dir, &hold("before rename a.tmp"), 2);
     let out = expect(dir, &format!("{run} --system {MOCK}/system.toml:watchdog"), 1);
     assert!(
-        out.contains("Node n1 crashed") && out.contains("- hold n1 before rename a.tmp: n1 ("),
+        out.contains("Node n1 crashed") && out.contains("proof: hold n1 before rename a.tmp: n1 ("),
         "{out}"
     );
 

@@ -1183,7 +1183,7 @@ fn the_budget_is_kept_and_a_short_one_is_reported_after_the_first_run() {
 #[ignore = "needs FUSE"]
 fn a_trigger_needs_a_sign_that_it_can_fire() {
     let hunt = hunt("--workload mix").expect("valid");
-    let past = simulate(&hunt, 120, |entry| {
+    let past = simulate(&hunt, 200, |entry| {
         entry.observation.logs_snapshots = false;
         let waited = events(std::slice::from_ref(entry));
         let executed = entry.executed.as_mut().expect("it ran");

@@ -44,7 +44,7 @@ pub(super) fn scenario(plan: &mut Timeline<'_>) -> Option<()> {
     // Renames are rare, so this trigger starts early and stays armed during all the other steps.
     let side = *[Side::Before, Side::After].choose(plan.random)?;
     let rename = Event::Rename { side, files: None };
-    if plan.faults.observes(&rename) && plan.chance(0.5) {
+    if plan.faults.observes(&rename) && (plan.round == 0 || plan.chance(0.5)) {
         let mut trigger = Trigger::new(rename);
         trigger.nth = plan.random.random_range(1..=3);
         let fault = response(plan.faults, &trigger.event, plan.random)?;

@@ -72,7 +72,8 @@ impl Driver<'_> {
                 Outcome::NotReached if has_time => 0,
                 _ => misses + 1,
             };
-            if held > 0 && !has_time || !self.await_writes(self.now().saturating_sub(SETTLE)).await {
+            let is_over = held > 0 || step.is_sweep() && outcome == Outcome::NoSituation;
+            if is_over && !has_time || !self.await_writes(self.now().saturating_sub(SETTLE)).await {
                 break;
             }
         }
@@ -184,7 +185,9 @@ impl Driver<'_> {
             (hold.point, hold.meanwhile) = (HoldPoint::Nothing, vec![Meanwhile::Load]);
         }
         self.finish_situation(storm, situation, held.is_some()).await;
-        self.expose(storm, &hold, node, ready).await;
+        if outcome != Outcome::NoSituation {
+            self.expose(storm, &hold, node, ready).await;
+        }
         (outcome, hold)
     }
 

@@ -227,7 +227,7 @@ impl Driver<'_> {
         let limit = storm.timeout(self.pacing.schedule.limit).min(WRITES_WITHIN * 2);
         let timeout = match situation.during {
             During::Election => limit,
-            During::Snapshot | During::Restart => limit * 2 + self.pacing.cluster.startup,
+            During::Snapshot | During::Restart => limit + self.pacing.cluster.startup,
             _ => WRITES_WITHIN / 2,
         };
         self.await_condition(storm, timeout, || {
