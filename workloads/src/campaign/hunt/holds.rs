@@ -64,7 +64,8 @@ fn length(plan: &Timeline<'_>) -> Duration {
 }
 
 fn sweep_calls(plan: &mut Timeline<'_>, during: During, target: Target) -> Option<()> {
-    plan.faults
+    // The run's own set lacks the renames once a trigger has waited for one in vain. A sweep brings them about.
+    plan.space.sizes[0]
         .observes(&Event::Rename {
             side: Side::Before,
             files: None,

@@ -764,6 +764,7 @@ fn sweep_continues_where_the_last_one_stopped_and_respects_the_scope() {
     let done = r#"{"fault":"hold","target":"n3","point":"before rename db","during":"snapshot","meanwhile":["again"]}"#;
     let sweeps = |flags: &str| {
         let past = simulate(&hunt(flags).expect(flags), 120, |entry| {
+            (entry.executed.iter_mut()).for_each(|it| it.unfired.extend(["rename".to_owned()]));
             if let Some(executed) = entry
                 .executed
                 .as_mut()
