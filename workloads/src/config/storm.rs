@@ -103,7 +103,10 @@ pub(crate) fn allowed(config: &Settings, cluster: &ClusterSpec) -> Vec<StormPart
     let is_supported = |part: &StormPart| match part {
         StormPart::Hold | StormPart::Delay => has_switch,
         StormPart::LateConnection => has_switch && system.driver != DriverKind::StdinJson,
-        StormPart::Handover => system.can_transfer() || system.deployment.faults.contains_key(STEP_DOWN),
+        StormPart::Handover => match system.deployment.faults_named(STEP_DOWN, config.nodes) {
+            Some(actions) => actions.iter().all(is_fair),
+            None => system.can_transfer(),
+        },
         // A cluster that outlives the run is not reconfigured.
         StormPart::MemberChange => system.can_change_members() && matches!(cluster, ClusterSpec::Lab(_)),
         // Most nodes written for Maelstrom keep everything in memory.
