@@ -23,7 +23,6 @@ use super::provisioner::{Provisioned, Provisioner, StartPlan};
 use super::roles::{LivenessProbe, Probe, Roles};
 use super::shell::{self, Script};
 use super::{Cluster, Member};
-use crate::config::hold::Hold;
 use crate::simulation::HINT;
 use crate::system::{ARGS, Bindings, Deployment, Role, SystemSpec, Template};
 
@@ -368,12 +367,7 @@ pub(super) fn spec(
     if startup.localhost {
         lab::internal::set_localhost_ports(&mut extras, system.ports_of(place));
     }
-    if plan
-        .start
-        .faults
-        .iter()
-        .any(|it| Hold::of(it).is_some_and(|hold| hold.is_of_call()))
-    {
+    if plan.start.faults.iter().any(|it| it.kind.family() == "hold-call") {
         lab::internal::expect_holds(&mut extras);
     }
     if startup.run_in_data {

@@ -4,9 +4,7 @@ use nemesis::fault::{During, HoldPoint, Meanwhile, StormPart};
 use nemesis::plan::specs_named;
 use nemesis::{FaultKind, FaultSpec, Target};
 
-use super::faults::simulates_disk;
-use super::{Settings, storm};
-use crate::cluster::ClusterSpec;
+use super::Settings;
 
 /// The fields of [`FaultKind::Hold`].
 #[derive(Debug, Clone, PartialEq)]
@@ -206,25 +204,6 @@ impl Hold {
             return None;
         };
         Some(why.to_owned())
-    }
-}
-
-impl Settings {
-    /// Fits the holds that `--nemesis` names to the system.
-    pub(super) fn fit_holds(&mut self, cluster: &ClusterSpec) {
-        if self.plan.is_some() || !self.families.iter().flatten().any(|it| Hold::of(it).is_some()) {
-            return;
-        }
-        let (mut parts, may_cut_power) = (storm::allowed(self, cluster), simulates_disk(&self.system));
-        parts.retain(|part| *part != StormPart::Partition || self.nodes >= 3 && self.may_fail_over());
-        let may_cut_power = may_cut_power && !cluster.is_on_loopback();
-        for family in &mut self.families {
-            let fit = |fault: FaultSpec| match Hold::of(&fault) {
-                Some(hold) => hold.fitted(&parts, may_cut_power).map(Hold::fault),
-                None => Some(fault),
-            };
-            *family = std::mem::take(family).into_iter().filter_map(fit).collect();
-        }
     }
 }
 

@@ -8,7 +8,7 @@ use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
 use super::Settings;
-use super::faults::{is_in_scope, promises_recovery};
+use super::faults::{is_in_scope, promises_recovery, simulates_disk};
 use super::hold::Hold;
 use crate::analysis::consistency::Consistency;
 use crate::cluster::ClusterSpec;
@@ -129,6 +129,23 @@ pub(crate) fn mix(allowed: &[StormPart], random: &mut ChaCha8Rng) -> Vec<StormPa
 }
 
 impl Settings {
+    /// Fits the holds that `--nemesis` names to the system.
+    pub(super) fn fit_holds(&mut self, cluster: &ClusterSpec) {
+        if self.plan.is_some() || !self.families.iter().flatten().any(|it| Hold::of(it).is_some()) {
+            return;
+        }
+        let (mut parts, may_cut_power) = (allowed(self, cluster), simulates_disk(&self.system));
+        parts.retain(|part| *part != StormPart::Partition || self.nodes >= 3 && self.may_fail_over());
+        let may_cut_power = may_cut_power && !cluster.is_on_loopback();
+        for family in &mut self.families {
+            let fit = |fault: FaultSpec| match Hold::of(&fault) {
+                Some(hold) => hold.fitted(&parts, may_cut_power).map(Hold::fault),
+                None => Some(fault),
+            };
+            *family = std::mem::take(family).into_iter().filter_map(fit).collect();
+        }
+    }
+
     /// Whether a storm may choose the node of each request, and withhold writes. It may not if the workload or its check
     /// depends on sessions.
     pub(crate) fn follows_storms(&self) -> bool {

@@ -299,12 +299,12 @@ fn a_store_that_restarts_more_slowly_than_planned_gets_all_its_faults() {
     );
     let text = exits(dir.path(), &line, 0);
     let result = summary(&out);
-    let plan = fs::read_dir(out.join("plans")).expect("a folder").next();
-    let plan = fs::read(plan.expect("a plan").expect("listed").path()).expect("read");
-    let plan: Value = serde_json::from_slice(&plan).expect("JSON");
-    let steps = plan["steps"].as_array().expect("steps").len();
     let journal = fs::read_to_string(out.join("trials.jsonl")).expect("a journal");
     let last: Value = serde_json::from_str(journal.lines().last().expect("a run")).expect("JSON");
+    let steps = last["experiment"]["faults"]["planned"]
+        .as_array()
+        .expect("steps")
+        .len();
     assert_eq!(last["observation"]["faults"]["kill"], steps, "{text}");
     let planned_ms = last["experiment"]["length"]
         .as_str()

@@ -5,7 +5,7 @@ use std::time::Duration;
 use nemesis::backend::kubernetes::DELETE_POD;
 use nemesis::internal::Applied;
 use nemesis::internal::PendingAction;
-use nemesis::{FaultSpec, NodeId};
+use nemesis::{FaultKind, FaultSpec, NodeId, Target};
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::{Before, Driver, LEADERLESS, Turn, Waiting};
@@ -67,7 +67,55 @@ pub(super) fn runs_in_background(fault: &FaultSpec) -> bool {
     fault.kind.action().is_some_and(|name| name != DELETE_POD)
 }
 
+/// An action that is a part of a storm or a hold, and so has no step of its own.
+pub(super) struct Action(FaultSpec, JoinHandle<PendingAction>);
+
+impl Action {
+    pub(super) fn is_finished(&self) -> bool {
+        self.1.is_finished()
+    }
+}
+
 impl Driver<'_> {
+    /// Starts an action at `node`, unless the system file aims it at other nodes.
+    pub(super) async fn begin_action(&self, name: &str, node: usize) -> Option<Action> {
+        let config = self.run.config;
+        let of_file = config
+            .system
+            .deployment
+            .faults
+            .get(name)
+            .and(config.system.deployment.faults_named(name, config.nodes));
+        let built_in = FaultKind::Action {
+            name: name.to_owned(),
+            target: Target::One,
+        };
+        let mut fault = of_file
+            .and_then(|mut faults| faults.pop())
+            .unwrap_or(built_in.into());
+        if let Some(target @ (Target::One | Target::Minority | Target::Followers)) = fault.kind.target_mut() {
+            *target = self.target_of([node]);
+        }
+        let (action, _) = self
+            .attempt(&fault, self.number, self.now(), PendingAction::prepare)
+            .await?;
+        Some(Action(fault, spawn_blocking(move || action.perform())))
+    }
+
+    /// Waits for an action, and records it. Its failure is expected if it was `interrupted_by` something.
+    pub(super) async fn end_action(&self, action: Option<Action>, interrupted_by: Option<&str>) {
+        let Some(Action(fault, task)) = action else { return };
+        let mut action = task.await.expect("an action does not panic");
+        if let Some(cause) = interrupted_by {
+            (self.pacing.cluster.nodes.iter()).for_each(|node| action.interrupted(node, cause));
+        }
+        let nemesis = self.run.nemesis.clone();
+        let finished = spawn_blocking(move || action.finish(&mut nemesis.lock())).await;
+        if let Err(error) = finished.expect("the nemesis does not panic") {
+            self.refuse(&fault, error.to_string());
+        }
+    }
+
     /// Whether the next fault must wait for a running action. A step of a plan waits only if it is the same action,
     /// or was already waiting for the nodes to recover.
     pub(super) fn awaits_action(&self) -> bool {

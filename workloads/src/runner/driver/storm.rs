@@ -10,8 +10,8 @@ use nemesis::{FaultId, FaultKind, FaultSpec, Span, Target};
 use parking_lot::Mutex;
 
 use super::Driver;
+use super::actions::Action;
 use super::recovery::CALM_START;
-use super::situation::Action;
 use crate::analysis::{Isolation, Note};
 use crate::config::schedule::Turn;
 use crate::config::storm::{ROUNDS, STEP_DOWN};
