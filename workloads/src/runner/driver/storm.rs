@@ -76,6 +76,12 @@ impl Storm {
     }
 }
 
+/// Whether the `restarts` so far have cost at most half of the `elapsed` time. A system that starts slowly would otherwise
+/// spend its storm starting, and hold no elections.
+fn can_afford_restart(restarts: u32, startup: Duration, elapsed: Duration) -> bool {
+    startup.saturating_sub(LEAST_TIMEOUT) * restarts <= elapsed / 2
+}
+
 impl Driver<'_> {
     /// Starts to route the requests as a storm with these `parts` needs.
     pub(super) async fn begin_storm(&mut self, turn: &Turn, parts: &[StormPart]) -> Storm {
@@ -115,6 +121,7 @@ impl Driver<'_> {
             FEWEST_ROUNDS
         };
         self.measure_failover(&mut storm).await;
+        let mut restarts = 0;
         // More rounds do not help a system that has stopped making progress.
         while !self.is_cut_short(&storm)
             && (self.now() < storm.end
@@ -122,6 +129,10 @@ impl Driver<'_> {
         {
             self.announce_extension(self.now());
             let mut round = storm.rounds.next(self.latest_leader(&storm));
+            if !can_afford_restart(restarts, self.pacing.cluster.startup, self.now() - began) {
+                round = round.without_restarts();
+            }
+            restarts += u32::from(!round.restarts.is_empty());
             if round.until == Progress::Reads && !config.follows_storms() {
                 round.until = Progress::Write;
             }
@@ -468,5 +479,19 @@ impl Driver<'_> {
         }
         let succession = storm.rounds.succession(node);
         self.play(storm, &succession).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_slow_restarts_are_rationed() {
+        let [quick, slow, elapsed] = [1, 11, 30].map(Duration::from_secs);
+        assert!(can_afford_restart(100, quick, elapsed));
+        assert!(can_afford_restart(0, slow, Duration::ZERO));
+        assert!(can_afford_restart(1, slow, elapsed));
+        assert!(!can_afford_restart(2, slow, elapsed));
     }
 }

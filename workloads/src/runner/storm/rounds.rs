@@ -63,6 +63,17 @@ pub(in crate::runner) struct Round {
     pub(in crate::runner) dwell: Duration,
 }
 
+impl Round {
+    /// The same round, in which no node is killed.
+    pub(in crate::runner) fn without_restarts(mut self) -> Self {
+        self.restarts.clear();
+        if self.until == Progress::Reads {
+            self.until = Progress::Write;
+        }
+        self
+    }
+}
+
 /// The generator of one storm's rounds.
 pub(in crate::runner) struct Rounds {
     parts: Vec<StormPart>,
