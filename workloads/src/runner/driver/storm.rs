@@ -28,6 +28,8 @@ const POLL: Duration = Duration::from_millis(2);
 const FEWEST_ROUNDS: u32 = 3;
 /// The shortest time that a round waits for progress.
 const LEAST_TIMEOUT: Duration = Duration::from_secs(1);
+/// A restart that takes no longer than this costs a storm nothing that an election would not.
+const QUICK_START: Duration = Duration::from_secs(2);
 /// The number of reads that [`Progress::Reads`] waits for.
 const READS: u32 = 20;
 /// A majority that serves gets this many writes to reach an untried step of saving, or else this much time.
@@ -76,10 +78,10 @@ impl Storm {
     }
 }
 
-/// Whether the `restarts` so far have cost at most half of the `elapsed` time. A system that starts slowly would otherwise
-/// spend its storm starting, and hold no elections.
+/// Whether one more than the `restarts` so far would cost at most half of the `elapsed` time. A system that starts slowly
+/// would otherwise spend its storm starting, and hold no elections.
 fn can_afford_restart(restarts: u32, startup: Duration, elapsed: Duration) -> bool {
-    startup.saturating_sub(LEAST_TIMEOUT) * restarts <= elapsed / 2
+    startup.saturating_sub(QUICK_START) * (restarts + 1) <= elapsed / 2
 }
 
 impl Driver<'_> {
@@ -388,6 +390,10 @@ impl Driver<'_> {
             }
         };
         let mut timeout = storm.timeout(self.pacing.schedule.limit);
+        // Some systems start only while all nodes are connected, so the next cut must not come early.
+        if round.restarts.len() == self.pacing.cluster.nodes.len() {
+            timeout = self.pacing.schedule.limit;
+        }
         if !round.restarts.is_empty() {
             timeout += self.pacing.cluster.startup;
         }
@@ -488,9 +494,9 @@ mod tests {
 
     #[test]
     fn only_slow_restarts_are_rationed() {
-        let [quick, slow, elapsed] = [1, 11, 30].map(Duration::from_secs);
-        assert!(can_afford_restart(100, quick, elapsed));
-        assert!(can_afford_restart(0, slow, Duration::ZERO));
+        let [quick, slow, elapsed] = [1, 12, 50].map(Duration::from_secs);
+        assert!(can_afford_restart(100, quick, Duration::ZERO));
+        assert!(!can_afford_restart(0, slow, Duration::ZERO));
         assert!(can_afford_restart(1, slow, elapsed));
         assert!(!can_afford_restart(2, slow, elapsed));
     }
