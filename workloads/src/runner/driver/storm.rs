@@ -234,6 +234,7 @@ impl Driver<'_> {
                 failover = took;
                 break;
             }
+            storm.rounds.is_blind = suspect + 1 == self.pacing.cluster.nodes.len();
         }
         storm.failover = Some(failover.unwrap_or_default());
     }

@@ -21,6 +21,8 @@ const DELAY_MS: Range<f64> = 4.0..30.0;
 const OUTAGE_EVERY: u32 = 16;
 /// How long a round lasts after its progress, in milliseconds: from less than a round trip to hundreds of writes.
 const DWELL_MS: Range<f64> = 15.0..900.0;
+/// The same if a write is no sign of an election. Some of these rounds outlast the usual failure detectors.
+const BLIND_DWELL_MS: Range<f64> = 100.0..10_000.0;
 /// How soon the next round interrupts a handover, in milliseconds.
 const INTERRUPT_MS: Range<f64> = 2.0..120.0;
 /// How long clients read from a node that was made to lead.
@@ -85,6 +87,8 @@ pub(in crate::runner) struct Rounds {
     pub(in crate::runner) behind: Vec<usize>,
     /// Whether the last round ended as soon as it had a leader.
     has_just_voted: bool,
+    /// Whether the writes go on whichever node is cut off, as when each queue or shard has a leader of its own.
+    pub(in crate::runner) is_blind: bool,
 }
 
 impl Rounds {
@@ -96,6 +100,7 @@ impl Rounds {
             count: 0,
             behind: Vec::new(),
             has_just_voted: false,
+            is_blind: false,
         }
     }
 
@@ -120,7 +125,7 @@ impl Rounds {
             )
         });
         let mut round = self.split(&order);
-        round.dwell = self.log_uniform(DWELL_MS);
+        round.dwell = self.log_uniform(if self.is_blind { BLIND_DWELL_MS } else { DWELL_MS });
         if number % OUTAGE_EVERY == 1 && self.parts.contains(&StormPart::KillAll) {
             (round.majority, round.restarts, round.faults) = (order.clone(), order, Vec::new());
             if number == 1 || self.random.random_bool(0.5) {
@@ -314,6 +319,16 @@ mod tests {
             all.windows(2)
                 .all(|pair| rounds.names(&pair[0]) != rounds.names(&pair[1]))
         );
+    }
+
+    #[test]
+    fn some_cuts_last_for_seconds_only_if_writes_do_not_show_the_elections() {
+        for is_blind in [false, true] {
+            let mut rounds = storm(&[StormPart::Partition], 3);
+            rounds.is_blind = is_blind;
+            let longest = (0..50).map(|_| rounds.next(None).dwell).max();
+            assert_eq!(longest > Some(Duration::from_secs(5)), is_blind);
+        }
     }
 
     #[test]
