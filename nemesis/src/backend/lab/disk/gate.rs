@@ -3,6 +3,7 @@
 //! A call that waits here never reports success without having been performed. A process cannot exit or stop while
 //! the disk owes it a reply, so killing or pausing a node also ends the wait, with an [`Interrupt`].
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,6 +11,7 @@ use std::time::{Duration, Instant};
 use nix::errno::Errno;
 use parking_lot::MutexGuard;
 
+use super::caller::calling_thread;
 use super::step::{CallStep, Interrupt};
 use super::{Shared, State, holds};
 use crate::backend::latch::Latch;
@@ -35,6 +37,9 @@ pub(super) struct Gate {
     traps_set: u64,
     /// The holds that watch this disk, each with the name of its node.
     pub(super) latches: Vec<(NodeId, Arc<Latch>)>,
+    /// The threads whose latest rename or deletion entered the kernel before any hold watched this disk. Such a call has
+    /// already locked its folder, so a hold waits for the next one.
+    pub(super) too_early: BTreeSet<u32>,
 }
 
 struct Trap {
@@ -129,15 +134,12 @@ pub(super) fn pass(
     let is_watched = has_watchers && !state.off && state.gate.interrupt.is_none();
     let paths = is_watched.then(|| paths(state.model.live()));
     if let Some(paths) = &paths {
-        holds::offer(
-            shared,
-            &mut state,
-            CallStep {
-                call,
-                side: Side::Before,
-                paths,
-            },
-        )?;
+        let is_too_early = matches!(call, Call::Rename | Call::Delete)
+            && calling_thread().is_some_and(|thread| state.gate.too_early.remove(&thread));
+        if !is_too_early {
+            let side = Side::Before;
+            holds::offer(shared, &mut state, CallStep { call, side, paths })?;
+        }
         state.gate.count(call, Side::Before, paths);
     }
     let is_fsync = call == Call::Fsync;
@@ -248,6 +250,28 @@ mod tests {
             change(&shared, end);
             assert_eq!(fsync.end(), (succeeds, succeeds));
         }
+    }
+
+    #[test]
+    fn hold_skips_a_rename_that_has_locked_its_folder_already() {
+        let shared = Shared::new(Image::empty(0, 0), &NodeExtras::default(), 1);
+        change(&shared, |state| state.gate.too_early.extend([7]));
+        let latch = Latch::new("before rename *".parse().expect("a point"), false);
+        let watch = holds::watch(&shared, &crate::NodeId::numbered(1), &latch);
+        let renames = std::thread::spawn(move || {
+            let _caller = super::super::caller::Caller::enter(7);
+            ["early", "late"].map(|name| pass(&shared, Call::Rename, |_| vec![name.into()], || Ok(())))
+        });
+        while latch.caught.get().is_none() {
+            std::thread::yield_now();
+        }
+        assert_eq!(
+            latch.caught.get().expect("caught").what,
+            "n1 was about to rename late"
+        );
+        latch.release();
+        drop(watch);
+        assert_eq!(renames.join().expect("no panic"), [Ok(()); 2]);
     }
 
     #[test]

@@ -250,13 +250,19 @@ impl Interceptor {
     fn catch(&self, request: &libc::seccomp_notif, process: &Path) -> Option<Arc<Latch>> {
         let ([first, second, third, fourth, ..], here) = (request.data.args, libc::AT_FDCWD as u64);
         let (call, names) = match libc::c_long::from(request.data.nr) {
-            _ if self.shared.state.lock().gate.latches.is_empty() => return None,
             RENAME => (Call::Rename, vec![(here, first), (here, second)]),
             RENAMEAT | libc::SYS_renameat2 => (Call::Rename, vec![(first, second), (third, fourth)]),
             UNLINK => (Call::Delete, vec![(here, first)]),
             libc::SYS_unlinkat => (Call::Delete, vec![(first, second)]),
             _ => return None,
         };
+        let mut state = self.shared.state.lock();
+        if state.gate.latches.is_empty() {
+            state.gate.too_early.insert(request.pid);
+            return None;
+        }
+        state.gate.too_early.remove(&request.pid);
+        drop(state);
         // A path that leads through a symbolic link is not recognised here. FUSE then offers the call.
         let on_disk = |(base, address): (u64, u64)| {
             let path = fs::read_link(base_of(process, base))
