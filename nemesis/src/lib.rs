@@ -37,6 +37,7 @@ mod injector;
 pub mod internal;
 pub mod os;
 pub mod plan;
+mod symbols;
 
 pub use backend::{Backend, BackendError, Unsupported};
 pub use compat::*;

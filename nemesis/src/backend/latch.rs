@@ -1,6 +1,6 @@
-//! [`Latch`]: the state that a hold shares with the disks, the switch or the proxies that look for its point.
+//! [`Latch`]: the state that a hold shares with the disks, the switch, the proxies or the tracers that look for its point.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -8,10 +8,11 @@ use std::time::Instant;
 
 use parking_lot::Mutex;
 
+use crate::fault::function::Function;
 use crate::fault::node::NodeId;
 use crate::fault::{FileCall, HoldPoint};
 
-/// Catches one file call or connection, and keeps it until it is released.
+/// Catches one file call, connection or thread, and keeps it until it is released.
 #[derive(Debug)]
 pub struct Latch {
     /// The target of a connection names its nodes.
@@ -22,6 +23,10 @@ pub struct Latch {
     is_released: AtomicBool,
     /// How often each call has completed on each file.
     pub(crate) calls: Mutex<BTreeMap<(FileCall, PathBuf), u32>>,
+    /// The functions in which it catches a thread.
+    pub(crate) functions: BTreeSet<String>,
+    /// The functions that a thread was seen to enter.
+    pub(crate) entered: Mutex<BTreeSet<String>>,
 }
 
 /// What a hold has caught.
@@ -31,30 +36,66 @@ pub struct Caught {
     pub node: NodeId,
     /// The receiver, if a connection is held.
     pub to: Option<NodeId>,
+    /// The function, if a thread is held.
+    pub function: Option<Function>,
     /// A sentence that starts with the node's name.
     pub what: String,
     pub(crate) since: Instant,
 }
 
+impl Caught {
+    fn new(node: &NodeId, what: impl std::fmt::Display) -> Self {
+        Self {
+            node: node.clone(),
+            to: None,
+            function: None,
+            what: format!("{node} {what}"),
+            since: Instant::now(),
+        }
+    }
+}
+
 impl Latch {
     pub(crate) fn new(point: HoldPoint, resets: bool) -> Arc<Self> {
+        let functions = match &point {
+            HoldPoint::Function { name } => BTreeSet::from([name.clone()]),
+            _ => BTreeSet::new(),
+        };
+        Self::with_functions(point, resets, functions)
+    }
+
+    pub(crate) fn with_functions(point: HoldPoint, resets: bool, functions: BTreeSet<String>) -> Arc<Self> {
         Arc::new(Self {
             point,
             resets,
             caught: OnceLock::new(),
             is_released: AtomicBool::new(false),
             calls: Mutex::default(),
+            functions,
+            entered: Mutex::default(),
         })
     }
 
     /// Catches `node`, unless the latch has caught something or is released. Returns whether it did.
     pub(crate) fn catch(&self, node: &NodeId, to: Option<&NodeId>, what: impl std::fmt::Display) -> bool {
-        let caught = Caught {
-            node: node.clone(),
-            to: to.cloned(),
-            what: format!("{node} {what}"),
-            since: Instant::now(),
-        };
+        let to = to.cloned();
+        self.keep(Caught {
+            to,
+            ..Caught::new(node, what)
+        })
+    }
+
+    /// Notes that a thread of `node` enters a function, and returns whether the latch catches it.
+    pub(crate) fn enter(&self, node: &NodeId, function: &Function) -> bool {
+        self.entered.lock().insert(function.name.clone());
+        self.functions.contains(&function.name)
+            && self.keep(Caught {
+                function: Some(function.clone()),
+                ..Caught::new(node, format_args!("entered {}", function.name))
+            })
+    }
+
+    fn keep(&self, caught: Caught) -> bool {
         !self.is_released() && self.caught.set(caught).is_ok()
     }
 

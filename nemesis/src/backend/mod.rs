@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use crate::fault::function::Function;
 use crate::fault::link::{Link, LinkMatrix};
 use crate::fault::node::{NodeId, NodeState};
 use crate::fault::probe::{LinkProbe, Probe};
@@ -173,11 +174,17 @@ pub trait Backend: Send {
         Err(BackendError::unsupported(self.name(), Ability::Disk, node))
     }
 
-    /// Lets `latch` catch a call or a connection of `node`. Dropping the result wakes what it has caught.
+    /// Lets `latch` catch a call, a connection or a thread of `node`. Dropping the result wakes what it has caught.
     #[doc(hidden)]
     fn watch_for_hold(&mut self, node: &NodeId, latch: &Arc<latch::Latch>) -> Result<DiskTrap, BackendError> {
         let _ = latch;
         Err(BackendError::unsupported(self.name(), Ability::Disk, node))
+    }
+
+    /// The traced functions and whether each has run, or the reason why there are none.
+    #[doc(hidden)]
+    fn traced_functions(&self) -> Result<Vec<(Function, bool)>, String> {
+        Err("only local nodes can be traced".to_owned())
     }
 
     /// Sets the node's clock fault. `None` clears it.

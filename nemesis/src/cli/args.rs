@@ -247,14 +247,14 @@ pub(super) enum Verb {
         #[command(subcommand)]
         disk: DiskVerb,
     },
-    /// Make one file call or one connection of a node wait (requires a lab)
+    /// Make one file call, connection or thread of a node wait (requires a lab)
     #[command(
-        after_help = "A file call requires simulated disks.\n\nExamples:\n  nemesis hold leader before fsync '*.wal' --for 5s\n  nemesis hold n1 connection to n2 --for 2s --reset"
+        after_help = "A file call requires simulated disks, and a function `workloads up --functions`.\n\nExamples:\n  nemesis hold leader before fsync '*.wal' --for 5s\n  nemesis hold n1 connection to n2 --for 2s --reset"
     )]
     Hold {
         /// Node names (n1,n3), or one, minority, majority, all, leader, followers
         target: Target,
-        /// before|after write|fsync|rename|truncate|delete [FILES], or connection [to NODES]
+        /// before|after write|fsync|rename|truncate|delete [FILES], connection [to NODES], or function NAME
         #[arg(required = true)]
         point: Vec<String>,
         /// Reset the connection when the hold ends, instead of delivering its bytes

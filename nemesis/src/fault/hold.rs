@@ -66,6 +66,15 @@ pub enum HoldPoint {
         /// The receivers that count.
         to: Target,
     },
+    /// Each traced function of the situation in turn.
+    #[display("each function")]
+    EachFunction,
+    /// The next thread that enters a function.
+    #[display("function {name}")]
+    Function {
+        /// Its full name, without parameters.
+        name: String,
+    },
 }
 
 /// The situation that a run brings about to reach a point.
@@ -130,13 +139,18 @@ impl FromStr for HoldPoint {
         use FileCall::{Delete, Fsync, Rename, Truncate, Write};
         let refusal = || {
             format!(
-                "`{text}` is not a point of a hold; write `connection to NODE`, or `before` or `after`, one of write, \
+                "`{text}` is not a point of a hold; write `function NAME`, `connection to NODE`, or `before` or `after`, one of write, \
                  fsync, rename, truncate and delete, and optionally a file pattern"
             )
         };
+        if let Some(name) = text.trim().strip_prefix("function ") {
+            let name = name.trim().to_owned();
+            return Ok(Self::Function { name });
+        }
         let (side, call, files) = match Vec::from_iter(text.trim().splitn(3, ' '))[..] {
             ["none"] => return Ok(Self::Nothing),
             ["each", "call"] => return Ok(Self::EachCall),
+            ["each", "function"] => return Ok(Self::EachFunction),
             ["connection"] => return Ok(Self::Connection { to: Target::All }),
             ["connection", "to", to] => {
                 let to = to.parse().map_err(|error| format!("in `{text}`: {error}"))?;
@@ -188,6 +202,11 @@ mod tests {
                 r#"{"fault":"hold","target":"one","point":"connection to leader","during":"compact","meanwhile":["defragment"]}"#,
                 "hold one connection to leader, during `compact`, while `defragment` runs",
                 "hold-connection",
+            ),
+            (
+                r#"{"fault":"hold","target":"n1","point":"function <a::Log as b::Store>::append","during":"load"}"#,
+                "hold n1 function <a::Log as b::Store>::append",
+                "hold-function",
             ),
         ] {
             let fault: FaultSpec = serde_json::from_str(json).expect(json);

@@ -170,7 +170,7 @@ pub enum FaultKind {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         with: Vec<StormPart>,
     },
-    /// Makes one file call or one connection of a node late, while the rest of the node goes on. Only `workloads` can
+    /// Makes one file call, connection or thread of a node late, while the rest of the node goes on. Only `workloads` can
     /// bring about a situation, or make anything happen meanwhile but a reset.
     Hold {
         /// The nodes to watch. The first that reaches the point is held.
@@ -285,6 +285,7 @@ impl FaultKind {
                 HoldPoint::Nothing => "hold",
                 HoldPoint::EachCall | HoldPoint::Call { .. } => "hold-call",
                 HoldPoint::Connection { .. } => "hold-connection",
+                HoldPoint::EachFunction | HoldPoint::Function { .. } => "hold-function",
             },
             Self::Disk { disk, .. } => match disk {
                 DiskFault::Full => "disk-full",
@@ -339,6 +340,7 @@ impl FaultKind {
                 HoldPoint::Nothing => Ability::Kill,
                 HoldPoint::EachCall | HoldPoint::Call { .. } => Ability::Disk,
                 HoldPoint::Connection { .. } => Ability::Partition,
+                HoldPoint::EachFunction | HoldPoint::Function { .. } => Ability::Pause,
             },
             // The backend has no part in these.
             Self::Membership { .. } | Self::Action { .. } | Self::Clients { .. } => Ability::Membership,
@@ -561,7 +563,8 @@ impl fmt::Display for FaultKind {
                 match point {
                     HoldPoint::Nothing => write!(f, "hold nothing at {target}")?,
                     HoldPoint::EachCall => write!(f, "hold {target} at each file call")?,
-                    HoldPoint::Call { .. } | HoldPoint::Connection { .. } => {
+                    HoldPoint::EachFunction => write!(f, "hold {target} at each function")?,
+                    HoldPoint::Call { .. } | HoldPoint::Connection { .. } | HoldPoint::Function { .. } => {
                         write!(f, "hold {target} {point}")?;
                     }
                 }

@@ -5,6 +5,7 @@ mod client;
 pub mod duration;
 pub mod effect;
 pub(crate) mod events;
+pub(crate) mod function;
 pub mod grudge;
 mod hold;
 mod kind;

@@ -1,8 +1,8 @@
-//! Holds. They live in this process, in the lab's disks, switch and proxies, so a crash of it leaves nothing held.
+//! Holds. They live in this process, in the lab's disks, switch, proxies and tracers, so a crash of it leaves nothing held.
 //!
 //! A run arms a hold before it brings about the situation, and makes it a fault only once it has caught something.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
@@ -12,6 +12,7 @@ use crate::backend::latch::{Caught, Latch};
 use crate::backend::{DiskTrap, Unsupported};
 use crate::fault::effect::Effect;
 use crate::fault::events::{Applied, Record};
+use crate::fault::function::Function;
 use crate::fault::node::{NodeId, join};
 use crate::fault::probe::Probe;
 use crate::fault::target::Target;
@@ -40,7 +41,25 @@ impl ArmedHold {
         if let HoldPoint::Connection { to } = &mut point {
             *to = Target::Named(nemesis.select(to)?);
         }
-        let latch = Latch::new(point, resets);
+        Self::watch(nemesis, nodes, Latch::new(point, resets))
+    }
+
+    /// Watches the nodes of `target` for the first thread that enters one of these functions.
+    ///
+    /// # Errors
+    /// As [`ArmedHold::new`].
+    pub fn any_function(
+        nemesis: &mut Nemesis,
+        target: &Target,
+        names: &[String],
+    ) -> Result<Self, NemesisError> {
+        let nodes = nemesis.select(target)?;
+        nemesis.choices += 1;
+        let latch = Latch::with_functions(HoldPoint::EachFunction, false, names.iter().cloned().collect());
+        Self::watch(nemesis, nodes, latch)
+    }
+
+    fn watch(nemesis: &mut Nemesis, nodes: Vec<NodeId>, latch: Arc<Latch>) -> Result<Self, NemesisError> {
         let watches = nodes
             .iter()
             .map(|node| nemesis.backend.watch_for_hold(node, &latch));
@@ -62,16 +81,30 @@ impl ArmedHold {
         move || latch.calls.lock().clone()
     }
 
+    /// Returns a function that says which of the traced functions have run since it was armed, also after the release.
+    pub fn functions(&self) -> impl Fn() -> BTreeSet<String> + Send + use<> {
+        let latch = Arc::clone(&self.latch);
+        move || latch.entered.lock().clone()
+    }
+
     /// Makes it the active fault `fault`, which began when it caught its node. Undoing that fault releases the node.
     ///
     /// # Errors
     /// If the journal cannot be written.
     pub fn report(self, nemesis: &mut Nemesis, fault: &FaultSpec) -> Result<Applied, NemesisError> {
         let (description, probe) = match self.caught() {
-            Some(Caught { node, to, what, .. }) => {
-                let place = to
-                    .as_ref()
-                    .map_or(node.to_string(), |to| format!("{node} -> {to}"));
+            Some(Caught {
+                node,
+                to,
+                function,
+                what,
+                ..
+            }) => {
+                let place = match (to, function.as_ref().and_then(Function::place)) {
+                    (Some(to), _) => format!("{node} -> {to}"),
+                    (None, Some(line)) => format!("{node} at {line}"),
+                    (None, None) => node.to_string(),
+                };
                 (place, Probe::trial(node, format!("held when {what}"), true))
             }
             None => (
@@ -110,11 +143,9 @@ impl ArmedHold {
         Ok(applied)
     }
 
-    /// The node whose file call it holds.
+    /// The node whose file call or thread it holds.
     fn stalled(&self) -> Option<&NodeId> {
-        let caught = self
-            .caught()
-            .filter(|_| matches!(self.latch.point, HoldPoint::Call { .. }));
+        let caught = self.caught().filter(|caught| caught.to.is_none());
         caught.map(|it| &it.node)
     }
 }
@@ -130,10 +161,18 @@ pub fn expect_exits_on_stall(nemesis: &mut Nemesis) {
     nemesis.exits_on_stall = true;
 }
 
+/// The traced functions of the nodes, and whether each has run.
+///
+/// # Errors
+/// The reason why there are none.
+pub fn traced_functions(nemesis: &Nemesis) -> Result<Vec<(Function, bool)>, String> {
+    nemesis.backend.traced_functions()
+}
+
 impl Nemesis {
     pub(super) fn can_hold(&self, hold: &FaultKind) -> Result<(), Unsupported> {
         let needs_no_run = matches!(hold, FaultKind::Hold {
-            point: HoldPoint::Call { .. } | HoldPoint::Connection { .. },
+            point: HoldPoint::Call { .. } | HoldPoint::Connection { .. } | HoldPoint::Function { .. },
             during: During::Load,
             meanwhile,
             ..
@@ -149,12 +188,39 @@ impl Nemesis {
                 "only local nodes can be held",
                 "run the cluster in the lab",
             ))
+        } else if let FaultKind::Hold {
+            point: HoldPoint::Function { name },
+            ..
+        } = hold
+        {
+            self.can_hold_function(name)
         } else {
             self.can(hold.needs())
         }
     }
 
-    /// Whether the node may exit, because one of its file calls is held.
+    fn can_hold_function(&self, name: &str) -> Result<(), Unsupported> {
+        let all = traced_functions(self).map_err(|why| {
+            Unsupported::new(
+                format!("no function can be held: {why}"),
+                "start the cluster with `workloads up --functions PATTERN`",
+            )
+        })?;
+        if all.iter().any(|(function, _)| function.name == name) {
+            return Ok(());
+        }
+        let similar = all
+            .iter()
+            .find(|(function, _)| function.name.contains(name))
+            .or(all.first());
+        let example = similar.map_or("", |(function, _)| &function.name);
+        Err(Unsupported::new(
+            format!("no traced function is named `{name}`"),
+            format!("use a full name, such as `{example}`"),
+        ))
+    }
+
+    /// Whether the node may exit, because one of its file calls or threads is held.
     pub(super) fn is_stalled_by_hold(&self, node: &NodeId) -> bool {
         let mut holds = self.active.iter().filter_map(|active| active.hold.as_ref());
         self.exits_on_stall && holds.any(|hold| hold.stalled() == Some(node))

@@ -8,6 +8,7 @@ pub(crate) mod namespace;
 pub(crate) mod node_log;
 pub mod out;
 pub(crate) mod process_tree;
+pub(crate) mod ptrace;
 pub mod scheduling;
 pub mod signals;
 mod tls;

@@ -113,7 +113,12 @@ impl ProcessTree {
         matches!(
             waitid(Id::Pid(Pid::from_raw(leader)), flags),
             Ok(WaitStatus::Stopped(..))
-        ) && self.members(Some(leader)).iter().all(Member::is_stopped)
+        ) && self.is_stopped(leader)
+    }
+
+    /// Whether no thread runs, because a signal or a tracer has stopped each.
+    pub(crate) fn is_stopped(&self, leader: i32) -> bool {
+        self.members(Some(leader)).iter().all(Member::is_stopped)
     }
 
     /// The entries of `/proc` for the processes.
@@ -288,11 +293,35 @@ pub(crate) fn shown_thread(thread: Pid, likely: Option<Pid>) -> Option<Pid> {
     })
 }
 
+/// The ids of a thread and of its process.
+pub(crate) struct ThreadIds {
+    /// The entries of `/proc`.
+    pub(crate) shown_thread: Pid,
+    pub(crate) shown_process: Pid,
+    /// The process in our pid namespace.
+    pub(crate) process: Pid,
+}
+
+/// The process of a thread of our pid namespace. `None` if the thread has exited.
+pub(crate) fn process_of(thread: Pid) -> Option<ThreadIds> {
+    let shown_thread = shown_thread(thread, None)?;
+    let ids = status_ids(&shown_thread.to_string(), "NStgid:");
+    Some(ThreadIds {
+        shown_thread,
+        shown_process: *ids.first()?,
+        process: *ids.get(numbers("self").len().checked_sub(1)?)?,
+    })
+}
+
 /// The pids of the `/proc` entry `shown`, from the pid namespace of `/proc` down to its innermost one. Empty
 /// if the process has exited.
 fn numbers(shown: &str) -> Vec<Pid> {
+    status_ids(shown, "NSpid:")
+}
+
+fn status_ids(shown: &str, field: &str) -> Vec<Pid> {
     let status = fs::read_to_string(format!("/proc/{shown}/status")).unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("NSpid:"));
+    let line = status.lines().find_map(|line| line.strip_prefix(field));
     let numbers = line.unwrap_or_default().split_whitespace();
     numbers
         .map_while(|pid| pid.parse().ok().map(Pid::from_raw))

@@ -174,6 +174,7 @@ pub const LATER_FAULT_NAMES: &[&str] = &[
     "kill-at-save",
     "hold-call",
     "hold-connection",
+    "hold-function",
     "handover",
     "member-change",
 ];
@@ -426,6 +427,17 @@ pub fn specs_named(name: &str) -> Option<Vec<FaultSpec>> {
                 Meanwhile::Reset,
                 Meanwhile::Kill,
                 Meanwhile::Load,
+            ],
+        ),
+        "hold-function" => holds(
+            HoldPoint::EachFunction,
+            &[During::Load, During::Election, During::Snapshot, During::Restart],
+            &[
+                Meanwhile::LeaderChange,
+                Meanwhile::Load,
+                Meanwhile::Again,
+                Meanwhile::Kill,
+                Meanwhile::PowerFailure,
             ],
         ),
         "hold-fsync" => [Target::All, Target::Majority]

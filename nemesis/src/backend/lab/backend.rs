@@ -9,11 +9,12 @@ use rand::rngs::ChaCha8Rng;
 use crate::backend::lab::disk::Disk;
 use crate::backend::lab::loopback::{needs_full_lab, works_on_loopback};
 use crate::backend::lab::machine::Machine;
-use crate::backend::lab::{Lab, Network};
+use crate::backend::lab::{Lab, Network, tracer};
 use crate::backend::latch::Latch;
 use crate::backend::linux::damage;
 use crate::backend::linux::rules::Rules;
 use crate::backend::{Backend, BackendError, DiskTrap, OnDiskCall, Unsupported};
+use crate::fault::function::Function;
 use crate::fault::link::{Link, LinkMatrix};
 use crate::fault::node::{NodeId, NodeState};
 use crate::fault::probe::{LinkProbe, Probe};
@@ -294,7 +295,15 @@ impl Backend for LabBackend {
         trap.ok_or_else(|| BackendError::unsupported("lab", Ability::Disk, node))
     }
 
+    fn traced_functions(&self) -> Result<Vec<(Function, bool)>, String> {
+        tracer::functions(self.lab.inner.machines.iter().flat_map(|machine| &machine.tracer))
+    }
+
     fn watch_for_hold(&mut self, node: &NodeId, latch: &Arc<Latch>) -> Result<DiskTrap, BackendError> {
+        if matches!(latch.point, HoldPoint::EachFunction | HoldPoint::Function { .. }) {
+            let tracer = self.lab.machine(node)?.tracer.as_ref();
+            return Ok(tracer.map_or_else(|| DiskTrap::new(|| ()), |tracer| tracer.watch(latch)));
+        }
         let HoldPoint::Connection {
             to: Target::Named(receivers),
         } = &latch.point

@@ -96,6 +96,11 @@ pub fn expect_holds(extras: &mut NodeExtras) {
     extras.expects_holds = true;
 }
 
+/// Traces the functions of a node that match `pattern`, so that they can be held.
+pub fn trace_functions(extras: &mut NodeExtras, pattern: &str) {
+    extras.functions = Some(pattern.to_owned());
+}
+
 /// Keeps the node stopped when the lab starts. The caller can start it later through the backend.
 pub fn defer_start(extras: &mut NodeExtras) {
     extras.is_deferred = true;

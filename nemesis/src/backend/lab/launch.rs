@@ -83,6 +83,8 @@ pub struct NodeExtras {
     pub(super) is_deferred: bool,
     /// Whether its renames and deletions are intercepted, so that one can be held.
     pub(super) expects_holds: bool,
+    /// The pattern of the functions to trace.
+    pub(super) functions: Option<String>,
 }
 
 /// Everything that a node runs.
@@ -113,6 +115,7 @@ impl Default for NodeExtras {
             runs_in_data: false,
             is_deferred: false,
             expects_holds: false,
+            functions: None,
         }
     }
 }

@@ -9,7 +9,7 @@ use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::mpsc::{Sender, channel};
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -25,6 +25,7 @@ use crate::backend::BackendError;
 use crate::backend::lab::clock::Clock;
 use crate::backend::lab::disk::{Disk, Interrupt};
 use crate::backend::lab::launch::{Commands, Launch, NodeExtras};
+use crate::backend::lab::tracer::Tracer;
 use crate::fault::node::{EndStatus, NodeId, NodeState};
 use crate::fault::probe::FORCED_STOP;
 use crate::os::namespace::Namespace;
@@ -105,8 +106,27 @@ pub(crate) struct Machine {
     /// node's processes inherit.
     disk_spawner: Mutex<Option<Spawner>>,
     clock: Option<Clock>,
+    pub(super) tracer: Option<Arc<Tracer>>,
     /// The identity of the program's file at the first start.
     program: OnceLock<FileIdentity>,
+}
+
+/// One of a node's processes.
+struct Started {
+    child: Child,
+    /// Its status, if a tracer reaps it.
+    traced: Option<Receiver<ExitStatus>>,
+}
+
+impl Started {
+    fn pid(&self) -> Pid {
+        pid_of(&self.child)
+    }
+
+    fn wait(mut self) -> Option<ExitStatus> {
+        let traced = self.traced.and_then(|status| status.recv().ok());
+        traced.or_else(|| self.child.wait().ok())
+    }
 }
 
 /// File metadata that changes when the file is written or replaced.
@@ -146,6 +166,7 @@ impl Machine {
         (main.user, main.first_args) = (extras.user, extras.first_args);
         let first = std::iter::once(main).chain(extras.processes).collect();
         Arc::new(Machine {
+            tracer: (extras.functions).map(|pattern| Tracer::new(spec.id.clone(), pattern)),
             spec,
             first: Commands {
                 prepare: extras.prepare,
@@ -188,19 +209,21 @@ impl Machine {
         *self.asked.lock() = false;
         self.same_program()
             .map_err(|error| self.not_started(&self.launches()[0], &error))?;
-        let mut children: Vec<Child> = Vec::new();
+        let mut children: Vec<Started> = Vec::new();
         for launch in self.launches() {
-            let leader = children.first().map(pid_of);
-            match self.spawn(spawner, launch, leader) {
+            let leader = children.first().map(Started::pid);
+            match self.spawn(spawner, launch, leader, self.tracer.as_ref()) {
                 Ok(child) => children.push(child),
                 Err(error) => {
                     self.kill_tree(leader)?;
-                    children.iter_mut().for_each(|child| drop(child.wait()));
+                    for child in children {
+                        child.wait();
+                    }
                     return Err(error);
                 }
             }
         }
-        *process = Process::Alive(pid_of(&children[0]));
+        *process = Process::Alive(children[0].pid());
         self.is_new.store(false, Ordering::Relaxed);
         drop(process);
         let machine = Arc::clone(self);
@@ -234,7 +257,7 @@ impl Machine {
             return Ok(());
         }
         for launch in &self.commands().prepare {
-            let mut child = self.spawn(spawner, launch, None)?;
+            let mut child = self.spawn(spawner, launch, None, None)?.child;
             let deadline = Instant::now() + self.prepare_within;
             let how = loop {
                 match child
@@ -267,7 +290,13 @@ impl Machine {
     }
 
     /// Starts one process, in the process group of `leader` if there is one.
-    fn spawn(&self, spawner: &Spawner, launch: &Launch, leader: Option<Pid>) -> Result<Child, BackendError> {
+    fn spawn(
+        &self,
+        spawner: &Spawner,
+        launch: &Launch,
+        leader: Option<Pid>,
+        tracer: Option<&Arc<Tracer>>,
+    ) -> Result<Started, BackendError> {
         let spawned = self.command(launch).and_then(|mut command| {
             command.process_group(leader.map_or(0, Pid::as_raw));
             let mut own = self.disk_spawner.lock();
@@ -276,7 +305,9 @@ impl Machine {
                     .with_disk(|disk| Spawner::start(disk.interceptor()))
                     .transpose()?;
             }
-            own.as_ref().unwrap_or(spawner).spawn(command)
+            let traced = tracer.map(|it| it.follow(&mut command)).transpose()?;
+            let child = own.as_ref().unwrap_or(spawner).spawn(command)?;
+            Ok(Started { child, traced })
         });
         spawned.map_err(|error| self.not_started(launch, &error))
     }
@@ -336,10 +367,10 @@ impl Machine {
     }
 
     /// Waits for all processes. The first one to exit decides how the node ended.
-    fn wait_for_end(&self, children: Vec<Child>) {
-        let (leader, first) = (pid_of(&children[0]), OnceLock::new());
-        let wait = |(launch, mut child): (&Launch, Child)| {
-            let status = child.wait().ok().and_then(end_status);
+    fn wait_for_end(&self, children: Vec<Started>) {
+        let (leader, first) = (children[0].pid(), OnceLock::new());
+        let wait = |(launch, child): (&Launch, Started)| {
+            let status = child.wait().and_then(end_status);
             first.get_or_init(|| self.first_exit(leader, launch, status));
         };
         std::thread::scope(|scope| {
@@ -397,8 +428,16 @@ impl Machine {
         let process = self.process.lock();
         match *process {
             Process::Dead { asked, status } => Ok(NodeState::Dead { asked, status }),
-            Process::Alive(pid) if self.tree.is_paused(pid.as_raw()) => Ok(NodeState::Paused),
+            Process::Alive(pid) if self.is_paused(pid.as_raw()) => Ok(NodeState::Paused),
             Process::Alive(_) => Ok(NodeState::Running),
+        }
+    }
+
+    /// The kernel reports the stop of a traced process to its tracer only.
+    fn is_paused(&self, leader: i32) -> bool {
+        match self.tracer.as_ref().and_then(|it| it.has_paused_thread()) {
+            Some(has_paused_thread) => has_paused_thread && self.tree.is_stopped(leader),
+            None => self.tree.is_paused(leader),
         }
     }
 
@@ -521,7 +560,8 @@ impl Machine {
             let leader = pid.as_raw();
             self.tree.pause(leader).map_err(self.refused(Signal::SIGSTOP))?;
             self.with_disk(|disk| disk.interrupt(Some(Interrupt::Complete)));
-            Ok(self.tree.is_paused(leader))
+            self.tracer.iter().for_each(|it| it.interrupt());
+            Ok(self.is_paused(leader))
         });
         self.with_disk(|disk| disk.interrupt(None));
         paused

@@ -51,6 +51,7 @@ mod sockets;
 mod switch;
 mod tap;
 mod tcp;
+mod tracer;
 mod user;
 
 use std::collections::BTreeMap;

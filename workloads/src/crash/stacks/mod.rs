@@ -3,8 +3,6 @@
 //! They come from a second recording, so that tracing cannot change a verdict. `tracer.rs` takes them, `symbols.rs` names
 //! their addresses, and `matching.rs` finds each call's counterpart. Where anything is in doubt, a call has no stack.
 
-mod elf;
-mod go;
 mod matching;
 mod stack;
 mod symbols;

@@ -82,16 +82,6 @@ fn call_site_follows_its_statement_and_not_its_line() {
     assert_eq!([5, 6, 7].map(|line| site(&moved, line)), sites);
 }
 
-#[test]
-fn inlined_function_does_not_get_its_callers_name() {
-    let lines =
-        symbols::source_lines("0x10\ndb::commit(int)\n/q.cc:2\ndb::commit(int)\n/q.cc:4 (discriminator 1)\n");
-    assert_eq!(
-        Vec::from_iter(lines[&16].iter().map(Frame::to_string)),
-        ["q.cc:2", "db::commit (q.cc:4)"]
-    );
-}
-
 /// The stack of a program that prints its thread's id and then reads its input, which stands in for a disk.
 fn stack_of(file: &str, source: &str, build: &str, run: &str) -> String {
     let folder = tempfile::tempdir().expect("a folder");
@@ -154,7 +144,6 @@ int main(void) {
 }"#;
 
 #[test]
-#[ignore = "needs binutils"]
 fn c_frames_have_the_line_of_the_call() {
     for build in ["cc -g a.c", "cc -g -no-pie a.c"] {
         assert_eq!(
@@ -166,6 +155,23 @@ fn c_frames_have_the_line_of_the_call() {
 
 #[test]
 #[ignore = "needs binutils"]
+fn lines_come_from_a_separate_compressed_debug_file() {
+    let build = "cc -g a.c && objcopy --only-keep-debug --compress-debug-sections=zlib a.out a.debug \
+                 && objcopy --strip-all --add-gnu-debuglink=a.debug a.out";
+    let stack = stack_of("a.c", C, build, "./a.out");
+    assert!(stack.starts_with("written in save (a.c:4)"), "{stack}");
+}
+
+#[test]
+fn inlined_function_has_its_own_frame() {
+    let source = C.replace("static void", "static inline __attribute__((always_inline)) void");
+    assert_eq!(
+        stack_of("a.c", &source, "cc -g a.c", "./a.out"),
+        "written in save (a.c:4), by a.out\n  called from main (a.c:8)"
+    );
+}
+
+#[test]
 fn stripped_function_gets_its_offset_and_not_the_nearest_symbol() {
     let stack = stack_of("a.c", C, "cc -s -rdynamic a.c", "./a.out");
     assert!(
@@ -175,13 +181,11 @@ fn stripped_function_gets_its_offset_and_not_the_nearest_symbol() {
 }
 
 #[test]
-#[ignore = "needs binutils"]
 fn shell_has_no_frames() {
     assert_eq!(stack_of("a", "", "", "echo $$; read line"), "written by sh");
 }
 
 #[test]
-#[ignore = "needs binutils"]
 fn rust_frames_omit_the_standard_library() {
     let source = "fn main() {\nprintln!(\"{}\", std::process::id());\nstd::io::stdin().lines().next();\n}";
     let stack = stack_of("a.rs", source, "rustc -g a.rs", "./a");
@@ -189,7 +193,7 @@ fn rust_frames_omit_the_standard_library() {
 }
 
 #[test]
-#[ignore = "needs binutils and go"]
+#[ignore = "needs go"]
 fn stripped_go_program_has_lines_and_inlined_calls() {
     let source = r#"package main
 import ("os"; "runtime"; "syscall")
@@ -206,7 +210,6 @@ func main() {
 }
 
 #[test]
-#[ignore = "needs binutils"]
 fn python_frames_are_those_of_the_calling_thread_after_a_fork() {
     let source = "import os, threading
 def save():

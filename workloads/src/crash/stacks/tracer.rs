@@ -9,27 +9,25 @@ use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
-use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use jiff::Timestamp;
 use nemesis::NodeId;
+use nemesis::internal::symbols::{is_python, is_runtime, is_tool};
 use nemesis::lab::internal::{CallKind, calling_thread, first_args};
 use nemesis::lab::{NodeExtras, NodeSpec};
 use nix::errno::Errno;
 use parking_lot::Mutex;
 
-use super::stack::{Frame, Stack, is_python, is_runtime, is_tool};
-use super::symbols::{output, resolve};
+use super::stack::{Frame, Stack};
+use super::symbols::resolve;
 use super::unwind::{Addresses, Unwinder};
 
 /// Notes the node's network in the file `$0`, and stays its parent: the lab would take the stop of its own child for an exit.
 const WRAPPER: &str = r#"readlink /proc/self/ns/net >"$0"; trap : TERM; "$@"; exit $?"#;
 const NO_PTRACE: &str = "some calls have no stack, because ptrace is not allowed here";
-const NO_BINUTILS: &str =
-    "call stacks have no names, because addr2line is not installed (apt install binutils)";
 const NO_PYTHON: &str = "some calls have no Python frames: those need Python 3.8 without -E, -I or -S, and a command that keeps $PYTHONPATH";
 /// How long a Python process has to respond. It cannot while an extension holds the interpreter's lock, so each timeout
 /// divides this by four until it responds again.
@@ -187,11 +185,6 @@ impl Tracer {
                 frames.retain(|it| !it.is_runtime());
                 names.insert((module, address), frames);
             }
-        }
-        if names.values().flatten().any(|it| it.line.is_none())
-            && output(Command::new("addr2line").arg("-v")).is_empty()
-        {
-            notes.insert(NO_BINUTILS);
         }
         let mut previous = BTreeMap::new();
         let stacks = Vec::from_iter(calls.map(|(node, at)| {

@@ -12,12 +12,10 @@ use gimli::{
     BaseAddresses, CfaRule, EhFrame, EhFrameHdr, EndianSlice, FrameDescriptionEntry, LittleEndian,
     RegisterRule, UnwindContext, UnwindSection,
 };
+use nemesis::internal::symbols::{self, Elf};
+use nemesis::internal::{Tracee, mapped_code};
 use nix::errno::Errno;
-use nix::libc;
 use parking_lot::Mutex;
-
-use super::elf::{Elf, hex};
-use super::go::LineTable;
 
 const MOST_FRAMES: usize = 48;
 const IS_ARM: bool = cfg!(target_arch = "aarch64");
@@ -57,13 +55,11 @@ impl Unwinder {
         let (this, result) = (self.clone(), addresses.clone());
         // The thread stops only after the disk has replied, so another one must wait for it.
         let trace = move || {
-            // SAFETY: these requests take no pointers.
-            let ptrace = |request| Errno::result(unsafe { libc::ptrace(request, thread, 0_usize, 0_usize) });
-            let seized = ptrace(libc::PTRACE_SEIZE).and_then(|_| ptrace(libc::PTRACE_INTERRUPT));
+            let tracee = Tracee(thread.cast_signed());
+            let seized = tracee.seize(0).and_then(|()| tracee.interrupt());
             if report.send(seized).is_ok() && seized.is_ok() {
                 result.get_or_init(|| this.walk(thread).unwrap_or_default());
-                // This fails only if the thread was killed.
-                let _ = ptrace(libc::PTRACE_DETACH);
+                tracee.detach();
             }
         };
         drop(
@@ -79,14 +75,14 @@ impl Unwinder {
     /// The stack ends at the first frame that has no rule for finding its caller. Nothing is guessed.
     fn walk(&self, thread: u32) -> Option<Vec<(String, u64)>> {
         let mut next = Some(registers_when_stopped(thread)?);
-        let maps = fs::read_to_string(format!("/proc/{thread}/maps")).ok()?;
-        let maps = Vec::from_iter(maps.lines().filter(|line| line.contains(" r-xp ")));
+        let mappings = mapped_code(thread);
         let memory = File::open(format!("/proc/{thread}/mem")).ok()?;
         let frames = std::iter::from_fn(|| {
             let registers = next.take()?;
             // Arm signs a return address in its upper bits.
             let call = (registers[PC]? & (u64::MAX >> 16)).checked_sub(1)?;
-            let (path, offset) = maps.iter().find_map(|line| mapped_file(line, call))?;
+            let mapping = mappings.iter().find(|it| it.addresses.contains(&call))?;
+            let (path, offset) = (&mapping.path, call - mapping.addresses.start + mapping.offset);
             let read = || {
                 Arc::new(Module {
                     file: fs::read(path).unwrap_or_default(),
@@ -102,7 +98,7 @@ impl Unwinder {
             let elf = Elf::parse(&module.file)?;
             let address = elf.address_of(offset)?;
             next = caller(&elf, address, &registers, &memory).or_else(|| {
-                let is_go = *module.is_go.get_or_init(|| LineTable::find(&elf).is_some());
+                let is_go = *module.is_go.get_or_init(|| symbols::is_go(&elf));
                 go_caller(registers[FP].filter(|_| is_go)?, &memory)
             });
             Some((path.to_owned(), address))
@@ -113,35 +109,14 @@ impl Unwinder {
 }
 
 fn registers_when_stopped(thread: u32) -> Option<Registers> {
-    let mut words = [0_u64; 34];
-    let mut buffer = libc::iovec {
-        iov_base: words.as_mut_ptr().cast(),
-        iov_len: size_of_val(&words),
-    };
-    // SAFETY: no status is asked for, and the kernel writes at most `iov_len` bytes to `words`.
-    let result = unsafe {
-        libc::waitpid(thread as i32, std::ptr::null_mut(), libc::__WALL);
-        libc::ptrace(
-            libc::PTRACE_GETREGSET,
-            thread,
-            libc::NT_PRSTATUS as usize,
-            &raw mut buffer,
-        )
-    };
-    let is_known = result == 0 && (IS_ARM || cfg!(target_arch = "x86_64"));
-    is_known
-        .then(|| std::array::from_fn(|number| Some(words[if IS_ARM { number } else { X86_PLACES[number] }])))
-}
-
-/// The file and offset of an address, if this line of `/proc/PID/maps` covers it.
-fn mapped_file(line: &str, address: u64) -> Option<(&str, u64)> {
-    let mut fields = line.splitn(6, ' ');
-    let (start, end) = fields.next()?.split_once('-')?;
-    let within = address
-        .checked_sub(hex(start)?)
-        .filter(|_| Some(address) < hex(end))?;
-    let offset = hex(fields.nth(1)?)? + within;
-    Some((fields.nth(2)?.trim_start(), offset))
+    let tracee = Tracee(thread.cast_signed());
+    tracee.wait();
+    let words = tracee
+        .registers()
+        .filter(|_| IS_ARM || cfg!(target_arch = "x86_64"))?;
+    Some(std::array::from_fn(|number| {
+        Some(words[if IS_ARM { number } else { X86_PLACES[number] }])
+    }))
 }
 
 fn word_at(memory: &File, address: u64) -> Option<u64> {

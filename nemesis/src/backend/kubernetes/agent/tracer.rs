@@ -13,6 +13,8 @@ use std::time::{Duration, Instant};
 use nix::errno::Errno;
 use nix::libc;
 
+use crate::os::ptrace::Tracee;
+
 /// How long processes may take to stop, resume or die.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -96,9 +98,7 @@ impl Traced {
                 if self.threads.insert(thread) {
                     stopped = false;
                     self.seize(thread)?;
-                } else if fatal
-                    && trace(libc::PTRACE_SETOPTIONS as _, thread, libc::PTRACE_O_EXITKILL).is_ok()
-                {
+                } else if fatal && Tracee(thread).set_options(libc::PTRACE_O_EXITKILL).is_ok() {
                     self.doomed.insert(process);
                 }
                 // A thread in an uninterruptible call (`D`) counts as stopped, because it stops before
@@ -116,8 +116,8 @@ impl Traced {
     }
 
     fn seize(&mut self, thread: i32) -> io::Result<()> {
-        let seized = trace(libc::PTRACE_SEIZE as _, thread, 0);
-        match seized.and_then(|()| trace(libc::PTRACE_INTERRUPT as _, thread, 0)) {
+        let seized = Tracee(thread).seize(0);
+        match seized.and_then(|()| Tracee(thread).interrupt()) {
             Err(error) if error != Errno::ESRCH && state(thread).is_some() => Err(io::Error::other(format!(
                 "cannot trace process {thread}: {error}; pauses and kills need the capability SYS_PTRACE, and a store \
                  that no debugger is attached to"
@@ -125,21 +125,6 @@ impl Traced {
             _ => Ok(()),
         }
     }
-}
-
-/// The type of `request` differs between glibc and musl.
-fn trace(request: i64, thread: i32, options: libc::c_int) -> Result<(), Errno> {
-    // SAFETY: the requests that are used here take no pointer.
-    let result = unsafe {
-        libc::syscall(
-            libc::SYS_ptrace,
-            request,
-            i64::from(thread),
-            0_i64,
-            i64::from(options),
-        )
-    };
-    Errno::result(result).map(drop)
 }
 
 /// The numbered entries of a folder in `/proc`.

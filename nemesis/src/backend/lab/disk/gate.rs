@@ -257,7 +257,7 @@ mod tests {
         let shared = Shared::new(Image::empty(0, 0), &NodeExtras::default(), 1);
         change(&shared, |state| state.gate.too_early.extend([7]));
         let latch = Latch::new("before rename *".parse().expect("a point"), false);
-        let watch = holds::watch(&shared, &crate::NodeId::numbered(1), &latch);
+        let watch = holds::watch(&shared, &NodeId::numbered(1), &latch);
         let renames = std::thread::spawn(move || {
             let _caller = super::super::caller::Caller::enter(7);
             ["early", "late"].map(|name| pass(&shared, Call::Rename, |_| vec![name.into()], || Ok(())))

@@ -1,9 +1,10 @@
 //! Go's own line table, which stripped programs keep. The layouts are those of Go's `runtime/symtab.go`, since 1.13.
 
 use std::ffi::CStr;
+use std::ops::Range;
 
-use super::elf::{Elf, number, tail};
-use super::stack::Frame;
+use super::Location;
+use super::elf::Elf;
 
 /// The Go release that introduced a format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -48,8 +49,9 @@ const TEXT: u64 = 22;
 impl<'a> LineTable<'a> {
     /// `None` unless this is a Go program of a known format.
     pub(super) fn find(elf: &'a Elf<'a>) -> Option<Self> {
-        let data = elf.segments.iter().filter(|it| it.is_writable).map(|it| it.bytes);
-        let mut places = data.flat_map(|bytes| (0..bytes.len()).step_by(8).map(move |at| &bytes[at..]));
+        let mut places = elf
+            .writable()
+            .flat_map(|bytes| (0..bytes.len()).step_by(8).map(move |at| &bytes[at..]));
         places.find_map(|module| {
             let header = elf.at(number(module, 0, 8)?)?;
             let [magic, 0xff, 0xff, 0xff, 0, 0, quantum, 8, ..] = *header else {
@@ -100,26 +102,53 @@ impl<'a> LineTable<'a> {
         self.word(self.place_of(Part::FunctionIndex) + 1)?.checked_sub(1)
     }
 
-    /// The frames at an address: the inlined calls, innermost first, and then the function itself.
-    pub(super) fn frames(&self, address: u64) -> Option<Vec<Frame>> {
+    /// The address of the function at a place in the index, and its `_func` after that address. The index ends with the
+    /// end of the code.
+    fn entry(&self, place: u64) -> Option<(u64, &'a [u8])> {
         let (size, base) = if self.format >= Format::Go18 {
             (4, self.word(TEXT)?)
         } else {
             (8, 0)
         };
-        let (index, address) = (self.part(Part::FunctionIndex, 0)?, address.checked_sub(base)?);
-        let cell = |place: u64| number(index, place.checked_mul(size)?, size as usize);
+        let cells = self.part(Part::FunctionIndex, place.checked_mul(2 * size)?)?;
+        let record = || {
+            tail(
+                self.part(Part::Functions, number(cells, size, size as usize)?)?,
+                size,
+            )
+        };
+        Some((
+            base.checked_add(number(cells, 0, size as usize)?)?,
+            record().unwrap_or_default(),
+        ))
+    }
+
+    /// The addresses of all Go code.
+    pub(super) fn code(&self) -> Option<Range<u64>> {
+        Some(self.entry(0)?.0..self.entry(self.function_count()?)?.0)
+    }
+
+    /// The address and the name of each function.
+    pub(super) fn functions(&self) -> impl Iterator<Item = (u64, &'a str)> {
+        (0..self.function_count().unwrap_or(0)).filter_map(|place| {
+            let (address, function) = self.entry(place)?;
+            Some((address, self.text(Part::Names, field(function, NAME)?)?))
+        })
+    }
+
+    /// The frames at an address: the inlined calls, innermost first, and then the function itself.
+    pub(super) fn frames(&self, address: u64) -> Option<Vec<Location>> {
         let (mut low, mut high) = (0, self.function_count()?);
         while high - low > 1 {
             let middle = low.midpoint(high);
-            if cell(2 * middle)? <= address {
+            if self.entry(middle)?.0 <= address {
                 low = middle;
             } else {
                 high = middle;
             }
         }
-        let offset = address.checked_sub(cell(2 * low)?)?;
-        let function = tail(self.part(Part::Functions, cell(2 * low + 1)?)?, size)?;
+        let (start, function) = self.entry(low)?;
+        let offset = address.checked_sub(start)?;
         let mut trees = self.inline_trees(function).into_iter().flatten().chain([&[][..]]);
         (trees.find_map(|tree| self.expand(function, offset, tree)))
             .or_else(|| Some(vec![self.frame(function, offset, None)?]))
@@ -152,7 +181,7 @@ impl<'a> LineTable<'a> {
     }
 
     /// The frames at `offset` in a function; `None` if `tree` is not its list of inlined calls.
-    fn expand(&self, function: &[u8], mut offset: u64, tree: &[u8]) -> Option<Vec<Frame>> {
+    fn expand(&self, function: &[u8], mut offset: u64, tree: &[u8]) -> Option<Vec<Location>> {
         let (size, name_at) = if self.format == Format::Go20 {
             (4, 1)
         } else {
@@ -174,7 +203,7 @@ impl<'a> LineTable<'a> {
         Some(frames)
     }
 
-    fn frame(&self, function: &[u8], offset: u64, name: Option<&str>) -> Option<Frame> {
+    fn frame(&self, function: &[u8], offset: u64, name: Option<&str>) -> Option<Location> {
         let unit = if self.format == Format::Go2 {
             0
         } else {
@@ -184,13 +213,11 @@ impl<'a> LineTable<'a> {
             self.part(Part::FileIndex, 0)?,
             unit + self.value(function, FILES, offset)?,
         )?;
-        Some(Frame {
-            position: Some(offset.to_string()),
-            ..Frame::in_source(
-                name,
-                self.text(Part::Files, file)?,
-                self.value(function, LINES, offset)?,
-            )
+        Some(Location {
+            function: name.map(str::to_owned),
+            file: self.text(Part::Files, file)?.to_owned(),
+            line: self.value(function, LINES, offset)?,
+            offset: Some(offset),
         })
     }
 
@@ -218,4 +245,14 @@ impl<'a> LineTable<'a> {
 
 fn field(record: &[u8], place: u64) -> Option<u64> {
     number(record, 4 * place, 4)
+}
+
+/// The little-endian number of `size` bytes at `at`.
+fn number(bytes: &[u8], at: u64, size: usize) -> Option<u64> {
+    let bytes = tail(bytes, at)?.get(..size)?;
+    Some(bytes.iter().rfold(0, |sum, byte| sum << 8 | u64::from(*byte)))
+}
+
+fn tail(bytes: &[u8], at: u64) -> Option<&[u8]> {
+    bytes.get(usize::try_from(at).ok()?..)
 }

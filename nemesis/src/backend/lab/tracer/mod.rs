@@ -1,0 +1,167 @@
+//! Traces a node's processes with ptrace(2), to see which functions run and to hold a thread in one.
+//!
+//! A breakpoint removes itself at its first hit, so a function costs nothing once it has run. A hold sets the
+//! breakpoints of its functions again. The tracer is a thread of this process, and the kernel kills the traced
+//! processes if that thread ends, so none runs on with breakpoints in it.
+
+mod points;
+mod process;
+mod session;
+mod stack_check;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Read, Write};
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, ExitStatus};
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, channel};
+
+use nix::libc;
+use nix::unistd::{Pid, getpid};
+use parking_lot::Mutex;
+
+use crate::backend::DiskTrap;
+use crate::backend::latch::Latch;
+use crate::fault::HoldPoint;
+use crate::fault::function::Function;
+use crate::fault::node::NodeId;
+use crate::os::ptrace::Tracee;
+use process::Process;
+use session::Session;
+
+const OPTIONS: libc::c_int = libc::PTRACE_O_EXITKILL
+    | libc::PTRACE_O_TRACECLONE
+    | libc::PTRACE_O_TRACEFORK
+    | libc::PTRACE_O_TRACEVFORK
+    | libc::PTRACE_O_TRACEEXEC;
+
+/// The tracer of one node, across its restarts.
+#[derive(Debug)]
+pub(super) struct Tracer {
+    node: NodeId,
+    pattern: String,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// By their entries in `/proc`.
+    processes: BTreeMap<Pid, Process>,
+    /// The matching functions of all programs so far, by name, and whether each has run.
+    functions: BTreeMap<String, (Function, bool)>,
+    latches: Vec<Arc<Latch>>,
+    /// The threads that a signal such as SIGSTOP has stopped.
+    paused: BTreeSet<Tracee>,
+    /// Why the node runs without a tracer.
+    refusal: Option<String>,
+}
+
+impl Tracer {
+    pub(super) fn new(node: NodeId, pattern: String) -> Arc<Self> {
+        let state = Mutex::default();
+        Arc::new(Self { node, pattern, state })
+    }
+
+    /// Makes the process of `command` traced from its first instruction, with all its descendants. The tracer then reaps
+    /// it, and sends its status. If the channel closes without one, the process was not traced.
+    pub(super) fn follow(self: &Arc<Self>, command: &mut Command) -> io::Result<Receiver<ExitStatus>> {
+        let (mut ours, theirs) = UnixStream::pair()?;
+        let await_tracer = move || {
+            (&theirs).write_all(&getpid().as_raw().to_ne_bytes())?;
+            (&theirs).read_exact(&mut [0])
+        };
+        // SAFETY: between fork and exec only system calls are made, no memory is allocated and no lock is taken.
+        unsafe { command.pre_exec(await_tracer) };
+        let (tracer, (exit, status)) = (Arc::clone(self), channel());
+        let trace = move || -> io::Result<()> {
+            let mut id = [0; 4];
+            ours.read_exact(&mut id)?;
+            let child = Tracee(i32::from_ne_bytes(id));
+            let refusal = match cfg!(target_arch = "x86_64") {
+                true => {
+                    (child.seize(OPTIONS).err()).map(|error| format!("ptrace is not allowed here ({error})"))
+                }
+                false => Some(format!(
+                    "that needs x86-64, and this is {}",
+                    std::env::consts::ARCH
+                )),
+            };
+            tracer.state.lock().refusal.clone_from(&refusal);
+            ours.write_all(&[0])?;
+            if refusal.is_none() {
+                Session::new(&tracer).run(child, &exit);
+            }
+            Ok(())
+        };
+        std::thread::Builder::new()
+            .name("lab-tracer".into())
+            .spawn(trace)?;
+        Ok(status)
+    }
+
+    /// Shows `latch` the next thread that enters each of its functions, until the result is dropped.
+    pub(super) fn watch(self: &Arc<Self>, latch: &Arc<Latch>) -> DiskTrap {
+        let mut state = self.state.lock();
+        state.latches.push(Arc::clone(latch));
+        for process in state.processes.values() {
+            process.set_breakpoints(|name| is_watched(latch, name));
+        }
+        let (tracer, latch) = (Arc::clone(self), Arc::clone(latch));
+        DiskTrap::new(move || tracer.state.lock().latches.retain(|it| !Arc::ptr_eq(it, &latch)))
+    }
+
+    /// Releases the held threads, which could not otherwise take a signal.
+    pub(super) fn interrupt(&self) {
+        let state = self.state.lock();
+        let holds_here = |latch: &&Arc<Latch>| latch.caught.get().is_some_and(|it| it.node == self.node);
+        state
+            .latches
+            .iter()
+            .filter(holds_here)
+            .for_each(|it| it.release());
+    }
+
+    /// Whether a signal has stopped any thread. `None` if the node is not traced.
+    pub(super) fn has_paused_thread(&self) -> Option<bool> {
+        let state = self.state.lock();
+        state.refusal.is_none().then(|| !state.paused.is_empty())
+    }
+}
+
+/// The matching functions of all nodes and whether each has run, or the reason why there are none.
+pub(super) fn functions<'a>(
+    tracers: impl Iterator<Item = &'a Arc<Tracer>>,
+) -> Result<Vec<(Function, bool)>, String> {
+    let (mut all, mut reasons) = (BTreeMap::new(), BTreeSet::new());
+    for tracer in tracers {
+        let state = tracer.state.lock();
+        for (name, (function, has_run)) in &state.functions {
+            all.entry(name.clone())
+                .or_insert_with(|| (function.clone(), false))
+                .1 |= has_run;
+        }
+        reasons.extend(state.refusal.clone());
+        reasons.extend(
+            state
+                .processes
+                .values()
+                .filter_map(|it| it.why_no_points(&tracer.pattern)),
+        );
+    }
+    if reasons.is_empty() {
+        reasons.insert("no compiled program of a node is being traced".to_owned());
+    }
+    match all.is_empty() {
+        true => Err(Vec::from_iter(reasons).join("; ")),
+        false => Ok(all.into_values().collect()),
+    }
+}
+
+/// Whether a latch needs a breakpoint in the function `name`. One without functions of its own only notes which run.
+fn is_watched(latch: &Latch, name: &str) -> bool {
+    let is_survey = latch.point == HoldPoint::EachFunction && latch.functions.is_empty();
+    is_survey || latch.caught.get().is_none() && latch.functions.contains(name)
+}

@@ -1,0 +1,245 @@
+//! The thread that serves the stops of one command's processes, until the last of them has exited.
+
+use std::collections::BTreeMap;
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
+use std::sync::Arc;
+use std::sync::mpsc::Sender;
+use std::time::{Duration, Instant};
+
+use nix::errno::Errno;
+use nix::libc::{self, c_int};
+use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
+use nix::unistd::Pid;
+
+use super::points::Point;
+use super::process::Process;
+use super::{State, Tracer, is_watched};
+use crate::backend::latch::Latch;
+use crate::os::process_tree::process_of;
+use crate::os::ptrace::{self, Registers, Tracee};
+
+/// Places in x86-64's `user_regs_struct`.
+const R14: usize = 1;
+const RCX: usize = 11;
+const RIP: usize = 16;
+const FLAGS: usize = 18;
+const RSP: usize = 19;
+/// The flags of which either makes `jbe` jump: carry and zero.
+const BELOW_OR_EQUAL: u64 = 0x41;
+
+/// How often the tracer looks for stops and releases while it holds a thread.
+const POLL: Duration = Duration::from_micros(250);
+/// How often a held goroutine repeats its stack check. A garbage collection waits for it at most this long.
+const RECHECK: Duration = Duration::from_millis(2);
+
+/// A thread or a goroutine that is held at a breakpoint.
+struct Held {
+    latch: Arc<Latch>,
+    process: Pid,
+    address: u64,
+    /// The address of the goroutine, which may move from one thread to another.
+    goroutine: Option<u64>,
+    /// The thread that is stopped, and since when. `None` while a goroutine repeats its check or is preempted.
+    stopped: Option<(Tracee, Instant)>,
+}
+
+pub(super) struct Session<'a> {
+    tracer: &'a Tracer,
+    /// The process of each thread that has needed it, as an entry of `/proc`.
+    processes: BTreeMap<Tracee, Pid>,
+    held: Vec<Held>,
+}
+
+impl<'a> Session<'a> {
+    pub(super) fn new(tracer: &'a Tracer) -> Self {
+        Self {
+            tracer,
+            processes: BTreeMap::new(),
+            held: Vec::new(),
+        }
+    }
+
+    /// Traces `child`, which is about to call `exec`, and sends its status to `exit`.
+    pub(super) fn run(mut self, child: Tracee, exit: &Sender<ExitStatus>) {
+        if !has_started(child) {
+            return;
+        }
+        while let Ok(event) = ptrace::next_event(self.held.is_empty()) {
+            match event {
+                Some((thread, status)) if libc::WIFSTOPPED(status) => self.serve_stop(thread, status),
+                Some((thread, status)) => {
+                    self.forget(thread);
+                    if thread == child {
+                        // Nobody waits for it if the lab is shutting down.
+                        let _ = exit.send(ExitStatus::from_raw(status));
+                    }
+                }
+                None => std::thread::sleep(POLL),
+            }
+            self.held.retain_mut(Held::goes_on);
+        }
+    }
+
+    /// Lets a thread go on as it would have without a tracer, unless it has hit a breakpoint.
+    fn serve_stop(&mut self, thread: Tracee, status: c_int) {
+        let signal = libc::WSTOPSIG(status);
+        match status >> 16 {
+            0 if signal == libc::SIGTRAP && self.serve_breakpoint(thread).is_some() => return,
+            0 => return thread.resume(signal),
+            libc::PTRACE_EVENT_STOP if signal != libc::SIGTRAP => {
+                self.tracer.state.lock().paused.insert(thread);
+                return thread.listen();
+            }
+            libc::PTRACE_EVENT_STOP => drop(self.tracer.state.lock().paused.remove(&thread)),
+            libc::PTRACE_EVENT_EXEC => {
+                self.forget(thread);
+                self.load(thread);
+            }
+            libc::PTRACE_EVENT_FORK => drop(thread.new_child().and_then(|child| self.process_of(child))),
+            _ => {}
+        }
+        thread.resume(0);
+    }
+
+    /// Forgets a thread, and its process if it is the first thread. That one is the last to exit.
+    fn forget(&mut self, thread: Tracee) {
+        let mut state = self.tracer.state.lock();
+        state.paused.remove(&thread);
+        self.processes.remove(&thread);
+        state.processes.retain(|_, process| process.id != thread.0);
+        self.held
+            .retain(|held| state.processes.contains_key(&held.process));
+    }
+
+    /// The process of a thread. Reads its points if it is new.
+    fn process_of(&mut self, thread: Tracee) -> Option<Pid> {
+        let known = self.processes.get(&thread).copied();
+        let process = known.or_else(|| Some(process_of(Pid::from_raw(thread.0))?.shown_process))?;
+        if !self.tracer.state.lock().processes.contains_key(&process) {
+            self.load(thread)?;
+        }
+        self.processes.insert(thread, process);
+        Some(process)
+    }
+
+    /// Reads the points of a thread's process, and sets the breakpoints that are still of use.
+    fn load(&self, thread: Tracee) -> Option<()> {
+        let ids = process_of(Pid::from_raw(thread.0))?;
+        let process = Process::read(ids.shown_thread, ids.process.as_raw(), &self.tracer.pattern)?;
+        let state = &mut *self.tracer.state.lock();
+        for function in process.functions() {
+            if !state.functions.contains_key(&function.name) {
+                state
+                    .functions
+                    .insert(function.name.clone(), (function.clone(), false));
+            }
+        }
+        process.set_breakpoints(|name| {
+            let has_run = state.functions[name].1;
+            !has_run || state.latches.iter().any(|latch| is_watched(latch, name))
+        });
+        state.processes.insert(ids.shown_process, process);
+        Some(())
+    }
+
+    /// Handles a SIGTRAP. `None` if it is the program's own.
+    fn serve_breakpoint(&mut self, thread: Tracee) -> Option<()> {
+        let mut registers = thread.registers().filter(|_| thread.has_signal_from_kernel())?;
+        let (address, id) = (registers[RIP].checked_sub(1)?, self.process_of(thread)?);
+        let mut state = self.tracer.state.lock();
+        let State {
+            processes,
+            functions,
+            latches,
+            ..
+        } = &mut *state;
+        let process = processes.get(&id)?;
+        let point = process.point_at(address)?;
+        if point.functions.is_empty() {
+            // The loader's hook does nothing, so return from it, and keep the breakpoint.
+            (registers[RIP], registers[RSP]) = (process.word_at(registers[RSP])?, registers[RSP] + 8);
+            drop(state);
+            self.load(thread);
+            thread.set_registers(registers);
+            thread.resume(0);
+            return Some(());
+        }
+        let goroutine = (point.check).map(|check| registers[if check.uses_rcx { RCX } else { R14 }]);
+        let mut caught = None;
+        for function in &point.functions {
+            functions
+                .entry(function.name.clone())
+                .and_modify(|it| it.1 = true);
+            let mut catchers = latches
+                .iter()
+                .filter(|latch| latch.enter(&self.tracer.node, function));
+            caught = caught.or_else(|| catchers.next().cloned());
+        }
+        self.held.extend(caught.map(|latch| Held {
+            latch,
+            process: id,
+            address,
+            goroutine,
+            stopped: None,
+        }));
+        let is_here = |held: &Held| (held.process, held.address) == (id, address);
+        // A held goroutine comes back to its breakpoint, so that must stay.
+        let stays = goroutine.is_some() && self.held.iter().any(is_here);
+        let own = (self.held.iter_mut())
+            .find(|it| is_here(it) && it.goroutine == goroutine && it.stopped.is_none());
+        let must_stop = match stays {
+            true => pass_stack_check(&mut registers, address, point, own.is_some())?,
+            false => {
+                process.write(address, point.code[0]);
+                registers[RIP] = address;
+                true
+            }
+        };
+        thread.set_registers(registers);
+        match own.filter(|_| must_stop) {
+            Some(held) => held.stopped = Some((thread, Instant::now())),
+            None => thread.resume(0),
+        }
+        Some(())
+    }
+}
+
+impl Held {
+    /// Lets the thread run if it is released, or if its goroutine is due for a check. Returns false once it is released.
+    fn goes_on(&mut self) -> bool {
+        let is_released = self.latch.is_released();
+        let is_due = |since: Instant| is_released || self.goroutine.is_some() && since.elapsed() >= RECHECK;
+        if let Some((thread, _)) = self.stopped.take_if(|(_, since)| is_due(*since)) {
+            thread.resume(0);
+        }
+        !is_released
+    }
+}
+
+/// Performs the jump at `address` that a breakpoint has replaced. A goroutine that `is_held` returns to the start of its
+/// function instead of entering the body, and the result is then true.
+fn pass_stack_check(registers: &mut Registers, address: u64, point: &Point, is_held: bool) -> Option<bool> {
+    let check = point.check?;
+    let needs_runtime = registers[FLAGS] & BELOW_OR_EQUAL != 0;
+    let offset = match (needs_runtime, is_held) {
+        (true, _) => check.slow_path,
+        (false, true) => 0,
+        (false, false) => check.body,
+    };
+    registers[RIP] = address - check.jump + offset;
+    Some(is_held && !needs_runtime)
+}
+
+/// Waits for the first stop of a child, and leaves its report in place. If its `exec` fails, the child exits instead,
+/// and the standard library must be the one to reap it.
+fn has_started(child: Tracee) -> bool {
+    let flags = WaitPidFlag::WEXITED | WaitPidFlag::WSTOPPED | WaitPidFlag::WNOWAIT;
+    loop {
+        match waitid(Id::Pid(Pid::from_raw(child.0)), flags) {
+            Err(Errno::EINTR) => {}
+            Ok(WaitStatus::Exited(..) | WaitStatus::Signaled(..)) | Err(Errno::ECHILD) => return false,
+            _ => return true,
+        }
+    }
+}

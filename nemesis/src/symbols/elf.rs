@@ -1,0 +1,103 @@
+//! The segments, sections and symbols of a little-endian 64-bit ELF file.
+
+use std::borrow::Cow;
+use std::io::Read;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use object::read::elf::ElfFile64;
+use object::{
+    CompressionFormat, LittleEndian, Object, ObjectSection, ObjectSegment, ObjectSymbol, SymbolKind,
+};
+
+/// A program or a shared library.
+pub struct Elf<'a>(ElfFile64<'a, LittleEndian>);
+
+impl<'a> Elf<'a> {
+    /// `None` if the bytes are not such a file.
+    pub fn parse(file: &'a [u8]) -> Option<Self> {
+        ElfFile64::parse(file).ok().map(Self)
+    }
+
+    /// The address of a section.
+    pub fn section(&self, name: &str) -> Option<u64> {
+        Some(self.0.section_by_name(name)?.address())
+    }
+
+    /// The address of an offset in the file.
+    pub fn address_of(&self, offset: u64) -> Option<u64> {
+        self.0.segments().find_map(|segment| {
+            let (start, length) = segment.file_range();
+            let within = offset.checked_sub(start).filter(|it| *it < length)?;
+            segment.address().checked_add(within)
+        })
+    }
+
+    /// The offset of an address in the file.
+    pub(crate) fn offset_of(&self, address: u64) -> Option<u64> {
+        self.0.segments().find_map(|segment| {
+            let (start, length) = segment.file_range();
+            let within = address.checked_sub(segment.address()).filter(|it| *it < length)?;
+            start.checked_add(within)
+        })
+    }
+
+    /// The bytes from an address to the end of its segment.
+    pub fn at(&self, address: u64) -> Option<&'a [u8]> {
+        self.0.segments().find_map(|segment| {
+            let within = usize::try_from(address.checked_sub(segment.address())?).ok()?;
+            segment.data().ok()?.get(within..).filter(|rest| !rest.is_empty())
+        })
+    }
+
+    /// The contents of the segments that a process may write to.
+    pub(super) fn writable(&self) -> impl Iterator<Item = &'a [u8]> {
+        let writable = self.0.segments().filter(|it| it.permissions().writable());
+        writable.filter_map(|it| it.data().ok())
+    }
+
+    /// The contents of a section, which may be compressed in the file.
+    pub(super) fn contents(&self, name: &str) -> Option<Cow<'a, [u8]>> {
+        let stored = self.0.section_by_name(name)?.compressed_data().ok()?;
+        match stored.format {
+            CompressionFormat::None => Some(stored.data.into()),
+            CompressionFormat::Zlib => {
+                let mut bytes = Vec::new();
+                let mut decoder = flate2::read::ZlibDecoder::new(stored.data);
+                decoder.read_to_end(&mut bytes).ok().map(|_| bytes.into())
+            }
+            _ => None,
+        }
+    }
+
+    pub(super) fn is_stripped(&self) -> bool {
+        self.0.symbol_table().is_none()
+    }
+
+    /// The addresses and the mangled name of each function that has a symbol.
+    pub(super) fn functions(&self) -> impl Iterator<Item = (Range<u64>, &'a str)> {
+        let exported = self.0.dynamic_symbols().filter(|_| self.is_stripped());
+        self.0.symbols().chain(exported).filter_map(|symbol| {
+            let code = symbol.address()..symbol.address().checked_add(symbol.size())?;
+            let is_code = symbol.kind() == SymbolKind::Text && symbol.is_definition() && !code.is_empty();
+            Some((code, symbol.name().ok().filter(|_| is_code)?.split('@').next()?))
+        })
+    }
+
+    /// The files that may hold the debug information that was stripped from this one, which is at `path`.
+    pub(super) fn debug_files(&self, path: &Path) -> impl Iterator<Item = PathBuf> {
+        let by_id = self.0.build_id().ok().flatten().and_then(<[u8]>::split_first);
+        let by_id = by_id.map(|(first, rest)| {
+            let rest = String::from_iter(rest.iter().map(|byte| format!("{byte:02x}")));
+            PathBuf::from(format!("/usr/lib/debug/.build-id/{first:02x}/{rest}.debug"))
+        });
+        let link = self.0.gnu_debuglink().ok().flatten();
+        let by_name = link.map(|(name, _)| path.with_file_name(&*String::from_utf8_lossy(name)));
+        by_id.into_iter().chain(by_name)
+    }
+
+    /// Whether both files come from one build, as far as they say.
+    pub(super) fn is_same_build(&self, other: &Elf<'_>) -> bool {
+        self.0.build_id().ok() == other.0.build_id().ok()
+    }
+}
