@@ -30,6 +30,8 @@ const OF_A_ROLE: usize = 4;
 const ABSENCE: Range<Duration> = Duration::from_secs(10)..Duration::from_secs(20);
 /// The number of operations that the absent node should miss.
 const ABSENT_OPERATIONS: u32 = 15_000;
+/// The number of operations that outlasts the log of a system with its usual settings.
+const LONG_LOG: u32 = 100_000;
 /// The minimum length of [`tears`].
 const TEARS: Duration = Duration::from_secs(14);
 /// The minimum length of [`elections`].
@@ -680,23 +682,21 @@ pub(super) fn absence(plan: &mut Timeline<'_>) -> Option<()> {
     let (fault, node) = (plan.pick(&away), plan.node());
     // Let the node's clients first receive some data, so that a later duplicate delivery can be detected.
     plan.wait(1500..2500);
-    let lasting = plan
-        .pace
-        .time_for(ABSENT_OPERATIONS, ABSENCE.end)
-        .max(ABSENCE.start);
-    // Each round that could have shown a snapshot, and did not, makes the absence longer.
     let has_snapshot = |it: &Entry| {
         it.observation
             .situations
             .contains_key(&Situation::SnapshotTransfer)
     };
-    let has_missed = plan.config.system.snapshot_log.is_some() && !plan.past.iter().any(has_snapshot);
-    let lasting = lasting
-        * if has_missed {
-            plan.round.min(2) as u32 + 1
-        } else {
-            1
-        };
+    // Until a snapshot transfer has been seen, assume that the system keeps a long log.
+    let has_missed = !plan.past.iter().any(has_snapshot);
+    let (operations, longest) = match has_missed {
+        true => (
+            LONG_LOG,
+            (plan.space.budget / 5).clamp(ABSENCE.end, ABSENCE.end * 3),
+        ),
+        false => (ABSENT_OPERATIONS, ABSENCE.end),
+    };
+    let lasting = plan.pace.time_for(operations, longest).max(ABSENCE.start);
     let lasting = plan.start(at_node(&fault, &node), lasting.max(plan.pace.takeover()));
     let end = plan.now + lasting;
     // Restart the other nodes meanwhile. They then keep no log from before their last snapshot, so the absent node
@@ -706,7 +706,7 @@ pub(super) fn absence(plan: &mut Timeline<'_>) -> Option<()> {
         .filter(|_| plan.round == 0 || has_missed || plan.chance(0.6));
     if let Some(kill) = kill {
         let others = plan.faults.names.iter().filter(|other| **other != node);
-        plan.now += lasting * 2 / 3;
+        plan.now += lasting - lasting.min(ABSENCE.start) / 3;
         let others = Target::Named(others.cloned().collect());
         plan.start(aimed(&kill[0], others), Duration::from_millis(200));
     }
