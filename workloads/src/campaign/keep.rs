@@ -22,7 +22,8 @@ pub(super) fn lighten(run: &Path) {
         // Errors are ignored: leftover files do not affect the next run.
         if directory {
             let _ = fs::remove_dir_all(path);
-        } else if entry.file_name() == "history.jsonl" {
+        } else if entry.file_name() == "history.jsonl" || entry.file_name() == crate::record::functions::FILE
+        {
             let _ = fs::remove_file(path);
         }
     }

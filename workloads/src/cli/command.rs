@@ -13,7 +13,7 @@ use super::flags::{DoctorFlags, Flags, Parsed, WithOptions};
 use super::hunt::HuntFlags;
 use super::init::InitArgs;
 use super::jobs;
-use super::up::UpArgs;
+use super::up::{UpArgs, UpExtras};
 use crate::campaign::Jobs;
 use crate::campaign::controls::ControlsArgs;
 use crate::campaign::matrix::MatrixArgs;
@@ -76,9 +76,8 @@ Examples:
     Up {
         #[command(flatten)]
         args: UpArgs,
-        /// Keep the nodes' data on simulated disks, for `nemesis disk` and `nemesis power-failure`
-        #[arg(long)]
-        disks: bool,
+        #[command(flatten)]
+        extras: UpExtras,
         /// Where the nodes run. Default: the lab, or loopback if the machine forbids the lab and the system file allows it
         #[arg(long)]
         cluster: Option<crate::cluster::Isolation>,

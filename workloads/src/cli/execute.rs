@@ -130,7 +130,11 @@ fn execute(command: Command) -> Result<u8, Failure> {
         Command::Export(args) => export::run(&args).map_err(Input),
         Command::Annotate(args) => ci::annotate(&args).map(success).map_err(Input),
         Command::Bundle { args, traffic } => ci::bundle_with(&args, traffic).map(success).map_err(Input),
-        Command::Up { args, disks, cluster } => up::start(&args, &find(&args.system)?, disks, cluster)
+        Command::Up {
+            args,
+            extras,
+            cluster,
+        } => up::start(&args, &find(&args.system)?, &extras, cluster)
             .map(success)
             .map_err(Harness),
         Command::Status(args) => up::status(&args.store).map(success).map_err(Harness),

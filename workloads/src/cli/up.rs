@@ -56,25 +56,41 @@ pub struct UpArgs {
     pub store: PathBuf,
 }
 
+/// The flags of `up` that prepare the nodes for further faults.
+#[derive(Debug, Clone, Default, Args)]
+pub(super) struct UpExtras {
+    /// Keep the nodes' data on simulated disks, for `nemesis disk` and `nemesis power-failure`
+    #[arg(long)]
+    disks: bool,
+    /// Trace the functions whose name or source file contains this, for `nemesis hold`
+    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new(), value_name = "PATTERN")]
+    functions: Option<String>,
+}
+
 /// Starts a cluster, and prints a line per node. A supervisor process keeps running until `down` stops it.
 ///
 /// # Errors
 /// When a cluster is running already, or this one does not come up.
 pub fn up(args: &UpArgs, system: &System) -> Result<()> {
-    start(args, &SystemSpec::from_released(system)?, false, None)
+    start(
+        args,
+        &SystemSpec::from_released(system)?,
+        &UpExtras::default(),
+        None,
+    )
 }
 
-/// See [`up`]. With `has_disks`, the nodes get simulated disks.
+/// See [`up`].
 pub(super) fn start(
     args: &UpArgs,
     system: &SystemSpec,
-    has_disks: bool,
+    extras: &UpExtras,
     isolation: Option<Isolation>,
 ) -> Result<()> {
     if system.driver == DriverKind::StdinJson {
         bail!("stdin-json nodes have no ports to connect to: use `run`, not `up`");
     }
-    if has_disks && !system.uses_disk() {
+    if extras.disks && !system.uses_disk() {
         bail!(
             "system {} keeps no files in {{data}}: remove --disks",
             system.name
@@ -82,7 +98,7 @@ pub(super) fn start(
     }
     let network = LabNetwork::checked(isolation, args.net, system)?;
     if network == LabNetwork::Loopback {
-        ensure!(!has_disks, "--disks is not possible: {}", loopback_reason());
+        ensure!(!extras.disks, "--disks is not possible: {}", loopback_reason());
         if std::env::var_os(DETACHED).is_none() {
             nemesis::complain!("{}", loopback_reason());
         }
@@ -102,7 +118,7 @@ pub(super) fn start(
     // Build here, so that cargo's output reaches the terminal.
     Binary::of(system, args.bug.map(|bug| bug.name))?;
     if args.foreground {
-        return supervise(args, system, has_disks, network);
+        return supervise(args, system, extras, network);
     }
     system.require_file("`up` without --foreground")?;
     std::fs::create_dir_all(&args.store)
@@ -150,7 +166,7 @@ pub(super) fn start(
 /// The environment variable that tells a supervisor to detach from the terminal.
 const DETACHED: &str = "ORDEAL_DETACHED";
 
-fn supervise(args: &UpArgs, system: &SystemSpec, has_disks: bool, network: LabNetwork) -> Result<()> {
+fn supervise(args: &UpArgs, system: &SystemSpec, extras: &UpExtras, network: LabNetwork) -> Result<()> {
     let detached = std::env::var_os(DETACHED).is_some();
     if detached {
         // Start a new session, so that the supervisor survives when the terminal closes.
@@ -167,7 +183,7 @@ fn supervise(args: &UpArgs, system: &SystemSpec, has_disks: bool, network: LabNe
         jiff::Timestamp::now(),
     )?;
     // The lab has real disks and clocks, unless it is told to expect a fault that needs simulated ones.
-    let expected = has_disks.then(|| {
+    let expected = extras.disks.then(|| {
         FaultSpec::from(FaultKind::PowerFailure {
             target: Target::All,
             torn: false,
@@ -181,6 +197,7 @@ fn supervise(args: &UpArgs, system: &SystemSpec, has_disks: bool, network: LabNe
             seed: 0,
             faults: expected.as_slice(),
             has_all_faults: false,
+            functions: extras.functions.as_deref(),
             owner,
         },
         binary: &binary,

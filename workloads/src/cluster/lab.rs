@@ -370,6 +370,9 @@ pub(super) fn spec(
     if plan.start.faults.iter().any(|it| it.kind.family() == "hold-call") {
         lab::internal::expect_holds(&mut extras);
     }
+    if let Some(pattern) = plan.start.functions {
+        lab::internal::trace_functions(&mut extras, pattern);
+    }
     if startup.run_in_data {
         lab::internal::run_in_data(&mut extras);
     }

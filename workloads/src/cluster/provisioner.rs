@@ -26,6 +26,8 @@ pub(crate) struct StartPlan<'a> {
     pub(crate) faults: &'a [FaultSpec],
     /// Whether no other fault will be injected.
     pub(crate) has_all_faults: bool,
+    /// The pattern of the functions to trace, if the nodes are local.
+    pub(crate) functions: Option<&'a str>,
     /// The id of the process that the user started.
     pub(crate) owner: u32,
 }

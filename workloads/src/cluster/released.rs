@@ -45,6 +45,7 @@ impl LabPlan<'_> {
                 seed: self.seed,
                 faults: &faults,
                 has_all_faults: false,
+                functions: None,
                 owner: self.owner,
             },
             binary: self.binary,

@@ -159,6 +159,7 @@ impl Settings {
             ),
             ("param", assignments(&self.system.vary.chosen)),
             ("consistency", self.consistency.clone()),
+            ("functions", self.functions.clone()),
             ("capture", self.capture.map(|keep| keep.name().to_owned())),
             ("script", self.script.as_ref().map(|it| it.display().to_string())),
             (

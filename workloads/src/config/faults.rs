@@ -331,6 +331,8 @@ pub(crate) fn is_excluded(fault: &FaultSpec, excluded: &[FaultSpec]) -> bool {
             FaultKind::Partition { shape: other, .. } | FaultKind::Flap { shape: other, .. },
         ) if *direction == Direction::Both => shape == other,
         (FaultKind::Storm { with }, FaultKind::Storm { .. }) if with.is_empty() => true,
+        // A held thread misses its deadlines as a paused node does.
+        (FaultKind::Pause { .. }, _) if Hold::of(fault).is_some_and(|it| it.is_of_function()) => true,
         (FaultKind::Hold { .. }, _) => excluded.kind.family() == kind.family(),
         _ => excluded.kind == *kind,
     };

@@ -78,7 +78,16 @@ impl Hold {
 
     /// Whether it tries one combination of a point and an event after another.
     pub(crate) fn is_sweep(&self) -> bool {
-        self.point == HoldPoint::EachCall || self.meanwhile.len() > 1
+        self.has_each_point() || self.meanwhile.len() > 1
+    }
+
+    /// Whether the run finds its points.
+    fn has_each_point(&self) -> bool {
+        matches!(self.point, HoldPoint::EachCall | HoldPoint::EachFunction)
+    }
+
+    pub(crate) fn is_of_function(&self) -> bool {
+        matches!(self.point, HoldPoint::EachFunction | HoldPoint::Function { .. })
     }
 
     pub(crate) fn is_of_call(&self) -> bool {
@@ -141,18 +150,14 @@ impl Hold {
             self.during = During::Load;
         }
         self.with.retain(keeps);
-        let had_event = !self.meanwhile.is_empty();
+        let (had_event, has_each_point) = (!self.meanwhile.is_empty(), self.has_each_point());
         self.meanwhile.retain(|event| match event {
             Meanwhile::PowerFailure => keep("power-failure"),
             Meanwhile::Action(name) => keep(name),
             Meanwhile::Reset => matches!(self.point, HoldPoint::Connection { .. }),
             Meanwhile::Again if !matches!(self.during, During::Election | During::Snapshot) => false,
             // A second election is a change of leader.
-            Meanwhile::LeaderChange
-                if self.during == During::Election && self.point == HoldPoint::EachCall =>
-            {
-                false
-            }
+            Meanwhile::LeaderChange if self.during == During::Election && has_each_point => false,
             event => part_for_event(event).iter().all(keeps),
         });
         self.meanwhile
@@ -186,6 +191,8 @@ impl Hold {
             ));
         } else if self.uses(StormPart::Partition) && config.nodes < 3 {
             "it needs a majority that can go on without a node; use --nodes 3"
+        } else if self.is_of_function() && config.function_pattern().is_none() {
+            "no function is traced; set `functions` in [node], or use --functions. `workloads doctor` suggests patterns"
         } else if is_connection && config.nodes < 2 {
             "the cluster has one node, and so no connection to hold; use --nodes"
         } else if self.meanwhile.contains(&Meanwhile::Reset) && !is_connection {
@@ -204,6 +211,20 @@ impl Hold {
             return None;
         };
         Some(why.to_owned())
+    }
+}
+
+impl Settings {
+    /// The pattern of the functions that may be held.
+    pub(crate) fn function_pattern(&self) -> Option<&str> {
+        (self.functions.as_deref()).or(self.system.deployment.startup.functions.as_deref())
+    }
+
+    /// The pattern with which the run traces its nodes, if it does.
+    pub(crate) fn traced_functions(&self) -> Option<&str> {
+        let mut holds = self.families.iter().flatten().filter_map(Hold::of);
+        self.function_pattern()
+            .filter(|_| self.functions.is_some() || holds.any(|it| it.is_of_function()))
     }
 }
 

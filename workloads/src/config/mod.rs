@@ -106,6 +106,8 @@ pub(crate) struct Settings {
     pub(crate) check_gap: Option<Duration>,
     /// How long the load only reads after a fault.
     pub(crate) quiet_period: Option<Duration>,
+    /// The value of `--functions`.
+    pub(crate) functions: Option<String>,
     /// The number of operations after which the load ends early.
     pub(crate) ops: Option<u64>,
     /// Operations a second, unless there are `phases`.

@@ -53,6 +53,10 @@ pub struct RunOptions {
     /// the fault has broken
     #[arg(long, value_parser = duration, value_name = "TIME", help_heading = FAULTS)]
     pub(crate) quiet_period: Option<Duration>,
+    /// Trace the functions whose name or source file contains this, such as a package or a crate, so that they can be held.
+    /// Default: `functions` of the system file, if a function is to be held
+    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new(), value_name = "PATTERN", help_heading = FAULTS)]
+    pub(crate) functions: Option<String>,
     /// Accept the bug with this signature: it is reported, but only other findings fail the command. Repeatable
     #[arg(long, value_delimiter = ';', value_name = "SIGNATURE=REASON", help_heading = CHECKING)]
     pub(crate) known_bug: Vec<KnownBug>,

@@ -65,6 +65,9 @@ pub(crate) fn unsupported(config: &Settings, fault: &FaultSpec) -> Option<String
                 "only TCP between local nodes can be held; run the cluster in the lab, with --net switch"
                     .to_owned(),
             ),
+            _ if hold.is_of_function() && !in_lab => {
+                Some("only the functions of local nodes can be held; run the cluster in the lab".to_owned())
+            }
             _ => no_disk(config, in_lab)
                 .filter(|_| needs_disk)
                 .or_else(|| hold.problem(config)),

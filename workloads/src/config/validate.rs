@@ -95,6 +95,7 @@ impl Settings {
             extend_to: options.extend_to,
             check_gap: options.check_gap,
             quiet_period: options.quiet_period,
+            functions: options.functions.clone(),
             discard_data: options.discard_data,
             capture: options.capture,
             simulation: options.simulation(),

@@ -242,6 +242,7 @@ impl Subject for SystemSubject {
             seed: self.seed,
             faults: &[],
             has_all_faults: false,
+            functions: None,
             owner: std::process::id(),
         };
         let plan = LabSpec {

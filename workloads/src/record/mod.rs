@@ -1,6 +1,7 @@
 //! What a run stores: its folder, its history and its results.
 
 pub(crate) mod folder;
+pub(crate) mod functions;
 pub(crate) mod notation;
 pub(crate) mod origin;
 pub(crate) mod program_copy;

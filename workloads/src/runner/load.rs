@@ -4,6 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
+use nemesis::fault::HoldPoint;
+use nemesis::internal::traced_functions;
+use nemesis::plan::FaultPlan;
 
 use super::driver::Driver;
 use super::events::Events;
@@ -20,7 +23,9 @@ use crate::analysis::consistency::Consistency;
 use crate::analysis::{Note, sessions};
 use crate::client::{Client, Router};
 use crate::config::Settings;
+use crate::config::hold::Hold;
 use crate::record::folder::write_whole;
+use crate::record::functions::FunctionCoverage;
 use crate::system::System;
 use crate::workload::{Load, LoadOptions};
 
@@ -175,6 +180,27 @@ impl Run<'_> {
         let cut_short = recording.cut_short(signals, !self.config.stops_at_violation());
         let executed = driver.finish(cut_short.is_some());
         if let Err(error) = write_whole(&self.dir.join("plan.json"), executed.to_json().as_bytes()) {
+            nemesis::complain!("{error:#}");
+        }
+    }
+
+    /// Saves which of the traced functions ran, and which of them the executed plan has held.
+    pub(super) fn save_function_coverage(&self) {
+        let Some(pattern) = self.config.traced_functions() else {
+            return;
+        };
+        let plan = std::fs::read_to_string(self.dir.join("plan.json")).unwrap_or_default();
+        let steps = FaultPlan::from_json(&plan)
+            .into_iter()
+            .flat_map(|plan| plan.steps);
+        let held = steps.filter_map(|step| match Hold::of(&step.fault)?.point {
+            HoldPoint::Function { name } => Some(name),
+            _ => None,
+        });
+        let traced = tokio::task::block_in_place(|| traced_functions(&self.cluster.nemesis.lock()));
+        let coverage = FunctionCoverage::new(pattern, traced, &held.collect());
+        nemesis::say!("  functions: {}", coverage.line());
+        if let Err(error) = coverage.write(self.dir.path()) {
             nemesis::complain!("{error:#}");
         }
     }

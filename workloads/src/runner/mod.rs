@@ -25,6 +25,7 @@ mod faults;
 mod file_limit;
 mod final_phase;
 mod follow_up;
+mod function_points;
 mod header;
 mod held_fsync;
 mod inspector;
@@ -139,6 +140,7 @@ pub(crate) fn execute(config: &Settings) -> Result<u8> {
         seed: config.seed,
         faults: &config.families.concat(),
         has_all_faults: true,
+        functions: config.traced_functions(),
         owner,
     };
     let cluster = provisioner.start(&plan, &runtime).and_then(|mut cluster| {
@@ -286,6 +288,7 @@ impl Run<'_> {
         recording.record_end(over, signals);
         drop(pulse);
         inspector.iter().try_for_each(Inspector::save_disk_calls)?;
+        self.save_function_coverage();
         recording.close(violated)
     }
 

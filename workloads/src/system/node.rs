@@ -63,6 +63,7 @@ pub(super) struct RawNode {
     #[serde(default)]
     args: StartArgs,
     start_in_turn: Option<bool>,
+    functions: Option<String>,
     #[serde(default)]
     env: BTreeMap<String, Template>,
     #[serde(default)]
@@ -118,6 +119,7 @@ impl RawNode {
             ports: self.ports.clone(),
             run_in_data: self.run_in_data,
             args: self.args.clone(),
+            functions: self.functions.clone(),
             in_turn: self.start_in_turn.unwrap_or(!self.args.join.is_empty()),
         }
     }

@@ -55,6 +55,8 @@ pub(crate) struct Startup {
     pub(crate) args: StartArgs,
     /// Whether each node's first start waits until the preceding nodes are serving requests.
     pub(crate) in_turn: bool,
+    /// The pattern of the functions that may be held.
+    pub(crate) functions: Option<String>,
 }
 
 impl Startup {

@@ -19,6 +19,7 @@ mod endpoints;
 mod exercise;
 mod faults;
 mod findings;
+mod functions;
 mod guided;
 mod harmless;
 mod holds;

@@ -4,7 +4,7 @@
 //! and timings. Clock faults, disk errors and damage are used only if the system file asks for them.
 
 use anyhow::Result;
-use nemesis::fault::{DiskFault, Event, MembershipChange, Side, StormPart, Trigger};
+use nemesis::fault::{DiskFault, Event, HoldPoint, MembershipChange, Side, StormPart, Trigger};
 use nemesis::plan::{FaultStep, specs_named};
 use nemesis::{Ability, FaultKind, FaultSpec, NodeId, Shape, Target};
 
@@ -47,6 +47,8 @@ pub(super) struct FaultSet {
     may_kill: bool,
     /// Whether the hunt may use holds. It may unless the user chose other faults.
     pub(super) may_hold: bool,
+    /// Whether it may also hold functions, and so traces the nodes.
+    pub(super) may_hold_functions: bool,
     /// What the system does not promise to withstand.
     excluded: Vec<FaultSpec>,
     /// The names of the events that faults can wait for.
@@ -115,6 +117,13 @@ impl FaultSet {
             excluded,
             ..Self::default()
         };
+        let of_function = FaultKind::hold(Target::All, HoldPoint::EachFunction, Vec::new()).into();
+        set.may_hold_functions = triggers
+            && set.may_hold
+            && config.simulation.is_none()
+            && set.permits(&of_function)
+            && promises_recovery(&config.system, &of_function)
+            && unsupported(config, &of_function).is_none();
         // A worker without files does not notice its disk, so such faults go to each of the other nodes.
         let roles = Vec::from_iter(partial_roles(config));
         let has_role =

@@ -1,12 +1,15 @@
-//! The plans of the holds of file calls and connections. Each is one sweep, which continues where the last one stopped.
+//! The plans of the holds of file calls, connections and functions. Each is one sweep, which continues where the last one stopped.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use nemesis::fault::{During, Event, HoldPoint, Meanwhile, Side, StormPart};
 use nemesis::{FaultSpec, Target};
 
+use super::experiment::Entry;
 use super::faults::{named, target};
-use super::pace::Failover;
+use super::pace::{Failover, Pace};
+use super::space::Space;
 use super::timeline::Timeline;
 use crate::config::hold::Hold;
 
@@ -54,6 +57,76 @@ pub(super) fn connections(plan: &mut Timeline<'_>) -> Option<()> {
     holds.into_iter().try_for_each(|hold| sweep(plan, hold, lasting))
 }
 
+/// The functions that the load runs, while the leader changes or the node fails.
+pub(super) fn functions(plan: &mut Timeline<'_>) -> Option<()> {
+    let mut hold = each_function(plan)?;
+    hold.meanwhile.retain(|event| *event != Meanwhile::Load);
+    sweep(plan, hold, length(plan))
+}
+
+/// The same functions, while other threads overtake the one that is held.
+pub(super) fn overtaking(plan: &mut Timeline<'_>) -> Option<()> {
+    let mut hold = each_function(plan)?;
+    hold.meanwhile = vec![Meanwhile::Load];
+    sweep(plan, hold, length(plan))
+}
+
+/// The functions that only a situation or an operator action runs. Each round takes another.
+pub(super) fn rare_functions(plan: &mut Timeline<'_>) -> Option<()> {
+    let mut situations = Vec::from_iter(
+        named("hold-function")
+            .iter()
+            .filter_map(Hold::of)
+            .map(|it| it.during),
+    );
+    situations.retain(|it| *it != During::Load && (*it != During::Snapshot || has_snapshots(plan)));
+    let of_action = |action: &FaultSpec| Some((During::Action(action.label()), target(action)?));
+    let mut all = Vec::from_iter(situations.into_iter().map(|it| (it, Target::All)));
+    all.extend(actions(plan).iter().filter_map(of_action));
+    let first = plan.round.checked_rem(all.len())?;
+    all.rotate_left(first);
+    let hold = each_function(plan)?;
+    (all.into_iter()).find_map(|(during, target)| {
+        sweep(
+            plan,
+            Hold {
+                during,
+                target,
+                ..hold.clone()
+            },
+            length(plan),
+        )
+    })
+}
+
+/// How many runs it takes to hold each function of the load once. Until that is done, this is an estimate.
+pub(super) fn function_turns(_: &Space, _: &Pace, past: &[Entry]) -> usize {
+    let (mut runs, mut held) = (0, BTreeSet::new());
+    let is_of_row =
+        |it: &Hold| it.is_of_function() && it.during == During::Load && it.meanwhile != [Meanwhile::Load];
+    for run in past
+        .iter()
+        .filter(|it| it.is_conclusive())
+        .flat_map(|it| &it.executed)
+    {
+        let holds = run.holds.iter().filter_map(Hold::of);
+        let holds = Vec::from_iter(holds.filter(is_of_row));
+        runs += usize::from(!holds.is_empty());
+        // A sweep comes back to a function only once the load reaches no other.
+        if !holds.iter().all(|it| held.insert(it.point.to_string())) {
+            return runs;
+        }
+    }
+    let functions = past.iter().filter_map(|it| it.observation.functions_run).min();
+    (functions.unwrap_or(0) * runs / held.len().max(1)).max(runs + 2)
+}
+
+/// The sweep of the load's functions. `None` until a run has shown that the program can be traced.
+fn each_function(plan: &Timeline<'_>) -> Option<Hold> {
+    let is_traced = plan.past.iter().any(|it| it.observation.functions_run > Some(0));
+    Hold::of(&named("hold-function")[0]).filter(|_| plan.faults.may_hold_functions && is_traced)
+}
+
 fn has_snapshots(plan: &Timeline<'_>) -> bool {
     plan.config.system.snapshot_log.is_some() || plan.past.iter().any(|it| it.observation.logs_snapshots)
 }
@@ -95,8 +168,14 @@ fn sweep(plan: &mut Timeline<'_>, mut hold: Hold, lasting: Duration) -> Option<(
     let others = actions(plan)
         .into_iter()
         .filter(|it| During::Action(it.label()) != hold.during);
+    // There are too many functions to try the actions early.
+    let place = if hold.is_of_function() {
+        hold.meanwhile.len()
+    } else {
+        1
+    };
     hold.meanwhile
-        .splice(1..1, others.map(|it| Meanwhile::Action(it.label())));
+        .splice(place..place, others.map(|it| Meanwhile::Action(it.label())));
     let executed = plan
         .past
         .iter()
@@ -104,7 +183,8 @@ fn sweep(plan: &mut Timeline<'_>, mut hold: Hold, lasting: Duration) -> Option<(
         .flat_map(|it| &it.holds);
     let earlier = executed
         .filter_map(Hold::of)
-        .filter(|it| it.during == hold.during && it.point != HoldPoint::Nothing);
+        .filter(|it| it.during == hold.during && it.point != HoldPoint::Nothing)
+        .filter(|it| it.is_of_function() == hold.is_of_function());
     hold.tried = earlier
         .filter_map(|it| {
             // A run records the connection that it has caught.

@@ -13,6 +13,7 @@ mod crash;
 mod executed;
 mod experiment;
 mod faults;
+mod functions;
 mod holds;
 mod load;
 mod observe;
@@ -195,6 +196,7 @@ impl Hunt {
         if self.args.fresh {
             CrashStage::discard(&out);
             let _ = fs::remove_dir_all(out.join(started::FOLDER));
+            let _ = fs::remove_file(out.join(crate::record::functions::FILE));
             Journal::<Entry>::begin_anew(&path)?;
         }
         let mut journal = Journal::<Entry>::open(&path, &edition)?;
@@ -268,6 +270,10 @@ impl Hunt {
                 nemesis::Span(chain::CHECK_GAP).to_string(),
             );
         }
+        // All runs are traced, so that the report can say which functions never ran.
+        let pattern = self.space.config.function_pattern();
+        let pattern = pattern.filter(|_| self.space.sizes[0].may_hold_functions);
+        flags.extend(pattern.map(|it| ("functions".to_owned(), it.to_owned())));
         flags.extend(pins);
         flags.extend(chosen.map(|(name, value)| (name.to_owned(), value)));
         // That workload has faults of its own.
@@ -654,6 +660,9 @@ impl Session<'_> {
             && self.deadline().is_some_and(|at| at <= Instant::now())
         {
             return Ok(());
+        }
+        if let Some(folder) = &ran.folder {
+            functions::add_run(self.out, folder)?;
         }
         let observation = (ran.folder.as_ref()).map(|folder| Observation::of(folder, &self.known));
         let mut observation = observation.unwrap_or_default();

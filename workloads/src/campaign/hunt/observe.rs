@@ -16,6 +16,7 @@ use sha2::{Digest, Sha256};
 
 use super::faults::killed;
 use crate::analysis::{Coverage, Entry, Note, Role};
+use crate::record::functions::{FunctionCoverage, Reach};
 use crate::runner::{UNTRIED_FILE, Untried};
 use crate::verdict::DoubtKind;
 use crate::verdict::situation::Situations;
@@ -121,6 +122,9 @@ pub(super) struct Observation {
     pub(super) logs_snapshots: bool,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) untried_holds: Untried,
+    /// How many of the traced functions ran. `None` if the run did not try to trace any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) functions_run: Option<usize>,
     /// How often each node sent each command to another.
     pub(super) commands: BTreeMap<String, BTreeMap<String, u64>>,
     /// The reasons for an inconclusive verdict that say that a fault had no effect. Empty unless some other fault of
@@ -139,6 +143,7 @@ impl Observation {
         observation.situations = Coverage::of(&history).situations;
         let untried = std::fs::read(folder.join(UNTRIED_FILE)).unwrap_or_default();
         observation.untried_holds = serde_json::from_slice(&untried).unwrap_or_default();
+        observation.functions_run = FunctionCoverage::read(folder).map(|it| it.count(Reach::Ran));
         let faults = observation.read_events(&history);
         observation.read_errors(&history, &faults);
         for node in &history.header().nodes {

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
+use super::functions;
 use super::summary::{Outcome, Summary, result};
 use crate::record::folder::write_whole;
 use crate::report::{Escaped, STYLE, document, markdown};
@@ -66,6 +67,7 @@ fn html(summary: &Summary<'_>, out: &Path) -> String {
         let _ = writeln!(page, "<tr>{}</tr>", cells.concat());
     }
     page.push_str("</table>\n");
+    page.extend(summary.functions.as_ref().map(functions::html));
     page.push_str(&runs(summary, out));
     page.push_str("</main>\n");
     document(&title, STYLE, "", &page)

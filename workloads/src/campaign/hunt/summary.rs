@@ -18,6 +18,7 @@ use crate::analysis::count;
 use crate::campaign::bugs::{Bug, Bugs};
 use crate::campaign::reduce::Reduced;
 use crate::campaign::{Results, Tally, Verdict};
+use crate::record::functions::FunctionCoverage;
 use crate::verdict::search::{self, Conclusion, Contribution, End, Minimum};
 use crate::verdict::{DoubtKind, Grade};
 
@@ -108,6 +109,8 @@ pub(super) struct Summary<'a> {
     pub(super) bugs: Bugs,
     #[serde(skip_serializing_if = "Option::is_none")]
     crash: Option<CrashStage>,
+    #[serde(skip)]
+    pub(super) functions: Option<FunctionCoverage>,
     tally: Tally,
     scenario_tally: ScenarioTally,
     operations: u64,
@@ -198,6 +201,7 @@ impl<'a> Summary<'a> {
         Self {
             bugs: Bugs::read(folders, &space.config.known_bugs()),
             crash,
+            functions: FunctionCoverage::read(out),
             system,
             seed: args.seed,
             verdict,
@@ -288,6 +292,13 @@ impl<'a> Summary<'a> {
             (
                 "Crash states",
                 self.crash.as_ref().map(CrashStage::line).unwrap_or_default(),
+            ),
+            (
+                "Functions",
+                self.functions
+                    .as_ref()
+                    .map(FunctionCoverage::line)
+                    .unwrap_or_default(),
             ),
             ("Operations", count(self.operations)),
             ("Slowest failover", failover.unwrap_or_default()),

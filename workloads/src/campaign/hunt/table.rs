@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, de};
 
-use super::experiment::{Faults, Scenario};
+use super::experiment::{Entry, Faults, Scenario};
 use super::load::Style;
 use super::pace::{Failover, Pace};
 use super::schedule::List;
@@ -64,7 +64,7 @@ pub(super) struct Row {
     /// Further flags of its runs.
     pub(super) flags: &'static [(&'static str, &'static str)],
     /// How many runs it takes to try it once.
-    pub(super) turns: fn(&Space, &Pace) -> usize,
+    pub(super) turns: fn(&Space, &Pace, &[Entry]) -> usize,
     /// Whether it may share a run with other rows.
     pub(super) is_chained: bool,
     /// Whether each of its runs builds on the results of the previous one.
@@ -82,7 +82,7 @@ const SCENARIO: Row = Row {
     prefers: |_, _| false,
     offers: None,
     flags: &[],
-    turns: |_, _| 1,
+    turns: |_, _, _| 1,
     is_chained: true,
     is_continued: false,
 };
@@ -132,7 +132,7 @@ static TABLE: &[Row] = {
     &[
         Row { name: "measure",       plan: Any(scenarios::measure), list: None, is_chained: false, ..SCENARIO },
 
-        Row { name: "role",          plan: Steps(scenarios::role), is_first: |_| true, turns: |space, _| space.sizes[0].roles.len(), ..ALONE },
+        Row { name: "role",          plan: Steps(scenarios::role), is_first: |_| true, turns: |space, _, _| space.sizes[0].roles.len(), ..ALONE },
         Row { name: "quiet",         plan: Any(scenarios::calm), style: Races, offers: Some(Stress::Races), ..CLASSIC },
         Row { name: "outage",        plan: Steps(scenarios::outage), style: Writes, sizes: UsualAndSingle, ..CLASSIC },
         Row { name: "restart",       plan: Steps(scenarios::restart), flags: QUIET_PERIOD, ..CLASSIC },
@@ -157,7 +157,7 @@ static TABLE: &[Row] = {
         Row { name: "stragglers",    plan: Steps(scenarios::stragglers), needs: Replicas, style: Sparse, sizes: Largest, ..SCENARIO },
         Row { name: "absence",       plan: Steps(scenarios::absence), needs: Replicas, style: Flood, offers: Some(Stress::Absence), prefers: |_, it| it.stress == Some(Stress::Absence), ..SCENARIO },
         Row { name: "default",       plan: Any(scenarios::standard), sizes: OfRun, is_first: |space| space.config.own.is_some(), ..ALONE },
-        Row { name: "timeouts",      plan: Steps(timeouts::scenario), style: Idle, is_first: |space| space.lease_runs() > 0, turns: |space, _| space.lease_runs(), ..ALONE },
+        Row { name: "timeouts",      plan: Steps(timeouts::scenario), style: Idle, is_first: |space| space.lease_runs() > 0, turns: |space, _, _| space.lease_runs(), ..ALONE },
         // A system with a leader has more bugs in its protocol than in its formats.
         Row { name: "exercise",      plan: Any(scenarios::exercise), needs: Exercise, is_first: |space| !space.config.knows_leader(), ..ALONE },
 
@@ -172,6 +172,9 @@ static TABLE: &[Row] = {
         Row { name: "startup",       plan: Steps(holds::startup), ..SWEEP },
         // A message that arrives twice harms only a key that is written again.
         Row { name: "connections",   plan: Steps(holds::connections), needs: Takeover, prefers: HOLD.prefers, ..SWEEP },
+        Row { name: "functions",     plan: Steps(holds::functions), style: Saves, turns: holds::function_turns, ..SWEEP },
+        Row { name: "overtaking",    plan: Steps(holds::overtaking), style: Races, ..HOLD },
+        Row { name: "rare-functions", plan: Steps(holds::rare_functions), ..SWEEP },
         Row { name: "triggered",     plan: Steps(triggered::scenario), style: Fill, ..HOLD },
 
         // Only stored hunts have this one.
@@ -180,7 +183,7 @@ static TABLE: &[Row] = {
 };
 
 /// The other plans need the failover time, so a stall without a failover is tried again with longer faults.
-fn failover_turns(_: &Space, pace: &Pace) -> usize {
+fn failover_turns(_: &Space, pace: &Pace, _: &[Entry]) -> usize {
     match pace.failover {
         Failover::Unseen(stalled) if !stalled.is_zero() => 3,
         _ => 1,

@@ -8,6 +8,7 @@ use std::time::Duration;
 use nemesis::fault::{Event, Trigger};
 use nemesis::{FaultSpec, NodeId, Span, Target};
 
+use super::experiment::Entry;
 use super::faults::{aimed, at_node, killed};
 use super::pace::Pace;
 use super::space::Space;
@@ -39,7 +40,7 @@ fn has_short_lease(config: &Settings) -> bool {
 }
 
 /// The number of runs in which [`exchanges`] kills each role, and then pauses it if a lease can expire.
-pub(super) fn exchange_turns(space: &Space, _: &Pace) -> usize {
+pub(super) fn exchange_turns(space: &Space, _: &Pace, _: &[Entry]) -> usize {
     let config = &space.config;
     config.system.deployment.callers(config.nodes).len() * (1 + usize::from(has_short_lease(config)))
 }

@@ -4,6 +4,7 @@
 //! that happened as failed, and causes a false positive. The doctor finds both before a run.
 
 mod error_replies;
+mod functions;
 mod next_step;
 mod node_count;
 mod program;
@@ -184,6 +185,7 @@ pub(super) fn examine_system(args: &DoctorArgs, system: &SystemSpec, placement: 
         seed: 0,
         faults: &faults,
         has_all_faults: false,
+        functions: (!guest::is_inside()).then(|| functions::pattern(system)),
         owner,
     };
     let findings = provisioner.start(&plan, &runtime).and_then(|cluster| {
@@ -256,7 +258,8 @@ async fn examine(system: &SystemSpec, args: &DoctorArgs, cluster: &Cluster) -> R
     let mut findings = unsafe_rules(system, has_bare_404(system, &client, node.client).await);
     findings.extend(no_load(system));
     findings.extend(unfilled(system));
-    findings.extend(on_a_node(system, &client, node.client).await);
+    let (problems, functions_run) = functions::watch(cluster, on_a_node(system, &client, node.client)).await;
+    findings.extend(problems);
     if writes == Writes::Failed {
         let advice = cluster.listening_advice(&node.id, node.client);
         findings
@@ -293,6 +296,7 @@ async fn examine(system: &SystemSpec, args: &DoctorArgs, cluster: &Cluster) -> R
         nemesis::say!("  {} dump of [exercise]", if error.is_some() { "!" } else { "✓" });
         findings.extend(error.map(|error| Finding::new("exercise", error)));
     }
+    functions::report(system, cluster, &functions_run);
     if cluster.outlives_run() {
         nemesis::say!(
             "  ? {:<44} not tried on a running cluster",

@@ -108,6 +108,7 @@ pub fn run(args: &BenchArgs) -> Result<u8> {
             seed: 1,
             faults: &[],
             has_all_faults: false,
+            functions: None,
             owner,
         },
         binary: &binary,

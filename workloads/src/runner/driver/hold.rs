@@ -1,10 +1,11 @@
 //! Carries out holds. Each try brings about a situation, stops a node at a point of it, lets something happen meanwhile,
 //! releases the node, and then exposes its state. The executed plan gets one step for each try.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use nemesis::fault::{During, HoldPoint, Meanwhile, StormPart};
-use nemesis::internal::{ArmedHold, Caught};
+use nemesis::internal::{ArmedHold, Caught, traced_functions};
 use nemesis::{FaultId, FaultKind, FaultSpec, Target};
 use tokio::task::spawn_blocking;
 
@@ -14,6 +15,7 @@ use super::storm::Storm;
 use crate::config::hold::Hold;
 use crate::config::schedule::Turn;
 use crate::runner::UNTRIED_FILE;
+use crate::runner::function_points::FunctionSweep;
 use crate::runner::pacing::whole_millis;
 
 /// How long a node gets to act on an event that it has just reported, or that has just reached it.
@@ -45,16 +47,23 @@ impl Driver<'_> {
             self.set_storm(true, true);
             self.learn_failover(&mut storm).await;
         }
+        let (mut functions, problem) = match self.prepare_functions(&storm, step).await {
+            Ok(functions) => (functions, None),
+            Err(why) => (None, Some(why)),
+        };
         let (mut held, mut misses, waited, steps) = (0, 0, self.waited, self.executed.len());
-        while !self.is_cut_short(&storm) && misses < ATTEMPTS {
+        while problem.is_none() && !self.is_cut_short(&storm) && misses < ATTEMPTS {
             self.announce_extension(self.now());
-            let hold = if step.is_sweep() {
-                self.points.next(step)
-            } else {
-                step.clone()
+            let (hold, due) = match &functions {
+                Some(functions) => functions.next(),
+                None if step.is_sweep() => (self.points.next(step), Vec::new()),
+                None => (step.clone(), Vec::new()),
             };
             let (since, is_control) = (self.now(), step.point == HoldPoint::Nothing);
-            let (outcome, executed) = self.try_hold(&mut storm, hold, ready).await;
+            let (outcome, executed) = self.try_hold(&mut storm, hold, &due, ready).await;
+            if let Some(functions) = functions.as_mut().filter(|_| outcome != Outcome::NoSituation) {
+                functions.record(&executed);
+            }
             // The audits of a try are a part of its step, so the load need not make up for them.
             self.waited = waited;
             // A plain hold takes its length from its step, and would grow with each replay.
@@ -78,12 +87,12 @@ impl Driver<'_> {
             }
         }
         self.set_storm(false, false);
-        let why = match self.executed.len() == steps {
+        let why = problem.unwrap_or_else(|| match self.executed.len() == steps {
             true => "the load ended first; increase --time-limit".to_owned(),
             false => format!("no node reached that point during {}", step.during),
-        };
+        });
         let shortfall = (held == 0).then(|| format!("`{}` never happened: {why}", turn.fault));
-        if step.is_sweep() {
+        if step.is_sweep() && !step.is_of_function() {
             self.save_untried(step);
         }
         // A sweep only looks for points, and a store may well have none in one situation. The run is inconclusive if
@@ -101,6 +110,29 @@ impl Driver<'_> {
         );
     }
 
+    /// Checks that the functions of `step` can be held. If it is to hold each, returns the state of that sweep.
+    async fn prepare_functions(&self, storm: &Storm, step: &Hold) -> Result<Option<FunctionSweep>, String> {
+        if !step.is_of_function() {
+            return Ok(None);
+        }
+        let nemesis = self.run.nemesis.clone();
+        let all = spawn_blocking(move || traced_functions(&nemesis.lock())).await;
+        let all = all.expect("the nemesis does not panic")?;
+        let mut names = all.into_iter().map(|(function, _)| function.name);
+        if let HoldPoint::Function { name } = &step.point {
+            let why = "the program has no such function among those that are traced. It may have been renamed or inlined";
+            return names.any(|it| it == *name).then_some(None).ok_or(why.to_owned());
+        }
+        let mut of_load = BTreeSet::new();
+        if step.during != During::Load {
+            let survey = FaultKind::hold(Target::All, HoldPoint::EachFunction, Vec::new()).into();
+            let survey = self.arm(&survey, &[]).await;
+            self.await_more_writes(storm, WRITES).await;
+            of_load.extend(survey.iter().flat_map(|it| it.functions()()));
+        }
+        Ok(Some(FunctionSweep::new(step, names, &of_load)))
+    }
+
     /// Tells a hunt which holds of a sweep are known, and still to be tried.
     fn save_untried(&mut self, sweep: &Hold) {
         let untried = self.points.untried(sweep);
@@ -111,11 +143,13 @@ impl Driver<'_> {
         );
     }
 
-    /// Tries one hold. Returns it as it was executed: without its point if no node was held.
+    /// Tries one hold. Returns it as it was executed: without its point if no node was held. A sweep of functions holds
+    /// one of those that are `due`.
     async fn try_hold<F: Future<Output = bool>>(
         &mut self,
         storm: &mut Storm,
         mut hold: Hold,
+        due: &[String],
         ready: &impl Fn() -> F,
     ) -> (Outcome, Hold) {
         (self.number, storm.misses) = (self.number + 1, 0);
@@ -129,13 +163,13 @@ impl Driver<'_> {
         let mut situation = self.prepare(storm, &hold, &hold.during, node).await;
         let mut armed = None;
         if hold.during != During::Election {
-            armed = self.arm(&fault).await;
+            armed = self.arm(&fault, due).await;
         }
         self.begin(storm, &mut situation).await;
         if hold.during == During::Election {
             // The followers first finish the work that the old leader has sent them.
             self.sleep_until(self.now() + LAST_MESSAGES).await;
-            armed = self.arm(&fault).await;
+            armed = self.arm(&fault, due).await;
         }
         let calls = armed.as_ref().map(ArmedHold::calls);
         let caught = || armed.as_ref().and_then(ArmedHold::caught);
@@ -165,6 +199,10 @@ impl Driver<'_> {
                 to: Target::Named(vec![to.clone()]),
             };
         }
+        if let Some(function) = caught().and_then(|it| it.function.as_ref()) {
+            let name = function.name.clone();
+            hold.point = HoldPoint::Function { name };
+        }
         if outcome == Outcome::NotReached {
             self.points
                 .add(&hold.during, calls.map(|calls| calls()).unwrap_or_default());
@@ -183,6 +221,8 @@ impl Driver<'_> {
             self.meanwhile(storm, &hold, &situation, node, id).await;
         } else {
             (hold.point, hold.meanwhile) = (HoldPoint::Nothing, vec![Meanwhile::Load]);
+            // Only the load has run, so there is nothing to expose.
+            hold.with.retain(|_| hold.during != During::Load);
         }
         self.finish_situation(storm, situation, held.is_some()).await;
         if outcome != Outcome::NoSituation {
@@ -311,7 +351,7 @@ impl Driver<'_> {
         self.audit().await;
         self.read_through(storm, hold, node).await;
         let has_crashed = matches!(hold.meanwhile[..], [Meanwhile::Kill | Meanwhile::PowerFailure]);
-        if hold.uses(StormPart::Kill) && !has_crashed && !self.is_cut_short(storm) {
+        if hold.with.contains(&StormPart::Kill) && !has_crashed && !self.is_cut_short(storm) {
             self.restart(self.target_of([node])).await;
             self.await_ready(ready).await;
             self.read_through(storm, hold, node).await;
@@ -320,7 +360,7 @@ impl Driver<'_> {
 
     /// Makes a node the leader, because many stores serve no read from the state of a follower.
     async fn read_through(&mut self, storm: &mut Storm, hold: &Hold, node: usize) {
-        if hold.uses(StormPart::Partition) && !self.is_cut_short(storm) {
+        if hold.with.contains(&StormPart::Partition) && !self.is_cut_short(storm) {
             self.set_storm(true, true);
             let round = storm.rounds.around(node, self.latest_leader(storm));
             self.play(storm, &round).await;
@@ -342,13 +382,16 @@ impl Driver<'_> {
         }
     }
 
-    /// Starts to watch for the point of a hold. `None` if the cluster cannot.
-    pub(super) async fn arm(&self, fault: &FaultSpec) -> Option<ArmedHold> {
+    /// Starts to watch for the point of a hold, or for any of the `functions`. `None` if the cluster cannot.
+    pub(super) async fn arm(&self, fault: &FaultSpec, functions: &[String]) -> Option<ArmedHold> {
         let (hold, nemesis, number) = (Hold::of(fault)?, self.run.nemesis.clone(), self.number);
-        let is_optional = hold.point == HoldPoint::Nothing;
+        let (is_optional, functions) = (hold.point == HoldPoint::Nothing, functions.to_vec());
         let arm = move || {
             let mut nemesis = nemesis.lock();
             nemesis.set_turn(number);
+            if !functions.is_empty() {
+                return ArmedHold::any_function(&mut nemesis, &hold.target, &functions);
+            }
             ArmedHold::new(
                 &mut nemesis,
                 &hold.target,
@@ -365,14 +408,15 @@ impl Driver<'_> {
 
     /// Records a hold as an active fault if it has caught a node. Otherwise removes it.
     pub(super) async fn report_hold(&self, hold: ArmedHold, fault: &FaultSpec) -> Option<FaultId> {
-        let target = Target::Named(vec![hold.caught()?.node.clone()]);
-        // The history records the other faults by themselves.
-        let fault = Hold {
-            target,
-            with: Vec::new(),
-            ..Hold::of(fault)?
+        let (caught, mut reported) = (hold.caught()?, Hold::of(fault)?);
+        reported.target = Target::Named(vec![caught.node.clone()]);
+        if let Some(function) = &caught.function {
+            let name = function.name.clone();
+            reported.point = HoldPoint::Function { name };
         }
-        .fault();
+        // The history records the other faults by themselves.
+        reported.with.clear();
+        let fault = reported.fault();
         self.run.steering.auditor().disturb();
         let nemesis = self.run.nemesis.clone();
         let reported = spawn_blocking(move || hold.report(&mut nemesis.lock(), &fault)).await;

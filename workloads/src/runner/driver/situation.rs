@@ -70,7 +70,7 @@ impl Driver<'_> {
     }
 
     /// Waits for this many more acknowledged writes, for a limited time.
-    async fn await_more_writes(&self, storm: &Storm, count: u64) {
+    pub(super) async fn await_more_writes(&self, storm: &Storm, count: u64) {
         let enough = self.run.observer.acknowledged() + count;
         self.await_condition(storm, WRITES_WITHIN, || {
             self.run.observer.acknowledged() >= enough

@@ -315,7 +315,7 @@ impl Driver<'_> {
             let [from, to] = link.map(|node| Target::Named(storm.rounds.names(&[node])));
             let fault = FaultKind::hold(from, HoldPoint::Connection { to }, Vec::new()).into();
             storm.late.extend(
-                self.arm(&fault)
+                self.arm(&fault, &[])
                     .await
                     .map(|hold| LateConnection { hold, fault, left }),
             );

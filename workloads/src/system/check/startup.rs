@@ -61,6 +61,12 @@ pub(super) fn check(system: &System, deployment: &Deployment, names: &[&str]) ->
             "a stdin-json node has no `localhost`, `ports`, `args`, `run_in_data` or `start_in_turn`",
         );
     }
+    if startup.functions.as_ref().is_some_and(|it| it.trim().is_empty()) {
+        return refuse(
+            "functions",
+            "`functions` is empty: give a package, a crate or a namespace. `workloads doctor` suggests some once you remove it",
+        );
+    }
     if node.command.is_empty() && startup.args.templates().next().is_some() {
         return refuse(
             "args",

@@ -98,7 +98,7 @@ impl<'a> Search<'a> {
                 .runs(is_first)
                 .filter(|it| it.is_conclusive() && it.reached(scenario))
                 .count();
-            let turns = (row.turns)(self.space, &self.pace(set.nodes)).max(1);
+            let turns = (row.turns)(self.space, &self.pace(set.nodes), self.past).max(1);
             let cost = match turns.saturating_sub(done) {
                 0 => Duration::ZERO,
                 left => self.first_cost(scenario, workload, set)? * left as u32,

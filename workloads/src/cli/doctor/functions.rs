@@ -1,0 +1,147 @@
+//! The doctor's check of `functions` in `[node]`, and its suggestions for that key.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use nemesis::fault::HoldPoint;
+use nemesis::internal::{ArmedHold, Function, traced_functions};
+use nemesis::target::Target;
+use tokio::task::block_in_place;
+
+use crate::cluster::Cluster;
+use crate::system::SystemSpec;
+
+/// The most patterns that are suggested.
+const SUGGESTED: usize = 8;
+/// The crates and namespaces of the standard libraries of Rust and C++.
+const STANDARD: [&str; 4] = ["std", "core", "alloc", "__gnu_cxx"];
+
+/// The pattern with which the doctor traces the nodes.
+pub(super) fn pattern(system: &SystemSpec) -> &str {
+    system.deployment.startup.functions.as_deref().unwrap_or("*")
+}
+
+/// Awaits `requests`, and returns their result and the functions that ran meanwhile.
+pub(super) async fn watch<T>(cluster: &Cluster, requests: impl Future<Output = T>) -> (T, BTreeSet<String>) {
+    let arm = || {
+        ArmedHold::new(
+            &mut cluster.nemesis.lock(),
+            &Target::All,
+            &HoldPoint::EachFunction,
+            false,
+        )
+    };
+    let survey = block_in_place(arm).ok();
+    let result = requests.await;
+    (result, survey.map(|it| it.functions()()).unwrap_or_default())
+}
+
+/// Prints how many points the system's pattern has, or else suggests patterns for the functions that `ran`. Neither is a
+/// problem, because a hunt also works without functions.
+pub(super) fn report(system: &SystemSpec, cluster: &Cluster, ran: &BTreeSet<String>) {
+    let traced = block_in_place(|| traced_functions(&cluster.nemesis.lock()));
+    let traced = traced.map(|all| Vec::from_iter(all.into_iter().map(|(function, _)| function)));
+    match (&system.deployment.startup.functions, traced) {
+        (Some(pattern), Ok(all)) => nemesis::say!(
+            "  ✓ {:<44} {} match `{pattern}`, and {} of them ran",
+            "functions to hold",
+            all.len(),
+            ran.len()
+        ),
+        (Some(_), Err(why)) => nemesis::say!("  ? {:<44} {why}", "functions to hold"),
+        (None, Ok(all)) if !ran.is_empty() => {
+            nemesis::say!(
+                "  ? {:<44} to let a hunt hold threads, add one of these lines to [node]",
+                "functions to hold"
+            );
+            for (pattern, ran, all) in suggestions(&all, ran) {
+                let line = format!("functions = {pattern:?}");
+                nemesis::say!("      {line:<60} # {all} points, of which {ran} ran");
+            }
+        }
+        (None, _) => {}
+    }
+}
+
+/// The patterns with the most functions that ran. Each has the number of those, and of all that it matches.
+fn suggestions(all: &[Function], ran: &BTreeSet<String>) -> Vec<(String, usize, usize)> {
+    let mut packages = BTreeMap::<String, usize>::new();
+    for package in all.iter().filter(|it| ran.contains(&it.name)).filter_map(package) {
+        *packages.entry(package).or_default() += 1;
+    }
+    let mut packages = Vec::from_iter(packages);
+    packages.sort_by_key(|(_, ran)| std::cmp::Reverse(*ran));
+    let count = |(pattern, _): (String, usize)| {
+        let matching = all.iter().filter(|it| it.matches(&pattern));
+        let matching = Vec::from_iter(matching);
+        let running = matching.iter().filter(|it| ran.contains(&it.name)).count();
+        (pattern, running, matching.len())
+    };
+    packages.into_iter().take(SUGGESTED).map(count).collect()
+}
+
+/// The pattern for a function's Go package, crate or namespace. In C, it is the folder of its source, or else the prefix
+/// of its name. `None` for a standard library.
+fn package(function: &Function) -> Option<String> {
+    let name = function.name.trim_start_matches(['<', '&']);
+    let name = name.split(['(', '[', '<', ' ']).next()?;
+    if let Some((root, _)) = name.split_once("::") {
+        return (!STANDARD.contains(&root)).then(|| format!("{root}::"));
+    }
+    let last = name.rfind('/').map_or(0, |slash| slash + 1);
+    if let Some(dot) = name[last..].find('.').filter(|_| !is_c(function)) {
+        let package = &name[..last + dot];
+        // Only the paths of Go's standard library have no domain.
+        let is_own = package == "main" || package.split('/').next()?.contains('.');
+        return is_own.then(|| format!("{package}."));
+    }
+    let folder = function.file.as_deref().and_then(|file| Path::new(file).parent());
+    match folder.filter(|it| it.file_name().is_some()) {
+        Some(folder) => Some(format!("{}/", folder.display())),
+        None => Some(format!(
+            "{}_",
+            name.split_once('_').filter(|it| !it.0.is_empty())?.0
+        )),
+    }
+}
+
+/// A C compiler also makes names with a dot, such as `append.part.0`.
+fn is_c(function: &Function) -> bool {
+    function.file.as_deref().is_some_and(|file| file.ends_with(".c"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pattern_is_the_package_crate_namespace_or_folder() {
+        for (name, file, expected) in [
+            (
+                "github.com/a/raft.(*Raft).run.func1",
+                None,
+                Some("github.com/a/raft."),
+            ),
+            (
+                "example.org/log.Map[example.org/b.T].Get",
+                None,
+                Some("example.org/log."),
+            ),
+            ("main.serve", None, Some("main.")),
+            ("net/http.(*conn).serve", None, None),
+            ("<store::Log as core::ops::Drop>::drop", None, Some("store::")),
+            ("core::ptr::drop_in_place<store::Log>", None, None),
+            ("rocksdb::DBImpl::Write(int)", None, Some("rocksdb::")),
+            ("append.part.0", Some("src/raft/log.c"), Some("src/raft/")),
+            ("raft_apply", None, Some("raft_")),
+        ] {
+            let (name, file) = (name.to_owned(), file.map(str::to_owned));
+            let function = Function {
+                name,
+                file,
+                line: None,
+            };
+            assert_eq!(package(&function).as_deref(), expected, "{function:?}");
+        }
+    }
+}
