@@ -84,40 +84,67 @@ pub(super) fn truncation(
     ))
 }
 
-/// The last restart of each node that served one of `operations`, however long before.
+/// The last restart of each node that served one of `operations`, however long before. Restarts count up to `until`, or
+/// by default up to the end of the operations.
 pub(super) fn restarts(
     history: &History,
     timeline: &Timeline<'_>,
     operations: &[Operation<'_>],
+    until: Option<Nanos>,
 ) -> Vec<String> {
-    let of_node = |node: &String| {
-        let own = operations
+    let succeeded = || {
+        operations
             .iter()
-            .filter(|it| it.node() == Some(node.as_str()) && it.outcome() == Outcome::Ok);
-        let (operation, stop) = own
-            .filter_map(|it| Some((*it, timeline.last_stop(node, it.invoked_at())?)))
-            .min_by_key(|(it, stop)| (std::cmp::Reverse(stop.record.from_ns), it.invoked_at()))?;
-        let (name, at) = (stop.record.plain_family(), Nanos(stop.record.from_ns));
-        let is_first = !history.operations().any(|it| {
-            (stop.record.to_ns.map_or(at, Nanos)..operation.invoked_at()).contains(&it.invoked_at())
-                && (it.node(), it.outcome()) == (operation.node(), Outcome::Ok)
-                && mutates(it) == mutates(operation)
-        });
-        let kind = if mutates(operation) { "write" } else { "read" };
-        Some(match is_first {
-            true => format!(
-                "{} was {node}'s first {kind} after its {name} at {at}",
-                describe(operation)
-            ),
-            false => format!("{node} last restarted after its {name} at {at}"),
+            .copied()
+            .filter(|it| it.outcome() == Outcome::Ok)
+    };
+    let until = until.or(succeeded().filter_map(Operation::completed_at).max());
+    let of_node = |node: &String| {
+        let own = Vec::from_iter(succeeded().filter(|it| it.node() == Some(node.as_str())));
+        let stops = || {
+            (timeline.faults.iter())
+                .filter(|it| it.restarts(node))
+                .map(|it| &it.record)
+        };
+        let stop = stops().rfind(|it| !own.is_empty() && Some(Nanos(it.from_ns)) <= until)?;
+        let (name, at) = (stop.plain_family(), Nanos(stop.from_ns));
+        let next = own
+            .iter()
+            .filter(|it| it.invoked_at() >= at)
+            .min_by_key(|it| it.invoked_at());
+        let is_over = stop.to_ns.is_some_and(|end| Some(Nanos(end)) <= until);
+        Some(match next {
+            Some(&next) if is_first_of_its_kind(history, next, stop.to_ns.map_or(at, Nanos)) => {
+                let kind = if mutates(next) { "write" } else { "read" };
+                format!(
+                    "{} was {node}'s first {kind} after its {name} at {at}",
+                    describe(next)
+                )
+            }
+            None if !is_over => format!("{node}'s {name} at {at} was still active"),
+            _ if stops().any(|it| it.from_ns > stop.from_ns) => {
+                format!(
+                    "{node} last restarted after its {name} at {at}, apart from restarts after the failure"
+                )
+            }
+            _ => format!("{node} last restarted after its {name} at {at}"),
         })
     };
     history.header().nodes.iter().filter_map(of_node).collect()
 }
 
+/// Whether `operation` was the first successful read, or write, at its node `since` then.
+fn is_first_of_its_kind(history: &History, operation: Operation<'_>, since: Nanos) -> bool {
+    !history.operations().any(|it| {
+        (since..operation.invoked_at()).contains(&it.invoked_at())
+            && (it.node(), it.outcome()) == (operation.node(), Outcome::Ok)
+            && mutates(it) == mutates(operation)
+    })
+}
+
 /// Returns the faults whose effects may have lasted until the failure between `from` and `to`: operator actions,
-/// membership changes, version changes and file damage since `nodes` were last known to be healthy. An empty `nodes`
-/// means all nodes.
+/// membership changes and file damage since `nodes` were last known to be healthy, and version changes at any time. An
+/// empty `nodes` means all nodes.
 ///
 /// A running node can serve requests despite damaged files, so only a successful start shows that it is healthy. The
 /// search therefore goes back to each node's last restart after which it served requests. For each fault family, only
@@ -144,12 +171,13 @@ pub(super) fn lasting_faults(
         // still listed, because it may have done part of its work.
         let injection = timeline.faults.iter().find(|it| it.record == **fault);
         let is_own = injection.is_none_or(|it| it.nodes.is_empty() || it.nodes.iter().any(is_involved));
-        let lasts = matches!(&*fault.kind, "action" | "membership" | "upgrade" | "downgrade")
+        let lasts = matches!(&*fault.kind, "action" | "membership")
             || is_own && injection.is_some_and(|it| it.harm == Harm::Damage);
-        lasts
+        // A node keeps its version, and the files of its earlier one, through any number of restarts.
+        let is_permanent = matches!(&*fault.kind, "upgrade" | "downgrade");
+        (is_permanent || lasts && fault.to_ns.is_none_or(|end| end >= since))
             && fault.applied
             && fault.from_ns <= to.0
-            && fault.to_ns.is_none_or(|end| end >= since)
             && seen.insert((fault.family.clone(), is_own))
     };
     let mut faults = Vec::from_iter(conduct.faults.iter().rev().filter(is_listed).cloned());

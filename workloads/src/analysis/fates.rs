@@ -4,13 +4,14 @@
 //! disagree after they have had time to catch up. Reads at a node that is cut off from the majority prove nothing: the
 //! node may miss a committed write, or return one that will be rolled back.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use checker::history::{History, Nanos, OpId, Operation, Outcome};
 
 use super::summary::Conduct;
 use super::timeline::Timeline;
-use super::versions::{Key, Read, keys};
+use super::versions::{Key, Read, Write, keys};
 
 /// How long a node gets to catch up with a write, in nanoseconds. The time starts when the write is acknowledged or
 /// when the node last rejoins, whichever is later.
@@ -41,19 +42,27 @@ pub(super) struct MissedWrite<'a> {
     pub(super) misses: Vec<Operation<'a>>,
     /// The first miss at a node that was not isolated; if all were isolated, the first miss.
     pub(super) first_miss: Operation<'a>,
-    /// The last moment before that miss at which the system may still have had it.
+    /// The miss that ended first, at any node.
+    pub(super) earliest_miss: Operation<'a>,
+    /// The miss that dates its fate: no later fault is needed to explain it. This is the earliest miss, except for a
+    /// lost or diverged write, where it is the first miss at a connected node after which the write did not return.
+    pub(super) decisive_miss: Operation<'a>,
+    /// Whether a later write replaced it while it was missing, so that no read can show that it is gone for good.
+    pub(super) is_overwritten: bool,
+    /// The last moment before `first_miss` at which the system may still have had it.
     pub(super) present_at: Nanos,
     /// Whether the write's fate is undecided but it looks lost: a partitioned node acknowledged it, or the leader or a
     /// majority missed it.
     pub(super) is_suspect: bool,
-    /// Whether a node missed the write after a restart, and the leader or a majority missed it from then on.
-    is_missed_after_restart: bool,
+    /// When a node was stopped that missed the write after its restart, if the leader or a majority missed the write
+    /// from then on.
+    missed_after_stop: Option<Nanos>,
     /// Whether a read shows that a later write was applied to a state that lacked this write.
     is_built_over: bool,
     /// One entry for each node whose final reads all miss the write: true if that node has had time to catch up.
     lagging: Vec<bool>,
-    /// The operations that show its fate: the write, its first and last miss, the last read that returned it and, for
-    /// a register, the older write that the first miss returned.
+    /// The operations that show its fate: the write, its earliest and its decisive miss, the older writes that those
+    /// returned, a read that returned it and, if it diverged, its last miss.
     pub(super) witnesses: Vec<Operation<'a>>,
 }
 
@@ -73,7 +82,8 @@ impl Backlog {
         let conduct = Conduct::of(history);
         let all = missed_writes(history, &Timeline::of(history, &conduct), &conduct, true);
         let came_back = all.iter().any(|it| it.fate == Fate::Hidden);
-        let is_proved = |it: &MissedWrite<'_>| it.is_built_over || it.is_missed_after_restart && !came_back;
+        let is_proved =
+            |it: &MissedWrite<'_>| it.is_built_over || it.missed_after_stop.is_some() && !came_back;
         let has_loss = all.iter().any(|it| it.fate == Fate::Lost && is_proved(it));
         let mut lagging = all.iter().filter(|_| !has_loss).flat_map(|it| &it.lagging);
         Self {
@@ -94,9 +104,10 @@ pub(super) fn missed_writes<'a>(
     // A transaction counts once, with the worst fate of its writes.
     let mut by_id: BTreeMap<OpId, MissedWrite<'a>> = BTreeMap::new();
     let load_end = super::liveness::final_reads_start(history, conduct);
-    for key in keys(history) {
+    let keys = keys(history);
+    for key in &keys {
         for place in key.missed() {
-            let missed = trace(&key, place, timeline, conduct, load_end);
+            let missed = trace(key, place, timeline, conduct, load_end);
             let id = missed.write.id();
             if by_id.get(&id).is_none_or(|known| missed.fate < known.fate) {
                 by_id.insert(id, missed);
@@ -112,16 +123,47 @@ pub(super) fn missed_writes<'a>(
     }
     // A write that is lost at a restart is often overwritten before the final reads, which leaves its fate undecided. A
     // node that recovers slowly also misses writes after a restart, but some of those reappear later. So if no missed
-    // write ever reappeared, count the writes that were missed after a restart as lost.
+    // write ever reappeared, count the writes that were missed after a restart as lost. An overwritten write had little
+    // time to reappear, so it takes more: several reads that miss writes, and no newer write that survived the restart.
     let came_back = (all.iter()).any(|it| it.fate == Fate::Hidden && !timeline.is_isolated(it.first_miss));
+    let misses = BTreeSet::from_iter(all.iter().flat_map(|it| &it.misses).map(|it| it.id()));
+    let returned = LazyCell::new(|| last_returned(&keys));
     for missed in all.iter_mut().filter(|it| it.fate == Fate::Undecided) {
-        if missed.is_missed_after_restart && !came_back {
+        if let Some(stop) = missed.missed_after_stop.filter(|_| !came_back)
+            && (!missed.is_overwritten || misses.len() > 1 && !has_newer_survivor(missed, stop, &returned))
+        {
             missed.fate = Fate::Lost;
         }
         missed.is_suspect &=
             missed.fate == Fate::Undecided && (!came_back || timeline.is_cut_off(missed.write));
     }
     all
+}
+
+/// Each acknowledged write that a read returned, with the invocation of the last such read. Sorted by invocation.
+fn last_returned<'a>(keys: &[Key<'a>]) -> Vec<(Operation<'a>, Nanos)> {
+    let mut returned = BTreeMap::new();
+    for key in keys {
+        for read in &key.reads {
+            let writes = read.sources.iter().map(|place| &key.writes[*place]);
+            for write in writes.filter(|it| it.acknowledged_at().is_some()) {
+                returned.insert(
+                    write.operation.id(),
+                    (write.operation, read.operation.invoked_at()),
+                );
+            }
+        }
+    }
+    returned.into_values().collect()
+}
+
+/// Whether a write from between `missed` and the `stop` was still returned once `missed` had gone missing. A restart
+/// usually loses the newest writes, so that suggests a slow recovery instead of a loss.
+fn has_newer_survivor(missed: &MissedWrite<'_>, stop: Nanos, returned: &[(Operation<'_>, Nanos)]) -> bool {
+    let first =
+        returned.partition_point(|(write, _)| Some(write.invoked_at()) <= missed.write.completed_at());
+    let mut newer = (returned[first..].iter()).take_while(|(write, _)| write.invoked_at() < stop);
+    newer.any(|(write, seen)| write.completed_at() < Some(stop) && *seen >= missed.first_miss.invoked_at())
 }
 
 /// Whether many writes were missed, but only ever by successful cas operations, although the history has more reads
@@ -231,31 +273,43 @@ fn trace<'a>(
         let nodes = BTreeSet::from_iter(misses.iter().map(|read| read.operation.node()));
         timeline.is_majority(nodes.len()) && !is_sole_writer || misses.iter().any(is_at_leader)
     };
-    let has_restarted = |read: &&Read<'_>| {
-        let stop = (read.operation.node()).and_then(|node| timeline.last_stop(node, start(read)));
-        stop.is_some_and(|it| it.overlaps(write.invoked_at(), first_miss.invoked_at()))
+    let stop_before = |read: &&Read<'_>| {
+        let stop = timeline.last_stop(read.operation.node()?, start(read))?;
+        (stop.overlaps(write.invoked_at(), first_miss.invoked_at())).then_some(Nanos(stop.record.from_ns))
     };
-    let recovered = misses.iter().position(has_restarted);
-    let is_missed_after_restart = recovered.is_some_and(|first| is_widespread(&misses[first..]));
+    let recovered = misses.iter().position(|read| stop_before(read).is_some());
+    let missed_after_stop = (recovered.filter(|first| is_widespread(&misses[*first..])))
+        .and_then(|first| stop_before(&misses[first]));
     let before_miss = sightings.iter().map(|read| start(read));
     let before_miss = before_miss.filter(|at| *at < first_miss.invoked_at());
-    let older = misses
-        .first()
-        .unwrap_or(&all_misses[0])
-        .sources
-        .iter()
-        .filter(|_| !key.is_collection);
-    let mut witnesses = vec![write, first_miss];
-    witnesses.extend(older.map(|source| key.writes[*source].operation));
+    let earliest = first_to_end(all_misses.iter().copied()).unwrap_or(all_misses[0]);
+    let decisive = decisive_miss(fate, &misses, &sightings).unwrap_or(earliest);
+    let last_miss = all_misses[all_misses.len() - 1];
+    let is_replacement = |it: &Write<'_>| it.acknowledged_at() > Some(start(last_miss));
+    let is_newer = |read: &Read<'_>| start(read) > start(last_miss) && !key.lacks(read, place);
+    let is_overwritten = fate == Fate::Undecided
+        && !key.is_collection
+        && (key.writes[place + 1..].iter().any(is_replacement) || key.reads.iter().any(is_newer));
+
+    let sighting = match fate {
+        Fate::Hidden => sightings.iter().find(|read| start(read) > start(decisive)),
+        _ => sightings.last(),
+    };
+    let confirmation = misses.last().filter(|_| fate == Fate::Diverged);
+    let older = earliest.sources.iter().chain(&decisive.sources);
+    let mut witnesses = vec![write, earliest.operation, decisive.operation];
+    witnesses.extend((older.filter(|_| !key.is_collection)).map(|source| key.writes[*source].operation));
     witnesses.extend(
-        misses
-            .last()
+        sighting
             .into_iter()
-            .chain(sightings.last())
+            .chain(confirmation)
             .map(|read| read.operation),
     );
     MissedWrite {
         witnesses,
+        earliest_miss: earliest.operation,
+        decisive_miss: decisive.operation,
+        is_overwritten,
         write,
         fate,
         was_returned: key.reads.iter().any(|read| read.sources.contains(&place)),
@@ -266,10 +320,32 @@ fn trace<'a>(
             && (misses.len() > 1 && is_widespread(&misses)
                 || ends_with(false) && !is_kept
                 || sightings.is_empty() && timeline.is_cut_off(write)),
-        is_missed_after_restart,
+        missed_after_stop,
         is_built_over: gap.is_some(),
         lagging,
     }
+}
+
+fn first_to_end<'r, 'a>(reads: impl Iterator<Item = &'r Read<'a>>) -> Option<&'r Read<'a>> {
+    reads.min_by_key(|read| read.operation.completed_at())
+}
+
+/// The first of the `misses` from which a write stayed missing: at all nodes if it is lost, and at the same node if it
+/// diverged. `None` for the other fates.
+fn decisive_miss<'r, 'a>(
+    fate: Fate,
+    misses: &[&'r Read<'a>],
+    sightings: &[&Read<'a>],
+) -> Option<&'r Read<'a>> {
+    let mut last_seen = BTreeMap::new();
+    let place = |read: &Read<'a>| read.operation.node().filter(|_| fate == Fate::Diverged);
+    for read in sightings {
+        last_seen.insert(place(read), read.operation.invoked_at());
+    }
+    let stays_missing =
+        |miss: &&Read<'a>| last_seen.get(&place(miss)).copied() < miss.operation.completed_at();
+    first_to_end(misses.iter().copied().filter(stays_missing))
+        .filter(|_| matches!(fate, Fate::Lost | Fate::Diverged))
 }
 
 /// Maps each node to whether any of its final reads shows the write `key.writes[place]`. A node is omitted if its final

@@ -56,6 +56,11 @@ impl Injection {
         !self.nodes.is_empty() && (self.stops_nodes() || matches!(self.harm, Harm::Isolation | Harm::Damage))
     }
 
+    /// Whether it ends the process of `node`, which starts again when the fault is over.
+    pub(super) fn restarts(&self, node: &str) -> bool {
+        self.nodes.contains(node) && (self.stops_nodes() || matches!(&*self.record.kind, "wipe" | "damage"))
+    }
+
     pub(crate) fn stops_nodes(&self) -> bool {
         matches!(self.harm, Harm::PowerFailure | Harm::Restart)
     }

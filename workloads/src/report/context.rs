@@ -73,7 +73,6 @@ pub(super) fn earlier_faults(
     };
     let mut lines = Vec::from_iter(input.run.faults.iter().filter(lasts).map(described));
     lines.retain(|line| !listed.iter().any(|it| it.ends_with(line)));
-    lines.drain(..lines.len().saturating_sub(MOST_FAULTS));
     let operator = (input.history.header().other.get(OPERATORS)).and_then(|roles| roles[0].as_str());
     lines.extend(operator.map(|role| format!("the operator role `{role}`, during the whole run")));
     lines

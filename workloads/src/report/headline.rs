@@ -199,8 +199,16 @@ impl Brief {
     ) {
         let diagnosis = details.diagnosis.as_ref();
         self.add("Whole run", diagnosis.iter().flat_map(|it| it.extent.clone()));
+        // Later reads only confirm what became of a missed write.
+        let missed_at = diagnosis.and_then(|it| Some(it.example.as_ref()?.missed_at));
+        let cutoff = missed_at.filter(|at| moments.iter().any(|it| it > at));
+        let moments = &Vec::from_iter(moments.iter().map(|it| cutoff.map_or(*it, |at| at.min(*it))));
         let active = context::faults(&input.run.faults, moments, diagnosis);
-        self.add("Faults during the proof", active.clone());
+        let label = match cutoff {
+            Some(_) => "Faults until the write was missed",
+            None => "Faults during the proof",
+        };
+        self.add(label, active.clone());
         let Some(diagnosis) = diagnosis else { return };
         self.add(
             "Earlier faults",

@@ -6,13 +6,18 @@ use std::path::Path;
 
 use nemesis::FaultPlan;
 
-use crate::analysis::Diagnosis;
+use crate::analysis::{Diagnosis, FaultRecord};
 use crate::config::command_on;
 use crate::finding::{Control, Finding, KnownBug, fault_kind, principal, unseen_in_run};
 use crate::report::FollowUp;
 
 /// Adds what `reduce` has found out about the run in `dir`.
-pub(super) fn add_experiments(dir: &Path, findings: &mut [Finding], diagnosis: &mut Diagnosis) {
+pub(super) fn add_experiments(
+    dir: &Path,
+    findings: &mut [Finding],
+    diagnosis: &mut Diagnosis,
+    faults: &[FaultRecord],
+) {
     let Some(explained) = Finding::explained(dir) else {
         return;
     };
@@ -30,6 +35,9 @@ pub(super) fn add_experiments(dir: &Path, findings: &mut [Finding], diagnosis: &
             .all(|step| needs.contains(fault_kind(&step.fault.label())))
     {
         diagnosis.narrow(needs, explained.signature.file.as_deref());
+    }
+    if let (0, Some(needs)) = (place, &explained.signature.needs) {
+        diagnosis.keep_in_view(needs, faults);
     }
     let finding = &mut findings[place];
     (finding.signature, finding.evidence) = (explained.signature, explained.evidence);

@@ -147,14 +147,18 @@ fn analyze_events(
         json!({"event": "load-over", "cut_short": cut_short}),
         json!({"event": "over", "unread": 0, "replicas": []}),
     ] {
-        events.push(json!({"process": "nemesis", "type": "info", "f": note["event"], "value": note}));
+        if events.iter().all(|it| it["value"]["event"] != note["event"]) {
+            events.push(json!({"process": "nemesis", "type": "info", "f": note["event"], "value": note}));
+        }
     }
     let mut history = format!(
         "{}\n",
         json!({"ordeal": 1, "model": model, "init": (model == "counter").then_some(0), "known_bugs": known})
     );
+    let mut time = 0;
     for (index, mut event) in events.into_iter().enumerate() {
-        (event["index"], event["time"]) = (index.into(), index.into());
+        time = event["time"].as_u64().unwrap_or(time + 1);
+        (event["index"], event["time"]) = (index.into(), time.into());
         history += &format!("{event}\n");
     }
     let dir = folder();
@@ -167,6 +171,44 @@ fn analyze_events(
             .expect("starts"),
     );
     (code, out + &errors)
+}
+
+#[test]
+fn proof_lists_only_the_faults_before_the_first_miss() {
+    let operation = |second: u64, node: &str, f: &str, value: Option<u64>| {
+        let event = |kind: &str, value: Option<u64>| json!({"process": 0, "type": kind, "f": f, "key": "k", "value": value, "node": node});
+        let mut invocation = event("invoke", value.filter(|_| f == "set"));
+        invocation["time"] = (second * 1_000_000_000).into();
+        vec![invocation, event("ok", value)]
+    };
+    let note = |second: u64, value: Value| json!({"time": second * 1_000_000_000, "process": "nemesis", "type": "info", "f": "x", "value": value});
+    let kill = |second: u64, node: &str| {
+        let fault = json!({"fault": "kill", "target": node});
+        let effect = json!({"processes": {node: {"process": "kill"}}});
+        let applied = json!({"event": "applied", "id": second, "fault": fault, "description": node, "effect": effect, "seen": [], "bit": true, "over": false});
+        let undone = json!({"event": "undone", "id": second, "fault": fault, "description": node, "seen": [], "healed": true});
+        vec![note(second, applied), note(second + 1, undone)]
+    };
+    // The write is lost if n2 ends without it too, and diverged otherwise.
+    for (at_n2, fate) in [(None, "never came back"), (Some(7), "on some nodes only")] {
+        let events = [
+            operation(1, "n2", "set", Some(7)),
+            kill(2, "n3"),
+            operation(4, "n1", "get", None),
+            kill(6, "n2"),
+            vec![note(8, json!({"event": "load-over", "cut_short": null}))],
+            operation(20, "n1", "get", None),
+            operation(21, "n2", "get", at_n2),
+            operation(40, "n1", "get", None),
+        ];
+        let (code, out) = analyze_events("kv", events.concat(), &[], None);
+        assert!(code == Some(1) && out.contains(fate), "{out}");
+        assert!(
+            out.contains("2. 4.000") && out.contains("kill n3 (2.000"),
+            "{out}"
+        );
+        assert!(!out.contains("kill n2"), "{out}");
+    }
 }
 
 #[test]

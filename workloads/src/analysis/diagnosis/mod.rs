@@ -77,7 +77,7 @@ pub(crate) struct Diagnosis {
     /// The nodes involved. Empty stands for all.
     #[serde(skip)]
     pub(crate) nodes: BTreeSet<String>,
-    /// The earlier faults whose effect outlasts them, such as operator actions.
+    /// The earlier faults whose effect outlasts them, such as operator actions, or that experiments show to be needed.
     #[serde(skip)]
     pub(crate) lasting_faults: Vec<FaultRecord>,
     /// The last restart of each node of the proof.
@@ -99,7 +99,9 @@ pub(crate) struct Example {
     pub(crate) write: OpId,
     pub(crate) fate: &'static str,
     pub(crate) misses: Vec<OpId>,
-    /// The operations to show instead of the counterexample, if that is about another write.
+    /// When the read ended that dates its fate. Later faults play no part in it.
+    pub(crate) missed_at: Nanos,
+    /// The operations to show instead of the counterexample, if that is about another write or a later read.
     pub(crate) proof: Vec<OpId>,
 }
 
@@ -117,6 +119,9 @@ struct Extent {
     /// How many of them a read returned.
     #[serde(skip)]
     returned: u64,
+    /// How many of them count as lost, although they were overwritten while they were missing.
+    #[serde(skip)]
+    overwritten: u64,
     /// When the first and the last of them was acknowledged.
     from_ns: u64,
     to_ns: u64,
@@ -283,11 +288,14 @@ impl<'a> Observations<'a> {
         let failure = (scope.from, scope.to);
         // Without real-time order, a write and a read that misses it prove nothing.
         let example = self.example(&evidence).filter(|_| real_time);
-        let shown = example
-            .iter()
-            .flat_map(|it| &it.proof)
-            .map(|id| self.history.operation(*id));
-        let operations = Vec::from_iter(shown.chain(self.proof.iter().copied()));
+        let mut operations = self.proof.clone();
+        if let Some(example) = &example {
+            if !example.proof.is_empty() {
+                operations = Vec::from_iter(example.proof.iter().map(|id| self.history.operation(*id)));
+            }
+            operations.retain(|it| it.invoked_at() <= example.missed_at);
+        }
+        let missed_at = example.as_ref().map(|it| it.missed_at);
         let may_be = self.alternatives(&class, &evidence);
         let mut diagnosis = Diagnosis {
             signature: Signature::new(if is_unproven { "missing-write" } else { &class }),
@@ -314,7 +322,7 @@ impl<'a> Observations<'a> {
                 &scope.nodes,
                 failure,
             ),
-            restarts: clues::restarts(self.history, self.timeline, &operations),
+            restarts: clues::restarts(self.history, self.timeline, &operations, missed_at),
             fault: None,
             files: evidence.files.clone(),
             acknowledged: writes.count() as u64,
@@ -451,18 +459,22 @@ impl<'a> Observations<'a> {
         };
         let ids = |list: &[Operation<'_>]| BTreeSet::from_iter(list.iter().map(|it| it.id()));
         let (proof, writes) = (ids(&self.proof), ids(&evidence.scope.writes));
-        let is_proved =
+        let is_in_proof =
             |it: &MissedWrite<'_>| proof.contains(&it.write.id()) && !proof.is_disjoint(&ids(&it.misses));
+        let is_proved =
+            |it: &MissedWrite<'_>| ids(&[it.write, it.earliest_miss, it.decisive_miss]).is_subset(&proof);
         let fits =
-            |it: &&MissedWrite<'_>| writes.contains(&it.write.id()) || writes.is_empty() && is_proved(it);
-        let rank = |it: &&MissedWrite<'_>| (!is_proved(it), it.first_miss.completed_at());
+            |it: &&MissedWrite<'_>| writes.contains(&it.write.id()) || writes.is_empty() && is_in_proof(it);
+        let rank = |it: &&MissedWrite<'_>| (it.decisive_miss.completed_at(), !is_proved(it));
         let missed = self.with_fate(fate).filter(fits).min_by_key(rank)?;
         Some(Example {
             write: missed.write.id(),
             fate: match fate {
                 Fate::Diverged if !missed.was_returned => "no read returned it",
+                Fate::Lost if missed.is_overwritten => "missing until it was overwritten",
                 _ => word,
             },
+            missed_at: missed.decisive_miss.completed_at()?,
             misses: ids(&missed.misses).into_iter().collect(),
             proof: ids(&missed.witnesses)
                 .into_iter()
@@ -515,6 +527,15 @@ impl Diagnosis {
         let cause = self.interpreter.cause(needed, &self.files);
         self.fault = self.fault.take().filter(|_| !needed.is_empty());
         self.state(cause.map(|cause| Candidate { cause, fact }));
+    }
+
+    /// Adds to the lasting faults the last one of each kind that the failure is known to need.
+    pub(crate) fn keep_in_view(&mut self, needed: &BTreeSet<String>, faults: &[FaultRecord]) {
+        let until = self.example.as_ref().map_or(self.failure.1, |it| it.missed_at);
+        let earlier = || faults.iter().filter(|it| it.applied && it.from_ns <= until.0);
+        let last = |kind: &String| earlier().rfind(|it| fault_kind(&it.family) == kind);
+        self.lasting_faults
+            .extend(needed.iter().filter_map(last).cloned());
     }
 
     fn state(&mut self, shown: Option<Candidate>) {
@@ -591,6 +612,16 @@ impl Diagnosis {
                 (Some(fate), unseen @ 1..) => format!("{fate}, {} never returned by any read", count(unseen)),
                 _ => fate.to_owned(),
             };
+            // No read can show that an overwritten write is gone for good.
+            let fate = match (extent.overwritten, extent.count - extent.overwritten) {
+                (0, _) => fate,
+                (_, 0) => "went missing after a restart, until overwritten".to_owned(),
+                (some, others) => format!(
+                    "went missing, {} for good and {} until overwritten",
+                    count(others),
+                    count(some)
+                ),
+            };
             let plural = if extent.count == 1 { "" } else { "s" };
             self.extent.push(format!(
                 "{} {noun}{plural} {fate} (acknowledged {}, missed{})",
@@ -661,6 +692,10 @@ impl Extent {
         Some(Self {
             count: writes.clone().count() as u64,
             returned: writes.clone().filter(|missed| missed.was_returned).count() as u64,
+            overwritten: (writes
+                .clone()
+                .filter(|it| it.fate == Fate::Lost && it.is_overwritten))
+            .count() as u64,
             from_ns: acknowledgements.clone().min()?.0,
             to_ns: acknowledgements.max()?.0,
             acknowledged_by: nodes(writes.filter_map(|missed| missed.write.node()).collect()),

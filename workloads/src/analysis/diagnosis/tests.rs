@@ -1,6 +1,7 @@
 //! Tests of the diagnosis, on small histories that the checker finds invalid.
 
 mod causes;
+mod moment;
 
 use checker::CheckOptions;
 use serde_json::{Value, json};

@@ -146,7 +146,7 @@ impl Checking<'_> {
             let unchecked;
             (assessment.findings, unchecked) = run.findings();
             assessment.add_doubts(unchecked);
-            follow_up::add_experiments(dir, &mut assessment.findings, diagnosis);
+            follow_up::add_experiments(dir, &mut assessment.findings, diagnosis, &conduct.faults);
             control::apply(dir, known, &coverage.situations, self.signals, &mut assessment);
         }
         // If there is a violation but no finding was derived for it above, add a generic finding so that the run is
