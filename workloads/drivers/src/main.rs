@@ -21,12 +21,15 @@ enum Command {
     Sql(sql::Args),
     /// Send the gRPC requests of a system file
     Grpc,
+    /// Decode the gRPC messages that nodes sent each other
+    Decode,
 }
 
 fn main() -> ExitCode {
     let result = match Command::try_parse() {
         Ok(Command::Sql(args)) => sql::serve(&args),
         Ok(Command::Grpc) => grpc::serve(),
+        Ok(Command::Decode) => grpc::decode::serve(),
         Err(error) if error.use_stderr() => {
             // The runner reports a client's last log line, so the message must be one line.
             let text = error.to_string();

@@ -2,6 +2,7 @@
 //!
 //! Each direction of a link is an interface with a name such as `n1 > n2`, because nodes on localhost share an address.
 //! A timestamp is the history's time at which the packet was delivered or dropped. A comment gives its fate and delay.
+//! The section's first comment says what the capture covers, and a second one may name .proto files.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -72,6 +73,8 @@ pub(crate) struct Packet {
 pub(crate) struct Traffic {
     /// A sentence that says which part of the run it covers.
     pub(crate) coverage: String,
+    /// The system's .proto files, as JSON for `ordeal-drivers`.
+    pub(crate) protos: Option<String>,
     pub(crate) nodes: Vec<String>,
     pub(crate) packets: Vec<Packet>,
 }
@@ -88,6 +91,7 @@ pub(crate) fn describe(fate: Fate) -> &'static str {
 pub(crate) fn write(
     ring: &mut Ring<Packet>,
     nodes: &[(String, Ipv4Addr)],
+    protos: Option<&str>,
     out: &mut dyn Write,
 ) -> Result<()> {
     let packets = ring.take();
@@ -101,8 +105,11 @@ pub(crate) fn write(
         false => "the whole run".to_owned(),
     };
     let coverage = format!("The capture covers {part}; its ring holds {RING_MB} MB.");
+    let comments = [coverage.as_str()].into_iter().chain(protos);
     let section = SectionHeaderBlock {
-        options: vec![SectionHeaderOption::Common(Comment(coverage.into()))],
+        options: Vec::from_iter(
+            comments.map(|it| SectionHeaderOption::Common(Comment(it.to_owned().into()))),
+        ),
         ..SectionHeaderBlock::default()
     };
     let mut writer = PcapNgWriter::with_section_header(out, section)?;
@@ -146,9 +153,11 @@ impl Traffic {
     /// Reads what [`write()`] wrote.
     pub(crate) fn read(file: impl Read) -> Result<Self> {
         let (mut reader, mut traffic, mut links) = (PcapNgReader::new(file)?, Self::default(), Vec::new());
-        if let [SectionHeaderOption::Common(Comment(text)), ..] = &reader.section().options[..] {
-            traffic.coverage = text.to_string();
-        }
+        let comment = |index: usize| match reader.section().options.get(index)? {
+            SectionHeaderOption::Common(Comment(text)) => Some(text.to_string()),
+            _ => None,
+        };
+        (traffic.coverage, traffic.protos) = (comment(0).unwrap_or_default(), comment(1));
         while let Some(block) = reader.next_block() {
             match block?.0 {
                 Block::NameResolution(block) => {
@@ -204,7 +213,7 @@ mod tests {
         let (mut ring, mut file) = (ring(), Vec::new());
         packets.into_iter().for_each(|packet| ring.push(packet));
         let nodes = ["n1", "n2"].map(|name| (name.to_owned(), Ipv4Addr::LOCALHOST));
-        write(&mut ring, &nodes, &mut file).expect("written");
+        write(&mut ring, &nodes, Some("{}"), &mut file).expect("written");
         file
     }
 
@@ -225,6 +234,7 @@ mod tests {
         let traffic = Traffic::read(&file[..]).expect("read");
         assert_eq!(traffic.packets, packets);
         assert_eq!(traffic.nodes, ["n1", "n2"]);
+        assert_eq!(traffic.protos.as_deref(), Some("{}"));
         assert!(traffic.coverage.contains("the whole run"));
         assert!(Traffic::read(&file[..file.len() - 9]).is_err());
     }

@@ -33,6 +33,7 @@ pub(super) struct Capture {
     keep: Option<Keep>,
     recorder: Arc<Recorder>,
     nodes: Vec<(String, Ipv4Addr)>,
+    protos: Option<String>,
     packets: Option<Arc<Mutex<Ring<Packet>>>>,
 }
 
@@ -46,6 +47,7 @@ impl Run<'_> {
             keep,
             recorder: recording.recorder.clone(),
             nodes: nodes.zip((0..).map(nemesis::lab::address_of)).collect(),
+            protos: self.config.system.protos(),
             packets: lab.and_then(|lab| record_packets(&lab, recording)),
         }
     }
@@ -83,7 +85,7 @@ impl Drop for Capture {
         });
         if let Some(ring) = &self.packets {
             save(&self.dir, traffic::FILE, |out| {
-                traffic::write(&mut ring.lock(), &self.nodes, out)
+                traffic::write(&mut ring.lock(), &self.nodes, self.protos.as_deref(), out)
             });
         }
         apply_flag(&self.dir, self.keep);

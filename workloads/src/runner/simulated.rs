@@ -94,7 +94,10 @@ pub(crate) fn guest_inputs(system: &SystemSpec, name: &str, bug: Option<&str>) -
         .as_ref()
         .map(|it| client_program(system, it))
         .transpose()?;
-    if system.rpcs().next().is_some() || client.is_some_and(|it| it.ends_with(DRIVERS)) {
+    if system.rpcs().next().is_some()
+        || system.grpc.is_some()
+        || client.is_some_and(|it| it.ends_with(DRIVERS))
+    {
         programs.push((DRIVERS.to_owned(), drivers()?));
     }
     Inputs::new(system, name, programs)

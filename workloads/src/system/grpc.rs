@@ -20,7 +20,8 @@ const CONTENT_TYPE: (&str, &str) = ("content-type", "application/grpc");
 /// The .proto files of built-in systems.
 const SHIPPED: [(&str, &str); 1] = [("etcd.proto", include_str!("../../../systems/etcd.proto"))];
 
-/// The `[grpc]` table. Without it, the schema comes from server reflection.
+/// The `[grpc]` table: the schema of the clients' calls, and of those between nodes. Without it, the clients use server
+/// reflection.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Protos {
@@ -174,14 +175,7 @@ impl System {
 }
 
 /// Checks what can be checked without the schema. `is_grpc` says whether the driver is `grpc` or `grpcs`.
-pub(super) fn check(system: &System, is_grpc: bool, protos: Option<&Protos>) -> Result<(), Problem> {
-    if protos.is_some() && !is_grpc {
-        return Err(Problem::new(
-            "grpc",
-            "",
-            "[grpc] needs `driver = \"grpc\"` at the top of the file",
-        ));
-    }
+pub(super) fn check(system: &System, is_grpc: bool) -> Result<(), Problem> {
     for request in system.all_requests() {
         let names_error = |rule: &Rule| rule.json.contains_key(&status_pointer());
         let is_http = |rule: &Rule| rule.status.is_some_and(|it| !it.matches(200) && !it.matches(500));

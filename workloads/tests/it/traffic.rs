@@ -3,6 +3,9 @@
 use std::fs;
 use std::path::Path;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+
 use crate::program::folder;
 use crate::services::{expect, read};
 
@@ -102,4 +105,46 @@ fn doctor_shows_the_responses_when_no_node_leads() {
         out.contains(r#"n3 response: 200 {"value":null}  (classified by no rule of [leader])"#),
         "{out}"
     );
+}
+
+#[test]
+#[ignore = "needs TUN"]
+fn proto_files_name_the_fields_of_grpc_between_nodes() {
+    let dir = folder();
+    let dir = dir.path();
+    let system = include_str!("../mocks/relay.toml")
+        .replace(
+            "{here}/relay.py",
+            concat!(env!("CARGO_MANIFEST_DIR"), "/tests/mocks/grpc_peers.py"),
+        )
+        .replace("localhost = true", "localhost = true\nports.peer = '900{index}'");
+    fs::write(
+        dir.join("system.toml"),
+        system + "[grpc]\nproto = ['peers.proto']",
+    )
+    .unwrap();
+    let run = format!(
+        "run --system {}/system.toml --nodes 3 {LOAD} --nemesis none --time-limit 3s",
+        dir.display()
+    );
+    let proto = "syntax = 'proto3'; package peers; service Peers { rpc Copy(Entry) returns (Entry); }
+                 message Entry { bytes key = 1; string value = 2; }";
+    let payloads = || {
+        let page = read(dir, "messages.html");
+        let (_, rest) = page.split_once("id=\"payloads\">").unwrap();
+        String::from_utf8_lossy(&STANDARD.decode(rest.split('<').next().unwrap()).unwrap()).into_owned()
+    };
+
+    fs::write(dir.join("peers.proto"), proto.replace("bytes", "bytez")).unwrap();
+    let out = expect(dir, &run, 255);
+    assert!(out.contains("peers.proto:2") && out.contains("bytez"), "{out}");
+
+    fs::write(dir.join("peers.proto"), proto).unwrap();
+    expect(dir, &run, 1);
+    assert!(payloads().contains(r#"POST /peers.Peers/Copy {"key":base64("/k"#));
+
+    fs::remove_file(dir.join("peers.proto")).unwrap();
+    expect(dir, &format!("analyze {}/store/latest", dir.display()), 1);
+    assert!(payloads().contains(r#"POST /peers.Peers/Copy {1: "/k"#));
+    assert!(read(dir, "messages.html").contains("The .proto files were not used"));
 }

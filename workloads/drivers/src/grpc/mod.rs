@@ -4,6 +4,7 @@
 //! [`Request`], which gets [`Reply`] lines with its id. Any line of input, even an empty one, cancels the call in progress.
 
 mod channel;
+pub(crate) mod decode;
 mod reflection;
 mod schema;
 

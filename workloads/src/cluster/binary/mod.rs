@@ -21,6 +21,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result, bail};
 use sha2::{Digest, Sha256};
 
+use crate::client::ProtoDecoder;
 use crate::system::{System, SystemSpec};
 pub(crate) use cache::CACHE_LOCK;
 pub(crate) use client::client_program;
@@ -62,6 +63,9 @@ impl Binary {
         }
         if system.rpcs().next().is_some() {
             drivers()?;
+        } else if let Some(protos) = system.protos() {
+            // No client needs these files, so a mistake in them would otherwise show only after the run.
+            ProtoDecoder::start(&drivers()?, &protos)?;
         }
         if let Some(package) = &system.node.cargo {
             return Self::of_package(&Package::ours(package)?, bug);

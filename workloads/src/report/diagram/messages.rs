@@ -1,4 +1,4 @@
-//! Reassembles packets into messages, without parsing any protocol of a store.
+//! Reassembles packets into messages. `decode/` then parses what they hold.
 //!
 //! A message is a UDP datagram, or the bytes of a TCP stream up to a segment with the PSH flag, which ends a write.
 //! Retransmissions add no message. A message arrives once its receiver has all of the stream up to its end.
@@ -33,6 +33,8 @@ pub(super) struct Message {
     pub(super) arrived_us: Option<u64>,
     /// The worst fate of its first transmission.
     pub(super) fate: Fate,
+    /// Whether it directly follows the previous message of its TCP stream.
+    pub(super) continues: bool,
     pub(super) data: Vec<u8>,
 }
 
@@ -96,7 +98,8 @@ fn of_stream(segments: &[Segment<'_>]) -> Vec<Message> {
         if end <= sent {
             continue;
         }
-        if start > sent {
+        let continues = start <= sent;
+        if !continues {
             // These bytes were sent before the capture starts.
             received.push(Reverse((sent, start)));
             (sent, is_open) = (start, false);
@@ -107,7 +110,10 @@ fn of_stream(segments: &[Segment<'_>]) -> Vec<Message> {
                 message.extend(segment.packet, new);
                 *last = end;
             }
-            None => messages.push((Message::new(Kind::Tcp, segment.packet, segment.header, new), end)),
+            None => {
+                let message = Message::new(Kind::Tcp, segment.packet, segment.header, new);
+                messages.push((Message { continues, ..message }, end));
+            }
         }
         (sent, is_open) = (end, segment.header[13] & PSH == 0);
     }
@@ -170,6 +176,7 @@ impl Message {
             sent_us: sent_us(packet),
             arrived_us: arrived_us(packet),
             fate: packet.fate,
+            continues: false,
             data: data.to_vec(),
         }
     }

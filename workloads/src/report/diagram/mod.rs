@@ -3,6 +3,7 @@
 //! The page holds data, and its script draws a few hundred rows at a time. Payloads are in base64, and the script only
 //! ever makes text nodes of them. All times are microseconds on the history's clock.
 
+mod decode;
 mod messages;
 #[cfg(test)]
 mod tests;
@@ -19,18 +20,21 @@ use super::escape::{script_json, shortened};
 use super::exhibits::Exhibits;
 use super::shell::{STYLE, document, head};
 use super::subject::Subject;
+use crate::client::ProtoDecoder;
+use crate::cluster::binary::drivers;
 use crate::record::traffic::{Traffic, describe};
+use decode::{Contents, unframe};
 use messages::{Kind, Message, reassemble};
 
 const BODY: &str = include_str!("page.html");
 const SCRIPT: &str = include_str!("page.js");
 
-/// The most bytes of one message that the page holds.
+/// The most bytes of one message that the page holds, and the most of its decoded text.
 const LONGEST: usize = 16_384;
 /// The most bytes of all messages. It limits the time that the page takes to open.
-const BUDGET: usize = 8_000_000;
+const BUDGET: usize = 12_000_000;
 /// What a message counts towards that besides its payload.
-const OVERHEAD: usize = 200;
+const OVERHEAD: usize = 300;
 
 pub(crate) fn page(
     input: &ReportInput<'_>,
@@ -45,17 +49,31 @@ pub(crate) fn page(
             .chain([subject.focus])
             .map(micros),
     );
-    let selected = Vec::from_iter(all.iter().zip(select(&all, &anchors)));
+    let (mut protos, coverage) = match start_decoder(traffic) {
+        Ok(protos) => (protos, traffic.coverage.clone()),
+        Err(error) => (
+            None,
+            format!("{} The .proto files were not used: {error:#}.", traffic.coverage),
+        ),
+    };
+    let contents = unframe(&all);
+    let selected = select(&all, &anchors, |index| {
+        Payload::of(&all[index], &contents[index], protos.as_mut())
+    });
+    let selected = Vec::from_iter(all.iter().zip(selected));
     let (mut rows, mut payloads, mut omitted) = (Vec::new(), Vec::new(), Vec::new());
-    for run in selected.chunk_by(|a, b| a.1 == b.1) {
-        if let (first, false) = run[0] {
+    for run in selected.chunk_by(|a, b| a.1.is_some() == b.1.is_some()) {
+        if let (first, None) = run[0] {
             omitted.push(
                 json!({ "from": first.sent_us, "to": run[run.len() - 1].0.sent_us, "count": run.len() }),
             );
             continue;
         }
-        for (it, _) in run {
-            payloads.extend_from_slice(payload(it));
+        for (it, payload) in run {
+            let ends = Vec::from_iter(payload.iter().flat_map(Payload::parts).map(|part| {
+                payloads.extend_from_slice(part);
+                payloads.len()
+            }));
             let fate = (it.fate != Fate::Delivered).then(|| describe(it.fate));
             rows.push((
                 it.sent_us,
@@ -65,13 +83,13 @@ pub(crate) fn page(
                 it.kind,
                 fate,
                 it.data.len(),
-                payloads.len(),
+                ends,
             ));
         }
     }
     let mut run = context(input, subject, exhibits);
     run["nodes"] = json!(traffic.nodes);
-    run["coverage"] = json!(traffic.coverage);
+    run["coverage"] = json!(coverage);
     run["captured"] =
         json!([traffic.packets.first(), traffic.packets.last()].map(|it| it.map(|it| it.at_us)));
     run["omitted"] = omitted.into();
@@ -96,15 +114,51 @@ fn micros(at: Nanos) -> u64 {
     at.0 / 1000
 }
 
-fn payload(message: &Message) -> &[u8] {
-    match message.kind {
-        Kind::Tls => &[],
-        _ => &message.data[..message.data.len().min(LONGEST)],
+/// A decoder for the .proto files that the capture names, if it names any.
+fn start_decoder(traffic: &Traffic) -> anyhow::Result<Option<ProtoDecoder>> {
+    let start = |protos| ProtoDecoder::start(&drivers()?, protos);
+    traffic.protos.as_deref().map(start).transpose()
+}
+
+/// What the page holds of one message.
+struct Payload<'a> {
+    bytes: &'a [u8],
+    /// Empty unless the message was decoded.
+    summary: String,
+    headers: &'a str,
+}
+
+impl<'a> Payload<'a> {
+    fn of(message: &'a Message, contents: &'a Contents, protos: Option<&mut ProtoDecoder>) -> Self {
+        let mut summary = contents.summary(message, protos).unwrap_or_default();
+        if summary.len() > LONGEST {
+            summary.truncate(summary.floor_char_boundary(LONGEST));
+            summary.push('…');
+        }
+        let length = if message.kind == Kind::Tls {
+            0
+        } else {
+            message.data.len().min(LONGEST)
+        };
+        Self {
+            bytes: &message.data[..length],
+            summary,
+            headers: &contents.headers,
+        }
+    }
+
+    /// In the order in which the script reads them.
+    fn parts(&self) -> [&[u8]; 3] {
+        [self.bytes, self.summary.as_bytes(), self.headers.as_bytes()]
     }
 }
 
-/// Whether each message is among those that are nearest to one of the `anchors` and fit into the page.
-fn select(messages: &[Message], anchors: &[u64]) -> Vec<bool> {
+/// The payloads of the messages that are nearest to one of the `anchors` and fit into the page.
+fn select<'a>(
+    messages: &[Message],
+    anchors: &[u64],
+    mut payload_at: impl FnMut(usize) -> Payload<'a>,
+) -> Vec<Option<Payload<'a>>> {
     let mut order = Vec::from_iter(0..messages.len());
     order.sort_by_cached_key(|&index| {
         anchors
@@ -112,10 +166,14 @@ fn select(messages: &[Message], anchors: &[u64]) -> Vec<bool> {
             .map(|at| at.abs_diff(messages[index].sent_us))
             .min()
     });
-    let (mut selected, mut size) = (vec![false; messages.len()], 0);
+    let (mut selected, mut size) = (Vec::from_iter(messages.iter().map(|_| None)), 0);
     for index in order {
-        size += OVERHEAD + payload(&messages[index]).len();
-        selected[index] = size <= BUDGET;
+        let payload = payload_at(index);
+        size += OVERHEAD + payload.parts().iter().map(|part| part.len()).sum::<usize>();
+        if size > BUDGET {
+            break;
+        }
+        selected[index] = Some(payload);
     }
     selected
 }

@@ -18,11 +18,12 @@ const seconds = (at, digits = 3) => (at / 1e6).toFixed(6).slice(0, digits - 6 ||
 const milliseconds = (time) => `${(time / 1e3).toFixed(1)} ms`;
 const linkName = (message) => `${run.nodes[message.from]} → ${run.nodes[message.to]}`;
 
-// Payloads. Each is a string with one character for each byte.
+// Payloads. A message's bytes, its decoded summary and its headers are strings with one character for each byte.
 
 const hex = (byte) => byte.charCodeAt(0).toString(16).padStart(2, "0");
 const printable = (bytes) => bytes.replace(/[^ -~]/g, ".");
 const toBytes = (text) => Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join("");
+const fromBytes = (bytes) => new TextDecoder().decode(Uint8Array.from(bytes, (byte) => byte.charCodeAt(0)), { stream: true });
 const inert = (text) => text.replace(/[\0-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]/g, "\ufffd");
 const isBinary = (bytes) => /[\0-\x08\x0b\x0c\x0e-\x1f]/.test(bytes);
 
@@ -30,7 +31,7 @@ const isBinary = (bytes) => /[\0-\x08\x0b\x0c\x0e-\x1f]/.test(bytes);
 function asText(bytes) {
   if (isBinary(bytes)) return null;
   if (!/[\x80-\xff]/.test(bytes)) return bytes;
-  const text = new TextDecoder().decode(Uint8Array.from(bytes, (byte) => byte.charCodeAt(0)), { stream: true });
+  const text = fromBytes(bytes);
   return text.includes("\ufffd") ? null : text;
 }
 
@@ -40,16 +41,17 @@ function hexDump(bytes) {
   return bytes.match(/[^]{1,16}/g).map(line).join("\n");
 }
 
-/** What similar messages have in common: the words of a text, and otherwise the rough size. */
-function shape({ bytes, size }) {
-  if (!bytes || isBinary(bytes)) return Math.round(2 * Math.log2(size + 1));
-  return [...new Set(bytes.slice(0, 300).match(/[a-z]{2,}/gi))].join();
+/** What similar messages have in common: the words of their text, and the rough size of binary ones. */
+function shape({ bytes, summary, size }) {
+  const isText = bytes && !isBinary(bytes);
+  const text = (summary || (isText ? bytes : "")).slice(0, 300).replace(/0x[0-9a-f]+|b"(\\.|[^"])*/g, "");
+  return [isText || Math.round(2 * Math.log2(size + 1)), ...new Set(text.match(/[a-z]{2,}/gi))].join();
 }
 
-function preview({ kind, size, bytes }) {
+function preview({ kind, size, bytes, summary }) {
   if (kind === "reset") return "connection reset";
   if (kind === "tls") return `TLS, ${size} bytes`;
-  const text = asText(bytes)?.trim().replace(/\r?\n/g, " ⏎ ");
+  const text = (summary ? fromBytes(summary) : asText(bytes))?.trim().replace(/\r?\n/g, " ⏎ ");
   if (text !== undefined) return excerpt(text);
   const strings = printable(bytes).replace(/\.{2,}/g, "..");
   return `${size} bytes: ${Array.from(bytes.slice(0, 8), hex).join(" ")} | ${excerpt(strings)}`;
@@ -67,10 +69,10 @@ function excerpt(text) {
 function readMessages() {
   const payloads = atob($("payloads").textContent);
   let start = 0;
-  return JSON.parse($("messages").textContent).map(([sent, arrived, link, ports, kind, fate, size, end]) => {
-    const bytes = payloads.slice(start, end);
-    start = end;
-    return { sent, arrived, from: link[0], to: link[1], ports, kind, fate, size, bytes, isHit: false, isReply: false };
+  return JSON.parse($("messages").textContent).map(([sent, arrived, link, ports, kind, fate, size, ends]) => {
+    const [bytes, summary, headers] = ends.map((end, index) => payloads.slice(ends[index - 1] ?? start, end));
+    start = ends.at(-1);
+    return { sent, arrived, from: link[0], to: link[1], ports, kind, fate, size, bytes, summary, headers, isHit: false, isReply: false };
   });
 }
 
@@ -151,24 +153,26 @@ function candidates(query) {
   const [key, value] = [anyOf(run.keys), anyOf(run.values)];
   const [keys, values] = [run.keys.join(" or "), run.values.join(" or ")];
   return [
-    // The length of the value may precede it, on a line of its own.
-    [`${key}\\D{1,24}?(?:\\d+\\r\\n)?${value}`, `${keys} with ${values}`],
+    // The value may follow its length on a line of its own, or the number of its protobuf field.
+    [`${key}\\D{1,24}?(?:\\d+\\r\\n|\\d+: "?)?${value}`, `${keys} with ${values}`],
     [key, keys],
     [value, values],
   ].filter(([pattern]) => !pattern.includes("(?!)"));
 }
 
+const contains = ({ bytes, summary, headers }, pattern) => [summary, headers, bytes].some((part) => pattern.test(part));
+
 /** Highlights the matches of the first pattern that has any, and finds the next message back after each. */
 function highlight() {
   const patterns = candidates($("search").value).map(([pattern, name]) => [new RegExp(pattern), name]);
-  const best = patterns.find(([pattern]) => messages.some(({ bytes }) => pattern.test(bytes))) ?? patterns[0];
+  const best = patterns.find(([pattern]) => messages.some((message) => contains(message, pattern))) ?? patterns[0];
   wanted = best?.[0];
   marked = wanted && new RegExp(`(${wanted.source}|${anyOf(run.keys)})`);
   const awaited = run.nodes.map(() => []);
   let count = 0;
   for (const message of messages) {
     const { from, to } = message;
-    message.isHit = Boolean(wanted?.test(message.bytes));
+    message.isHit = Boolean(wanted && contains(message, wanted));
     message.isReply = awaited[from][to] <= message.sent;
     if (message.isReply) awaited[from][to] = Infinity;
     if (message.isHit) awaited[to][from] = message.arrived ?? Infinity;
@@ -240,11 +244,12 @@ function remark({ message, isArrival }) {
   return fate ? `+${milliseconds(arrived - sent)} ` : "";
 }
 
-function details({ kind, ports, size, bytes, sent, arrived, fate }) {
+function details({ kind, ports, size, bytes, summary, headers, sent, arrived, fate }) {
   const facts = [`${kind} from port ${ports[0]} to ${ports[1]}`, `${size} bytes`, fate];
   facts.push(arrived === null ? "did not arrive during the capture" : `arrived after ${milliseconds(arrived - sent)}`);
   if (bytes && bytes.length < size) facts.push(`only the first ${bytes.length} bytes are shown`);
-  return element("pre", "", `${facts.filter(Boolean).join(", ")}\n`, ...withMarks(asText(bytes) ?? hexDump(bytes)));
+  const decoded = summary && `${fromBytes(summary)}\n${fromBytes(headers)}\nAs it was sent:\n`;
+  return element("pre", "", `${facts.filter(Boolean).join(", ")}\n`, ...withMarks(decoded + (asText(bytes) ?? hexDump(bytes))));
 }
 
 function describeFold(folded) {

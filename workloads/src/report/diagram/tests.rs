@@ -58,6 +58,8 @@ fn message_arrives_once_and_only_after_all_earlier_bytes() {
         "j 10 Some(10)",
     ];
     assert_eq!(summary(&packets), expected);
+    let continues = Vec::from_iter(reassemble(&packets).iter().map(|it| it.continues));
+    assert_eq!(continues, [false, true, true, true, true, true, false]);
 }
 
 #[test]
@@ -90,9 +92,12 @@ fn datagram_is_lost_with_any_fragment() {
 #[test]
 fn large_capture_keeps_the_messages_near_each_end_of_the_proof() {
     let packets = (0..2000).map(|at| segment(at, at as u32 * 10_000, PUSH, Fate::Delivered, &[0; 10_000]));
-    let selected = select(&reassemble(&Vec::from_iter(packets)), &[300, 1900]);
+    let (messages, contents) = (reassemble(&Vec::from_iter(packets)), Contents::default());
+    let selected = select(&messages, &[300, 1900], |at| {
+        Payload::of(&messages[at], &contents, None)
+    });
     assert_eq!(
-        [0, 300, 1000, 1900].map(|at| selected[at]),
+        [0, 300, 1000, 1900].map(|at| selected[at].is_some()),
         [false, true, false, true]
     );
 }
@@ -115,6 +120,17 @@ fn diagram_opens_at_the_write_folds_searches_and_keeps_payloads_inert() {
             2520 => r#"{"put": ["k12", 42]}"#.to_owned(),
             2530 => hostile.to_owned(),
             2540 => "\x1b[2J\0binary".to_owned(),
+            2550 => {
+                let body = format!(
+                    r#"{{"entry": "{}", "note": "{}"}}"#,
+                    STANDARD.encode("\n\x02k1\x12\x0242"),
+                    STANDARD.encode(hostile)
+                );
+                format!(
+                    "POST /append HTTP/1.1\r\nContent-Length: {}\r\n\r\n{body}",
+                    body.len()
+                )
+            }
             _ => format!(r#"{{"heartbeat": {index}}}"#),
         };
         packets.push(segment(
@@ -151,7 +167,7 @@ fn diagram_opens_at_the_write_folds_searches_and_keeps_payloads_inert() {
     let enter = "\u{e007}";
     has("activeElement", &format!("{:.6} Operation", focus as f64 / 1e6));
     has("getElementById('heads')", "leader");
-    has("getElementById('found')", "1 of 5001 messages contain k1 with 42");
+    has("getElementById('found')", "2 of 5001 messages contain k1 with 42");
     for text in [
         hostile,
         "similar: n1 → n2",
@@ -162,6 +178,13 @@ fn diagram_opens_at_the_write_folds_searches_and_keeps_payloads_inert() {
     }
     browser.press("n");
     has("activeElement", r#"["k1", 42]"#);
+    browser.press("n");
+    has(
+        "activeElement",
+        r#"POST /append {"entry": base64({1: "k1", 2: "42"}), "note": base64("</script><img"#,
+    );
+    browser.press(enter);
+    has("activeElement", "Content-Length");
     browser.press(&format!("/0x1b5b{enter}"));
     has("activeElement", "binary");
     browser.press(enter);

@@ -194,11 +194,7 @@ impl SystemSpec {
             let message = "`snapshot_log` is empty: give a part of the line that a node logs when it receives a snapshot";
             return Err(Problem::new("", "snapshot_log", message));
         }
-        grpc::check(
-            system,
-            matches!(self.protocol, Driver::Grpc | Driver::Grpcs),
-            self.grpc.as_ref(),
-        )?;
+        grpc::check(system, matches!(self.protocol, Driver::Grpc | Driver::Grpcs))?;
         if let Some(client) = &self.client {
             client.describe(system);
             self.replica = system.operation.remove("replica");
@@ -305,6 +301,11 @@ impl SystemSpec {
     /// Whether the file has a way to transfer the leadership.
     pub(crate) fn can_transfer(&self) -> bool {
         self.requests.transfer.is_some() || self.has_member_call(MemberCall::Transfer)
+    }
+
+    /// The .proto files as `ordeal-drivers` takes them, if the system file names any.
+    pub(crate) fn protos(&self) -> Option<String> {
+        Some(self.grpc.as_ref()?.to_json(self).to_string())
     }
 
     /// Whether the store is a library that its client program opens.

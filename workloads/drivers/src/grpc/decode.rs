@@ -1,0 +1,141 @@
+//! `ordeal-drivers decode`: turns captured gRPC messages into JSON.
+//!
+//! The other end is `workloads/src/client/protos.rs`. The first line of input names the .proto files, and the reply is
+//! their error. Each further line is a [`Request`] followed by a message's bytes, and the reply is the decoded message.
+//! A reply is one line, with a JSON string or `null`.
+
+use std::io::{self, BufRead, Read, Write};
+
+use anyhow::{Context, Result};
+use prost_reflect::{
+    DescriptorPool, DynamicMessage, MessageDescriptor, ReflectMessage, SerializeOptions, Value,
+};
+use serde::Deserialize;
+
+use super::schema::Protos;
+
+#[derive(Deserialize)]
+struct Request {
+    /// `/package.Service/Method`, unless it was sent before the capture.
+    path: Option<String>,
+    is_response: Option<bool>,
+    length: usize,
+}
+
+/// Serves requests until standard input ends.
+pub(crate) fn serve() -> Result<()> {
+    let reply = |text: Option<String>| writeln!(io::stdout(), "{}", serde_json::json!(text));
+    let (mut input, mut line) = (io::stdin().lock(), String::new());
+    input.read_line(&mut line)?;
+    let protos: Protos = serde_json::from_str(&line).context("malformed first line")?;
+    let pool = match protos.compile().transpose() {
+        Ok(pool) => pool.unwrap_or_default(),
+        Err(error) => return Ok(reply(Some(error))?),
+    };
+    reply(None)?;
+    loop {
+        line.clear();
+        if input.read_line(&mut line)? == 0 {
+            return Ok(());
+        }
+        let request: Request = serde_json::from_str(&line).context("malformed request")?;
+        let mut bytes = Vec::new();
+        (&mut input).take(request.length as u64).read_to_end(&mut bytes)?;
+        reply(decode(&pool, &request, &bytes))?;
+    }
+}
+
+/// The message as JSON, if exactly one of the types that it may have declares all of its fields.
+fn decode(pool: &DescriptorPool, request: &Request, bytes: &[u8]) -> Option<String> {
+    let decoded = candidates(pool, request)
+        .into_iter()
+        .map(|it| DynamicMessage::decode(it, bytes));
+    let [message] = &Vec::from_iter(decoded.flatten().filter(is_fully_declared))[..] else {
+        return None;
+    };
+    let options = SerializeOptions::new()
+        .use_proto_field_name(true)
+        .stringify_64_bit_integers(false);
+    let mut serializer = serde_json::Serializer::new(Vec::new());
+    message.serialize_with_options(&mut serializer, &options).ok()?;
+    let json = String::from_utf8(serializer.into_inner()).ok()?;
+    Some(match request.path {
+        Some(_) => json,
+        None => format!("probably {} {json}", message.descriptor().name()),
+    })
+}
+
+/// The types that the message may have.
+fn candidates(pool: &DescriptorPool, request: &Request) -> Vec<MessageDescriptor> {
+    let mut types = Vec::new();
+    for service in pool.services() {
+        for method in service.methods() {
+            let path = format!("/{}/{}", service.full_name(), method.name());
+            if request.path.as_ref().is_none_or(|it| *it == path) {
+                types.extend((request.is_response != Some(true)).then(|| method.input()));
+                types.extend((request.is_response != Some(false)).then(|| method.output()));
+            }
+        }
+    }
+    types.sort_by(|a, b| a.full_name().cmp(b.full_name()));
+    types.dedup();
+    types
+}
+
+/// JSON has no place for unknown fields, so a message that has some must not be shown as JSON.
+fn is_fully_declared(message: &DynamicMessage) -> bool {
+    fn is_declared(value: &Value) -> bool {
+        match value {
+            Value::Message(inner) => is_fully_declared(inner),
+            Value::List(items) => items.iter().all(is_declared),
+            Value::Map(entries) => entries.values().all(is_declared),
+            _ => true,
+        }
+    }
+    message.unknown_fields().next().is_none() && message.fields().all(|(_, value)| is_declared(value))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn message_is_named_only_if_one_type_declares_all_of_its_fields() {
+        let source = "syntax = 'proto3'; package r;
+            service R { rpc Vote(Ballot) returns (Reply); rpc Append(Batch) returns (Reply); }
+            message Ballot { uint64 term = 1; }
+            message Batch { uint64 term = 1; repeated Ballot entries = 2; }
+            message Reply { bool ok = 1; }";
+        let protos =
+            serde_json::json!({"files": ["r.proto"], "includes": [], "sources": {"r.proto": source}});
+        let protos: Protos = serde_json::from_value(protos).expect("valid");
+        let pool = protos.compile().expect("files").expect("compiled");
+        let decode = |path: Option<&str>, is_response, bytes: &[u8]| {
+            let request = Request {
+                path: path.map(str::to_owned),
+                is_response,
+                length: 0,
+            };
+            decode(&pool, &request, bytes).unwrap_or_default()
+        };
+        assert_eq!(
+            decode(Some("/r.R/Vote"), Some(false), b"\x08\x01"),
+            r#"{"term":1}"#
+        );
+        assert_eq!(
+            decode(Some("/r.R/Vote"), Some(true), b"\x08\x01"),
+            r#"{"ok":true}"#
+        );
+        assert_eq!(
+            decode(None, Some(true), b"\x08\x01"),
+            r#"probably Reply {"ok":true}"#
+        );
+        assert_eq!(
+            decode(None, None, b"\x12\x02\x08\x07"),
+            r#"probably Batch {"entries":[{"term":7}]}"#
+        );
+        assert_eq!(decode(None, Some(false), b"\x08\x01"), "");
+        assert_eq!(decode(Some("/r.R/Append"), Some(false), b"\x12\x02\x10\x07"), "");
+        assert_eq!(decode(Some("/r.R/Other"), Some(false), b"\x08\x01"), "");
+    }
+}

@@ -1,0 +1,219 @@
+//! HTTP/2 frames (RFC 9113), and the gRPC messages in them.
+
+use std::collections::BTreeMap;
+
+use super::{Contents, LARGEST, Part, Step, StreamId};
+use crate::client::CallSide;
+
+const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+const HEADER_LENGTH: usize = 9;
+/// The length of the flag and the size before each gRPC message.
+const GRPC_PREFIX: usize = 5;
+
+const END_STREAM: u8 = 0x01;
+const ACK: u8 = 0x01;
+const END_HEADERS: u8 = 0x04;
+const PADDED: u8 = 0x08;
+const PRIORITY: u8 = 0x20;
+
+/// The path of each request, by the direction in which it was sent and its HTTP/2 stream.
+pub(super) type Calls = BTreeMap<(StreamId, u32), Option<String>>;
+
+enum FrameKind {
+    Data,
+    Headers,
+    Continuation,
+    Control(&'static str),
+}
+
+struct FrameHeader {
+    kind: FrameKind,
+    flags: u8,
+    stream: u32,
+    /// The length of the frame, with this header.
+    length: usize,
+}
+
+impl FrameHeader {
+    /// `None` unless the flags, stream and size fit the type. That strictness tells HTTP/2 from other bytes.
+    fn parse(bytes: &[u8]) -> Option<Self> {
+        let [s0, s1, s2, kind, flags, stream @ ..] = *bytes.first_chunk::<HEADER_LENGTH>()?;
+        let (size, stream) = (
+            u32::from_be_bytes([0, s0, s1, s2]) as usize,
+            u32::from_be_bytes(stream),
+        );
+        let (kind, allowed_flags) = match (kind, stream, size) {
+            (0, 1.., _) => (FrameKind::Data, END_STREAM | PADDED),
+            (1, 1.., _) => (FrameKind::Headers, END_STREAM | END_HEADERS | PADDED | PRIORITY),
+            (2, 1.., 5) => (FrameKind::Control("PRIORITY"), 0),
+            (3, 1.., 4) => (FrameKind::Control("RST_STREAM"), 0),
+            (4, 0, _) if size % 6 == 0 => (FrameKind::Control("SETTINGS"), ACK),
+            (6, 0, 8) => (FrameKind::Control("PING"), ACK),
+            (7, 0, 8..) => (FrameKind::Control("GOAWAY"), 0),
+            (8, _, 4) => (FrameKind::Control("WINDOW_UPDATE"), 0),
+            (9, 1.., _) => (FrameKind::Continuation, END_HEADERS),
+            _ => return None,
+        };
+        let length = HEADER_LENGTH + size;
+        (flags & !allowed_flags == 0 && size <= LARGEST).then_some(Self {
+            kind,
+            flags,
+            stream,
+            length,
+        })
+    }
+
+    /// The payload of `frame`, without padding and priority.
+    fn payload<'a>(&self, frame: &'a [u8]) -> Option<&'a [u8]> {
+        let mut payload = &frame[HEADER_LENGTH..];
+        if self.flags & PADDED != 0 {
+            let (padding, rest) = payload.split_first()?;
+            payload = &rest[..rest.len().checked_sub(usize::from(*padding))?];
+        }
+        payload.get(if self.flags & PRIORITY != 0 { 5.. } else { 0.. })
+    }
+}
+
+/// Whether the bytes start a connection, or are whole frames of which one has a payload.
+pub(super) fn is_http2(bytes: &[u8]) -> bool {
+    let (mut rest, mut has_payload) = (bytes, false);
+    while let Some(header) = FrameHeader::parse(rest).filter(|it| it.length <= rest.len()) {
+        has_payload |= header.length > HEADER_LENGTH;
+        rest = &rest[header.length..];
+    }
+    bytes.starts_with(PREFACE) || rest.is_empty() && has_payload
+}
+
+/// The state of one direction of a connection.
+pub(super) struct Http2 {
+    id: StreamId,
+    hpack: loona_hpack::Decoder<'static>,
+    /// Compressed headers that a later frame completes.
+    header_block: Vec<u8>,
+    /// The start of a gRPC message that a later frame completes, by HTTP/2 stream.
+    pending: BTreeMap<u32, Vec<u8>>,
+}
+
+/// A header decoder whose table is full of empty entries. They stand for the headers that were sent before the capture.
+/// The table is indexed from its newest entry, so all later entries get their right indexes.
+fn primed_decoder() -> loona_hpack::Decoder<'static> {
+    const EMPTY_ENTRY: [u8; 3] = [0x40, 0, 0];
+    const MOST_ENTRIES: usize = 128;
+    let mut decoder = loona_hpack::Decoder::new();
+    (decoder.decode(&EMPTY_ENTRY.repeat(MOST_ENTRIES))).expect("the entries are valid");
+    decoder
+}
+
+impl Http2 {
+    pub(super) fn new(id: StreamId) -> Self {
+        Self {
+            id,
+            hpack: primed_decoder(),
+            header_block: Vec::new(),
+            pending: BTreeMap::new(),
+        }
+    }
+
+    /// Reads the frame at the start of `bytes`.
+    pub(super) fn read(&mut self, bytes: &[u8], calls: &mut Calls, contents: &mut Contents) -> Step {
+        if bytes.starts_with(PREFACE) {
+            contents.label("HTTP/2");
+            return Step::Consumed(PREFACE.len());
+        }
+        let header = match FrameHeader::parse(bytes) {
+            Some(header) if header.length <= bytes.len() => header,
+            None if bytes.len() >= HEADER_LENGTH => return Step::Invalid,
+            _ => return Step::Incomplete,
+        };
+        let Some(payload) = header.payload(&bytes[..header.length]) else {
+            return Step::Invalid;
+        };
+        match header.kind {
+            FrameKind::Control(name) => contents.label(name),
+            FrameKind::Data => self.data(&header, payload, calls, contents),
+            FrameKind::Headers | FrameKind::Continuation => {
+                self.header_block.extend_from_slice(payload);
+                if header.flags & END_HEADERS != 0 {
+                    self.headers(header.stream, calls, contents);
+                }
+            }
+        }
+        Step::Consumed(header.length)
+    }
+
+    fn headers(&mut self, stream: u32, calls: &mut Calls, contents: &mut Contents) {
+        let (mut method, mut path) = (None, None);
+        let block = std::mem::take(&mut self.header_block);
+        let decoded = self.hpack.decode_with_cb(&block, |name, value| {
+            let text = || value.escape_ascii().to_string();
+            match &*name {
+                b":method" => method = Some(text()),
+                b":path" => path = Some(text()),
+                b":status" => contents.label(format!("HTTP {}", text())),
+                b"grpc-status" | b"grpc-message" if !value.is_empty() => {
+                    contents.label(format!("{}={}", name.escape_ascii(), text()));
+                }
+                b"" => contents.header(b"(named before the capture)", &value),
+                name => contents.header(name, &value),
+            }
+        });
+        if decoded.is_err() {
+            self.hpack = primed_decoder();
+            contents.label("(malformed headers)");
+        }
+        if let Some(method) = method {
+            contents.label(format!(
+                "{method} {}",
+                path.as_deref().unwrap_or("(path unknown)")
+            ));
+            calls.insert((self.id, stream), path);
+        } else if contents.parts.is_empty() {
+            contents.label("HEADERS");
+        }
+    }
+
+    fn data(&mut self, header: &FrameHeader, payload: &[u8], calls: &Calls, contents: &mut Contents) {
+        let mut bytes = self.pending.remove(&header.stream).unwrap_or_default();
+        bytes.extend_from_slice(payload);
+        let mut rest = &bytes[..];
+        while let Some(length) = grpc_length(rest).filter(|length| *length <= rest.len()) {
+            let side = self.side(header.stream, calls);
+            // The messages of a long-lived call come without their request's headers.
+            let has_request_line = side.is_response == Some(false) && !contents.parts.is_empty();
+            if let Some(path) = side.path.as_ref().filter(|_| !has_request_line) {
+                contents.label(path.clone());
+            }
+            contents
+                .parts
+                .push(Part::Grpc(side, rest[GRPC_PREFIX..length].to_vec()));
+            rest = &rest[length..];
+        }
+        let may_be_grpc =
+            grpc_length(rest).is_some() || rest.len() < GRPC_PREFIX && matches!(rest, [0 | 1, ..]);
+        if may_be_grpc && header.flags & END_STREAM == 0 {
+            contents.label("(continued in a later frame)");
+            self.pending.insert(header.stream, rest.to_vec());
+        } else if !rest.is_empty() {
+            contents.body(rest);
+        } else if contents.parts.is_empty() {
+            contents.label("(end of the body)");
+        }
+    }
+
+    fn side(&self, stream: u32, calls: &Calls) -> CallSide {
+        let ((from, to), [source, destination]) = self.id;
+        let request = calls.get(&(self.id, stream));
+        let answered = calls.get(&(((to, from), [destination, source]), stream));
+        CallSide {
+            path: request.or(answered).cloned().flatten(),
+            is_response: request.map(|_| false).or(answered.map(|_| true)),
+        }
+    }
+}
+
+/// The length of the gRPC message that starts here, with its prefix.
+fn grpc_length(bytes: &[u8]) -> Option<usize> {
+    let [is_compressed, size @ ..] = *bytes.first_chunk::<GRPC_PREFIX>()?;
+    let size = u32::from_be_bytes(size) as usize;
+    (is_compressed <= 1 && size <= LARGEST).then_some(GRPC_PREFIX + size)
+}
