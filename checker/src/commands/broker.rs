@@ -4,7 +4,7 @@ use std::path::Path;
 
 use checker::broker::BrokerAnalysis;
 
-use super::explain;
+use super::inform;
 use super::output::explain_verdict;
 
 /// Prints the reason for the verdict, the numbers of messages and the anomalies on stderr.
@@ -20,19 +20,19 @@ pub(crate) fn explain_findings(file: &Path, result: &BrokerAnalysis) {
         .as_ref()
         .map(|promise| format!("checked as {promise}; "));
     let counts = counts.collect::<Vec<_>>().join(", ");
-    explain(format_args!(
+    inform(format_args!(
         "{name}: {}messages: {counts}",
         promise.unwrap_or_default()
     ));
     for note in checker::internal::broker_notes(result) {
-        explain(format_args!("{name}: {note}"));
+        inform(format_args!("{name}: {note}"));
     }
     let findings = result.findings.iter().map(|finding| {
         let allowed = if finding.forbidden { "" } else { ", allowed" };
         format!("{} ({}{allowed})", finding.anomaly, finding.count)
     });
     if !result.findings.is_empty() {
-        explain(format_args!(
+        inform(format_args!(
             "{name}: found {}",
             findings.collect::<Vec<_>>().join(", ")
         ));

@@ -28,7 +28,7 @@ use super::measures::{self, Question};
 use super::output::{Output, explain_verdict, failed, json_line, printed, verdict_line};
 use super::program::ProgramFlags;
 use super::transactions::{self, Asked, Flags};
-use super::{INTERNAL, about, complain, explain, hints, refuse, replies, warn};
+use super::{INTERNAL, about, complain, hints, inform, refuse, replies, warn};
 
 /// Turns a valid verdict under a session-based consistency model into an error if the history records no sessions.
 /// Other verdicts are returned unchanged. A linearizable history also stays valid, because it satisfies the model
@@ -141,7 +141,7 @@ impl Check {
                 .unwrap_or(code);
         }
         if outlines.len() == files.len() && outlines.windows(2).all(|pair| pair[0].complements(&pair[1])) {
-            explain(
+            inform(
                 "warning: these files look like parts of one run, but each was checked alone; use --merge to check them as one history",
             );
         }
@@ -341,7 +341,7 @@ impl Check {
         }
         let note = "checked as pn-counter, because reads are marked as final: all other reads are ignored; use \
                     --model counter to check linearizability";
-        explain(format_args!("warning: {}", about(history, note)));
+        inform(format_args!("warning: {}", about(history, note)));
         Some(Question::PnCounter)
     }
 
@@ -422,7 +422,7 @@ impl Check {
             && self.forbidden.kinds().is_empty()
             && !self.quiet
         {
-            explain(about(history, note));
+            inform(about(history, note));
         }
         if checked.valid() == Validity::False {
             refuse_other_shapes(history, model).map_err(|error| error.to_string())?;
@@ -430,7 +430,7 @@ impl Check {
         let guessed = options.model.is_none() && history.header().model.is_none() && !history.is_empty();
         if guessed && checked.valid() == Validity::False && !self.quiet {
             let note = format!("checked as {model}, inferred from its operations; use --model to override");
-            explain(about(history, note));
+            inform(about(history, note));
         }
         Ok(checked)
     }
@@ -529,7 +529,7 @@ impl Check {
         out.flush()?;
         report.warnings.iter().for_each(|warning| warn(file, warning));
         if let Some(sentence) = checked.sentence().filter(|_| !self.quiet) {
-            explain(format_args!("{}: {sentence}", file.display()));
+            inform(format_args!("{}: {sentence}", file.display()));
         }
         match checked {
             _ if self.quiet => checked.limits().iter().for_each(|note| warn(file, note)),
@@ -542,7 +542,7 @@ impl Check {
                 converged
                     .iter()
                     .filter(|time| !notes.contains(time))
-                    .for_each(|time| explain(format_args!("{}: {time}", file.display())));
+                    .for_each(|time| inform(format_args!("{}: {time}", file.display())));
                 notes.iter().for_each(|note| warn(file, note));
                 explain_analysis(file, analysis);
             }
@@ -557,7 +557,7 @@ impl Check {
             CheckResult::Audit(found) => out.write_all(measures::audit_table(&found.result).as_bytes())?,
         }
         for hint in report.hints.iter().filter(|_| !self.quiet) {
-            explain(format_args!("{}: {hint}", file.display()));
+            inform(format_args!("{}: {hint}", file.display()));
         }
         out.flush()
     }
@@ -565,7 +565,7 @@ impl Check {
 
 fn explain_analysis(file: &Path, analysis: &Analysis) {
     if analysis.init_guessed {
-        explain(format_args!(
+        inform(format_args!(
             "{}: assumed the initial value {}; use --init to override",
             file.display(),
             analysis.init
@@ -573,11 +573,11 @@ fn explain_analysis(file: &Path, analysis: &Analysis) {
     }
     explain_verdict(file, &analysis.verdict);
     if let Some(note) = consistency_note(analysis) {
-        explain(format_args!("{}: {note}", file.display()));
+        inform(format_args!("{}: {note}", file.display()));
     }
     if !analysis.illegal_keys.is_empty() {
         let keys: Vec<String> = analysis.illegal_keys.iter().map(Value::to_string).collect();
-        explain(format_args!(
+        inform(format_args!(
             "{}: violations on {} of {} keys: {}",
             file.display(),
             keys.len(),

@@ -7,7 +7,7 @@ use clap::{Args, ValueEnum};
 
 use super::input::Input;
 use super::output::{Output, failed};
-use super::{explain, refuse};
+use super::{inform, refuse};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -97,7 +97,7 @@ pub(crate) fn write(history: Explicit, form: Form, output: &Path) -> u8 {
     let history = match form {
         Form::Knossos => match history.for_knossos() {
             Ok((history, note)) => {
-                note.into_iter().for_each(explain);
+                note.into_iter().for_each(inform);
                 history
             }
             Err(problem) => return refuse(problem),

@@ -79,7 +79,7 @@ impl Follow {
         if !self.quiet {
             explain_verdict(file, verdict);
             if let Some(note) = checker::internal::consistency_note(&analysis) {
-                super::explain(format_args!("{}: {note}", file.display()));
+                super::inform(format_args!("{}: {note}", file.display()));
             }
         }
         Ok(printed(written, verdict.exit_code()))

@@ -25,7 +25,7 @@ use super::program::ProgramFlags;
 use super::replies::Replies;
 use super::transactions::{Asked, Flags};
 use super::unread::Unread;
-use super::{about, explain};
+use super::{about, inform};
 
 /// Options for reading imported histories.
 #[derive(Debug, Args)]
@@ -76,7 +76,7 @@ impl Reading {
         if parts.iter().any(Result::is_ok) {
             let empty = parts.extract_if(.., |part| part.as_ref().is_err_and(Unread::is_empty));
             for unread in empty.filter_map(Result::err) {
-                explain(format_args!("warning: {}; it is skipped", unread.into_message()));
+                inform(format_args!("warning: {}; it is skipped", unread.into_message()));
             }
         }
         merge(parts.into_iter().collect::<Result<_, _>>()?)
@@ -116,7 +116,7 @@ impl Reading {
 
 fn print_notes(history: &History) {
     for note in history.reading_notes() {
-        explain(format_args!("warning: {}", about(history, note)));
+        inform(format_args!("warning: {}", about(history, note)));
     }
 }
 
@@ -327,7 +327,7 @@ impl CheckedInput {
             return Ok(analysis);
         }
         if let Some(note) = self.transactions.note_on_recorded(history.header()) {
-            explain(about(history, note));
+            inform(about(history, note));
         }
         self.ask(history, self.input.options())
     }

@@ -7,7 +7,7 @@ use checker::history::{Event, Header, History, Writer};
 use checker::{Anomaly, Verdict, minimize};
 use clap::Args;
 
-use super::explain;
+use super::inform;
 use super::input::CheckedInput;
 use super::output::{Output, failed};
 
@@ -26,7 +26,7 @@ impl Minimize {
         let history = self.source.open_for(&self.output)?;
         let analysis = self.source.check(&history)?;
         if let Verdict::Unknown(limit) = &analysis.verdict {
-            explain(format_args!("{file}: {limit}"));
+            inform(format_args!("{file}: {limit}"));
             return Ok(analysis.verdict.exit_code());
         }
         if matches!(&analysis.verdict, Verdict::Illegal(found) if matches!(found.anomaly, Anomaly::Broker(_) | Anomaly::Invariant) || self.source.is_eventual(&history))
@@ -49,7 +49,7 @@ impl Minimize {
         if let Err(error) = self.write(&header, &events) {
             return Ok(failed(&self.output, &error));
         }
-        explain(format_args!(
+        inform(format_args!(
             "{file}: {} of {} operations",
             small.len(),
             history.len()

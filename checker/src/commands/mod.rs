@@ -143,16 +143,16 @@ fn about(history: &History, problem: impl std::fmt::Display) -> String {
 
 /// Prints an error on stderr.
 pub(crate) fn complain(problem: impl std::fmt::Display) {
-    explain(format_args!("checker: {problem}"));
+    inform(format_args!("checker: {problem}"));
 }
 
 /// Prints a warning on stderr about a verdict that may mislead.
 fn warn(file: &std::path::Path, warning: impl std::fmt::Display) {
-    explain(format_args!("warning: {}: {warning}", file.display()));
+    inform(format_args!("warning: {}: {warning}", file.display()));
 }
 
 /// Prints one line on stderr.
-pub(crate) fn explain(line: impl std::fmt::Display) {
+pub(crate) fn inform(line: impl std::fmt::Display) {
     // A failure to write to stderr cannot be reported.
     let _ = writeln!(std::io::stderr(), "{}", printable(&abridged(line.to_string())));
 }

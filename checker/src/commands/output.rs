@@ -16,7 +16,7 @@ use nix::fcntl::{AT_FDCWD, AtFlags};
 use nix::unistd::linkat;
 use serde::Serialize;
 
-use super::{BAD_INPUT, INTERNAL, complain, explain};
+use super::{BAD_INPUT, INTERNAL, complain, inform};
 
 /// A file being written, or standard output.
 ///
@@ -222,8 +222,8 @@ pub(crate) fn verdict_line(
 pub(crate) fn explain_verdict(file: &Path, verdict: &Verdict) {
     match verdict {
         Verdict::Linearizable(_) => {}
-        Verdict::Illegal(found) => explain(format_args!("{}: {}", file.display(), found.sentence)),
-        Verdict::Unknown(limit) => explain(format_args!("{}: {limit}", file.display())),
+        Verdict::Illegal(found) => inform(format_args!("{}: {}", file.display(), found.sentence)),
+        Verdict::Unknown(limit) => inform(format_args!("{}: {limit}", file.display())),
     }
 }
 

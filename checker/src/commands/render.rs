@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use checker::render::{Found, page};
 use clap::Args;
 
-use super::explain;
+use super::inform;
 use super::input::CheckedInput;
 use super::output::{failed, write_text};
 
@@ -43,7 +43,7 @@ impl Render {
             return Ok(failed(&self.output, &error));
         }
         if self.output.as_os_str() != "-" {
-            explain(format_args!(
+            inform(format_args!(
                 "{}: rendered to {}",
                 self.source.input.file.display(),
                 self.output.display()

@@ -5,7 +5,7 @@ use checker::internal::{Meaning, dialect, unclear_replies, with_replies};
 use checker::{CasFail, CheckOptions, ModelName, Validity, model_of};
 use clap::Args;
 
-use super::{about, explain};
+use super::{about, inform};
 
 /// How many different responses are tried with another meaning.
 const MOST_TRIED: usize = 6;
@@ -78,7 +78,7 @@ impl Replies {
             "; --literal-responses turns this off"
         };
         for note in notes {
-            explain(format_args!("warning: {}{advice}", about(&history, note)));
+            inform(format_args!("warning: {}{advice}", about(&history, note)));
         }
         Ok(history)
     }

@@ -12,7 +12,7 @@ use checker::transactions::{
 use checker::{CheckOptions, ModelName};
 use clap::Args;
 
-use super::explain;
+use super::inform;
 
 /// The header's field for the consistency model that a run was checked against.
 const RECORDED: &str = "consistency";
@@ -403,6 +403,6 @@ pub(crate) fn explain_anomalies(file: &Path, analysis: &TransactionAnalysis) {
         lines.push(format!("therefore not {}", names.join(", not ")));
     }
     for line in lines {
-        explain(format_args!("{}: {line}", file.display()));
+        inform(format_args!("{}: {line}", file.display()));
     }
 }

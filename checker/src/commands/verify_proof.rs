@@ -15,7 +15,7 @@ use super::input::Input;
 use super::output::printed;
 use super::program::ProgramFlags;
 use super::transactions::{Asked, Flags};
-use super::{about, explain, printable};
+use super::{about, inform, printable};
 
 #[derive(Debug, Args)]
 pub(crate) struct VerifyProof {
@@ -64,7 +64,7 @@ impl VerifyProof {
         self.input.reading.is_legacy = !has_import_rules(&text);
         let (history, assumptions) = (self.input.read(None)?, &self.input.assumptions);
         if self.input.reading.is_legacy && history.header().model.is_none() {
-            explain(about(
+            inform(about(
                 &history,
                 "read by the rules of the earlier release that wrote these results",
             ));
@@ -140,7 +140,7 @@ impl VerifyProof {
             printable(&checker::internal::abridged(text))
         );
         for note in notes {
-            explain(format_args!("{}: {note}", self.results.display()));
+            inform(format_args!("{}: {note}", self.results.display()));
         }
         written
     }
