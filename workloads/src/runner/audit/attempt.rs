@@ -108,52 +108,37 @@ impl Attempt {
         options: &Options,
         traffic: &Traffic,
     ) {
-        (it.may_resend, it.is_waived) = (self.may_resend, end.is_none());
+        it.may_resend = self.may_resend;
         let at = &mut it.nodes[self.node];
-        let backoff = if it.origin == Origin::Baseline {
-            BACKOFF_NS.0
-        } else {
-            backoff_ns(at.tries)
+        let backoff = match it.origin {
+            Origin::Baseline => BACKOFF_NS.0,
+            _ => backoff_ns(at.tries),
         };
         (at.tries, at.tried, at.due) = (at.tries + 1, self.began, Nanos(now.0 + backoff));
-        match (end, self.outcomes.last()) {
+        match (&end, self.outcomes.last()) {
             (Some(Step::Failed), Some(outcome)) => {
-                let error = error_of(outcome);
-                let reply = match reply_to(self.step.f, outcome, options.workload.is_none()) {
-                    Reply::Served => Reply::Empty,
-                    reply => reply,
-                };
-                let is_usual = traffic.is_usual(error);
-                at.responds |= reply == Reply::Redirected || reply == Reply::Refused && is_usual;
-                // A flaky store's usual error must not replace the one that shows what is stuck. The two then
-                // alternate, whereas the error of a node that was starting does not return.
-                let is_noise =
-                    is_usual && at.gave_usual_error && at.tries > TRIES && !traffic.is_by_design(error);
-                at.gave_usual_error |= is_usual;
-                if !is_noise || at.setback.as_ref().is_none_or(|it| it.is_usual) {
-                    at.setback = Some(Setback {
-                        step: self.step.clone(),
-                        reply,
-                        error: error.to_owned(),
-                        is_usual,
-                    });
-                }
+                note_setback(at, self.setback(outcome, options, traffic), traffic)
             }
             (Some(_), _) => (at.is_served, at.responds) = (true, true),
             (None, _) => {}
         }
-        let is_by_design = |at: &AtNode| {
-            at.setback.as_ref().is_some_and(|it| {
-                traffic.is_by_design(&it.error)
-                    || traffic.is_unsupported(options.shape_of(&it.step), &it.error)
-            })
-        };
-        if it.origin != Origin::OldKey
-            && !it.is_served()
-            && it.fails(|at| at.tries >= TRIES)
-            && it.nodes.iter().any(is_by_design)
-        {
-            it.is_waived = true;
+        // A request that cannot be repeated cannot be required.
+        it.is_waived = end.is_none();
+        it.is_waived |= is_refused_by_design(it, options, traffic);
+    }
+
+    /// The setback of an attempt whose last step failed with `outcome`.
+    fn setback(&self, outcome: &Outcome, options: &Options, traffic: &Traffic) -> Setback {
+        let error = error_of(outcome);
+        Setback {
+            step: self.step.clone(),
+            reply: match reply_to(self.step.f, outcome, options.workload.is_none()) {
+                // The step succeeded, but did not return what the attempt needed.
+                Reply::Served => Reply::Empty,
+                reply => reply,
+            },
+            error: error.to_owned(),
+            is_usual: traffic.is_usual(error),
         }
     }
 
@@ -180,4 +165,35 @@ impl Attempt {
             None => Some(Step::Failed),
         }
     }
+}
+
+/// Records a failed attempt at a node: whether the node responded as a healthy one may, and which error to report.
+fn note_setback(at: &mut AtNode, setback: Setback, traffic: &Traffic) {
+    let is_usual = setback.is_usual;
+    at.responds |= setback.reply == Reply::Redirected || setback.reply == Reply::Refused && is_usual;
+    // A flaky store's usual error must not replace the one that shows what is stuck. The two then alternate, whereas
+    // the error of a node that was starting does not return.
+    let is_noise =
+        is_usual && at.gave_usual_error && at.tries > TRIES && !traffic.is_by_design(&setback.error);
+    at.gave_usual_error |= is_usual;
+    if !is_noise || at.setback.as_ref().is_none_or(|it| it.is_usual) {
+        at.setback = Some(setback);
+    }
+}
+
+/// Whether every node has had its tries without serving the request, and one refuses it by design or does not support
+/// it. That never excuses a request for an old key.
+fn is_refused_by_design(it: &Requirement, options: &Options, traffic: &Traffic) -> bool {
+    let is_by_design = |setback: &Setback| {
+        traffic.is_by_design(&setback.error)
+            || traffic.is_unsupported(options.shape_of(&setback.step), &setback.error)
+    };
+    it.origin != Origin::OldKey
+        && !it.is_served()
+        && it.fails(|at| at.tries >= TRIES)
+        && it
+            .nodes
+            .iter()
+            .filter_map(|at| at.setback.as_ref())
+            .any(is_by_design)
 }
