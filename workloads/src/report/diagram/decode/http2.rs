@@ -23,7 +23,9 @@ enum FrameKind {
     Data,
     Headers,
     Continuation,
-    Control(&'static str),
+    /// It ends a stream or a connection.
+    Abort(&'static str),
+    Upkeep(&'static str),
 }
 
 struct FrameHeader {
@@ -45,12 +47,12 @@ impl FrameHeader {
         let (kind, allowed_flags) = match (kind, stream, size) {
             (0, 1.., _) => (FrameKind::Data, END_STREAM | PADDED),
             (1, 1.., _) => (FrameKind::Headers, END_STREAM | END_HEADERS | PADDED | PRIORITY),
-            (2, 1.., 5) => (FrameKind::Control("PRIORITY"), 0),
-            (3, 1.., 4) => (FrameKind::Control("RST_STREAM"), 0),
-            (4, 0, _) if size % 6 == 0 => (FrameKind::Control("SETTINGS"), ACK),
-            (6, 0, 8) => (FrameKind::Control("PING"), ACK),
-            (7, 0, 8..) => (FrameKind::Control("GOAWAY"), 0),
-            (8, _, 4) => (FrameKind::Control("WINDOW_UPDATE"), 0),
+            (2, 1.., 5) => (FrameKind::Upkeep("PRIORITY"), 0),
+            (3, 1.., 4) => (FrameKind::Abort("RST_STREAM"), 0),
+            (4, 0, _) if size % 6 == 0 => (FrameKind::Upkeep("SETTINGS"), ACK),
+            (6, 0, 8) => (FrameKind::Upkeep("PING"), ACK),
+            (7, 0, 8..) => (FrameKind::Abort("GOAWAY"), 0),
+            (8, _, 4) => (FrameKind::Upkeep("WINDOW_UPDATE"), 0),
             (9, 1.., _) => (FrameKind::Continuation, END_HEADERS),
             _ => return None,
         };
@@ -129,7 +131,8 @@ impl Http2 {
             return Step::Invalid;
         };
         match header.kind {
-            FrameKind::Control(name) => contents.label(name),
+            FrameKind::Abort(name) => contents.label(name),
+            FrameKind::Upkeep(name) => contents.upkeep.push(name),
             FrameKind::Data => self.data(&header, payload, calls, contents),
             FrameKind::Headers | FrameKind::Continuation => {
                 self.header_block.extend_from_slice(payload);

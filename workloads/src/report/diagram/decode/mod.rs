@@ -29,6 +29,8 @@ const MOST_HEADER_BYTES: usize = 4096;
 #[derive(Debug, Default)]
 pub(super) struct Contents {
     parts: Vec<Part>,
+    /// The frames of HTTP/2 that only keep a connection going. They are shown if there is nothing else.
+    upkeep: Vec<&'static str>,
     /// One header on each line.
     pub(super) headers: String,
 }
@@ -132,6 +134,9 @@ impl Contents {
 
     /// The message as text, without its headers. `None` if nothing in it was decoded.
     pub(super) fn summary(&self, message: &Message, mut protos: Option<&mut ProtoDecoder>) -> Option<String> {
+        if self.parts.is_empty() && !self.upkeep.is_empty() {
+            return Some(self.upkeep.join(" "));
+        }
         if self.parts.is_empty() {
             let is_readable = matches!(message.kind, Kind::Tcp | Kind::Udp) && message.data.len() <= LARGEST;
             let text = is_readable.then(|| payload::decode(&message.data)).flatten()?;

@@ -123,6 +123,13 @@ fn grpc_messages_are_named_by_their_request() {
 }
 
 #[test]
+fn flow_control_is_shown_only_by_itself() {
+    let window = frame(8, 0, 0, &[0, 0, 0, 9]);
+    assert_eq!(summary(&window), "WINDOW_UPDATE");
+    assert_eq!(summary(&[window, frame(0, 0, 1, &grpc(PUT))].concat()), PUT_TEXT);
+}
+
+#[test]
 fn header_from_before_the_capture_is_unknown_and_does_not_shift_later_ones() {
     let blocks: [&[u8]; 4] = [b"\x83\xbe", b"\x83\x44\x02/b", b"\x83\xbf", b"\x83\xbe"];
     let messages = blocks.map(|block| request(&frame(1, 4, 5, block)));
