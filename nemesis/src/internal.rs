@@ -21,6 +21,7 @@ pub mod symbols {
         Elf, Location, Symbols, base_name, is_go, is_python, is_runtime, is_standard, is_tool, read,
     };
 }
+pub use crate::os::search_path::{find_file, path_folders};
 
 /// When any other file of the same disk was last synced.
 #[must_use]

@@ -8,6 +8,7 @@ use nix::errno::Errno;
 use crate::backend::Unsupported;
 use crate::backend::linux::netfilter::Means;
 use crate::fault::Ability;
+use crate::os::search_path::path_folders;
 
 /// The flags of `docker run` that allow the whole lab. The dev container has the same.
 const CONTAINER_FLAGS: &str = "--security-opt seccomp=unconfined --security-opt apparmor=unconfined \
@@ -250,9 +251,9 @@ pub(crate) fn has_iptables() -> bool {
 }
 
 fn finds_iptables(here: &impl Host) -> bool {
-    let folders = std::env::var("PATH").unwrap_or_default() + ":/usr/sbin:/sbin";
+    let system = ["/usr/sbin", "/sbin"].map(PathBuf::from);
     let there = |folder: PathBuf| here.exists(&folder.join("iptables-restore").to_string_lossy());
-    std::env::split_paths(&folders).any(there)
+    path_folders().into_iter().chain(system).any(there)
 }
 
 /// The result of checking one prerequisite.

@@ -10,5 +10,6 @@ pub mod out;
 pub(crate) mod process_tree;
 pub(crate) mod ptrace;
 pub mod scheduling;
+pub(crate) mod search_path;
 pub mod signals;
 mod tls;

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use nemesis::disk::internal::{Spoil, save_exactly, spoiled};
 use nemesis::disk::{Image, Rules};
+use nemesis::internal::{find_file, path_folders};
 use nemesis::lab::internal::before_each_call;
 use nemesis::lab::{Lab, LabHandle, LabOptions, NodeExtras, NodeSpec};
 use nemesis::node::EndStatus;
@@ -120,20 +121,13 @@ impl Subject for CommandSubject {
     }
 
     fn files(&self) -> Result<Vec<PathBuf>> {
-        let (Commands { setup, run, check }, path) =
-            (&self.commands, std::env::var_os("PATH").unwrap_or_default());
+        let (Commands { setup, run, check }, path) = (&self.commands, path_folders());
         let words = setup
             .iter()
             .chain([run, check])
             .flat_map(|it| it.split(is_separator).chain(it.split(['"', '\''])));
-        // Joining leaves an absolute path as it is.
-        let find = |word| {
-            std::env::split_paths(&path)
-                .map(|folder| folder.join(word))
-                .find(|file| file.is_file())
-        };
         Ok(words
-            .filter_map(find)
+            .filter_map(|word| find_file(word, &path))
             .flat_map(|file| with_its_kind(&file))
             .collect())
     }

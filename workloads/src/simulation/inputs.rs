@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use nemesis::FaultPlan;
+use nemesis::internal::path_folders;
 use regex_lite::{NoExpand, Regex};
 
 use super::guest::{LATENCY, MARK};
@@ -65,8 +66,7 @@ impl Inputs {
         )?;
 
         let ours = |word: &&String| inputs.order.mounts.contains(&Path::new(BIN).join(word));
-        let path = std::env::var_os("PATH").unwrap_or_default();
-        let path = Vec::from_iter(std::env::split_paths(&path).map(|folder| directory.join(folder)));
+        let path = Vec::from_iter(path_folders().iter().map(|folder| directory.join(folder)));
         let path = needed_folders(&path, named.words.iter().filter(|word| !ours(word)));
         let mut needed = BTreeSet::from_iter(named.words.iter().map(PathBuf::from).chain(path.clone()));
 

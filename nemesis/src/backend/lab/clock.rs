@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 
 use crate::backend::Unsupported;
 use crate::fault::ClockFault;
+use crate::os::search_path::{find_file, path_folders};
 
 /// The real time over which a clock's rate is measured.
 const STRETCH: Duration = Duration::from_millis(300);
@@ -282,10 +283,7 @@ impl Drop for Strobe {
 /// # Errors
 /// If the program is statically linked or written in Go.
 pub fn can_be_fooled(program: &Path) -> Result<(), Unsupported> {
-    let found = std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default())
-        .map(|folder| folder.join(program))
-        .find(|path| path.exists())
-        .unwrap_or_else(|| program.to_owned());
+    let found = find_file(program, path_folders()).unwrap_or_else(|| program.to_owned());
     if has_interpreter(&found) == Some(false) {
         return Err(Unsupported::new(
             format!(

@@ -6,6 +6,7 @@ use std::process::Command;
 use std::sync::OnceLock;
 
 use anyhow::{Context, Result, bail};
+use nemesis::internal::{find_file, path_folders};
 
 use super::cargo::{self, HEARTBEAT};
 use super::installed;
@@ -25,7 +26,7 @@ pub(crate) fn drivers() -> Result<PathBuf> {
     }
     let search = Search {
         bin: Package::ours(NAME)?.beside,
-        path: env::split_paths(&env::var_os("PATH").unwrap_or_default()).collect(),
+        path: path_folders(),
         cargo: env::var_os("CARGO").map_or_else(|| "cargo".into(), PathBuf::from),
         package: env::var_os("CARGO_MANIFEST_DIR").map(PathBuf::from),
     };
@@ -45,10 +46,7 @@ struct Search {
 
 impl Search {
     fn run(&self) -> Result<PathBuf> {
-        let mut candidates = std::iter::once(&self.bin)
-            .chain(&self.path)
-            .map(|folder| folder.join(NAME));
-        if let Some(found) = candidates.find(|path| path.is_file()) {
+        if let Some(found) = find_file(NAME, std::iter::once(&self.bin).chain(&self.path)) {
             return Ok(std::path::absolute(found)?);
         }
         // Cargo's target folder, or the root of an installation.

@@ -1,11 +1,11 @@
 //! Finds the program of one of our packages in an installation, or gives the command that installs it.
 
 use std::collections::BTreeMap;
-use std::env;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
+use nemesis::internal::{find_file, path_folders};
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 
@@ -26,11 +26,10 @@ pub(super) fn find(bin: &Path, name: &str, planted: bool) -> Result<PathBuf> {
         ),
         false => (name.to_owned(), vec![root.join("release")]),
     };
-    let path = env::var_os("PATH").unwrap_or_default();
-    let mut candidates = std::iter::once(bin.join(&file))
-        .chain(elsewhere.iter().map(|folder| folder.join(name)))
-        .chain(env::split_paths(&path).map(|folder| folder.join(&file)));
-    if let Some(found) = candidates.find(|path| path.is_file()) {
+    let found = find_file(&file, [bin])
+        .or_else(|| find_file(name, elsewhere))
+        .or_else(|| find_file(&file, path_folders()));
+    if let Some(found) = found {
         return Ok(std::path::absolute(found)?);
     }
     let missing = format!("{file} is not installed in {} or on PATH", bin.display());

@@ -19,6 +19,7 @@ use std::process::Command;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, bail};
+use nemesis::internal::{find_file, path_folders};
 use sha2::{Digest, Sha256};
 
 use crate::client::ProtoDecoder;
@@ -148,18 +149,17 @@ pub fn find(program: &Path, beside: Option<&Path>) -> Result<PathBuf> {
             false => bail!("the program {} does not exist", program.display()),
         };
     }
-    let (path, here) = (env::var_os("PATH").unwrap_or_default(), env::current_dir()?);
+    let here = env::current_dir()?;
     let is_name = program.components().count() == 1;
     let mut folders: Vec<PathBuf> = match is_name {
-        true => env::split_paths(&path).collect(),
+        true => path_folders(),
         false => vec![here.clone()],
     };
     folders.extend(beside.map(Path::to_owned));
     if is_name {
         folders.extend(server_folders());
     }
-    let found = folders.into_iter().map(|folder| here.join(folder).join(program));
-    let found = found.into_iter().find(|path| path.is_file());
+    let found = find_file(program, folders.iter().map(|folder| here.join(folder)));
     found.with_context(|| match is_name {
         true => format!(
             "{} is neither on PATH nor beside the system file; install it first",
