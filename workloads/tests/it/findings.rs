@@ -204,7 +204,7 @@ fn proof_lists_only_the_faults_before_the_first_miss() {
         let (code, out) = analyze_events("kv", events.concat(), &[], None);
         assert!(code == Some(1) && out.contains(fate), "{out}");
         assert!(
-            out.contains("2. 4.000") && out.contains("kill n3 (2.000"),
+            out.contains("2. 4.000") && out.contains("n3 (2.000 to 3.000 s)"),
             "{out}"
         );
         assert!(!out.contains("kill n2"), "{out}");

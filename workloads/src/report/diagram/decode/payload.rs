@@ -13,14 +13,30 @@ const DEEPEST: usize = 12;
 const DEEPEST_MESSAGEPACK: usize = 32;
 /// Protobuf allows larger field numbers, but they are rare, and other bytes often parse as one.
 const LARGEST_FIELD: u64 = 2047;
-/// The most bytes between two length-prefixed records, such as a type and a count.
-const LONGEST_GAP: usize = 16;
+
+/// How the records of a message are delimited.
+struct Framing {
+    /// The size of the length before each record.
+    width: usize,
+    length_of: fn(&[u8]) -> u64,
+    /// The most other bytes around a record, such as a type and a count. A narrow length occurs by chance more often, so
+    /// it allows fewer.
+    longest_gap: usize,
+}
+
+#[rustfmt::skip]
+const FRAMINGS: [Framing; 4] = [
+    Framing { width: 8, length_of: big_endian, longest_gap: 16 },
+    Framing { width: 8, length_of: little_endian, longest_gap: 1 },
+    Framing { width: 4, length_of: big_endian, longest_gap: 1 },
+    Framing { width: 4, length_of: little_endian, longest_gap: 1 },
+];
 
 /// A whole payload as text. `None` if its format is unknown.
 pub(super) fn decode(bytes: &[u8]) -> Option<String> {
     structured(bytes, 0)
         .or_else(|| as_text(bytes).map(|text| expand_base64(text, 0)))
-        .or_else(|| records(bytes))
+        .or_else(|| FRAMINGS.iter().find_map(|framing| framing.records(bytes)))
 }
 
 /// Bytes of an unknown format: escaped if much of them is text, and otherwise in hexadecimal.
@@ -173,31 +189,31 @@ fn big_endian(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0, |value, byte| value << 8 | u64::from(*byte))
 }
 
-/// Records that each follow their length. A few other bytes may lie between them, and are shown as they are.
-fn records(mut bytes: &[u8]) -> Option<String> {
-    let mut texts = Vec::new();
-    while let Some((gap, (text, rest))) =
-        (0..=LONGEST_GAP).find_map(|gap| Some((gap, record(bytes.get(gap..)?)?)))
-    {
-        texts.extend((gap > 0).then(|| opaque(&bytes[..gap])));
-        texts.push(text);
-        bytes = rest;
+impl Framing {
+    /// The records, with the bytes between them shown as they are.
+    fn records(&self, mut bytes: &[u8]) -> Option<String> {
+        let mut texts = Vec::new();
+        let gaps = || 0..=self.longest_gap;
+        while let Some((gap, (text, rest))) =
+            gaps().find_map(|gap| Some((gap, self.record(bytes.get(gap..)?)?)))
+        {
+            texts.extend((gap > 0).then(|| opaque(&bytes[..gap])));
+            texts.push(text);
+            bytes = rest;
+        }
+        if texts.is_empty() || bytes.len() > self.longest_gap {
+            return None;
+        }
+        texts.extend((!bytes.is_empty()).then(|| opaque(bytes)));
+        Some(texts.join(" "))
     }
-    if texts.is_empty() || bytes.len() > LONGEST_GAP {
-        return None;
-    }
-    texts.extend((!bytes.is_empty()).then(|| opaque(bytes)));
-    Some(texts.join(" "))
-}
 
-/// The record that follows a length of 8 or 4 bytes, and the bytes after it.
-fn record(bytes: &[u8]) -> Option<(String, &[u8])> {
-    [8, 4].into_iter().find_map(|width| {
-        let (prefix, rest) = bytes.split_at_checked(width)?;
-        let length = big_endian(prefix).min(little_endian(prefix));
-        let (record, rest) = rest.split_at_checked(usize::try_from(length).ok()?)?;
+    /// The record whose length starts here, and the bytes after it.
+    fn record<'a>(&self, bytes: &'a [u8]) -> Option<(String, &'a [u8])> {
+        let (prefix, rest) = bytes.split_at_checked(self.width)?;
+        let (record, rest) = rest.split_at_checked(usize::try_from((self.length_of)(prefix)).ok()?)?;
         Some((structured(record, 0)?, rest))
-    })
+    }
 }
 
 fn join(texts: impl Iterator<Item = String>, separator: &str) -> String {

@@ -174,6 +174,16 @@ fn protobuf_is_decoded_in_depth_and_between_other_bytes() {
 }
 
 #[test]
+fn count_or_checksum_is_not_taken_for_a_record() {
+    // As in etcd: a type, a count and a length. The length is also the character `{`.
+    let entry = [&b"\x0a\x79"[..], &[b'a'; 0x79]].concat();
+    let batch = [&[1][..], &1_u64.to_be_bytes(), &0x7b_u64.to_be_bytes(), &entry].concat();
+    assert!(summary(&batch).starts_with(r#"0x010000000000000001 {1: "aaa"#));
+    // As in kvnode: a length, and then a checksum that the length does not count.
+    assert_eq!(summary(b"\x04\0\0\0\xa0\x36\xd0\x4f\x8c\x01\x08\0"), "raw");
+}
+
+#[test]
 fn gzip_is_undone_unless_the_result_is_huge() {
     let reply = |body: &[u8]| summary(&[b"HTTP/1.1 200 OK\r\n\r\n", &gzip(body)[..]].concat());
     assert_eq!(reply(PUT), format!("HTTP 200 {PUT_TEXT}"));
