@@ -49,7 +49,7 @@ fn correct_store_passes_and_its_run_records_what_each_function_reached() {
 fn plan_is_unknown_once_its_function_is_inlined() {
     let dir = folder();
     let run = holding(dir.path(), "store_fill_cache");
-    let output = expect(dir.path(), &format!("{run}:stale-fill --param flags=-O2"), 2);
+    let output = expect(dir.path(), &format!("{run}:inlined"), 2);
     assert!(output.contains("renamed or inlined"), "{output}");
 }
 

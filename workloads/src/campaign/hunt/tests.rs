@@ -699,9 +699,11 @@ fn default_run_has_the_settings_of_run() {
             ("seed", &seed),
             ("extend-to", "5m"),
         ];
-        let flags = flags
+        // A hunt also notes which functions run.
+        let traced = hunt.space.config.function_pattern().map(|it| ("functions", it));
+        let flags = (flags.into_iter().chain(traced))
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
-            .into();
+            .collect();
         let default = args::configure(&hunt.space.config.system, &flags).expect(system);
         assert_eq!(configured.expect(system).arguments(), default.arguments());
     }
