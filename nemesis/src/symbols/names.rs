@@ -4,8 +4,9 @@ use std::sync::LazyLock;
 
 use regex_lite::Regex;
 
-static RUNTIME_MODULE: LazyLock<Regex> =
-    LazyLock::new(|| pattern(r"^(ld|libc|libpthread|libstdc\+\+|libc\+\+|libgcc_s|libffi)[-.]"));
+static RUNTIME_MODULE: LazyLock<Regex> = LazyLock::new(|| {
+    pattern(r"^(ld|libc|libm|libdl|librt|libpthread|libstdc\+\+|libc\+\+|libgcc_s|libffi)[-.]")
+});
 static RUNTIME_FUNCTION: LazyLock<Regex> = LazyLock::new(|| {
     pattern(concat!(
         r"^(_start$|__libc_|_IO_|__rust|[<&]*(mut )?(std|core|alloc|tokio|rustix)::",

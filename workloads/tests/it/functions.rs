@@ -87,7 +87,7 @@ fn doctor_suggests_a_pattern_with_its_number_of_points() {
         .find(|line| line.contains("functions = "))
         .expect(&output);
     assert!(
-        suggestion.contains("data/threads/\"") && suggestion.contains("# 15 points"),
+        suggestion.contains("data/threads/\"") && suggestion.contains("# points: 15,"),
         "{output}"
     );
 }

@@ -56,7 +56,7 @@ pub(super) fn report(system: &SystemSpec, cluster: &Cluster, ran: &BTreeSet<Stri
             );
             for (pattern, ran, all) in suggestions(&all, ran) {
                 let line = format!("functions = {pattern:?}");
-                nemesis::say!("      {line:<60} # {all} points, of which {ran} ran");
+                nemesis::say!("      {line:<60} # points: {all}, of which {ran} ran");
             }
         }
         (None, _) => {}

@@ -291,6 +291,14 @@ impl Driver<'_> {
             Some(Meanwhile::LeaderChange) => Some(During::Election),
             Some(Meanwhile::Again) => Some(hold.during.clone()),
             Some(Meanwhile::Action(name)) => Some(During::Action(name.clone())),
+            // The held thread may serve a request, and the client must still be waiting for its response.
+            Some(Meanwhile::Load) if hold.is_of_function() => {
+                let (observer, limit) = (&self.run.observer, self.run.config.timeout / 2);
+                let enough = observer.acknowledged() + WRITES;
+                self.await_condition(storm, limit, || observer.acknowledged() >= enough)
+                    .await;
+                None
+            }
             Some(Meanwhile::Load) => id.map(|_| During::Load),
             Some(Meanwhile::Kill) => {
                 crash = self.inject_now(FaultKind::Kill { target }).await;
