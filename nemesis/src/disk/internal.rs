@@ -2,6 +2,7 @@
 
 pub use super::pages::AtomicWrite;
 use super::pages::PAGE;
+pub use super::watcher::{FileChange, FileEvent, OnFileEvent};
 use super::{Deviation, Image, Replay, Trace};
 
 /// Describes a partial loss of a file's data, in words that follow the file's name. `None` for other losses.

@@ -31,6 +31,7 @@ mod states;
 #[cfg(test)]
 mod tests;
 mod trace;
+mod watcher;
 
 use serde::{Deserialize, Serialize};
 
@@ -42,6 +43,7 @@ pub(crate) use pages::{PAGE, Pages};
 pub use states::Deviation;
 pub(crate) use trace::{CallLog, Paths, Unseen};
 pub use trace::{Replay, Trace, TracedCall};
+pub(crate) use watcher::Watcher;
 
 /// What a file system guarantees about the changes that were not synced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]

@@ -193,12 +193,10 @@ impl CallLog {
     }
 
     pub(crate) fn push(&mut self, call: &Call, at: Instant) {
-        let (verb, inode, detail) = self.paths.follow(call);
         if self.calls.len() == Self::MOST_CALLS {
             self.calls.pop_front();
         }
-        self.calls
-            .push_back((at, format!("{verb} {} {detail}", self.paths.of_call(call, inode))));
+        self.calls.push_back((at, self.paths.describe(call)));
     }
 }
 
@@ -207,7 +205,7 @@ impl CallLog {
 pub(crate) struct Paths(BTreeMap<Inode, Vec<Entry>>);
 
 impl Paths {
-    fn of(image: &Image) -> Paths {
+    pub(super) fn of(image: &Image) -> Paths {
         let mut paths = Paths::default();
         for (path, inode, _) in image.walk() {
             paths.rename(inode, None, image.entry_of(&path).as_ref());
@@ -229,6 +227,17 @@ impl Paths {
             None if inode == super::ROOT => ".".to_owned(),
             None => "(unnamed)".to_owned(),
         }
+    }
+
+    /// Drops the last name of an inode that has been deleted.
+    pub(super) fn forget(&mut self, inode: Inode) {
+        self.0.remove(&inode);
+    }
+
+    /// Notes the names that `call` gives, and returns it in words.
+    pub(super) fn describe(&mut self, call: &Call) -> String {
+        let (verb, inode, detail) = self.follow(call);
+        format!("{verb} {} {detail}", self.of_call(call, inode))
     }
 
     fn of_call(&self, call: &Call, inode: Option<Inode>) -> String {

@@ -24,7 +24,7 @@ pub use super::tcp::split_tcp;
 use super::{Lab, LabHandle, LabOptions, Launch, Network, NodeExtras};
 pub use crate::backend::overload::take_overload;
 use crate::backend::{DiskTrap, Unsupported, doctor};
-use crate::disk::internal::AtomicWrite;
+use crate::disk::internal::{AtomicWrite, OnFileEvent};
 use crate::fault::FilePattern;
 use crate::fault::node::NodeId;
 
@@ -190,6 +190,13 @@ pub fn before_each_call(lab: &Lab, hook: Arc<dyn Fn(CallKind) + Send + Sync>) {
 /// Makes the changes in all memory maps appear as unsynced writes. It waits for the disks.
 pub fn observe_maps(lab: &Lab) {
     each_disk(lab, Disk::observe_maps);
+}
+
+/// Shows the changes to a node's files to `observer` from now on. Returns `None` if the node has no simulated disk.
+pub fn watch_files(lab: &Lab, node: &NodeId, observer: OnFileEvent) -> Option<()> {
+    lab.machine(node)
+        .ok()?
+        .with_disk(|disk| disk.watch_files(observer))
 }
 
 /// Makes the simulated disks keep their latest calls.

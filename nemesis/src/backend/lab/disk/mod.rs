@@ -30,7 +30,10 @@ use crate::backend::lab::launch::NodeExtras;
 use crate::backend::latch::Latch;
 use crate::backend::linux::damage::{self, DataFile, Wound};
 use crate::backend::{DiskTrap, OnDiskCall};
-use crate::disk::{Call, CallLog, Change, Image, Inode, Kind, Model, Node, Pages, SyncScope, Trace, Unseen};
+use crate::disk::internal::OnFileEvent;
+use crate::disk::{
+    Call, CallLog, Change, Image, Inode, Kind, Model, Node, Pages, SyncScope, Trace, Unseen, Watcher,
+};
 use crate::fault::link::Probability;
 use crate::fault::node::NodeId;
 use crate::fault::{Damage, DiskFault, FilePattern, LostFile, Trigger};
@@ -96,6 +99,7 @@ struct State {
     /// If calls are recorded: the trace so far, and the byte limit with which to start a new one.
     trace: Option<(Trace, u64)>,
     log: Option<CallLog>,
+    watcher: Option<Watcher>,
     hook: Option<Hook>,
     /// It takes the paths of calls from `log`.
     errors: Option<ErrorHook>,
@@ -173,6 +177,9 @@ impl State {
         if let Some(log) = &mut self.log {
             log.push(&call, now);
         }
+        if let Some(watcher) = &mut self.watcher {
+            watcher.follow(&call, &self.model);
+        }
         if let Some((trace, ..)) = &mut self.trace {
             trace.push(call, now);
         }
@@ -186,8 +193,22 @@ impl State {
         }
     }
 
+    /// Changes the contents of files behind the node's back.
+    fn corrupt<T>(&mut self, change: impl FnOnce(&mut Model, &mut ChaCha8Rng) -> T) -> T {
+        let before = self.model.live().clone();
+        let result = change(&mut self.model, &mut self.rng);
+        if let Some(watcher) = &mut self.watcher {
+            watcher.follow_fault("injected damage", &before, self.model.live());
+        }
+        result
+    }
+
     /// Replaces the disk's contents with `image`, all of which is durable. A recording starts again.
-    fn restart(&mut self, image: Image) {
+    fn restart(&mut self, image: Image, cause: &str) {
+        if let Some(watcher) = &mut self.watcher {
+            watcher.follow_fault(cause, self.model.live(), &image);
+            watcher.follow_restart(cause);
+        }
         if let Some(log) = &mut self.log {
             log.restart(&image);
         }
@@ -225,6 +246,7 @@ impl Shared {
         let state = State {
             trace: (extras.record_limit).map(|limit| (Trace::new(model.clone(), limit), limit)),
             log: extras.errors.as_ref().map(|_| CallLog::new(model.live())),
+            watcher: None,
             errors: extras.errors.clone(),
             model,
             hook: None,
@@ -375,6 +397,11 @@ impl Disk {
         state.log = Some(CallLog::new(state.model.live()));
     }
 
+    pub(crate) fn watch_files(&self, observer: OnFileEvent) {
+        let state = &mut *self.shared.state.lock();
+        state.watcher = Some(Watcher::new(state.model.live(), observer));
+    }
+
     pub(crate) fn logged_calls(&self) -> Vec<(Instant, String)> {
         self.shared
             .state
@@ -389,7 +416,7 @@ impl Disk {
     pub(crate) fn sync_all(&self) {
         let mut state = self.shared.state.lock();
         let image = state.model.image(&[]);
-        state.restart(image);
+        state.restart(image, "a sync of all files");
     }
 
     /// Cuts the power. From now on writes and syncs fail, including syncs that are already waiting.
@@ -466,7 +493,7 @@ impl Disk {
         }
         let mut text = model.describe_loss(&image, torn);
         state.lost = model.losses(&image, Instant::now());
-        state.restart(image);
+        state.restart(image, "a power failure");
         for sentence in &state.unmodelled {
             text += &format!("; {sentence}");
         }
@@ -503,8 +530,7 @@ impl Disk {
                 }
                 DiskFault::Slow { fsync } => sum.slow += fsync.0,
                 DiskFault::BitFlip { bits } => {
-                    let State { model, rng, .. } = &mut *state;
-                    flipped = Some(model.flip(*bits, rng));
+                    flipped = Some(state.corrupt(|model, rng| model.flip(*bits, rng)));
                 }
             }
         }
@@ -610,7 +636,6 @@ impl Disk {
         rng: &mut ChaCha8Rng,
     ) -> (bool, String) {
         let mut state = self.shared.state.lock();
-        let model = &mut state.model;
         let file = |(path, _, node): (PathBuf, Inode, &Node)| match &node.kind {
             Kind::File(pages) => Some(DataFile {
                 path: self.path.join(path),
@@ -618,7 +643,7 @@ impl Disk {
             }),
             _ => None,
         };
-        let found: Vec<DataFile> = model.live().walk().into_iter().filter_map(file).collect();
+        let found: Vec<DataFile> = state.model.live().walk().into_iter().filter_map(file).collect();
         let found = damage::select(found, &self.path, files);
         let Some(wounds) = damage::choose(damage, &found, rng) else {
             return (false, damage::nothing(files));
@@ -626,11 +651,12 @@ impl Disk {
         let mut struck = Vec::new();
         for wound in &wounds {
             let below = wound.path().strip_prefix(&self.path).unwrap_or(wound.path());
-            if let Ok(inode) = model.live().find(below) {
-                model.damage(inode, |pages: &mut Pages| match wound {
+            if let Ok(inode) = state.model.live().find(below) {
+                let change = |pages: &mut Pages| match wound {
                     Wound::Cut { length, .. } => pages.resize(*length),
                     Wound::Flip { offset, bit, .. } => pages.flip(offset * 8 + u64::from(*bit)),
-                });
+                };
+                state.corrupt(|model, _| model.damage(inode, change));
                 struck.push(inode);
             }
         }
@@ -643,7 +669,7 @@ impl Disk {
     pub(crate) fn wipe(&self) {
         let mut state = self.shared.state.lock();
         let image = state.model.live().emptied();
-        state.restart(image);
+        state.restart(image, "a wipe of the disk");
     }
 
     fn try_once(

@@ -7,7 +7,7 @@ use nix::sched::{CloneFlags, unshare};
 
 use super::*;
 use crate::disk::Deviation;
-use crate::disk::internal::path_of;
+use crate::disk::internal::{FileChange, FileEvent, path_of};
 
 /// Opens `f`, which has four durable pages of `o`.
 const PRELUDE: &str = "import mmap, os, sys; f = os.open('f', os.O_RDWR)";
@@ -179,4 +179,71 @@ fn saved_crash_state_has_the_modification_times_of_its_journal() {
             .expect("a copy");
         assert_eq!(copy.path().join("f").metadata().expect("a file").mtime(), time);
     }
+}
+
+/// The files' paths and contents without trailing zeros, by inode, as an observer of events knows them.
+#[derive(Default)]
+struct Mirror(BTreeMap<Inode, (String, Vec<u8>)>);
+
+impl Mirror {
+    fn apply(&mut self, event: FileEvent) {
+        let Some(inode) = event.inode else { return };
+        let (path, contents) = self.0.entry(inode).or_default();
+        *path = event.path;
+        match event.change {
+            FileChange::Write { data_from, .. } => {
+                let range = data_from as usize..data_from as usize + event.data.len();
+                contents.resize(contents.len().max(range.end), 0);
+                contents[range].copy_from_slice(&event.data);
+            }
+            FileChange::Erase(bytes) => {
+                let erased = (0..)
+                    .zip(contents.iter_mut())
+                    .filter(|(at, _)| bytes.contains(at));
+                erased.for_each(|(_, byte)| *byte = 0);
+            }
+            _ => {}
+        }
+        while contents.pop_if(|byte| *byte == 0).is_some() {}
+        self.0.retain(|_, (_, contents)| !contents.is_empty());
+    }
+
+    fn of(image: &Image) -> Self {
+        let file = |(path, inode, _): (PathBuf, Inode, _)| {
+            let pages = image.file(inode).ok().filter(|pages| pages.used() > 0)?;
+            let contents = pages.read(0, pages.used() as usize);
+            Some((inode, (path.display().to_string(), contents)))
+        };
+        Self(image.walk().into_iter().filter_map(file).collect())
+    }
+}
+
+#[test]
+#[ignore = "needs root"]
+fn watcher_reports_every_change_that_calls_and_faults_make_to_files() {
+    let mounted = Mounted::new();
+    let live = || Mirror::of(mounted.disk.shared.state.lock().model.live());
+    let mirror = Arc::new(Mutex::new(live()));
+    let observer = Arc::clone(&mirror);
+    mounted
+        .disk
+        .watch_files(Box::new(move |event| observer.lock().apply(event)));
+    let check = |step: &str| assert!(live().0 == mirror.lock().0, "after {step}");
+    let write = "w = lambda name, text: open(name, 'ab', 0).write(text * 3000)";
+    for script in [
+        "os.pwrite(f, b'new', 4095); os.pwrite(f, bytes(5000), 6000)",
+        "w('g', b'ab'); w('h', b'c'); os.fsync(os.open('h', 0)); os.truncate('g', 100)",
+        "w('h.new', b'de'); os.rename('h.new', 'h'); os.link('g', 'i'); os.remove('g')",
+        "w('j', b'f'); j = os.open('j', os.O_RDWR); os.remove('j'); os.write(j, b'unnamed'); os.truncate('f', 10)",
+    ] {
+        mounted.run(&format!("{write}; {script}"));
+        check(script);
+    }
+    mounted.fail_power(mounted.start("pass"));
+    check("a power failure");
+    let flip = [DiskFault::BitFlip { bits: 3 }];
+    mounted.disk.set_faults(&flip, false).expect("data to flip");
+    check("a bit flip");
+    mounted.disk.wipe();
+    assert!(mirror.lock().0.is_empty());
 }
