@@ -52,6 +52,12 @@ class Finding:
         return names.pop() if len(names) == 1 and not self.crash["cause"].startswith("cannot") else CANNOT_TELL
 
     @property
+    def story(self) -> str:
+        """What became of the write that a read missed. Empty if the run followed none."""
+        life = self.diagnosis.get("life")
+        return (life["story"] or "no story") if life else ""
+
+    @property
     def is_reduced(self) -> bool:
         return (self.folder / "reduced/reduced.json").exists()
 

@@ -139,6 +139,11 @@ def causes(scores: list[Score]) -> str:
     return "\n- ".join([f"Causes of {total} findings: {counts}.", *wrong, *undecided]) if total else ""
 
 
+def stories(scores: list[Score]) -> str:
+    lines = [f"{score.row.name}: {it.story}: {it.folder}" for score in scores for it in score.findings if it.story]
+    return "\n- ".join(["Stories of the missed writes:", *lines]) if lines else ""
+
+
 def exit_code(searches: list[Search], has_failed: bool) -> int:
     if any(it.result().verdict == "error" for it in searches):
         return 255
@@ -149,7 +154,7 @@ def report(scores: list[Score], searches: list[Search], all_rows: list[Row], bud
     """Prints everything, and returns the exit code."""
     bugs = [it for it in scores if it.row.affected]
     valid = table("store | version | verdicts | tested", [it.cells() for it in scores if it not in bugs])
-    parts = [bug_table(bugs, budget_s), valid, control_table(searches), causes(scores)]
+    parts = [bug_table(bugs, budget_s), valid, control_table(searches), causes(scores), stories(scores)]
     for side, title in [("control", "Findings in controls:"), ("affected", "Findings that may be other bugs:")]:
         others = [
             f"{it.subject.name}, seed {it.seed}: {finding}: {finding.folder}"

@@ -45,6 +45,7 @@ summary |= {"budget_s": int(flag("--budget")[:-1]), "findings": [common | {"anom
 summary["faults"] = {"kill": 2, "pause": 2 if sys.argv[0].endswith("older") else 2 * int(flag("--seed")) ** 2}
 summary["scenario_tally"] = {"conclusive": 7, "valid_in_part": 2, "inconclusive": 1}
 diagnosis = {"cause": script.get("cause", "cannot-tell"), "candidates": script.get("candidates", [])}
+diagnosis["life"] = script.get("life")
 (out / "results.json").write_text(json.dumps({"diagnosis": diagnosis}))
 if "crash" in script:
     summary["crash"] = {"report": str(out / "report.html")}
@@ -142,6 +143,10 @@ class RealBugs(unittest.TestCase):
         code, output, _ = self.run_with(FOUND | {"cause": "stale-read"}, "--only", "affected")
         self.assertIn("2 findings: 0 right, 2 wrong, 0 cannot tell.\n- nats-cas: stale-read, not cannot-tell", output)
         self.assertEqual(code, 1)
+
+    def test_the_story_of_each_finding_is_listed(self):
+        _, output, _ = self.run_with(FOUND | {"life": {"story": "copies-erased"}}, "--only", "affected")
+        self.assertIn("Stories of the missed writes:\n- nats-cas: copies-erased: ", output)
 
     def test_a_finding_is_reduced_once_if_its_run_does_not_tell_the_cause(self):
         script = FOUND | {"candidates": [{"cause": "stale-read"}]}
