@@ -1,6 +1,6 @@
 //! Analysis of a run beyond the checker's verdict: what it tested, other findings, and the cause.
 //!
-//! Everything here is computed from the history alone, so a run can be analyzed again later, even one that was
+//! Everything here except `life` is computed from the history alone, so a run can be analyzed again later, even one that was
 //! killed half-way. The runner records, as nemesis events, each fault, what the probes saw, and where its phases end.
 //!
 //! A run that tested too little is unknown, never valid: [`doubts`] lists the reasons.
@@ -22,6 +22,7 @@ mod faults;
 pub(crate) mod findings;
 mod incident;
 pub(crate) mod leaders;
+pub(crate) mod life;
 mod liveness;
 mod lost_file;
 #[cfg(test)]

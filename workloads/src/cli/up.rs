@@ -198,6 +198,7 @@ fn supervise(args: &UpArgs, system: &SystemSpec, extras: &UpExtras, network: Lab
             faults: expected.as_slice(),
             has_all_faults: false,
             functions: extras.functions.as_deref(),
+            watches_files: false,
             owner,
         },
         binary: &binary,

@@ -186,7 +186,8 @@ impl Cluster {
         let options = LabOptions {
             seed: plan.start.seed,
             net: plan.net,
-            simulated_disks: wants(&[Ability::Disk, Ability::PowerFailure])
+            simulated_disks: plan.start.watches_files
+                || wants(&[Ability::Disk, Ability::PowerFailure])
                 || plan.start.faults.iter().any(watches_disk),
             fake_clocks: wants(&[Ability::Clock]),
             ..LabOptions::default()

@@ -28,6 +28,8 @@ pub(crate) struct StartPlan<'a> {
     pub(crate) has_all_faults: bool,
     /// The pattern of the functions to trace, if the nodes are local.
     pub(crate) functions: Option<&'a str>,
+    /// Whether the nodes get simulated disks even if no fault needs them.
+    pub(crate) watches_files: bool,
     /// The id of the process that the user started.
     pub(crate) owner: u32,
 }

@@ -46,6 +46,7 @@ impl LabPlan<'_> {
                 faults: &faults,
                 has_all_faults: false,
                 functions: None,
+                watches_files: false,
                 owner: self.owner,
             },
             binary: self.binary,

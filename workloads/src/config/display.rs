@@ -264,6 +264,9 @@ impl Settings {
         if self.short_wait {
             words.push("--short-wait".to_owned());
         }
+        if self.traces_writes() {
+            words.push("--trace-writes".to_owned());
+        }
         if self.discard_data {
             words.push("--discard-data".to_owned());
         }

@@ -2,10 +2,13 @@
 
 use anyhow::Result;
 
-use super::{Settings, joined};
+use super::{Settings, joined, simulates_disk};
+use crate::record::traffic::Keep;
 use crate::system::is_write;
 use crate::system::vary::{VALUE_SIZE, can_pad};
-use crate::workload::{AnyWorkload, Load, LoadOptions, Timing, reserve, weigh};
+use crate::workload::{
+    AnyWorkload, Load, LoadOptions, SEARCHABLE, Timing, Values, WRITE_ONCE, reserve, weigh, with_values,
+};
 
 /// Gives the weighted choice of operations its own random stream, so that it does not affect the load's other choices.
 const WEIGHTS_STREAM: u64 = 0x7765_6967_6874_7321;
@@ -43,6 +46,10 @@ impl Settings {
                 return Err(format!("the program of [workload.{name}] was not started"));
             }
         };
+        let load = match self.values() {
+            Some(values) => with_values(load, values),
+            None => load,
+        };
         let operations = Vec::from_iter(load.shares().iter().map(|(f, _)| *f));
         if self.system.vary.chosen.contains_key(VALUE_SIZE) && (self.own.is_some() || !can_pad(&operations)) {
             return Err(
@@ -65,6 +72,36 @@ impl Settings {
             );
         }
         Ok(load)
+    }
+
+    /// Whether the run records its disks, to follow a missed write. `--trace-writes` asks for that where it is possible.
+    pub(crate) fn traces_writes(&self) -> bool {
+        self.trace_writes
+            && (self.workload.takes_any_values() || self.is_write_once())
+            && self.value_limit().is_none()
+            && self.capture != Some(Keep::None)
+            && self.is_in_lab()
+            && !self.is_on_loopback()
+            && self.simulation.is_none()
+            && simulates_disk(&self.system)
+    }
+
+    /// The values that replace the workload's own, if any do.
+    fn values(&self) -> Option<Values> {
+        match self.value_limit() {
+            Some(largest) if self.is_write_once() => Some(Values::UpTo(largest)),
+            _ => self.traces_writes().then_some(Values::Searchable),
+        }
+    }
+
+    /// The largest value that the system allows, if it rules out searchable values.
+    fn value_limit(&self) -> Option<i64> {
+        let largest = self.system.scope.max_value.map(|it| i64::from(it.get()));
+        largest.filter(|it| *it < SEARCHABLE.end - 1)
+    }
+
+    fn is_write_once(&self) -> bool {
+        self.workload.built_in() == Some(&WRITE_ONCE)
     }
 
     /// The schedule of the operations.

@@ -141,6 +141,8 @@ pub(crate) struct Settings {
     pub(crate) discard_data: bool,
     /// The value of `--capture`.
     pub(crate) capture: Option<Keep>,
+    /// Whether `--trace-writes` was given. See [`Self::traces_writes`].
+    pub(crate) trace_writes: bool,
 }
 
 impl Settings {

@@ -75,6 +75,10 @@ pub struct RunOptions {
     /// Keep the traffic between nodes, and its diagram, for all runs or for none. Default: for runs that are not valid
     #[arg(long, value_name = "RUNS", help_heading = CHECKING)]
     pub(crate) capture: Option<Keep>,
+    /// Show what became of a lost or missed write on each node's disk. Uses long values and the simulated disk. A hunt
+    /// does this by default
+    #[arg(long, help_heading = CHECKING)]
+    pub(crate) trace_writes: bool,
     /// End the wait for background work as soon as the system is idle; for experiments
     #[arg(long, hide = true)]
     pub(crate) short_wait: bool,

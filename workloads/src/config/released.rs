@@ -166,6 +166,7 @@ impl Settings {
                 functions: options.functions.clone(),
                 discard_data: options.discard_data,
                 capture: options.capture,
+                trace_writes: options.trace_writes,
                 simulation: options.simulation(),
                 bursts: 1,
                 short_wait: options.short_wait,

@@ -98,6 +98,7 @@ impl Settings {
             functions: options.functions.clone(),
             discard_data: options.discard_data,
             capture: options.capture,
+            trace_writes: options.trace_writes,
             simulation: options.simulation(),
             system_name: args.system.clone(),
             system,

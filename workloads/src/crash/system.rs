@@ -243,6 +243,7 @@ impl Subject for SystemSubject {
             faults: &[],
             has_all_faults: false,
             functions: None,
+            watches_files: false,
             owner: std::process::id(),
         };
         let plan = LabSpec {

@@ -1,5 +1,6 @@
 //! What a run stores: its folder, its history and its results.
 
+pub(crate) mod disks;
 pub(crate) mod folder;
 pub(crate) mod functions;
 pub(crate) mod notation;

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::escape::shortened;
 use super::scale::seconds;
-use super::{Details, FaultSpan, ReportInput, Role, log_leads};
+use super::{Details, FaultSpan, ReportInput, Role, life, log_leads};
 use crate::analysis::{DEPENDENCIES, Diagnosis, OPERATORS, OWN_NODES};
 
 /// The maximum number of faults listed, apart from the blamed one, and of new leaders.
@@ -90,12 +90,15 @@ fn described(fault: &FaultSpan) -> String {
     )
 }
 
-/// The nodes that were first seen to lead during `span`, unless the quoted log lines show as many changes.
+/// The nodes that were first seen to lead during `span`, unless the write's life or the quoted log lines show them.
 pub(super) fn new_leaders(
     input: &ReportInput<'_>,
     details: &Details,
     (from, to): (Nanos, Nanos),
 ) -> Option<String> {
+    if life::has_timeline(details) {
+        return None;
+    }
     let (mut last, mut changes) = (BTreeMap::new(), Vec::new());
     for state in input.run.node_states.iter().filter(|it| it.role != Role::Silent) {
         let now = (state.role, &state.note);

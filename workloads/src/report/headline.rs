@@ -15,7 +15,7 @@ use super::counterexample::{Look, ProofOperation, counterexample, moments, shown
 use super::escape::shortened;
 use super::promise::{OF_DUMPS, kept, promise};
 use super::scale::{clock, duration, seconds};
-use super::{Details, Finding, FollowUp, ReportInput, RunOutcome, context, count};
+use super::{Details, Finding, FollowUp, ReportInput, RunOutcome, context, count, life};
 use crate::analysis::consistency::Consistency;
 use crate::analysis::exercise::DumpCheck;
 use crate::analysis::{Cause, Conduct, Coverage, Violated, incidents};
@@ -94,6 +94,7 @@ impl Brief {
         }
         let roles = run.settings.iter().filter(|(name, _)| name == super::ROLES);
         brief.add("Roles", roles.map(|(_, roles)| roles.clone()));
+        brief.add(life::LABEL, life::lines(input, details));
         brief.cause(input, details);
         brief.proof_sections = brief.sections.len();
         brief.add("Experiments", details.follow_up.needs.clone());
@@ -118,6 +119,7 @@ impl Brief {
         let Some(diagnosis) = diagnosis else { return };
         match diagnosis.proof_of_cause() {
             Some(fact) => self.add("Because", [shortened(fact, 600)]),
+            None if life::has_timeline(details) => {}
             None => self.add(
                 "Lost in the power failure",
                 diagnosis.files.iter().map(|it| shortened(&it.sentence(), 600)),

@@ -9,7 +9,7 @@ use super::escape::{Escaped, shortened};
 use super::headline::Brief;
 use super::series::{Series, Timed};
 use super::shell::{STYLE, document, head};
-use super::{ReportInput, RunOutcome, proof, sections, verdict};
+use super::{ReportInput, RunOutcome, life, proof, sections, verdict};
 
 const SCRIPT: &str = include_str!("page.js");
 
@@ -36,6 +36,7 @@ pub(crate) fn html_with(input: &ReportInput<'_>, details: &Details) -> String {
     page.push_str(&verdict::verdict(input, &Brief::with(input, details)));
     page.push_str(&details.exhibits.traffic.html(outcome == RunOutcome::Valid));
     page.push_str(&picture);
+    page.push_str(&life::section(input, details));
     page.push_str(&verdict::tiles(input, &series));
     page.push_str(&verdict::again(
         details.follow_up.replay.as_ref().unwrap_or(&input.run.command),

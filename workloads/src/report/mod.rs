@@ -26,6 +26,7 @@ mod headline;
 mod html;
 mod junit;
 mod lanes;
+mod life;
 mod log_digest;
 mod log_ending;
 mod log_leads;

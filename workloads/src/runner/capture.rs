@@ -68,13 +68,7 @@ fn record_packets(lab: &Lab, recording: &Recording) -> Option<Arc<Mutex<Ring<Pac
             bytes: packet.bytes.into(),
         });
     };
-    // The rest of the run must not displace the packets that explain its violation.
-    let (shared, mut violation) = (ring.clone(), recording.violation.clone());
-    tokio::spawn(async move {
-        if violation.wait_for(Option::is_some).await.is_ok() {
-            shared.lock().freeze();
-        }
-    });
+    recording.freeze_at_violation(ring.clone());
     tap(lab, Box::new(observer)).then_some(ring)
 }
 
@@ -108,6 +102,12 @@ fn save(dir: &Path, name: &str, write: impl FnOnce(&mut dyn Write) -> Result<()>
         nemesis::complain!("cannot write {}: {error:#}", path.display());
         let _ = fs::remove_file(&path);
     }
+}
+
+/// Writes a file of a run that has been checked.
+pub(super) fn keep(dir: &Path, name: &str, write: impl FnOnce(&mut dyn Write) -> Result<()>) {
+    save(dir, name, write);
+    settle(dir, name, true);
 }
 
 /// Gives a provisional file its name, or deletes it. There may be none.

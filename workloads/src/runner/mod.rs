@@ -17,6 +17,7 @@ mod catch_up;
 mod checks;
 pub(crate) mod control;
 mod convergence;
+mod disk_capture;
 mod driver;
 mod events;
 mod exercise;
@@ -70,6 +71,7 @@ use crate::cluster::kubernetes::Link;
 use crate::cluster::{Cluster, Member, Provisioner, StartPlan};
 use crate::config::schedule::Schedule;
 use crate::config::{RunConfig, RunOptions, Settings};
+use crate::record::disks::DiskRecord;
 use crate::record::folder::{RunDir, write_whole};
 use crate::record::program_copy;
 use crate::simulation::guest;
@@ -141,6 +143,7 @@ pub(crate) fn execute(config: &Settings) -> Result<u8> {
         faults: &config.families.concat(),
         has_all_faults: true,
         functions: config.traced_functions(),
+        watches_files: config.traces_writes(),
         owner,
     };
     let cluster = provisioner.start(&plan, &runtime).and_then(|mut cluster| {
@@ -170,11 +173,12 @@ pub(crate) fn execute(config: &Settings) -> Result<u8> {
     if Link::get().is_some() || guest::is_inside() {
         // This process runs in a pod or a guest. The process that launched it checks the history.
         runtime.shutdown_background();
-        return outcome.map(|()| 0);
+        return outcome.map(|_| 0);
     }
-    outcome.with_context(|| format!("no verdict; the run's files are in {}", dir.path().display()))?;
+    let disks =
+        outcome.with_context(|| format!("no verdict; the run's files are in {}", dir.path().display()))?;
     let program = config.own.as_ref().map(|own| &own.command);
-    let code = conclude(dir.path(), config.check_limit, program, Some(&signals))?;
+    let code = conclude(dir.path(), config.check_limit, program, Some(&signals), disks)?;
     // On a full disk the links cannot be updated, but the verdict must still be reported.
     let folder = latest.unwrap_or_else(|error| {
         nemesis::complain!("cannot update the links in the results directory: {error}");
@@ -257,13 +261,15 @@ fn plan_faults(config: &Settings, cluster: &Cluster, dir: &RunDir) -> Result<Sch
 }
 
 impl Run<'_> {
-    /// The test itself, from a cluster whose processes have started to a complete history.
-    async fn go(self, signals: &Signals, live: &Arc<Live>) -> Result<()> {
+    /// The test itself, from a cluster whose processes have started to a complete history. Returns the record of the
+    /// disks, if there is one.
+    async fn go(self, signals: &Signals, live: &Arc<Live>) -> Result<Option<DiskRecord>> {
         let client = self.cluster.client(&self.config.system, self.config.timeout)?;
         let startup = self.await_cluster(&client, signals).await?;
 
         let recording = self.start_recording(live)?;
         let _capture = self.start_capture(&recording);
+        let disks = self.start_disk_capture(&recording);
         let inspector = Inspector::start(self.cluster, &recording.recorder, self.dir.path());
         let mut workers = self.workers(&client, &recording, signals);
         let leader_watch = self.watch_leaders(&client, &recording);
@@ -289,7 +295,8 @@ impl Run<'_> {
         drop(pulse);
         inspector.iter().try_for_each(Inspector::save_disk_calls)?;
         self.save_function_coverage();
-        recording.close(violated)
+        recording.close(violated)?;
+        Ok(disks.map(disk_capture::DiskCapture::finish))
     }
 
     /// Runs the load under its faults, and then the final phase. Returns the note of that, unless a signal came.

@@ -55,6 +55,7 @@ pub(super) fn run(config: &Settings) -> Result<u8> {
         config.check_limit,
         config.own.as_ref().map(|own| &own.command),
         None,
+        None,
     )?;
     report_is_in(&folder);
     nemesis::say!("{}", closing_line(code, &folder));

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::assertions::Assertions;
@@ -13,6 +14,7 @@ use super::signals::Signals;
 use super::{Run, node_logs, online};
 use crate::analysis::{Note, Violated};
 use crate::record::recorder::Recorder;
+use crate::record::ring::Ring;
 
 /// The history being written, and everything that may end the load early.
 pub(super) struct Recording {
@@ -34,6 +36,16 @@ impl Recording {
         (self.assertions.ended_by())
             .or_else(|| self.faults.ended_by())
             .or_else(|| self.observer.ended_by())
+    }
+
+    /// Keeps the rest of the run from displacing the items of `ring` that explain its violation.
+    pub(super) fn freeze_at_violation<T: Send + 'static>(&self, ring: Arc<Mutex<Ring<T>>>) {
+        let mut violation = self.violation.clone();
+        tokio::spawn(async move {
+            if violation.wait_for(Option::is_some).await.is_ok() {
+                ring.lock().freeze();
+            }
+        });
     }
 
     /// Why the load ended early, if it did. Flushes the history to find out whether it can be written.

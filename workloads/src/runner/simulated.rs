@@ -19,7 +19,7 @@ use crate::system::SystemSpec;
 pub(super) fn run(config: &Settings, options: &Simulation) -> Result<u8> {
     let (dir, _) = record(config, options)?;
     let program = config.own.as_ref().map(|own| &own.command);
-    let code = conclude(dir.path(), config.check_limit, program, None)?;
+    let code = conclude(dir.path(), config.check_limit, program, None, None)?;
     report_is_in(&dir.finish().unwrap_or_else(|_| dir.path().to_owned()));
     nemesis::say!("{}", closing_line(code, dir.path()));
     Ok(code)

@@ -1,6 +1,6 @@
 //! The `[scope]` table: the conditions under which a system's guarantees hold.
 
-use std::num::NonZeroU8;
+use std::num::{NonZeroU8, NonZeroU32};
 
 use nemesis::lab::MAX_NODES;
 use nemesis::plan::specs_named;
@@ -23,6 +23,8 @@ pub(crate) struct Scope {
     pub(crate) failover: Option<bool>,
     /// Whether a node stops itself on purpose when one of its file calls hangs.
     pub(crate) exits_on_stall: bool,
+    /// The largest value that it can store. Workloads then use no long values beyond it.
+    pub(crate) max_value: Option<NonZeroU32>,
 }
 
 impl Scope {

@@ -49,6 +49,11 @@ impl AnyWorkload {
         self.built_in().is_some_and(|it| SCRIPTED.contains(&it.name))
     }
 
+    /// Whether it is built in, and works with any values that are unique for their key.
+    pub(crate) fn takes_any_values(self) -> bool {
+        self.built_in().is_some_and(|it| SINGLE_KEY.contains(&it.name))
+    }
+
     /// A note for the user, if the workload cannot obey this `--ops-per-key`.
     pub(crate) fn ignored_key_life(self, life: u32) -> Option<String> {
         (life != USUAL && self.built_in().is_none_or(|it| SCRIPTED.contains(&it.name))).then(|| {

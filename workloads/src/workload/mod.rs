@@ -51,6 +51,7 @@ pub(crate) use own::{OwnWorkload, invocation_of};
 pub(crate) use scan::scan_request;
 pub use shape::reserve::{Reserved, reserve};
 pub use shape::timing::{Phase, Timing};
+pub(crate) use shape::values::{SEARCHABLE, Values, with_values};
 pub use shape::weigh::{Weighed, weigh};
 pub(crate) use write_once::WRITE_ONCE;
 

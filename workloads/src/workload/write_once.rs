@@ -4,7 +4,7 @@ use checker::history::Value;
 use rand::rngs::ChaCha12Rng;
 use rand::{RngExt, SeedableRng};
 
-use super::{Load, LoadOptions, Workload, get, plainly};
+use super::{Load, LoadOptions, SEARCHABLE, Workload, get, plainly};
 use crate::generator::{Context, Generator, Invocation, Next, Unused, at_once, is_to_be};
 use crate::system::Outcome;
 
@@ -55,7 +55,7 @@ impl FreshKeys {
 
     /// A long value, which is easy to find in the nodes' logs and messages.
     fn value(&mut self) -> i64 {
-        self.rng.random_range(1_000_000..10_000_000)
+        self.rng.random_range(SEARCHABLE)
     }
 
     fn draw(&mut self, context: Context, wanted: Option<&'static str>) -> Next {

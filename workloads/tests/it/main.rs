@@ -27,6 +27,7 @@ mod hunt;
 mod inert;
 mod jobs;
 mod known;
+mod life;
 mod loads;
 mod localhost;
 mod loopback;

@@ -9,12 +9,12 @@ use crate::program::folder;
 use crate::schema;
 use crate::services::{expect, read};
 
-const SYSTEM: &str = include_str!("../data/raft/system.toml");
+pub(crate) const SYSTEM: &str = include_str!("../data/raft/system.toml");
 /// Makes every leader report the same term.
 const ONE_TERM: (&str, &str) = ("\"term\": self.raft.term", "\"term\": 7");
 
 /// Writes the store with one change, and returns the start of a command that runs it.
-fn store(dir: &Path, system: &str, (old, new): (&str, &str)) -> String {
+pub(crate) fn store(dir: &Path, system: &str, (old, new): (&str, &str)) -> String {
     let source = include_str!("../data/raft/kv.py");
     assert!(source.contains(old), "{old}");
     fs::write(dir.join("kv.py"), source.replace(old, new)).unwrap();

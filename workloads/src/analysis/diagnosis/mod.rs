@@ -24,6 +24,7 @@ use super::clues;
 use super::consistency::Consistency;
 use super::fates::{Fate, MissedWrite, missed_writes, proved_divergence};
 use super::faults::FaultRecord;
+use super::life::Life;
 use super::lost_file::DecisiveFile;
 use super::numbers::count;
 use super::operations::{describe, mutates};
@@ -91,6 +92,9 @@ pub(crate) struct Diagnosis {
     hidden: Option<Extent>,
     undecided: Option<Extent>,
     first_wrong_read: Option<WrongRead>,
+    /// It is added later, from the record of the disks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) life: Option<Life>,
 }
 
 /// A write with the fate that the headline names, and the operations that show it.
@@ -331,6 +335,7 @@ impl<'a> Observations<'a> {
             hidden: extent(Fate::Hidden),
             undecided: extent(Fate::Undecided),
             first_wrong_read: self.first_wrong_read(is_about_writes),
+            life: None,
         };
         let shown = evidence.unsynced_file();
         let fault = match shown {

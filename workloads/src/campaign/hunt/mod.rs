@@ -274,6 +274,10 @@ impl Hunt {
         let pattern = self.space.config.function_pattern();
         let pattern = pattern.filter(|_| self.space.sizes[0].may_hold_functions);
         flags.extend(pattern.map(|it| ("functions".to_owned(), it.to_owned())));
+        // A system that is spared power failures may not work on the simulated disk.
+        if !self.space.skipped.iter().any(|(name, _)| name == "power-failure") {
+            flags.insert("trace-writes".to_owned(), String::new());
+        }
         flags.extend(pins);
         flags.extend(chosen.map(|(name, value)| (name.to_owned(), value)));
         // That workload has faults of its own.

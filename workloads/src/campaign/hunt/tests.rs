@@ -698,6 +698,7 @@ fn default_run_has_the_settings_of_run() {
             ("workload", &workload),
             ("seed", &seed),
             ("extend-to", "5m"),
+            ("trace-writes", ""),
         ];
         // A hunt also notes which functions run.
         let traced = hunt.space.config.function_pattern().map(|it| ("functions", it));

@@ -186,6 +186,7 @@ pub(super) fn examine_system(args: &DoctorArgs, system: &SystemSpec, placement: 
         faults: &faults,
         has_all_faults: false,
         functions: (!guest::is_inside()).then(|| functions::pattern(system)),
+        watches_files: false,
         owner,
     };
     let findings = provisioner.start(&plan, &runtime).and_then(|cluster| {

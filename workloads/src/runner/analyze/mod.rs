@@ -20,6 +20,7 @@ use checker::history::History;
 use nemesis::out::one_line;
 
 use super::signals::Signals;
+use crate::record::disks::DiskRecord;
 use crate::record::{program_copy, results};
 use crate::report::{Brief, ReportInput};
 use crate::system::ProgramCommand;
@@ -35,7 +36,7 @@ pub(super) const NOT_TESTED: &str = "not-tested";
 pub(super) const DIFFERENT_ADDRESSES: &str = "different-addresses";
 
 /// Checks the run in `dir`, prints the verdict and writes `results.json` and the reports there. Returns the exit code:
-/// 0 valid, 1 invalid, 2 unknown.
+/// 0 valid, 1 invalid, 2 unknown. A run that has just ended passes its record of the `disks`, if it has one.
 ///
 /// # Errors
 /// When the history cannot be read, or the files cannot be written. An invalid run stays invalid without its files.
@@ -44,6 +45,7 @@ pub(super) fn conclude(
     check_limit: Duration,
     program: Option<&ProgramCommand>,
     signals: Option<&Signals>,
+    disks: Option<DiskRecord>,
 ) -> Result<u8> {
     let history = Arc::new(History::open(dir.join("history.jsonl"), &Default::default())?);
     if program.is_none() && history.header().model.as_deref() == Some(ModelName::Program.as_str()) {
@@ -68,6 +70,9 @@ pub(super) fn conclude(
         run: &run,
     };
     examined.details.exhibits = super::capture::exhibits(dir, &input, &examined.details, signals);
+    if let Some(diagnosis) = &mut examined.details.diagnosis {
+        diagnosis.life = super::disk_capture::life(dir, &input, diagnosis, disks);
+    }
     let (assessment, brief) = (&examined.assessment, Brief::with(&input, &examined.details));
     // Print first, so that a full disk cannot suppress the verdict.
     print(&brief, &examined);
@@ -138,7 +143,7 @@ pub(crate) fn analyze_with(path: &Path, check_limit: Duration, runs_program: boo
         );
     }
     let program = runs_program.then(|| program_copy::open(dir)).transpose()?;
-    let code = conclude(dir, check_limit, program.as_ref(), None)?;
+    let code = conclude(dir, check_limit, program.as_ref(), None, None)?;
     report_is_in(dir);
     nemesis::say!("{}", closing_line(code, dir));
     Ok(code)
@@ -167,8 +172,11 @@ mod tests {
         fs::create_dir(dir.path().join("results.part")).expect("a folder");
         fs::write(&history, suspicion::judged(&suspicion::STALE)).expect("written");
         let limit = Duration::from_secs(60);
-        assert_eq!(conclude(dir.path(), limit, None, None).expect("a verdict"), 1);
+        assert_eq!(
+            conclude(dir.path(), limit, None, None, None).expect("a verdict"),
+            1
+        );
         fs::write(&history, suspicion::judged(&suspicion::STALE[..2])).expect("written");
-        assert!(conclude(dir.path(), limit, None, None).is_err());
+        assert!(conclude(dir.path(), limit, None, None, None).is_err());
     }
 }

@@ -109,6 +109,7 @@ pub fn run(args: &BenchArgs) -> Result<u8> {
             faults: &[],
             has_all_faults: false,
             functions: None,
+            watches_files: false,
             owner,
         },
         binary: &binary,

@@ -12,11 +12,15 @@ pub(super) fn remove_broken(page: &Path) -> io::Result<()> {
     let Ok(html) = String::from_utf8(fs::read(page)?) else {
         return Ok(());
     };
+    let is_broken = |target: &str| {
+        let file = target.split_once('#').map_or(target, |(file, _)| file);
+        !file.is_empty() && !page.with_file_name(file).exists()
+    };
     let mut parts = html.split(START);
     let mut result = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         match part.split_once("\">") {
-            Some((target, rest)) if !target.starts_with('#') && !page.with_file_name(target).exists() => {
+            Some((target, rest)) if is_broken(target) => {
                 result += &rest.replacen("</a>", "", 1);
             }
             _ => result.extend([START, part]),

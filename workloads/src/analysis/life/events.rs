@@ -1,0 +1,167 @@
+//! The events of a write's timeline.
+
+use checker::history::Nanos;
+use nemesis::lab::internal::Fate;
+use serde::Serialize;
+
+use super::copies::Holding;
+use super::habits::{holders, synced};
+use super::search::Search;
+use super::story::Facts;
+use super::subject::end;
+use crate::record::traffic::Packet;
+
+/// The names appear in `results.json`, so their meanings must not change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum EventKind {
+    Received,
+    Wrote,
+    Synced,
+    Moved,
+    Lost,
+    /// The copy is gone, but a later value or a form that cannot be searched may have taken its place.
+    Vanished,
+    Acknowledged,
+    Leader,
+    Missed,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub(crate) struct Event {
+    pub(crate) at_ns: u64,
+    pub(crate) node: String,
+    pub(crate) kind: EventKind,
+    /// What the node did, in words that follow its name.
+    pub(crate) text: String,
+}
+
+/// The events up to the end of the read, in order of time.
+pub(super) fn events(facts: &Facts<'_>, nodes: &[String], packets: &[Packet], search: &Search) -> Vec<Event> {
+    let mut events = Vec::new();
+    for (node, name) in nodes.iter().enumerate() {
+        let leads = facts.new_leaders.iter().filter(|(_, leader)| *leader == node);
+        let own = (receipt(facts, node, nodes, packets, search).into_iter())
+            .chain(on_disk(facts, node))
+            .chain(leads.map(|(at, _)| (*at, EventKind::Leader, "was seen to lead".to_owned())))
+            .chain((facts.subject.promise.node() == Some(name)).then(|| promise(facts)))
+            .chain((facts.reader == node).then(|| miss(facts)));
+        events.extend(own.map(|(at, kind, text)| Event {
+            at_ns: at.0,
+            node: name.clone(),
+            kind,
+            text,
+        }));
+    }
+    events.retain(|it| it.at_ns <= end(facts.subject.read).0);
+    events.sort_by_key(|it| it.at_ns);
+    events
+}
+
+type Entry = (Nanos, EventKind, String);
+
+/// The first packet that brought the value to a node before it wrote it, or else the client's request.
+fn receipt(
+    facts: &Facts<'_>,
+    node: usize,
+    nodes: &[String],
+    packets: &[Packet],
+    search: &Search,
+) -> Option<Entry> {
+    let subject = facts.subject;
+    let invoked = subject.write.invoked_at();
+    if subject.write.node() == Some(&nodes[node]) {
+        return Some((
+            invoked,
+            EventKind::Received,
+            "was sent it by the client".to_owned(),
+        ));
+    }
+    let written = facts.tracks[node].0.first().map_or(end(subject.read), |it| it.at);
+    let packet = packets.iter().find(|packet| {
+        let has_copy = || {
+            let found = search.find(&packet.bytes);
+            let copies = found.iter().filter(|it| Some(it.0) == subject.value).count();
+            copies
+                > found
+                    .iter()
+                    .filter(|it| subject.mentions.companions.contains(&it.0))
+                    .count()
+        };
+        usize::from(packet.link.1) == node
+            && matches!(packet.fate, Fate::Delivered | Fate::Delayed)
+            && (invoked.0..=written.0).contains(&(packet.at_us * 1000))
+            && has_copy()
+    })?;
+    let text = format!("received it from {}", nodes.get(usize::from(packet.link.0))?);
+    Some((Nanos(packet.at_us * 1000), EventKind::Received, text))
+}
+
+fn on_disk(facts: &Facts<'_>, node: usize) -> Vec<Entry> {
+    let (mut entries, mut before) = (Vec::new(), None::<&Holding>);
+    for step in &facts.tracks[node].0 {
+        let mut add = |kind, text| entries.push((step.at, kind, text));
+        let cause = &step.event.cause;
+        match (before, &step.holding) {
+            (None, Some(now)) if step.event.is_fault => {
+                add(EventKind::Wrote, format!("got it back in {} ({cause})", now.path));
+            }
+            (None, Some(now)) => add(EventKind::Wrote, format!("wrote it to {}", now.path)),
+            (Some(old), Some(now)) if old.path != now.path => {
+                add(EventKind::Moved, format!("kept it in {}", now.path));
+            }
+            (_, Some(_)) => {}
+            (_, None) if facts.erasure(node, step.at).is_none() => {
+                add(
+                    EventKind::Vanished,
+                    format!("may have replaced it by a later value ({cause})"),
+                );
+            }
+            (_, None) if facts.habits.hides_copies && !step.event.is_fault => {
+                add(
+                    EventKind::Vanished,
+                    format!("erased it, or moved it out of sight ({cause})"),
+                );
+            }
+            (_, None) => add(EventKind::Lost, format!("lost it ({cause})")),
+        }
+        let is_synced = |holding: Option<&Holding>| holding.is_some_and(|it| it.is_synced);
+        if is_synced(step.holding.as_ref()) && !is_synced(before) {
+            let text = match step.event.is_fault {
+                true => format!("still had it after {cause}"),
+                false => "synced it".to_owned(),
+            };
+            add(EventKind::Synced, text);
+        }
+        before = step.holding.as_ref();
+    }
+    entries
+}
+
+fn promise(facts: &Facts<'_>) -> Entry {
+    let (subject, tracks) = (facts.subject, facts.tracks);
+    let at = end(subject.promise);
+    let what = match subject.promise.id() == subject.write.id() {
+        true => "acknowledged it",
+        false => "returned it to a client",
+    };
+    let (written, synced, all) = (holders(tracks, at), synced(tracks, at), tracks.len());
+    let text = format!("{what} when {written} of {all} nodes had written it, and {synced} had synced it");
+    (at, EventKind::Acknowledged, text)
+}
+
+fn miss(facts: &Facts<'_>) -> Entry {
+    let (read, tracks) = (facts.subject.read, facts.tracks);
+    let visible = if facts.habits.hides_copies { "visible " } else { "" };
+    let own = match facts.reader_state() {
+        Some(true) => "although it had a copy".to_owned(),
+        Some(false) => format!("while it had no {visible}copy"),
+        None => "and got or lost its copy meanwhile".to_owned(),
+    };
+    let (others, all) = (holders(tracks, end(read)), tracks.len());
+    let text = format!(
+        "missed it in a {} {own}; {others} of {all} nodes had a {visible}copy",
+        read.f()
+    );
+    (end(read), EventKind::Missed, text)
+}

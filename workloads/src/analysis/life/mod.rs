@@ -1,0 +1,149 @@
+//! The life of a write that a read missed: which nodes received its value, stored it, and lost it again.
+//!
+//! It is the only analysis that needs more than the history. `copies.rs` follows the value of `subject.rs` through the
+//! record of the disks, `habits.rs` does the same for other writes to learn what can be seen, and `story.rs` concludes.
+
+mod copies;
+mod events;
+mod habits;
+mod search;
+mod story;
+mod subject;
+#[cfg(test)]
+mod tests;
+
+use checker::history::{History, Nanos, OpId};
+use serde::Serialize;
+
+use self::copies::Copies;
+pub(crate) use self::events::{Event, EventKind};
+use self::habits::Habits;
+use self::search::{Encoding, Search};
+use self::story::{Facts, Story};
+use self::subject::{Subject, end};
+use super::events::Role;
+use super::operations::describe;
+use super::summary::Conduct;
+use crate::record::disks::{DiskRecord, Period, RING_MB};
+use crate::record::traffic::Packet;
+
+/// `life` in `results.json`; its schema describes the fields.
+#[derive(Debug, Clone, Default, Serialize)]
+pub(crate) struct Life {
+    pub(crate) story: Option<Story>,
+    /// The story in words, or why there is none.
+    pub(crate) sentence: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) value: Option<i64>,
+    /// Empty if the value could not be followed.
+    pub(crate) events: Vec<Event>,
+}
+
+impl Life {
+    /// The life of the first of the `suspects` that a read missed, if there is one.
+    pub(crate) fn of(
+        history: &History,
+        suspects: &[OpId],
+        disks: &DiskRecord,
+        packets: &[Packet],
+    ) -> Option<Self> {
+        let subject = Subject::of(history, suspects, disks.period)?;
+        let mut life =
+            follow(history, &subject, disks, packets).unwrap_or_else(|reason| Self::unknown(&reason));
+        life.sentence = format!("{}: {}", describe(subject.write), life.sentence);
+        Some(life)
+    }
+
+    pub(crate) fn unknown(reason: &str) -> Self {
+        Self {
+            sentence: format!("not known, because {reason}"),
+            ..Self::default()
+        }
+    }
+}
+
+/// Returns the reason if the value cannot be followed.
+fn follow(
+    history: &History,
+    subject: &Subject<'_>,
+    disks: &DiskRecord,
+    packets: &[Packet],
+) -> Result<Life, String> {
+    let (nodes, Period { from_ns, to_ns }) = (&history.header().nodes, disks.period);
+    let value = subject
+        .value
+        .ok_or("it has no long, unique value to search for")?;
+    let reader = nodes
+        .iter()
+        .position(|it| Some(it.as_str()) == subject.read.node());
+    let reader = reader.ok_or("the read names no node")?;
+    let span = (subject.write.invoked_at(), end(subject.read));
+    if span.0.0 < from_ns || span.1.0 > to_ns {
+        return Err(format!(
+            "the record of the disks holds {RING_MB} MB, and covers only {} to {}; lower --rate to cover more",
+            Nanos(from_ns),
+            Nanos(to_ns)
+        ));
+    }
+    let (search, copies, habits) = find_copies(subject, value, disks, nodes)?;
+    let (tracks, conduct) = (copies.tracks(value), Conduct::of(history));
+    let facts = Facts {
+        subject,
+        copies: &copies,
+        tracks: &tracks,
+        habits,
+        reader,
+        has_member_change: (conduct.faults.iter())
+            .any(|it| it.kind == "membership" && it.from_ns <= span.1.0),
+        new_leaders: &new_leaders(&conduct, nodes, span),
+    };
+    let (story, sentence) = facts.story().unzip();
+    Ok(Life {
+        story,
+        sentence: sentence.unwrap_or_else(|| "its copies do not single out a cause".to_owned()),
+        value: Some(value),
+        events: events::events(&facts, nodes, packets, &search),
+    })
+}
+
+/// Searches in the first encoding in which the other writes can be seen. If there is none, returns what was wrong with
+/// the likeliest.
+fn find_copies<'a>(
+    subject: &Subject<'_>,
+    value: i64,
+    disks: &'a DiskRecord,
+    nodes: &[String],
+) -> Result<(Search, Copies<'a>, Habits), String> {
+    let attempt = |encoding| {
+        let values = (subject.samples.iter().map(|it| it.value))
+            .chain(subject.successors.iter().filter_map(|it| it.1))
+            .chain(
+                subject
+                    .mentions
+                    .companions
+                    .iter()
+                    .chain(&subject.controls)
+                    .copied(),
+            );
+        let search = Search::new(values.chain([value]), encoding);
+        let copies = Copies::of(&disks.events, nodes.len(), &search, (value, &subject.mentions));
+        Habits::of(subject, &copies, nodes).map(|habits| (search, copies, habits))
+    };
+    let [likeliest, others @ ..] = Encoding::ALL;
+    attempt(likeliest).or_else(|reason| others.into_iter().find_map(|it| attempt(it).ok()).ok_or(reason))
+}
+
+/// When a node was first seen to lead a term, within a span.
+fn new_leaders(conduct: &Conduct, nodes: &[String], (from, to): (Nanos, Nanos)) -> Vec<(Nanos, usize)> {
+    let (mut last, mut leaders) = (vec![None; nodes.len()], Vec::new());
+    for (at, standing) in conduct.standings.iter().filter(|it| it.1.role != Role::Silent) {
+        let Some(node) = nodes.iter().position(|it| *it == standing.node) else {
+            continue;
+        };
+        let has_changed = last[node].replace(standing).is_some_and(|it| it != standing);
+        if has_changed && standing.role == Role::Leader && (from.0..=to.0).contains(at) {
+            leaders.push((Nanos(*at), node));
+        }
+    }
+    leaders
+}

@@ -1,0 +1,195 @@
+//! Sorts a missed write into one of four stories. If the copies allow several readings, it has none.
+
+use checker::history::{Nanos, Operation, Outcome};
+use serde::Serialize;
+
+use super::copies::{Copies, Step, Track};
+use super::habits::{Habits, first_steps, holders, synced};
+use super::subject::{Subject, end};
+
+/// The names appear in `results.json`, so their meanings must not change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Story {
+    TooFewCopies,
+    CopiesErased,
+    ReaderHadCopy,
+    ReaderLackedCopy,
+}
+
+/// What is known of one value's copies.
+pub(super) struct Facts<'a> {
+    pub(super) subject: &'a Subject<'a>,
+    pub(super) copies: &'a Copies<'a>,
+    /// The value's track at each node.
+    pub(super) tracks: &'a [Track<'a>],
+    pub(super) habits: Habits,
+    /// The index of the node that the read was sent to.
+    pub(super) reader: usize,
+    /// Whether the members changed before the read, so that the size of a majority is not known.
+    pub(super) has_member_change: bool,
+    /// The nodes that were seen to become the leader between the write and the read.
+    pub(super) new_leaders: &'a [(Nanos, usize)],
+}
+
+impl Facts<'_> {
+    /// The story, and a sentence that tells it and names the code to look at.
+    pub(super) fn story(&self) -> Option<(Story, String)> {
+        let (story, fact, code) = (self.too_few_copies())
+            .or_else(|| self.reader_had_copy())
+            .or_else(|| self.copies_erased())
+            .or_else(|| self.reader_lacked_copy())?;
+        Some((story, format!("{fact}. Look at {code}")))
+    }
+
+    fn too_few_copies(&self) -> Option<(Story, &'static str, String)> {
+        let promised = end(self.subject.promise);
+        if !self.has_majorities() || self.is_majority(synced(self.tracks, promised)) {
+            return None;
+        }
+        let (fact, code) = if self.is_majority(self.keepers(promised)) {
+            // Unsynced copies matter only if the power failed.
+            let is_unsynced_loss = |track: &Track<'_>| {
+                let [.., held, lost] = &track.0[..track.0.partition_point(|it| it.at <= self.read_end())]
+                else {
+                    return false;
+                };
+                held.holding.as_ref().is_some_and(|it| !it.is_synced)
+                    && lost.holding.is_none()
+                    && lost.event.is_fault
+            };
+            let is_decisive = self.tracks.iter().any(is_unsynced_loss) && self.is_erased();
+            is_decisive.then_some((
+                "too few nodes had synced it when a client was told of it",
+                "the commit rule, and whether it waits for the sync",
+            ))?
+        } else {
+            // A store that always writes its files late may have had the value in the memory of a majority.
+            let is_telling =
+                self.habits.awaits_majority || !self.is_majority(first_steps(self.tracks).count());
+            (is_telling && !self.may_be_hidden(promised)).then_some((
+                "too few nodes had a copy when a client was told of it",
+                "the commit rule",
+            ))?
+        };
+        Some((Story::TooFewCopies, fact, code.to_owned()))
+    }
+
+    fn reader_had_copy(&self) -> Option<(Story, &'static str, String)> {
+        let mut code = "the read path, and the replay at a restart".to_owned();
+        if !self.subject.came_back && !self.new_leaders.is_empty() {
+            code += "; or at elections, if the log keeps the bytes of dropped entries";
+        }
+        let fact = "the node that was read had a copy, and did not use it";
+        (self.reader_state() == Some(true)).then_some((Story::ReaderHadCopy, fact, code))
+    }
+
+    fn copies_erased(&self) -> Option<(Story, &'static str, String)> {
+        if !self.had_majority() || !self.is_erased() || self.may_be_hidden(self.read_end()) {
+            return None;
+        }
+        let losses = || (0..self.tracks.len()).filter_map(|node| self.erasure(node, self.read_end()));
+        let code = [
+            (false, "elections, truncation and snapshots"),
+            (true, "the syncs of directories, and the recovery from lost files"),
+        ];
+        let code = code
+            .iter()
+            .filter(|(is_fault, _)| losses().any(|it| it.event.is_fault == *is_fault));
+        let fact = match self.is_majority(self.keepers(self.read_end())) {
+            true => "a majority had copies, and that of the node that was read was then erased",
+            false => "a majority had copies, and they were then erased",
+        };
+        Some((
+            Story::CopiesErased,
+            fact,
+            Vec::from_iter(code.map(|it| it.1)).join("; and at "),
+        ))
+    }
+
+    fn reader_lacked_copy(&self) -> Option<(Story, &'static str, String)> {
+        let start = self.subject.read.invoked_at();
+        // A snapshot may have brought the reader a later value without this one.
+        let is_acknowledged = |it: Operation<'_>| it.outcome() == Outcome::Ok && end(it) < start;
+        let is_fact = self.has_majorities()
+            && !self.habits.hides_copies
+            && self.is_majority(self.keepers(start))
+            && self.tracks[self.reader].step(self.read_end()).is_none()
+            && !self.may_have_successor(self.reader, start, is_acknowledged);
+        let mut code = "the check of leadership before a read".to_owned();
+        if self.new_leaders.iter().any(|(_, node)| *node == self.reader) {
+            code += ", and at the election of that node";
+        }
+        let fact = "a majority had copies, but the node that was read had none";
+        is_fact.then_some((Story::ReaderLackedCopy, fact, code))
+    }
+
+    /// Whether the reader had a copy, if that did not change during the read.
+    pub(super) fn reader_state(&self) -> Option<bool> {
+        let (track, start) = (&self.tracks[self.reader], self.subject.read.invoked_at());
+        let had_copy = track.holding(start).is_some();
+        let mut during = track
+            .0
+            .iter()
+            .filter(|it| (start..=self.read_end()).contains(&it.at));
+        during
+            .all(|it| it.holding.is_some() == had_copy)
+            .then_some(had_copy)
+    }
+
+    /// Whether the reader had no copy, and its own or those of a majority had been erased.
+    fn is_erased(&self) -> bool {
+        let (start, end) = (self.subject.read.invoked_at(), self.read_end());
+        let is_replaced =
+            self.tracks[self.reader].loss(end).is_some() && self.erasure(self.reader, end).is_none();
+        self.reader_state() == Some(false)
+            && !is_replaced
+            && (self.erasure(self.reader, start).is_some() || !self.is_majority(self.keepers(end)))
+    }
+
+    /// The step that erased a node's last copy, if it has none at `at`, and no later value of the key took its place.
+    pub(super) fn erasure(&self, node: usize, at: Nanos) -> Option<&Step<'_>> {
+        let loss = self.tracks[node].loss(at)?;
+        (loss.event.is_fault || !self.may_have_successor(node, loss.at, |_| true)).then_some(loss)
+    }
+
+    /// Whether a node may hold, at `at`, one of those later writes to the key that `is_wanted` selects.
+    fn may_have_successor(&self, node: usize, at: Nanos, is_wanted: impl Fn(Operation<'_>) -> bool) -> bool {
+        self.subject.successors.iter().any(|(write, value)| {
+            is_wanted(*write)
+                && write.invoked_at() < at
+                && value.is_none_or(|value| self.copies.tracks(value)[node].holding(at).is_some())
+        })
+    }
+
+    /// The number of nodes that have a copy at `at`, or have replaced theirs by a later value.
+    fn keepers(&self, at: Nanos) -> usize {
+        let keeps = |node: &usize| self.tracks[*node].step(at).is_some() && self.erasure(*node, at).is_none();
+        (0..self.tracks.len()).filter(keeps).count()
+    }
+
+    /// Whether a copy that seems erased at `at` may have moved into a file in which it cannot be seen.
+    fn may_be_hidden(&self, at: Nanos) -> bool {
+        let mut losses = self.tracks.iter().filter_map(|track| track.loss(at));
+        self.habits.hides_copies && losses.any(|it| !it.event.is_fault)
+    }
+
+    /// Whether a majority had copies at some time before the read.
+    fn had_majority(&self) -> bool {
+        let steps = self.tracks.iter().flat_map(|track| &track.0);
+        let mut earlier = steps.filter(|it| it.at < self.subject.read.invoked_at());
+        self.has_majorities() && earlier.any(|it| self.is_majority(holders(self.tracks, it.at)))
+    }
+
+    fn has_majorities(&self) -> bool {
+        self.habits.is_replicated && !self.has_member_change
+    }
+
+    fn is_majority(&self, nodes: usize) -> bool {
+        nodes > self.tracks.len() / 2
+    }
+
+    fn read_end(&self) -> Nanos {
+        end(self.subject.read)
+    }
+}

@@ -1,0 +1,134 @@
+//! `disks.bin`: the latest changes to the nodes' files, with the bytes that were written.
+//!
+//! Its first line is the JSON of the period that it covers. Each change is a line of JSON, followed by its bytes.
+
+use std::io::{BufRead, Read, Write};
+
+use anyhow::{Result, ensure};
+use nemesis::disk::internal::FileEvent;
+use serde::{Deserialize, Serialize};
+
+use super::ring::Ring;
+
+pub(crate) const FILE: &str = "disks.bin";
+pub(crate) const RING_MB: usize = 64;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct DiskEvent {
+    /// On the history's clock.
+    pub(crate) at_ns: u64,
+    /// The node's index in the history's header.
+    pub(crate) node: usize,
+    pub(crate) file: FileEvent,
+}
+
+/// The period in which no change is missing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Period {
+    pub(crate) from_ns: u64,
+    pub(crate) to_ns: u64,
+}
+
+/// The contents of a file.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct DiskRecord {
+    pub(crate) period: Period,
+    /// In order of time.
+    pub(crate) events: Vec<DiskEvent>,
+}
+
+pub(crate) fn ring() -> Ring<DiskEvent> {
+    Ring::new(RING_MB * 1_000_000, |DiskEvent { file, .. }| {
+        file.data.capacity() + file.path.capacity() + file.cause.capacity()
+    })
+}
+
+impl DiskRecord {
+    /// Empties a ring that was offered every change in `period`.
+    pub(crate) fn take(ring: &mut Ring<DiskEvent>, mut period: Period) -> Self {
+        let events = Vec::from(ring.take());
+        // The events of one call can have the same time, and the ring may hold only some of them.
+        if ring.lacks_start {
+            period.from_ns = events.first().map_or(u64::MAX, |it| it.at_ns + 1);
+        }
+        if ring.lacks_end {
+            period.to_ns = events.last().map_or(0, |it| it.at_ns.saturating_sub(1));
+        }
+        Self { period, events }
+    }
+
+    pub(crate) fn write(&self, out: &mut dyn Write) -> Result<()> {
+        writeln!(
+            out,
+            "{}",
+            serde_json::to_string(&(self.period, self.events.len()))?
+        )?;
+        for event in &self.events {
+            writeln!(out, "{}", serde_json::to_string(&(event, event.file.data.len()))?)?;
+            out.write_all(&event.file.data)?;
+        }
+        Ok(())
+    }
+
+    /// Reads what [`Self::write`] wrote. A file that was cut short is an error, because it would hide copies.
+    pub(crate) fn read(mut file: impl BufRead) -> Result<Self> {
+        let mut line = String::new();
+        file.read_line(&mut line)?;
+        let (period, count): (Period, usize) = serde_json::from_str(&line)?;
+        let mut events = Vec::new();
+        for _ in 0..count {
+            line.clear();
+            file.read_line(&mut line)?;
+            let (mut event, length): (DiskEvent, u64) = serde_json::from_str(&line)?;
+            let read = file.by_ref().take(length).read_to_end(&mut event.file.data)?;
+            ensure!(read as u64 == length, "it ends within a write");
+            events.push(event);
+        }
+        Ok(Self { period, events })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use nemesis::disk::internal::FileChange;
+
+    use super::*;
+
+    const WHOLE: Period = Period {
+        from_ns: 0,
+        to_ns: 1000,
+    };
+
+    fn event(at_ns: u64, size: usize) -> DiskEvent {
+        let file = FileEvent {
+            inode: Some(2),
+            path: "log".to_owned(),
+            change: FileChange::Rename,
+            cause: "write".to_owned(),
+            is_fault: false,
+            call: 1,
+            data: vec![b'\n'; size],
+        };
+        DiskEvent { at_ns, node: 1, file }
+    }
+
+    #[test]
+    fn file_keeps_its_events_and_is_refused_if_it_is_cut_short() {
+        let (period, events) = (WHOLE, vec![event(1, 0), event(2, 9)]);
+        let (record, mut file) = (DiskRecord { period, events }, Vec::new());
+        record.write(&mut file).expect("written");
+        assert_eq!(DiskRecord::read(&file[..]).expect("read"), record);
+        assert!((0..file.len()).all(|length| DiskRecord::read(&file[..length]).is_err()));
+    }
+
+    #[test]
+    fn full_ring_narrows_the_period() {
+        let mut ring = ring();
+        (0..100).for_each(|at| ring.push(event(at, 1_000_000)));
+        ring.freeze();
+        (100..200).for_each(|at| ring.push(event(at, 1_000_000)));
+        let record = DiskRecord::take(&mut ring, WHOLE);
+        assert_eq!(record.events.len(), RING_MB - 1);
+        assert_eq!((record.period.from_ns, record.period.to_ns), (38, 98));
+    }
+}
