@@ -117,7 +117,7 @@ impl Attempt {
         (at.tries, at.tried, at.due) = (at.tries + 1, self.began, Nanos(now.0 + backoff));
         match (&end, self.outcomes.last()) {
             (Some(Step::Failed), Some(outcome)) => {
-                note_setback(at, self.setback(outcome, options, traffic), traffic)
+                note_setback(at, self.setback(outcome, options, traffic), traffic);
             }
             (Some(_), _) => (at.is_served, at.responds) = (true, true),
             (None, _) => {}

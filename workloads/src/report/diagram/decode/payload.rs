@@ -98,7 +98,7 @@ fn from_base64(string: &str, depth: usize) -> Option<String> {
         .skip(1)
         .all(|it| it.is_ascii_lowercase() || it == b'_');
     let is_number = string.bytes().all(|it| it.is_ascii_digit());
-    if is_word || is_number || string.len() % 4 != 0 && string.len() < 16 {
+    if is_word || is_number || !string.len().is_multiple_of(4) && string.len() < 16 {
         return None;
     }
     let standard = string.trim_end_matches('=').replace('-', "+").replace('_', "/");
