@@ -17,6 +17,7 @@ use crate::config::schedule::Turn;
 use crate::runner::UNTRIED_FILE;
 use crate::runner::function_points::FunctionSweep;
 use crate::runner::pacing::whole_millis;
+use crate::runner::takeover::SHORTEST_GAP;
 
 /// How long a node gets to act on an event that it has just reported, or that has just reached it.
 const SETTLE: Duration = Duration::from_millis(300);
@@ -321,15 +322,7 @@ impl Driver<'_> {
                 self.await_situation(storm, first, || false).await;
                 self.heal(storm).await;
             }
-            let subject = self
-                .latest_leader(storm)
-                .filter(|_| during == During::Election)
-                .unwrap_or(node);
-            let mut situation = self.prepare(storm, hold, &during, subject).await;
-            self.begin(storm, &mut situation).await;
-            self.await_situation(storm, &situation, || false).await;
-            // A deposed leader must hear from its successor before it goes on.
-            self.heal(storm).await;
+            let situation = self.bring_about(storm, hold, &during, node).await;
             self.sleep_until(self.now() + SETTLE).await;
             second = Some(situation);
         }
@@ -339,6 +332,32 @@ impl Driver<'_> {
         self.bring_back(crash).await;
         if let Some(second) = second {
             self.finish_situation(storm, second, id.is_some()).await;
+        }
+    }
+
+    /// Brings about a situation at `node`, waits for it, and heals the network, because a deposed leader must hear from its
+    /// successor before it goes on. For an election without a known leader, it cuts off one node after another, until
+    /// the writes stall.
+    async fn bring_about(
+        &mut self,
+        storm: &mut Storm,
+        hold: &Hold,
+        during: &During,
+        node: usize,
+    ) -> Situation {
+        let leader = self.latest_leader(storm).filter(|_| *during == During::Election);
+        let is_guess = *during == During::Election && leader.is_none();
+        let (mut subject, mut others) = (leader.unwrap_or(node), self.all_but(node));
+        loop {
+            let mut situation = self.prepare(storm, hold, during, subject).await;
+            self.begin(storm, &mut situation).await;
+            self.await_situation(storm, &situation, || false).await;
+            let has_stalled = self.now().saturating_sub(storm.since) >= SHORTEST_GAP;
+            self.heal(storm).await;
+            match others.next() {
+                Some(other) if is_guess && !has_stalled && !self.is_cut_short(storm) => subject = other,
+                _ => return situation,
+            }
         }
     }
 
