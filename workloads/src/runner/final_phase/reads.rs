@@ -170,6 +170,9 @@ impl Run<'_> {
         }
         let mut catch_up = CatchUp::new(violation.clone(), history);
         while !*rounds.stop.borrow() && catch_up.needs_round(recorder).await? {
+            // Each round has its own limit, because it takes several to tell a lagging node from one that diverges.
+            let (stop, _timer) = self.stop_after_violation(violation);
+            rounds.stop = stop;
             rounds.read_again().await?;
         }
         Ok(rounds.unread)

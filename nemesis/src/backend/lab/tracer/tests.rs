@@ -41,7 +41,6 @@ impl Traced {
         let tracer = Tracer::new(NodeId::numbered(1), pattern.to_owned());
         let mut command = shell(folder.path(), run);
         let exit = tracer.follow(&mut command).unwrap();
-        #[expect(clippy::zombie_processes, reason = "the tracer reaps it")]
         let mut child = command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
