@@ -561,6 +561,7 @@ impl fmt::Display for FaultKind {
                 ..
             } => {
                 match point {
+                    HoldPoint::Nothing if *target == Target::All => f.write_str("hold nothing")?,
                     HoldPoint::Nothing => write!(f, "hold nothing at {target}")?,
                     HoldPoint::EachCall => write!(f, "hold {target} at each file call")?,
                     HoldPoint::EachFunction => write!(f, "hold {target} at each function")?,

@@ -15,7 +15,7 @@ use gimli::{DwarfSections, EndianSlice, LittleEndian};
 pub use elf::Elf;
 use go::LineTable;
 pub use names::{base_name, is_python, is_runtime, is_standard, is_tool};
-pub(crate) use names::{demangle, is_shell};
+pub(crate) use names::{demangle, is_shell, is_standard_symbol};
 
 type Dwarf<'a> = addr2line::Context<EndianSlice<'a, LittleEndian>>;
 

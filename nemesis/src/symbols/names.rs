@@ -60,10 +60,25 @@ pub fn is_standard(function: Option<&str>, file: Option<&str>) -> bool {
     function.is_some_and(|name| RUNTIME_FUNCTION.is_match(name)) || file.is_some_and(is_standard_file)
 }
 
+/// Like [`is_standard`] for a function with this symbol. A store's own are the implementations of its traits for standard
+/// types, and its C++ namespaces that are named like Rust's standard crates.
+pub(crate) fn is_standard_symbol(mangled: &str, name: &str, file: Option<&str>) -> bool {
+    let is_standard_name = |name: &str| is_standard(Some(name), None);
+    let by_name = match mangled.starts_with("_Z") && !is_rust(mangled) {
+        true => name.starts_with("std::") || name.starts_with("__gnu_cxx::"),
+        false => name.split(" as ").all(is_standard_name),
+    };
+    by_name || is_standard(None, file)
+}
+
+/// The older symbols of Rust look like those of C++, but end with a hash.
+fn is_rust(mangled: &str) -> bool {
+    mangled.starts_with("_R") || mangled.starts_with("_ZN") && mangled.contains("17h")
+}
+
 /// The name of a function of Rust or C++, without its hash and its parameters. Other names stay as they are.
 pub(crate) fn demangle(name: &str) -> String {
-    let is_rust = name.starts_with("_R") || name.contains("17h");
-    if let Some(rust) = rustc_demangle::try_demangle(name).ok().filter(|_| is_rust) {
+    if let Some(rust) = rustc_demangle::try_demangle(name).ok().filter(|_| is_rust(name)) {
         return format!("{rust:#}");
     }
     let options = cpp_demangle::DemangleOptions::new().no_params().no_return_type();
@@ -81,6 +96,20 @@ pub(crate) fn demangle(name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn store_code_is_not_taken_for_the_standard_library() {
+        for (mangled, name, is_standard) in [
+            ("_R", "<std::sync::Mutex<store::Db> as store::Engine>::get", false),
+            ("_R", "<std::fs::File as std::io::Write>::write", true),
+            ("_R", "core::ptr::drop_in_place<store::Db>", true),
+            ("_ZN4core3getEv", "core::get", false),
+            ("_ZNSt5mutex4lockEv", "std::mutex::lock", true),
+            ("runtime.gcStart", "runtime.gcStart", true),
+        ] {
+            assert_eq!(is_standard_symbol(mangled, name, None), is_standard, "{name}");
+        }
+    }
 
     #[test]
     fn demangled_name_has_nothing_that_changes_with_a_build() {

@@ -110,6 +110,7 @@ fn matching(symbols: &Symbols<'_>, symbol: &Symbol<'_>, pattern: &str) -> Option
         .map(|it| (it.file, it.line))
         .unzip();
     let function = Function { name, file, line };
-    (function.matches(pattern) && !symbols::is_standard(Some(&function.name), function.file.as_deref()))
-        .then_some(function)
+    (function.matches(pattern)
+        && !symbols::is_standard_symbol(symbol.mangled, &function.name, function.file.as_deref()))
+    .then_some(function)
 }

@@ -61,7 +61,7 @@ impl Process {
             Some(format!("{name} has no symbols; use a build that is not stripped"))
         } else {
             Some(format!(
-                "no function of {name} matches `{pattern}`; without a pattern, `workloads doctor` suggests some"
+                "no function of {name} matches `{pattern}`, outside the standard library; without a pattern, `workloads doctor` suggests some"
             ))
         }
     }
