@@ -45,9 +45,9 @@ pub(super) struct FaultSet {
     pub(super) storm: Vec<StormPart>,
     /// Whether the scope allows every kill.
     may_kill: bool,
-    /// Whether the hunt may use holds. It may unless the user chose other faults.
-    pub(super) may_hold: bool,
-    /// Whether it may also hold functions, and so traces the nodes.
+    /// The families of holds that the user chose. `None` if the user chose no faults, which allows all.
+    chosen_holds: Option<Vec<&'static str>>,
+    /// Whether the hunt may hold functions, and so traces the nodes.
     pub(super) may_hold_functions: bool,
     /// What the system does not promise to withstand.
     excluded: Vec<FaultSpec>,
@@ -69,10 +69,8 @@ impl FaultSet {
         let names = (spec.nodes()).unwrap_or_else(|| (1..=config.nodes).map(NodeId::numbered).collect());
         let mut all = config.families.concat();
         // Storms and holds have lists of their own.
-        let has_holds = all
-            .extract_if(.., |it| matches!(it.kind, FaultKind::Hold { .. }))
-            .count()
-            > 0;
+        let holds = all.extract_if(.., |it| matches!(it.kind, FaultKind::Hold { .. }));
+        let holds = Vec::from_iter(holds.map(|it| it.kind.family()));
         let named_storms = Vec::from_iter(all.extract_if(.., |it| storm::parts(it).is_some()));
         if !chosen && !spec.is_faultless() {
             all.extend(further(config, &spec, &names, &all));
@@ -112,14 +110,14 @@ impl FaultSet {
             events: events.iter().filter(is_observed).map(Event::name).collect(),
             nodes: config.nodes as u8,
             may_kill: storm::allowed(config, &spec).contains(&StormPart::Kill),
-            may_hold: has_holds || !chosen,
+            chosen_holds: chosen.then_some(holds),
             names,
             excluded,
             ..Self::default()
         };
         let of_function = FaultKind::hold(Target::All, HoldPoint::EachFunction, Vec::new()).into();
         set.may_hold_functions = triggers
-            && set.may_hold
+            && set.may_hold(&of_function)
             && config.simulation.is_none()
             && set.permits(&of_function)
             && promises_recovery(&config.system, &of_function)
@@ -294,6 +292,11 @@ impl FaultSet {
     /// Whether neither the fault nor a milder form of it is excluded.
     pub(super) fn permits(&self, fault: &FaultSpec) -> bool {
         !is_excluded(fault, &self.excluded)
+    }
+
+    /// Whether the user's choice of faults includes this hold.
+    pub(super) fn may_hold(&self, hold: &FaultSpec) -> bool {
+        (self.chosen_holds.as_ref()).is_none_or(|families| families.contains(&hold.kind.family()))
     }
 
     /// Sorts the steps by time, and drops those that exceed the system's guarantees, alone or with earlier steps.

@@ -163,7 +163,7 @@ fn actions(plan: &Timeline<'_>) -> Vec<FaultSpec> {
 
 /// Adds a sweep, with the operator actions among its events, and within what the system allows.
 fn sweep(plan: &mut Timeline<'_>, mut hold: Hold, lasting: Duration) -> Option<()> {
-    plan.faults.may_hold.then_some(())?;
+    plan.faults.may_hold(&hold.clone().fault()).then_some(())?;
     // An action cannot overlap itself.
     let others = actions(plan)
         .into_iter()

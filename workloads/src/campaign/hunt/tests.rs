@@ -687,6 +687,18 @@ fn a_fault_that_was_in_no_conclusive_run_is_not_tested() {
 }
 
 #[test]
+fn hunt_for_function_holds_tries_no_other_hold() {
+    let hunt = hunt("--system etcd --nemesis hold-function").expect("valid");
+    let past = first_tries_with(&hunt, |entry| entry.observation.functions_run = Some(1));
+    let tried = BTreeSet::from_iter(past.iter().flat_map(|it| it.scenarios()).map(|it| it.to_string()));
+    assert!(
+        tried.contains("functions") && tried.contains("overtaking"),
+        "{tried:?}"
+    );
+    assert!(!tried.contains("calls") && !tried.contains("votes"), "{tried:?}");
+}
+
+#[test]
 fn default_run_has_the_settings_of_run() {
     for system in ["kvnode", "etcd", "zookeeper", "valkey"] {
         let hunt = hunt(&format!("--system {system} --budget 1h")).expect(system);
