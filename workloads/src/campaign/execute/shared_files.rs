@@ -13,7 +13,8 @@ use crate::record::folder::is_run;
 const MOST_ENTRIES: usize = 2000;
 
 /// The regular files that a process has open for writing. Each comes with its device, since a path may lead to another
-/// file in another mount namespace. The lock of Ordeal's program cache is left out, because every run takes it.
+/// file in another mount namespace. The lock of Ordeal's program cache is left out, because every run takes it, and
+/// so is `/proc`, through which a run's tracer sets breakpoints.
 pub(super) fn open_for_writing(process: u64) -> impl Iterator<Item = (PathBuf, u64)> {
     let descriptors = fs::read_dir(format!("/proc/{process}/fd"))
         .into_iter()
@@ -21,9 +22,9 @@ pub(super) fn open_for_writing(process: u64) -> impl Iterator<Item = (PathBuf, u
         .flatten();
     descriptors.filter_map(|link| {
         // Files that only the cluster can see are its own. Asking a simulated disk about them might block.
-        let path = fs::read_link(link.path())
-            .ok()
-            .filter(|it| it.is_absolute() && it.is_file() && !it.ends_with(CACHE_LOCK))?;
+        let path = fs::read_link(link.path()).ok().filter(|it| {
+            it.is_absolute() && !it.starts_with("/proc") && it.is_file() && !it.ends_with(CACHE_LOCK)
+        })?;
         // The link's permissions are the mode in which the file was opened.
         let is_written = !link.metadata().ok()?.permissions().readonly() && !path.ancestors().any(is_run);
         is_written.then(|| Some((path, fs::metadata(link.path()).ok()?.dev())))?
@@ -77,6 +78,16 @@ mod tests {
         let written = open_for_writing(std::process::id().into()).map(|it| it.0);
         let written = Vec::from_iter(written.filter(|it| it.starts_with(&here)));
         assert_eq!(written, [here.join(".lock")]);
+    }
+
+    #[test]
+    fn memory_of_a_traced_process_is_no_shared_file() {
+        let _memory = fs::File::options()
+            .write(true)
+            .open("/proc/self/mem")
+            .expect("opened");
+        let written = Vec::from_iter(open_for_writing(std::process::id().into()).map(|it| it.0));
+        assert!(written.iter().all(|it| !it.ends_with("mem")), "{written:?}");
     }
 
     #[test]
