@@ -4,8 +4,8 @@ use checker::history::Nanos;
 use nemesis::lab::internal::Fate;
 use serde::Serialize;
 
-use super::copies::Holding;
-use super::habits::{holders, synced};
+use super::copies::{Holding, Step};
+use super::habits::holders;
 use super::search::Search;
 use super::story::Facts;
 use super::subject::end;
@@ -145,14 +145,30 @@ fn promise(facts: &Facts<'_>) -> Entry {
         true => "acknowledged it",
         false => "returned it to a client",
     };
-    let (written, synced, all) = (holders(tracks, at), synced(tracks, at), tracks.len());
-    let text = format!("{what} when {written} of {all} nodes had written it, and {synced} had synced it");
+    // A node may have lost its copy again by then, which its own events show.
+    let count = |has: fn(&Holding) -> bool| {
+        let had = |step: &Step<'_>| step.at <= at && step.holding.as_ref().is_some_and(has);
+        tracks.iter().filter(|track| track.0.iter().any(had)).count()
+    };
+    let (written, synced, all) = (count(|_| true), count(|it| it.is_synced), tracks.len());
+    // A node in whose files no values are seen may keep them in another form.
+    let visibly = if facts.habits.is_replicated {
+        ""
+    } else {
+        "visibly "
+    };
+    let text =
+        format!("{what} when {written} of {all} nodes had {visibly}written it, and {synced} had synced it");
     (at, EventKind::Acknowledged, text)
 }
 
 fn miss(facts: &Facts<'_>) -> Entry {
     let (read, tracks) = (facts.subject.read, facts.tracks);
-    let visible = if facts.habits.hides_copies { "visible " } else { "" };
+    let visible = if facts.habits.hides_copies || !facts.habits.is_replicated {
+        "visible "
+    } else {
+        ""
+    };
     let own = match facts.reader_state() {
         Some(true) => "although it had a copy".to_owned(),
         Some(false) => format!("while it had no {visible}copy"),

@@ -42,6 +42,12 @@ impl Habits {
             ));
         }
         let own = subject.value.map(|it| copies.tracks(it)).unwrap_or_default();
+        if found < all && !is_found(&own) {
+            return Err(format!(
+                "it was found in no file, but neither were {} of {all} other acknowledged values",
+                all - found
+            ));
+        }
         let is_early = |tracks: &[Track<'_>], invoked: Nanos| first_steps(tracks).any(|it| it.at < invoked);
         if subject.controls.iter().any(|it| is_found(&copies.tracks(*it)))
             || count(&|sample, tracks| is_early(tracks, sample.write.invoked_at())) > 0

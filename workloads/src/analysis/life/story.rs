@@ -67,7 +67,7 @@ impl Facts<'_> {
             // A store that always writes its files late may have had the value in the memory of a majority.
             let is_telling =
                 self.habits.awaits_majority || !self.is_majority(first_steps(self.tracks).count());
-            (is_telling && !self.may_be_hidden(promised)).then_some((
+            (is_telling && !self.may_be_hidden(promised) && !self.had_majority(promised)).then_some((
                 "too few nodes had a copy when a client was told of it",
                 "the commit rule",
             ))?
@@ -85,13 +85,19 @@ impl Facts<'_> {
     }
 
     fn copies_erased(&self) -> Option<(Story, &'static str, String)> {
-        if !self.had_majority() || !self.is_erased() || self.may_be_hidden(self.read_end()) {
+        if !self.had_majority(self.subject.read.invoked_at())
+            || !self.is_erased()
+            || self.may_be_hidden(self.read_end())
+        {
             return None;
         }
         let losses = || (0..self.tracks.len()).filter_map(|node| self.erasure(node, self.read_end()));
         let code = [
             (false, "elections, truncation and snapshots"),
-            (true, "the syncs of directories, and the recovery from lost files"),
+            (
+                true,
+                "the syncs of new files and of directories, and the recovery from lost files",
+            ),
         ];
         let code = code
             .iter()
@@ -174,10 +180,10 @@ impl Facts<'_> {
         self.habits.hides_copies && losses.any(|it| !it.event.is_fault)
     }
 
-    /// Whether a majority had copies at some time before the read.
-    fn had_majority(&self) -> bool {
+    /// Whether a majority had copies at some time before `limit`.
+    fn had_majority(&self, limit: Nanos) -> bool {
         let steps = self.tracks.iter().flat_map(|track| &track.0);
-        let mut earlier = steps.filter(|it| it.at < self.subject.read.invoked_at());
+        let mut earlier = steps.filter(|it| it.at < limit);
         self.has_majorities() && earlier.any(|it| self.is_majority(holders(self.tracks, it.at)))
     }
 

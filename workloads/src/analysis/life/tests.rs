@@ -299,3 +299,48 @@ fn no_majority_applies_if_values_do_not_reach_every_node() {
     cluster.events.retain(|it| it.node != 1);
     assert_eq!(cluster.story(), None);
 }
+
+#[test]
+fn copies_that_are_erased_before_the_promise_were_still_written() {
+    let mut cluster = Cluster::new();
+    cluster
+        .store(1000, &EVERY_NODE, LOG, VALUE)
+        .truncate(1000, &EVERY_NODE, 1000);
+    let truncations = cluster.events.iter_mut().rev().take(3);
+    truncations.for_each(|it| it.at_ns += 1000);
+    let life = cluster.life();
+    assert_eq!(life.story, Some(CopiesErased));
+    let acknowledgement = "acknowledged it when 3 of 3 nodes had written it, and 3 had synced it";
+    assert!(
+        texts(&life, "n1").contains(&acknowledgement.to_owned()),
+        "{life:?}"
+    );
+}
+
+#[test]
+fn value_that_is_found_nowhere_has_no_story_if_others_are_missing_too() {
+    let mut cluster = Cluster::new();
+    for number in 10..30 {
+        let (at, value) = (10 + number * 10, earlier(number));
+        cluster.run.set(at, "n1", &format!("e{number}"), value);
+        cluster.store(at, &EVERY_NODE, LOG, value);
+    }
+    assert_eq!(cluster.story(), Some(TooFewCopies));
+    cluster.events.drain(..6);
+    assert!(cluster.life().sentence.contains("neither were 1 of 30"));
+}
+
+#[test]
+fn counts_are_of_visible_copies_if_a_node_shows_no_values() {
+    let mut cluster = Cluster::new();
+    cluster
+        .store(1000, &[0], LOG, VALUE)
+        .events
+        .retain(|it| it.node == 0);
+    let life = cluster.life();
+    assert!(
+        texts(&life, "n1")[3].contains("1 of 3 nodes had visibly written it"),
+        "{life:?}"
+    );
+    assert!(texts(&life, "n3")[0].contains("no visible copy"), "{life:?}");
+}
