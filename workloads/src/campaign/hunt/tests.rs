@@ -690,7 +690,7 @@ fn a_fault_that_was_in_no_conclusive_run_is_not_tested() {
 fn hunt_for_function_holds_tries_no_other_hold() {
     let hunt = hunt("--system etcd --nemesis hold-function").expect("valid");
     let past = first_tries_with(&hunt, |entry| entry.observation.functions_run = Some(1));
-    let tried = BTreeSet::from_iter(past.iter().flat_map(|it| it.scenarios()).map(|it| it.to_string()));
+    let tried = BTreeSet::from_iter(past.iter().flat_map(Entry::scenarios).map(|it| it.to_string()));
     assert!(
         tried.contains("functions") && tried.contains("overtaking"),
         "{tried:?}"
