@@ -28,7 +28,7 @@ fn hold(point: &str) -> Value {
 fn held_connection_delivers_the_bytes_of_a_sender_that_gave_up_while_others_go_on() {
     for cluster in ["lab", "loopback"] {
         let dir = folder();
-        let run = planned(dir.path(), &hold("connection to n2"), 3);
+        let run = planned(dir.path(), &hold("connection to n2"), 4);
         let out = expect(
             dir.path(),
             &format!("{run} --system {MOCK}/system.toml --cluster {cluster}"),

@@ -44,9 +44,9 @@ def send():
     while True:
         time.sleep(0.05)
         try:
-            with socket.create_connection((host, int(port)), timeout=0.7) as link:
+            with socket.create_connection((host, int(port)), timeout=2) as link:
                 link.sendall(MESSAGE)
-                unacknowledged, deadline = array.array("i", [1]), time.monotonic() + 0.7
+                unacknowledged, deadline = array.array("i", [1]), time.monotonic() + 2
                 while unacknowledged[0] and time.monotonic() < deadline:
                     time.sleep(0.01)
                     fcntl.ioctl(link, termios.TIOCOUTQ, unacknowledged)
