@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, AsRawFd};
 use std::sync::{Arc, Condvar, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -26,6 +26,8 @@ const IN_FLIGHT: usize = 1024;
 const HANG_UP_POLL: Duration = Duration::from_millis(250);
 /// How often a held connection checks whether it was released.
 const RELEASE_POLL: Duration = Duration::from_millis(2);
+/// How long a receiver has to take the bytes that precede a reset.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The state of all links. A link from a node to itself is always healthy.
 #[derive(Debug)]
@@ -129,7 +131,7 @@ impl Links {
                 in_flight.pop_front_if(|(due, _)| hold.is_none() && *due <= Instant::now())
             {
                 self.await_open(&[link()?], Duration::MAX);
-                match &read?[..] {
+                match &read.inspect_err(|_| await_delivery(sink))?[..] {
                     [] => return Ok(()),
                     bytes => sink.write_all(bytes)?,
                 }
@@ -159,6 +161,19 @@ impl Links {
     }
 }
 
+/// Waits until the receiver has acknowledged all bytes that were written to `sink`. A reset would discard the others,
+/// although their sender has already seen the proxy acknowledge them.
+fn await_delivery(sink: &TcpStream) {
+    let (deadline, mut unacknowledged) = (Instant::now() + DELIVERY_TIMEOUT, 0);
+    loop {
+        // SAFETY: TIOCOUTQ writes one int through the pointer.
+        unsafe { nix::libc::ioctl(sink.as_raw_fd(), nix::libc::TIOCOUTQ, &raw mut unacknowledged) };
+        if unacknowledged == 0 || Instant::now() > deadline || is_ready(sink, PollFlags::POLLHUP, RELEASE_POLL) {
+            return;
+        }
+    }
+}
+
 fn is_ready(socket: &TcpStream, events: PollFlags, within: Duration) -> bool {
     ppoll(
         &mut [PollFd::new(socket.as_fd(), events)],
@@ -172,6 +187,7 @@ mod tests {
     use std::net::{Shutdown, TcpListener};
 
     use super::*;
+    use crate::backend::proxy::reset_on_close;
     use crate::fault::link::Link;
 
     fn connection() -> (TcpStream, TcpStream) {
@@ -180,6 +196,27 @@ mod tests {
             TcpStream::connect(listener.local_addr().unwrap()).unwrap(),
             listener.accept().unwrap().0,
         )
+    }
+
+    #[test]
+    fn acknowledged_bytes_reach_a_slow_receiver_before_the_senders_reset() {
+        let links = Links::new(&[NodeId::numbered(1), NodeId::numbered(2)], 1);
+        let ((mut sender, near), (far, mut receiver)) = (connection(), connection());
+        let (message, mut received) = (vec![7; 300_000], Vec::new());
+        std::thread::scope(|scope| {
+            scope.spawn(move || {
+                links.carry(|| Ok((0, 1)), &near, &far).unwrap_err();
+                reset_on_close(&far);
+            });
+            sender.write_all(&message).unwrap();
+            await_delivery(&sender);
+            reset_on_close(&sender);
+            drop(sender);
+            // The receiver is busy meanwhile, unless it is reset.
+            is_ready(&receiver, PollFlags::POLLHUP, Duration::from_millis(200));
+            receiver.read_to_end(&mut received).unwrap_err();
+        });
+        assert_eq!(received.len(), message.len());
     }
 
     #[test]
