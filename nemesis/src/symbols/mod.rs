@@ -14,6 +14,7 @@ use gimli::{DwarfSections, EndianSlice, LittleEndian};
 
 pub use elf::Elf;
 use go::LineTable;
+use names::frame_name;
 pub use names::{base_name, is_python, is_runtime, is_standard, is_tool};
 pub(crate) use names::{demangle, is_shell, is_standard_symbol};
 
@@ -56,6 +57,10 @@ pub fn is_go(elf: &Elf<'_>) -> bool {
     LineTable::find(elf).is_some()
 }
 
+fn is_cpp(language: Option<gimli::DwLang>) -> bool {
+    (language.and_then(|it| it.static_string())).is_some_and(|it| it.contains("C_plus_plus"))
+}
+
 /// Calls `work` with the symbols of the file at `path`. `None` if that cannot be read, or is not a 64-bit ELF file.
 pub fn read<T>(path: &Path, work: impl FnOnce(&Symbols<'_>) -> T) -> Option<T> {
     let file = std::fs::read(path).ok()?;
@@ -84,7 +89,7 @@ impl<'a> Symbols<'a> {
 
     /// The name of the symbol that covers an address.
     pub fn function_at(&self, address: u64) -> Option<String> {
-        self.mangled_at(address).map(demangle)
+        self.mangled_at(address).map(frame_name)
     }
 
     /// Whether the program names only the functions that it exports.
@@ -128,17 +133,20 @@ impl<'a> Symbols<'a> {
         let mut locations = Vec::new();
         while let Some(frame) = frames.next().ok()? {
             let (name, place) = (frame.function, frame.location?);
+            // If the innermost function is a static one of C++, binutils does not name it, and known bugs rely on that.
+            let name = name.filter(|it| !locations.is_empty() || !is_cpp(it.language) || it.name.starts_with(b"_Z"));
             locations.push(Location {
-                function: name.and_then(|it| Some(demangle(&it.raw_name().ok()?))),
+                function: name.and_then(|it| Some(frame_name(&it.raw_name().ok()?))),
                 file: place.file?.to_owned(),
                 line: place.line.filter(|line| *line > 0)?.into(),
                 offset: None,
             });
         }
         // For a static function of C++, and in a line table without functions, only the symbol has the whole name.
+        let is_alone = locations.len() == 1;
         let outermost = &mut locations.last_mut()?.function;
         let symbol = self.function_at(address);
-        if outermost.is_none() || symbol.as_ref().is_some_and(|it| it.contains("::")) {
+        if outermost.is_none() || is_alone && symbol.as_ref().is_some_and(|it| it.contains("::")) {
             *outermost = symbol;
         }
         Some(locations)

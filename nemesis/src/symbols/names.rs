@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use cpp_demangle::DemangleOptions;
 use regex_lite::Regex;
 
 static RUNTIME_MODULE: LazyLock<Regex> = LazyLock::new(|| {
@@ -78,10 +79,19 @@ fn is_rust(mangled: &str) -> bool {
 
 /// The name of a function of Rust or C++, without its hash and its parameters. Other names stay as they are.
 pub(crate) fn demangle(name: &str) -> String {
+    demangle_with(name, DemangleOptions::new().no_params().no_return_type())
+}
+
+/// Like [`demangle`], but a C++ template keeps its return type, as in binutils. Users' known bugs have hashes of these
+/// names.
+pub(super) fn frame_name(name: &str) -> String {
+    demangle_with(name, DemangleOptions::new().no_params())
+}
+
+fn demangle_with(name: &str, options: DemangleOptions) -> String {
     if let Some(rust) = rustc_demangle::try_demangle(name).ok().filter(|_| is_rust(name)) {
         return format!("{rust:#}");
     }
-    let options = cpp_demangle::DemangleOptions::new().no_params().no_return_type();
     // The compiler's variants of a function have a suffix, such as `.isra.0`.
     let mangled = name.split('.').next().filter(|it| it.starts_with("_Z"));
     let cpp = mangled.and_then(|it| {

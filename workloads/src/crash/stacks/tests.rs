@@ -172,6 +172,19 @@ fn inlined_function_has_its_own_frame() {
 }
 
 #[test]
+#[ignore = "needs g++"]
+fn cpp_frames_have_the_names_that_released_signatures_hash() {
+    let source = C
+        .replace("static void", "static inline __attribute__((always_inline)) void")
+        .replace("int main(void)", "template <class T> int run()")
+        + "\nint main() { return run<long>(); }";
+    assert_eq!(
+        stack_of("a.cc", &source, "c++ -g a.cc", "./a.out"),
+        "written in a.cc:4, by a.out\n  called from int run<long> (a.cc:8)\n  called from main (a.cc:10)"
+    );
+}
+
+#[test]
 fn stripped_function_gets_its_offset_and_not_the_nearest_symbol() {
     let stack = stack_of("a.c", C, "cc -s -rdynamic a.c", "./a.out");
     assert!(
