@@ -102,6 +102,9 @@ impl Facts<'_> {
         let code = code
             .iter()
             .filter(|(is_fault, _)| losses().any(|it| it.event.is_fault == *is_fault));
+        // Copies on a majority do not make an entry of an earlier term safe (figure 8 of the Raft paper).
+        let is_inherited = (self.new_leaders.iter()).any(|(at, _)| *at < end(self.subject.promise));
+        let commit_rule = is_inherited.then_some("the commit rule for an earlier leader's entries");
         let fact = match self.is_majority(self.keepers(self.read_end())) {
             true => "a majority had copies, and that of the node that was read was then erased",
             false => "a majority had copies, and they were then erased",
@@ -109,7 +112,7 @@ impl Facts<'_> {
         Some((
             Story::CopiesErased,
             fact,
-            Vec::from_iter(code.map(|it| it.1)).join("; and at "),
+            Vec::from_iter(code.map(|it| it.1).chain(commit_rule)).join("; and at "),
         ))
     }
 

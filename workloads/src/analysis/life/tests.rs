@@ -188,6 +188,18 @@ fn reader_without_a_copy_is_told_apart_from_erased_copies() {
 }
 
 #[test]
+fn erased_write_that_outlived_its_leader_also_points_to_the_commit_rule() {
+    for (elected_at, is_named) in [(1000, true), (1200, false)] {
+        let mut cluster = Cluster::new();
+        cluster.run.role(0, "n2", "follower", 1);
+        cluster.run.role(elected_at, "n2", "leader", 2);
+        let life = (cluster.store(1000, &[0, 1], LOG, VALUE).truncate(1500, &[0, 1], 1000)).life();
+        assert_eq!(life.story, Some(CopiesErased));
+        assert_eq!(life.sentence.contains("commit rule"), is_named, "{life:?}");
+    }
+}
+
+#[test]
 fn copy_that_moves_into_a_snapshot_is_not_erased() {
     let mut cluster = Cluster::new();
     cluster.store(1000, &EVERY_NODE, LOG, VALUE);
