@@ -209,6 +209,8 @@ fn paused_program_stays_paused_until_it_is_continued() {
     kill(id, Signal::SIGSTOP).unwrap();
     until("the pause", || traced.tracer.has_paused_thread() == Some(true));
     traced.send();
+    // Nothing marks that a thread has not run, so it gets time to do so.
+    std::thread::sleep(Duration::from_millis(200));
     assert_eq!(traced.has_run("store_append"), Some(false));
     kill(id, Signal::SIGCONT).unwrap();
     assert_eq!(traced.line(), "1");
