@@ -34,15 +34,13 @@ ENV RUSTFLAGS="-C target-feature=+crt-static"
 # Dependencies first: this layer is rebuilt only when a manifest or the lock file changes.
 COPY Cargo.toml Cargo.lock ./
 COPY checker/Cargo.toml checker/
-COPY checker/browser/Cargo.toml checker/browser/
-COPY shared-features shared-features
-COPY short-help short-help
+COPY support support
 COPY kvnode/Cargo.toml kvnode/
 COPY nemesis/Cargo.toml nemesis/
 COPY workloads/Cargo.toml workloads/
 COPY workloads/drivers/Cargo.toml workloads/drivers/
 RUN set -eu; \
-    for crate in checker checker/browser kvnode nemesis workloads workloads/drivers; do \
+    for crate in checker kvnode nemesis workloads workloads/drivers; do \
         mkdir -p $crate/src; \
         echo 'fn main() {}' >$crate/src/main.rs; \
         : >$crate/src/lib.rs; \

@@ -204,7 +204,7 @@ fn first_run_and_quick_tests_compile_each_dependency_once() {
         twice.retain(|it| !together.contains(it) || linked.contains(it) != linked_together.contains(it));
         assert!(
             twice.is_empty(),
-            "{program} alone builds these differently than with the rest and their tests; add them to shared-features/Cargo.toml: {twice:#?}"
+            "{program} alone builds these differently than with the rest and their tests; add them to support/shared-features/Cargo.toml: {twice:#?}"
         );
     }
 }
