@@ -1,4 +1,6 @@
 //! The `[membership.*]` tables: membership requests through the system's driver or a shell command.
+//!
+//! These requests have no placeholder for a member's further `ports`, which matters if the nodes share an address.
 
 use nemesis::fault::MembershipChange;
 use serde::Deserialize;

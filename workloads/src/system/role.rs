@@ -1,4 +1,7 @@
 //! The `[role.*]` tables: which nodes run which processes, and which of them serve clients.
+//!
+//! Numbers in a role's `nodes` beyond the size of the cluster are ignored. A run is refused if a role has no node, or a
+//! node has no process.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU16;
