@@ -1,4 +1,9 @@
 //! A Kafka-style log, with the history format and the anomalies of `jepsen.tests.kafka`.
+//!
+//! It differs from Jepsen in assuming nothing about a consumer's position after a seek to the beginning or an
+//! indeterminate operation. A cycle through the order of one process is reported as `G1c-realtime`. `G0-process` and
+//! `G0-realtime` are always allowed, so they are not reported. A successful poll without a recorded result is treated
+//! as indeterminate.
 
 mod anomalies;
 mod cycles;

@@ -5,6 +5,11 @@
 //! the rules that look only one step back, as AWDIT does (Møldrup & Pavlogiannis, PLDI 2025). [`sort`] finds the others
 //! while it sorts the graph. The rules read-your-writes and monotonic-reads do not require all sessions to agree on one
 //! order of writes, so [`sessions`] checks them separately.
+//!
+//! A write is newer than everything that its session wrote or read before it. In a history of plain registers, a cas
+//! with an unknown outcome counts only as a write, and a mismatch counts as a read if it reports the value that it
+//! found. A list that merges concurrent appends is an `incompatible-order` under a model without sessions, as in
+//! Elle. Under a model with sessions, other than the two that are checked separately, it makes the verdict unknown.
 
 mod accesses;
 mod describe;
