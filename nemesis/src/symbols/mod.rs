@@ -134,7 +134,8 @@ impl<'a> Symbols<'a> {
         while let Some(frame) = frames.next().ok()? {
             let (name, place) = (frame.function, frame.location?);
             // If the innermost function is a static one of C++, binutils does not name it, and known bugs rely on that.
-            let name = name.filter(|it| !locations.is_empty() || !is_cpp(it.language) || it.name.starts_with(b"_Z"));
+            let name =
+                name.filter(|it| !locations.is_empty() || !is_cpp(it.language) || it.name.starts_with(b"_Z"));
             locations.push(Location {
                 function: name.and_then(|it| Some(frame_name(&it.raw_name().ok()?))),
                 file: place.file?.to_owned(),

@@ -193,7 +193,10 @@ fn erased_write_that_outlived_its_leader_also_points_to_the_commit_rule() {
         let mut cluster = Cluster::new();
         cluster.run.role(0, "n2", "follower", 1);
         cluster.run.role(elected_at, "n2", "leader", 2);
-        let life = (cluster.store(1000, &[0, 1], LOG, VALUE).truncate(1500, &[0, 1], 1000)).life();
+        let life = (cluster
+            .store(1000, &[0, 1], LOG, VALUE)
+            .truncate(1500, &[0, 1], 1000))
+        .life();
         assert_eq!(life.story, Some(CopiesErased));
         assert_eq!(life.sentence.contains("commit rule"), is_named, "{life:?}");
     }

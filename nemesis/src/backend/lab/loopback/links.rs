@@ -168,7 +168,10 @@ fn await_delivery(sink: &TcpStream) {
     loop {
         // SAFETY: TIOCOUTQ writes one int through the pointer.
         unsafe { nix::libc::ioctl(sink.as_raw_fd(), nix::libc::TIOCOUTQ, &raw mut unacknowledged) };
-        if unacknowledged == 0 || Instant::now() > deadline || is_ready(sink, PollFlags::POLLHUP, RELEASE_POLL) {
+        if unacknowledged == 0
+            || Instant::now() > deadline
+            || is_ready(sink, PollFlags::POLLHUP, RELEASE_POLL)
+        {
             return;
         }
     }
