@@ -188,9 +188,14 @@ fn a_damaged_directory_is_refused() {
         assert!(line.contains("snapshots has no snapshot up to entry "), "{line}");
     }
     kvnode::env::fs::write_durably(&snapshot, &whole).unwrap();
+    // The snapshot may have emptied the log, so the node now takes none, and gets more entries.
+    cluster.set_flags(Vec::new());
     cluster.start(1);
     cluster.leader();
     assert_eq!(cluster.get(1, "/status").json()["keys"], 100);
+    for n in 0..20 {
+        assert_eq!(cluster.get(1, &format!("/set?key=k{n}&value={n}")).status, 200);
+    }
 
     cluster.kill(1);
     let log = kvnode::env::fs::list(&cluster.data(1).join("log"))
