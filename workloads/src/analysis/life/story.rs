@@ -36,6 +36,7 @@ impl Facts<'_> {
     /// The story, and a sentence that tells it and names the code to look at.
     pub(super) fn story(&self) -> Option<(Story, String)> {
         let (story, fact, code) = (self.too_few_copies())
+            .or_else(|| self.cas_had_too_few_copies())
             .or_else(|| self.reader_had_copy())
             .or_else(|| self.copies_erased())
             .or_else(|| self.reader_lacked_copy())?;
@@ -73,6 +74,21 @@ impl Facts<'_> {
             ))?
         };
         Some((Story::TooFewCopies, fact, code.to_owned()))
+    }
+
+    /// A successful cas is also a write. If that was acknowledged too early, the cas may never have read anything.
+    fn cas_had_too_few_copies(&self) -> Option<(Story, &'static str, String)> {
+        let cas = self.subject.read;
+        let (_, value) = (self.subject.successors.iter()).find(|(write, _)| write.id() == cas.id())?;
+        let tracks = self.copies.tracks((*value)?);
+        let copies = first_steps(&tracks).filter(|it| it.at <= end(cas)).count();
+        let is_fact = cas.outcome() == Outcome::Ok
+            && self.has_majorities()
+            && self.habits.awaits_majority
+            && !self.is_majority(copies);
+        let fact =
+            "the cas that missed it was acknowledged when too few nodes had a copy of the cas's new value";
+        is_fact.then(|| (Story::TooFewCopies, fact, "the commit rule".to_owned()))
     }
 
     fn reader_had_copy(&self) -> Option<(Story, &'static str, String)> {

@@ -132,6 +132,16 @@ fn acknowledgement_before_a_majority_has_copies_is_the_first_story() {
 }
 
 #[test]
+fn cas_that_missed_the_write_is_blamed_if_it_was_acknowledged_too_early() {
+    for (holders, story) in [(&[2][..], TooFewCopies), (&[1, 2], ReaderHadCopy)] {
+        let mut cluster = Cluster::new();
+        cluster.run.write(1500, "n3", "cas", "k", json!([null, LATER]));
+        cluster.store(1000, &EVERY_NODE, LOG, VALUE);
+        assert_eq!(cluster.store(1500, holders, LOG, LATER).story(), Some(story));
+    }
+}
+
+#[test]
 fn late_copies_are_no_evidence_in_a_store_that_always_writes_late() {
     let mut cluster = Cluster::new();
     cluster.events.iter_mut().for_each(|it| it.at_ns += 5 * MS as u64);
