@@ -85,7 +85,8 @@ pub(crate) fn demangle(name: &str) -> String {
 /// Like [`demangle`], but a C++ template keeps its return type, as in binutils. Users' known bugs have hashes of these
 /// names.
 pub(super) fn frame_name(name: &str) -> String {
-    demangle_with(name, DemangleOptions::new().no_params())
+    let name = demangle_with(name, DemangleOptions::new().no_params());
+    name.trim_end_matches(" const").to_owned()
 }
 
 fn demangle_with(name: &str, options: DemangleOptions) -> String {
@@ -119,6 +120,14 @@ mod tests {
         ] {
             assert_eq!(is_standard_symbol(mangled, name, None), is_standard, "{name}");
         }
+    }
+
+    #[test]
+    fn frame_of_a_lambda_has_no_qualifier() {
+        assert_eq!(
+            frame_name("_ZZ4mainENKUlvE_clEv"),
+            "main::{lambda()#1}::operator()"
+        );
     }
 
     #[test]
