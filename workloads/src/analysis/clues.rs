@@ -106,7 +106,10 @@ pub(super) fn restarts(
                 .filter(|it| it.restarts(node))
                 .map(|it| &it.record)
         };
-        let stop = stops().rfind(|it| !own.is_empty() && Some(Nanos(it.from_ns)) <= until)?;
+        // If the node served the last operation, a stop that began during that operation had not taken effect yet.
+        let last = own.iter().find(|it| it.completed_at() == until);
+        let limit = last.map(|it| it.invoked_at()).or(until);
+        let stop = stops().rfind(|it| !own.is_empty() && Some(Nanos(it.from_ns)) <= limit)?;
         let (name, at) = (stop.plain_family(), Nanos(stop.from_ns));
         let next = own
             .iter()

@@ -68,10 +68,12 @@ impl Facts<'_> {
             // A store that always writes its files late may have had the value in the memory of a majority.
             let is_telling =
                 self.habits.awaits_majority || !self.is_majority(first_steps(self.tracks).count());
-            (is_telling && !self.may_be_hidden(promised) && !self.had_majority(promised)).then_some((
-                "too few nodes had a copy when a client was told of it",
-                "the commit rule",
-            ))?
+            let code = match (0..self.tracks.len()).any(|node| self.erasure(node, promised).is_some()) {
+                true => "the commit rule, and at the responses to writes whose entries were dropped",
+                false => "the commit rule",
+            };
+            (is_telling && !self.may_be_hidden(promised) && !self.had_majority(promised))
+                .then_some(("too few nodes had a copy when a client was told of it", code))?
         };
         Some((Story::TooFewCopies, fact, code.to_owned()))
     }
@@ -123,7 +125,7 @@ impl Facts<'_> {
         let commit_rule = is_inherited.then_some("the commit rule for an earlier leader's entries");
         let fact = match self.is_majority(self.keepers(self.read_end())) {
             true => "a majority had copies, and that of the node that was read was then erased",
-            false => "a majority had copies, and they were then erased",
+            false => "a majority had copies, and so many were then erased that no majority had one",
         };
         Some((
             Story::CopiesErased,

@@ -132,6 +132,25 @@ fn acknowledgement_before_a_majority_has_copies_is_the_first_story() {
 }
 
 #[test]
+fn acknowledgement_of_a_dropped_entry_also_points_to_the_responses() {
+    let mut cluster = Cluster::new();
+    assert!(
+        !cluster
+            .store(1000, &[0], LOG, VALUE)
+            .life()
+            .sentence
+            .contains("dropped")
+    );
+    cluster
+        .truncate(1000, &[0], 1000)
+        .events
+        .last_mut()
+        .expect("the truncation")
+        .at_ns += 1000;
+    assert!(cluster.life().sentence.ends_with("whose entries were dropped"));
+}
+
+#[test]
 fn cas_that_missed_the_write_is_blamed_if_it_was_acknowledged_too_early() {
     for (holders, story) in [(&[2][..], TooFewCopies), (&[1, 2], ReaderHadCopy)] {
         let mut cluster = Cluster::new();

@@ -81,6 +81,13 @@ fn last_restart_is_the_last_one_before_the_miss() {
 }
 
 #[test]
+fn kill_that_begins_during_the_miss_is_no_restart_of_the_reader() {
+    let mut run = lost_write();
+    run.stop("kill", &["n1"], (20_001, 21_000));
+    assert_eq!(run.expect_open().restarts, [""; 0]);
+}
+
+#[test]
 fn upgrade_and_needed_faults_stay_in_view_after_later_restarts() {
     let mut run = lost_write();
     let killed = json!({"processes": {"n2": {"process": "kill"}}});
