@@ -1,4 +1,5 @@
-//! [`Latch`]: the state that a hold shares with the disks, the switch, the proxies or the tracers that look for its point.
+//! [`Latch`]: the state that a hold shares with the code that watches for its [`HoldPoint`]. That code is in the disks,
+//! the switch, the proxies or the tracers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -12,10 +13,10 @@ use crate::fault::function::Function;
 use crate::fault::node::NodeId;
 use crate::fault::{FileCall, HoldPoint};
 
-/// Catches one file call, connection or thread, and keeps it until it is released.
+/// Catches one file call, connection or thread, which then waits until the latch is released.
 #[derive(Debug)]
 pub struct Latch {
-    /// The target of a connection names its nodes.
+    /// What to catch. For a connection, `to` has already been resolved to `Target::Named`.
     pub(crate) point: HoldPoint,
     /// Whether the release resets a connection, instead of delivering its bytes.
     pub(crate) resets: bool,
@@ -38,7 +39,7 @@ pub struct Caught {
     pub to: Option<NodeId>,
     /// The function, if a thread is held.
     pub function: Option<Function>,
-    /// A sentence that starts with the node's name.
+    /// A description of what was caught, such as `n1 was about to rename a to b`.
     pub what: String,
     pub(crate) since: Instant,
 }
@@ -76,7 +77,8 @@ impl Latch {
         })
     }
 
-    /// Catches `node`, unless the latch has caught something or is released. Returns whether it did.
+    /// Records that a file call or a connection of `node` is caught, unless the latch has already caught something or
+    /// is released. Returns true if it was recorded, and the caller must then hold that call or connection.
     pub(crate) fn catch(&self, node: &NodeId, to: Option<&NodeId>, what: impl std::fmt::Display) -> bool {
         let to = to.cloned();
         self.keep(Caught {
@@ -124,7 +126,7 @@ struct Armed {
 }
 
 impl ConnectionLatches {
-    /// Lets `latch` catch a connection on which the first node sends to the second.
+    /// Lets `latch` catch a connection on which the node `link.0` sends to the node `link.1`.
     pub(crate) fn arm(&self, nodes: &[NodeId], link: (usize, usize), latch: &Arc<Latch>) {
         let (names, latch) = ((nodes[link.0].clone(), nodes[link.1].clone()), Arc::clone(latch));
         let mut armed = self.armed.lock();
@@ -136,7 +138,8 @@ impl ConnectionLatches {
         self.is_active.load(Ordering::Relaxed)
     }
 
-    /// The latch that catches a connection on which `length` bytes are about to arrive, if one does.
+    /// Lets the armed latches catch a connection on which `length` bytes are about to arrive over `link`. Returns the
+    /// latch that caught it, if any.
     pub(crate) fn catch(&self, link: (usize, usize), length: usize) -> Option<Arc<Latch>> {
         if length == 0 || !self.is_active() {
             return None;

@@ -15,9 +15,10 @@ use nix::sys::socket::{Backlog, Shutdown, listen, setsockopt, shutdown, sockopt}
 
 use super::overload;
 
-/// How often a closed proxy checks whether it must open.
+/// How often a proxy that refuses connections checks whether its node is up again.
 const CLOSED_POLL: Duration = Duration::from_millis(10);
-/// How often an idle proxy checks whether it must close, in milliseconds. It also checks after each connection.
+/// How often an idle proxy checks whether its node has gone down, in milliseconds. It also checks after each
+/// connection.
 const IDLE_POLL_MS: u8 = 100;
 /// The stack size of a proxy's threads, in bytes.
 const STACK: usize = 128 * 1024;

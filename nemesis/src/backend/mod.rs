@@ -174,14 +174,16 @@ pub trait Backend: Send {
         Err(BackendError::unsupported(self.name(), Ability::Disk, node))
     }
 
-    /// Lets `latch` catch a call, a connection or a thread of `node`. Dropping the result wakes what it has caught.
+    /// Lets `latch` catch a file call, a connection or a thread of `node`. Release the latch before dropping the
+    /// returned guard: the drop wakes the disk or the switch, so that it notices the release.
     #[doc(hidden)]
     fn watch_for_hold(&mut self, node: &NodeId, latch: &Arc<latch::Latch>) -> Result<DiskTrap, BackendError> {
         let _ = latch;
         Err(BackendError::unsupported(self.name(), Ability::Disk, node))
     }
 
-    /// The traced functions and whether each has run, or the reason why there are none.
+    /// Returns the traced functions, each with whether it has run on any node. If there are none, returns the reason as
+    /// an error.
     #[doc(hidden)]
     fn traced_functions(&self) -> Result<Vec<(Function, bool)>, String> {
         Err("only local nodes can be traced".to_owned())

@@ -1,12 +1,12 @@
 //! Records that a proxy or the lab's switch could not keep up with its traffic.
 //!
-//! The nodes must not be blamed for the requests that fail meanwhile. There is one flag for the process, because all
-//! proxies share its threads, descriptors and processors.
+//! Requests that fail during such an overload must not count against the nodes. There is one flag for the whole
+//! process, because all proxies share the process's threads, descriptors and CPUs.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// How long a proxy or the switch may be behind.
+/// The longest that traffic may wait for a proxy or the switch before that counts as an overload.
 const LONGEST_LAG: Duration = Duration::from_millis(500);
 
 static IS_OVERLOADED: AtomicBool = AtomicBool::new(false);

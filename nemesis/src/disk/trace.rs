@@ -234,7 +234,7 @@ impl Paths {
         self.0.remove(&inode);
     }
 
-    /// Notes the names that `call` gives, and returns it in words.
+    /// Updates the paths with any name that `call` creates or changes, and returns a description of the call.
     pub(super) fn describe(&mut self, call: &Call) -> String {
         let (verb, inode, detail) = self.follow(call);
         format!("{verb} {} {detail}", self.of_call(call, inode))

@@ -1,6 +1,8 @@
-//! Reports how the bytes in a disk's named files change, so that an observer can follow a value through them.
+//! Reports how the contents of a disk's files change, so that an observer can track which files hold a given value.
+//! Writes to a file that has no directory entry are left out.
 //!
-//! Every change of those bytes is reported, whether a call or a fault makes it. An observer needs no copy of the files.
+//! Every other change to the contents is reported, whether a call or a fault makes it, so an observer needs no copy of
+//! the files.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -14,8 +16,8 @@ use super::model::Model;
 use super::pages::{PAGE, Pages};
 use super::trace::Paths;
 
-/// How many of a file's bytes before and after a write are reported with it. A text of at most this length is found even
-/// if it was written in parts.
+/// How many of a file's bytes before and after a write are reported with it. This lets an observer find a string of at
+/// most this length even if several writes each wrote a part of it.
 const MARGIN: u64 = 16;
 const ALL_BYTES: Range<u64> = 0..u64::MAX;
 
@@ -32,9 +34,10 @@ pub struct FileEvent {
     pub cause: String,
     /// Whether the cause is a fault.
     pub is_fault: bool,
-    /// The number of the call. Numbers start again after a fault that syncs all files.
+    /// The sequence number of the call on its disk, or 0 for a fault. The numbering restarts whenever the lab makes the
+    /// whole disk durable, as after a power failure.
     pub call: usize,
-    /// For a write: its bytes, and those in its margins.
+    /// For a write: the written bytes, with up to `MARGIN` bytes of the file on each side. Empty for other changes.
     #[serde(skip)]
     pub data: Vec<u8>,
 }
@@ -47,7 +50,7 @@ pub enum FileChange {
     Write {
         /// Their offsets.
         bytes: Range<u64>,
-        /// The offset of the event's data.
+        /// The offset in the file at which [`FileEvent::data`] starts.
         data_from: u64,
         /// Whether the process had changed them in a memory map, at an unknown earlier time.
         is_mapped: bool,
@@ -60,14 +63,14 @@ pub enum FileChange {
     Sync {
         /// The offsets that the sync covers.
         bytes: Range<u64>,
-        /// The last call that it covers.
+        /// The number of the last call before the sync began. The sync covers no later write.
         began: usize,
     },
-    /// A sync failed, so no later one covers the writes so far.
+    /// A sync failed. The writes so far do not become durable, even if a later sync succeeds.
     FailedSync,
 }
 
-/// An observer. Its disk serves nothing meanwhile, so it must be quick.
+/// A callback that receives each event. The disk serves no calls while it runs, so it must be quick.
 pub type OnFileEvent = Box<dyn Fn(FileEvent) + Send + Sync>;
 
 /// Turns the calls and faults of one disk into events.
@@ -138,7 +141,7 @@ impl Watcher {
         let image = model.live();
         let unlinked = match *change {
             Change::Link { inode, .. } => {
-                // The writes to a file without a name were not reported.
+                // Writes to a file without a name are not reported, so report its whole contents now that it has one.
                 if let Some(file) = named_file(image, inode) {
                     self.compare(origin, inode, &Pages::default(), file);
                 }
@@ -177,7 +180,8 @@ impl Watcher {
         };
         let (old_paths, empty) = (std::mem::take(&mut self.paths), Pages::default());
         self.paths = Paths::of(after);
-        // The files that return come first, so that a value which they hold never seems to be gone.
+        // Report first the files whose path the fault has changed or restored, as when it undoes a deletion. Otherwise,
+        // a value that such a file holds could briefly seem to be in no file at all.
         let mut kept = Vec::from_iter(named_files(after));
         kept.sort_by_key(|(inode, _)| old_paths.get(*inode) == self.paths.get(*inode));
         for (inode, file) in kept {
@@ -189,7 +193,7 @@ impl Watcher {
         }
     }
 
-    /// Reports that all that has survived a fault is durable.
+    /// Reports a sync of all files, because everything that has survived `fault` is now durable.
     pub(crate) fn follow_restart(&self, fault: &str) {
         let origin = Origin {
             cause: fault.to_owned(),
@@ -217,7 +221,8 @@ impl Watcher {
     fn write(&self, origin: &Origin, inode: Inode, file: &Pages, bytes: Range<u64>, is_mapped: bool) {
         let data_from = bytes.start.saturating_sub(MARGIN);
         let data = file.read(data_from, (bytes.end + MARGIN - data_from) as usize);
-        // Zeros that reserve space would displace more useful events from the observer's memory.
+        // Report a write of only zeros as an erasure. Such writes preallocate space, and as writes they would displace
+        // more useful events from the observer's memory.
         if data.iter().all(|byte| *byte == 0) {
             return self.report(origin, Some(inode), FileChange::Erase(bytes));
         }

@@ -23,7 +23,7 @@ impl Function {
         contains(&self.name) || self.file.as_ref().is_some_and(contains)
     }
 
-    /// Its file's name and its line, such as `raft.go:1023`.
+    /// Returns the source file's base name and the line, such as `raft.go:1023`, if both are known.
     pub(crate) fn place(&self) -> Option<String> {
         let name = self.file.as_ref()?.rsplit('/').next()?;
         Some(format!("{name}:{}", self.line?))

@@ -1,4 +1,5 @@
-//! The parts of a [hold](super::FaultKind::Hold): its point, its situation, and what happens meanwhile.
+//! The parts of a [hold](super::FaultKind::Hold): where a node waits ([`HoldPoint`]), the situation that makes it reach
+//! that point ([`During`]), and what happens while it waits ([`Meanwhile`]).
 
 use std::str::FromStr;
 
@@ -44,10 +45,11 @@ pub enum Side {
 #[serde(try_from = "String", into = "String")]
 #[non_exhaustive]
 pub enum HoldPoint {
-    /// Nothing is held, but everything else happens. This is the control of a hold.
+    /// Nothing is held, but the run still causes the hold's [`During`] and [`Meanwhile`] events. This is the control
+    /// experiment that shows whether a failure depends on the hold itself.
     #[display("none")]
     Nothing,
-    /// Each file call of the situation in turn.
+    /// The run observes which file calls the nodes make in the hold's situation ([`During`]), and holds each in turn.
     #[display("each call")]
     EachCall,
     /// The next matching file call.
@@ -60,13 +62,13 @@ pub enum HoldPoint {
         /// Its file. For a rename, this is the old name.
         files: FilePattern,
     },
-    /// One direction of the next TCP connection on which the node sends to another.
+    /// The next TCP connection on which the node sends data to one of the nodes in `to`. Only that direction is held.
     #[display("connection to {to}")]
     Connection {
-        /// The receivers that count.
+        /// The receiving nodes. Connections to any other node are not held.
         to: Target,
     },
-    /// Each traced function of the situation in turn.
+    /// The run holds a thread in each traced function that runs in the hold's situation ([`During`]), one at a time.
     #[display("each function")]
     EachFunction,
     /// The next thread that enters a function.
@@ -77,7 +79,7 @@ pub enum HoldPoint {
     },
 }
 
-/// The situation that a run brings about to reach a point.
+/// The situation, such as an election, that a run causes so that a node reaches a hold's [`HoldPoint`].
 #[derive(
     Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, derive_more::Display,
 )]
@@ -103,7 +105,7 @@ pub enum During {
     Action(String),
 }
 
-/// What happens while a node is held. The hold ends when it has happened.
+/// The event that a run causes while a node is held. The node is released after that event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
@@ -117,10 +119,10 @@ pub enum Meanwhile {
     /// The node loses power.
     #[display("it loses power")]
     PowerFailure,
-    /// The leader is cut off until another has acknowledged a write.
+    /// The leader is cut off until a new leader has acknowledged a write.
     #[display("the leader changes")]
     LeaderChange,
-    /// The election or the snapshot transfer happens again.
+    /// The hold's situation ([`During`]) happens a second time. It must be an election or a snapshot transfer.
     #[display("that happens again")]
     Again,
     /// The held connection is reset, and its bytes are lost.

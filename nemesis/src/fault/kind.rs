@@ -170,8 +170,9 @@ pub enum FaultKind {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         with: Vec<StormPart>,
     },
-    /// Makes one file call, connection or thread of a node late, while the rest of the node goes on. Only `workloads` can
-    /// bring about a situation, or make anything happen meanwhile but a reset.
+    /// Delays one file call, connection or thread of a node, while the rest of the node keeps running. The nemesis
+    /// alone supports only a specific `point`, with `during` set to the load, and with no `meanwhile` event except the
+    /// load or a reset. Every other hold needs a run of `workloads`.
     Hold {
         /// The nodes to watch. The first that reaches the point is held.
         target: Target,
@@ -180,14 +181,16 @@ pub enum FaultKind {
         /// The situation in which the node reaches the point.
         #[serde(default)]
         during: During,
-        /// What happens while it is held. Several are tried in turn. If this is empty, the hold lasts as long as its step.
+        /// What happens while the node is held. If there are several events, each gets a hold of its own, in turn. If
+        /// there are none, the hold lasts for the duration of its step in the plan.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         meanwhile: Vec<Meanwhile>,
-        /// Which of `partition` and `kill` the run may use, besides those that the other fields need. They help to bring
-        /// about a snapshot transfer, and to expose the node's state after the hold.
+        /// Which of `partition` and `kill` the run may inject, besides the faults that `during` and `meanwhile`
+        /// require. The run uses them to cause a snapshot transfer, and after the hold to make the node the leader and
+        /// to restart it, so that clients read its state.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         with: Vec<StormPart>,
-        /// The combinations that come last, because they were tried already.
+        /// The pairs of a point and an event that were tried already. The run tries all other pairs first.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         tried: Vec<(HoldPoint, Meanwhile)>,
     },
@@ -235,7 +238,8 @@ enum Lasting {
 }
 
 impl FaultKind {
-    /// A hold that needs no other fault.
+    /// A hold that waits for `point` under ordinary load, without first injecting a fault to cause an election or a
+    /// similar situation.
     pub fn hold(target: Target, point: HoldPoint, meanwhile: Vec<Meanwhile>) -> Self {
         Self::Hold {
             target,

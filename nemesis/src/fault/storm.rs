@@ -31,7 +31,7 @@ pub enum StormPart {
     Rest,
     /// Now and then, one connection between two nodes is held for an election or two.
     LateConnection,
-    /// Some rounds ask the leader to hand over its role, and the next partition may interrupt that.
+    /// Some rounds ask the leader to transfer its leadership, and the next partition may interrupt the transfer.
     Handover,
     /// Some rounds remove a member and add it again, just before the next partition.
     MemberChange,

@@ -1,6 +1,8 @@
-//! Holds. They live in this process, in the lab's disks, switch, proxies and tracers, so a crash of it leaves nothing held.
+//! Arms and releases holds, which make one file call, connection or thread of a node wait. The lab's disks, switch,
+//! proxies and tracers enforce them. All of those run in this process, so nothing stays held if it crashes.
 //!
-//! A run arms a hold before it brings about the situation, and makes it a fault only once it has caught something.
+//! A run arms a hold before it causes the situation, such as an election, in which a node reaches the hold's point. It
+//! records the hold as an active fault only once the hold has caught something.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -18,7 +20,8 @@ use crate::fault::probe::Probe;
 use crate::fault::target::Target;
 use crate::fault::{During, FaultKind, FaultSpec, FileCall, HoldPoint, Meanwhile};
 
-/// A hold that waits for its point, or has caught it. Dropping it releases the node.
+/// A hold that is waiting for a node to reach its point, or is already holding one there. Dropping it releases the
+/// node.
 pub struct ArmedHold {
     latch: Arc<Latch>,
     nodes: Vec<NodeId>,
@@ -75,19 +78,22 @@ impl ArmedHold {
         self.latch.caught.get()
     }
 
-    /// Returns a function that says how often each file call of the watched nodes has completed, also after the release.
+    /// Returns a closure that counts how often each kind of call has completed on each file of the watched nodes while
+    /// the hold was armed. The closure still works after the release.
     pub fn calls(&self) -> impl Fn() -> BTreeMap<(FileCall, PathBuf), u32> + Send + use<> {
         let latch = Arc::clone(&self.latch);
         move || latch.calls.lock().clone()
     }
 
-    /// Returns a function that says which of the traced functions have run since it was armed, also after the release.
+    /// Returns a closure that lists the traced functions that a thread was seen to enter while the hold was armed. The
+    /// closure still works after the release.
     pub fn functions(&self) -> impl Fn() -> BTreeSet<String> + Send + use<> {
         let latch = Arc::clone(&self.latch);
         move || latch.entered.lock().clone()
     }
 
-    /// Makes it the active fault `fault`, which began when it caught its node. Undoing that fault releases the node.
+    /// Records this hold as the active fault `fault`. The fault counts as having begun when the hold caught a node, or
+    /// now if it has caught none yet. Undoing the fault releases the node.
     ///
     /// # Errors
     /// If the journal cannot be written.
@@ -143,7 +149,7 @@ impl ArmedHold {
         Ok(applied)
     }
 
-    /// The node whose file call or thread it holds.
+    /// Returns the node whose file call or thread is held. `None` if the hold has caught a connection, or nothing yet.
     fn stalled(&self) -> Option<&NodeId> {
         let caught = self.caught().filter(|caught| caught.to.is_none());
         caught.map(|it| &it.node)
@@ -156,15 +162,16 @@ impl Drop for ArmedHold {
     }
 }
 
-/// Tells `nemesis` that the nodes stop themselves on purpose when a file call hangs.
+/// Tells `nemesis` that the nodes exit on purpose when a file call hangs, so that such an exit during a hold is
+/// expected.
 pub fn expect_exits_on_stall(nemesis: &mut Nemesis) {
     nemesis.exits_on_stall = true;
 }
 
-/// The traced functions of the nodes, and whether each has run.
+/// Returns the traced functions, each with whether it has run on any node.
 ///
 /// # Errors
-/// The reason why there are none.
+/// If no function is traced. The error gives the reason.
 pub fn traced_functions(nemesis: &Nemesis) -> Result<Vec<(Function, bool)>, String> {
     nemesis.backend.traced_functions()
 }
@@ -220,13 +227,14 @@ impl Nemesis {
         ))
     }
 
-    /// Whether the node may exit, because one of its file calls or threads is held.
+    /// Whether an exit of the node is expected: nodes are declared to exit when they stall, and one of this node's file
+    /// calls or threads is held.
     pub(super) fn is_stalled_by_hold(&self, node: &NodeId) -> bool {
         let mut holds = self.active.iter().filter_map(|active| active.hold.as_ref());
         self.exits_on_stall && holds.any(|hold| hold.stalled() == Some(node))
     }
 
-    /// Releases a hold, and says how long it has lasted.
+    /// Releases a hold. Returns a probe that reports how long the node was held, or that no node reached the point.
     pub(super) fn release_hold(&mut self, hold: ArmedHold) -> Probe {
         if let Some(node) = hold.stalled().filter(|_| self.exits_on_stall) {
             self.repaired_disks.insert(node.clone(), Instant::now());

@@ -37,8 +37,9 @@ pub fn set_rejoin(nemesis: &mut Nemesis, rejoin: Rejoin) {
     nemesis.rejoin = Some(rejoin);
 }
 
-/// Defines the action `name`, which asks the leader to hand over to the action's node. Unlike the membership fault, it
-/// does not wait for the result, so other faults can interrupt the handover.
+/// Defines the action `name`, which asks the leader to transfer its leadership to the node that the action targets.
+/// Unlike the membership fault, the action does not wait for that node to become the leader, so other faults can
+/// interrupt the transfer. Does nothing if the nemesis has no admin client.
 pub fn define_handover(nemesis: &mut Nemesis, name: &str) {
     if let Some(admin) = nemesis.admin.clone() {
         nemesis.define_action(name, move |node| {

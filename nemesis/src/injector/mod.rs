@@ -222,7 +222,8 @@ impl Active {
         self.entry.effect == nothing && !self.lacks_effect()
     }
 
-    /// Whether it is a hold or a fault of the clients' connections, which have no [`Effect`].
+    /// Whether this fault is a hold or a fault of the clients' connections. Their [`Effect`] is empty even while they
+    /// are active.
     fn lacks_effect(&self) -> bool {
         matches!(self.kind, FaultKind::Clients { .. } | FaultKind::Hold { .. })
     }

@@ -116,12 +116,13 @@ impl ProcessTree {
         ) && self.is_stopped(leader)
     }
 
-    /// Whether no thread runs, because a signal or a tracer has stopped each.
+    /// Whether every thread of the node's processes is stopped, by a signal or by a tracer.
     pub(crate) fn is_stopped(&self, leader: i32) -> bool {
         self.members(Some(leader)).iter().all(Member::is_stopped)
     }
 
-    /// The entries of `/proc` for the processes.
+    /// Returns the pids under which `/proc` lists the node's processes. They can differ from those in our pid
+    /// namespace.
     pub(crate) fn shown(&self, leader: Option<i32>) -> Vec<Pid> {
         self.members(leader).iter().map(|member| member.shown).collect()
     }
@@ -253,8 +254,8 @@ pub(crate) fn descendants(except: &[Member]) -> Vec<Member> {
     with_descendants(|it| Some(it.parent) == us && except.iter().all(|other| other.shown != it.shown))
 }
 
-/// The descriptor and the inode of each socket that an entry of `/proc` has open. It is an error if the process
-/// forbids reading them, as after `PR_SET_DUMPABLE` or `setuid`.
+/// Returns the descriptor and the inode of each open socket of the process `/proc/{shown}`. Fails if the process
+/// forbids reading its descriptors, as after `PR_SET_DUMPABLE` or `setuid`.
 pub(crate) fn sockets_of(shown: Pid) -> io::Result<Vec<(RawFd, u64)>> {
     let files = fs::read_dir(format!("/proc/{shown}/fd"))?.flatten();
     let mut sockets = Vec::new();
@@ -264,10 +265,12 @@ pub(crate) fn sockets_of(shown: Pid) -> io::Result<Vec<(RawFd, u64)>> {
     Ok(sockets)
 }
 
-/// The inode of a descriptor, if that is an open socket.
+/// Returns the inode of the socket that the process `/proc/{shown}` has open as `descriptor`, or `None` if that
+/// descriptor is closed or is not a socket.
 pub(crate) fn socket_at(shown: Pid, descriptor: RawFd) -> io::Result<Option<u64>> {
-    // An absolute path starts with a lookup in the root file system. In a container on FUSE, that can be a request to a
-    // daemon, which costs far more than the link itself.
+    // Keep `/proc` open and use relative paths, because an absolute path starts with a lookup in the root file system.
+    // In a container whose root is on FUSE, that can be a request to a daemon, which costs far more than reading the
+    // link.
     static PROC: LazyLock<Option<File>> = LazyLock::new(|| File::open("/proc").ok());
     let proc = PROC.as_ref().ok_or(Errno::ENOENT)?;
     let inode = |target: &str| target.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok();
@@ -295,14 +298,15 @@ pub(crate) fn shown_thread(thread: Pid, likely: Option<Pid>) -> Option<Pid> {
 
 /// The ids of a thread and of its process.
 pub(crate) struct ThreadIds {
-    /// The entries of `/proc`.
+    /// The ids under which `/proc` lists the thread and its process.
     pub(crate) shown_thread: Pid,
     pub(crate) shown_process: Pid,
-    /// The process in our pid namespace.
+    /// The process's id in our pid namespace.
     pub(crate) process: Pid,
 }
 
-/// The process of a thread of our pid namespace. `None` if the thread has exited.
+/// Returns the ids of `thread` and of its process. `thread` is an id in our pid namespace. Returns `None` if the thread
+/// has exited.
 pub(crate) fn process_of(thread: Pid) -> Option<ThreadIds> {
     let shown_thread = shown_thread(thread, None)?;
     let ids = status_ids(&shown_thread.to_string(), "NStgid:");

@@ -1,6 +1,6 @@
 //! The requests of ptrace(2), and the files that a traced process has mapped.
 //!
-//! Only the thread that has seized another may make further requests about it.
+//! The kernel accepts requests about a traced thread only from the thread that seized it.
 
 use std::ops::Range;
 
@@ -15,7 +15,7 @@ pub type Registers = [u64; 34];
 pub struct Tracee(pub i32);
 
 impl Tracee {
-    /// Starts to trace it, with these `PTRACE_O_` options.
+    /// Starts to trace the thread, with these `PTRACE_O_` options.
     ///
     /// # Errors
     /// If tracing is forbidden, or the thread is gone or has a tracer.
@@ -23,7 +23,7 @@ impl Tracee {
         self.request(libc::PTRACE_SEIZE as _, options)
     }
 
-    /// Stops it as soon as it runs outside a system call.
+    /// Stops the thread as soon as it runs outside a system call.
     ///
     /// # Errors
     /// If it is gone.
@@ -36,12 +36,13 @@ impl Tracee {
         self.request(libc::PTRACE_SETOPTIONS as _, options)
     }
 
-    /// Lets it run, and delivers `signal` unless that is 0. Like the next two requests, this fails only if it was killed.
+    /// Resumes the thread, and delivers `signal` unless that is 0. Errors are ignored here and in `listen` and
+    /// `detach`, because these requests fail only if the stopped thread was killed.
     pub(crate) fn resume(self, signal: c_int) {
         let _ = self.request(libc::PTRACE_CONT as _, signal);
     }
 
-    /// Leaves it stopped until its process gets SIGCONT.
+    /// Leaves a thread that a signal such as SIGSTOP has stopped in that state, until its process gets SIGCONT.
     pub(crate) fn listen(self) {
         let _ = self.request(libc::PTRACE_LISTEN as _, 0);
     }
@@ -88,7 +89,8 @@ impl Tracee {
         (result == 0).then_some(Tracee(id as i32))
     }
 
-    /// The type of `request` differs between glibc and musl.
+    /// Makes a ptrace request that takes no pointer. It uses the raw system call, because the type of the `request`
+    /// parameter of `libc::ptrace` differs between glibc and musl.
     fn request(self, request: i64, data: c_int) -> Result<(), Errno> {
         // SAFETY: the requests that come here take no pointer.
         let result = unsafe {
@@ -115,8 +117,9 @@ impl Tracee {
     }
 }
 
-/// The next stop or exit among this thread's tracees, with its status as from waitpid(2). `None` if there is none yet,
-/// and it may not block. The error is `ECHILD` once no tracee is left.
+/// Returns the next stop or exit among the calling thread's tracees, with its status as from waitpid(2). Returns `None`
+/// if `may_block` is false and there is no event yet, or if a signal interrupts the wait. The error is `ECHILD` once no
+/// tracee is left.
 pub(crate) fn next_event(may_block: bool) -> Result<Option<(Tracee, c_int)>, Errno> {
     match wait_for(-1, libc::__WNOTHREAD | if may_block { 0 } else { libc::WNOHANG }) {
         Ok((0, _)) | Err(Errno::EINTR) => Ok(None),
@@ -144,7 +147,7 @@ pub struct Mapping {
     pub inode: u64,
 }
 
-/// The code of an entry of `/proc`. Empty if it cannot be read.
+/// Returns the executable file mappings in `/proc/{process}/maps`. The result is empty if that file cannot be read.
 pub fn mapped_code(process: impl std::fmt::Display) -> Vec<Mapping> {
     let maps = std::fs::read_to_string(format!("/proc/{process}/maps")).unwrap_or_default();
     let hex = |text| u64::from_str_radix(text, 16).ok();

@@ -246,7 +246,8 @@ pub fn specs_named(name: &str) -> Option<Vec<FaultSpec>> {
             clients,
         }]
     };
-    // A run leaves out the situations and the events that its system does not allow.
+    // Builds one hold for each situation. A run later drops the situations and the `meanwhile` events that need a fault
+    // that the system under test does not allow.
     let holds = |point: HoldPoint, situations: &[During], meanwhile: &[Meanwhile]| {
         let hold = |during: &During| FaultKind::Hold {
             target: Target::All,

@@ -14,7 +14,7 @@ use object::{
 pub struct Elf<'a>(ElfFile64<'a, LittleEndian>);
 
 impl<'a> Elf<'a> {
-    /// `None` if the bytes are not such a file.
+    /// Parses a little-endian 64-bit ELF file. Returns `None` for anything else.
     pub fn parse(file: &'a [u8]) -> Option<Self> {
         ElfFile64::parse(file).ok().map(Self)
     }
@@ -24,7 +24,7 @@ impl<'a> Elf<'a> {
         Some(self.0.section_by_name(name)?.address())
     }
 
-    /// The address of an offset in the file.
+    /// Converts an offset in the file to a virtual address.
     pub fn address_of(&self, offset: u64) -> Option<u64> {
         self.0.segments().find_map(|segment| {
             let (start, length) = segment.file_range();
@@ -33,7 +33,7 @@ impl<'a> Elf<'a> {
         })
     }
 
-    /// The offset of an address in the file.
+    /// Converts a virtual address to an offset in the file.
     pub(crate) fn offset_of(&self, address: u64) -> Option<u64> {
         self.0.segments().find_map(|segment| {
             let (start, length) = segment.file_range();
@@ -56,7 +56,8 @@ impl<'a> Elf<'a> {
         writable.filter_map(|it| it.data().ok())
     }
 
-    /// The contents of a section, which may be compressed in the file.
+    /// Returns the contents of a section, decompressed if it uses zlib. `None` if it is missing or cannot be
+    /// decompressed.
     pub(super) fn contents(&self, name: &str) -> Option<Cow<'a, [u8]>> {
         let stored = self.0.section_by_name(name)?.compressed_data().ok()?;
         match stored.format {
@@ -96,7 +97,7 @@ impl<'a> Elf<'a> {
         by_id.into_iter().chain(by_name)
     }
 
-    /// Whether both files come from one build, as far as they say.
+    /// Whether both files have the same build id. Two files without one also count as the same build.
     pub(super) fn is_same_build(&self, other: &Elf<'_>) -> bool {
         self.0.build_id().ok() == other.0.build_id().ok()
     }

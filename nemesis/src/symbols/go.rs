@@ -1,4 +1,5 @@
-//! Go's own line table, which stripped programs keep. The layouts are those of Go's `runtime/symtab.go`, since 1.13.
+//! Reads Go's own table of functions and source lines (`pclntab`), which even stripped programs keep. The layouts are
+//! those of Go's `runtime/symtab.go`, from Go 1.13 on.
 
 use std::ffi::CStr;
 use std::ops::Range;
@@ -6,7 +7,7 @@ use std::ops::Range;
 use super::Location;
 use super::elf::Elf;
 
-/// The Go release that introduced a format.
+/// A format of the table, named after the Go release that introduced it: `Go2` is Go 1.2, `Go16` is Go 1.16, and so on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Format {
     Go2,
@@ -20,11 +21,12 @@ pub(super) struct LineTable<'a> {
     format: Format,
     /// The runtime's `moduledata`, which points to the parts of the table.
     module: &'a [u8],
-    /// The unit of differences between addresses.
+    /// The size in bytes of the unit in which the table counts differences between code addresses.
     quantum: u64,
 }
 
-/// The parts of the table. Each value is the word of `moduledata` at which its slice starts, since Go 1.16.
+/// The parts of the table. Each discriminant is the index of the 64-bit word in `moduledata` that points to that part,
+/// since Go 1.16.
 #[derive(Clone, Copy)]
 enum Part {
     Names = 1,
@@ -35,15 +37,15 @@ enum Part {
     FunctionIndex = 16,
 }
 
-/// The 32-bit fields of the runtime's `_func`, after its entry address.
+/// The indices of the 32-bit fields of the runtime's `_func` record, counted from just after its entry address.
 const NAME: u64 = 0;
 const FILES: u64 = 4;
 const LINES: u64 = 5;
 const TABLE_COUNT: u64 = 6;
 const UNIT: u64 = 7;
-/// The place of the table of inlined calls among a function's further tables.
+/// The index of the table of inlined calls among a function's `pcdata` tables.
 const INLINED: u64 = 2;
-/// The word of `moduledata` that holds the start of the code, since Go 1.18.
+/// The index of the word in `moduledata` that holds the address at which the code starts, since Go 1.18.
 const TEXT: u64 = 22;
 
 impl<'a> LineTable<'a> {
@@ -102,8 +104,8 @@ impl<'a> LineTable<'a> {
         self.word(self.place_of(Part::FunctionIndex) + 1)?.checked_sub(1)
     }
 
-    /// The address of the function at a place in the index, and its `_func` after that address. The index ends with the
-    /// end of the code.
+    /// Returns the address of function number `place` in the function index, and the bytes of its `_func` record that
+    /// follow the entry address. The index has one extra entry at its end, whose address is the end of the code.
     fn entry(&self, place: u64) -> Option<(u64, &'a [u8])> {
         let (size, base) = if self.format >= Format::Go18 {
             (4, self.word(TEXT)?)
@@ -154,7 +156,7 @@ impl<'a> LineTable<'a> {
             .or_else(|| Some(vec![self.frame(function, offset, None)?]))
     }
 
-    /// The field of `_func` at which the offsets of its further tables start.
+    /// Returns the index of the field of `_func` at which the offsets of its `pcdata` tables start.
     fn tables(&self) -> u64 {
         match self.format {
             Format::Go2 => 8,
@@ -163,7 +165,8 @@ impl<'a> LineTable<'a> {
         }
     }
 
-    /// Where a function's list of inlined calls may be. Releases with the same format keep its base in different words.
+    /// Returns the candidates for a function's list of inlined calls. There can be several, because Go releases that
+    /// share a format keep the base address of these lists in different words of `moduledata`.
     fn inline_trees(&self, function: &[u8]) -> Option<Vec<&'a [u8]>> {
         let data = 4 * (self.tables() + field(function, TABLE_COUNT)?);
         let addresses = match self.format {
@@ -180,7 +183,8 @@ impl<'a> LineTable<'a> {
         Some(addresses.into_iter().filter_map(|it| self.elf.at(it)).collect())
     }
 
-    /// The frames at `offset` in a function; `None` if `tree` is not its list of inlined calls.
+    /// Returns the frames at `offset` in a function, innermost first. `tree` is a candidate for the function's list of
+    /// inlined calls, and the result is `None` if it proves to be the wrong one.
     fn expand(&self, function: &[u8], mut offset: u64, tree: &[u8]) -> Option<Vec<Location>> {
         let (size, name_at) = if self.format == Format::Go20 {
             (4, 1)
@@ -221,7 +225,9 @@ impl<'a> LineTable<'a> {
         })
     }
 
-    /// The value at `offset` in one of a function's tables, which are pairs of a change of value and a length of code.
+    /// Returns the value, such as a line number, that one of a function's tables has for the instruction at `offset`.
+    /// `table` is the field of `_func` that points to it. A table is a sequence of varint pairs: a change of the value,
+    /// and the length of the code to which the new value applies.
     fn value(&self, function: &[u8], table: u64, offset: u64) -> Option<u64> {
         let mut bytes = self.part(Part::Values, field(function, table).filter(|it| *it != 0)?)?;
         let mut varint = || {

@@ -92,7 +92,8 @@ impl<'a> Symbols<'a> {
         self.mangled_at(address).map(frame_name)
     }
 
-    /// Whether the program names only the functions that it exports.
+    /// Whether the program's symbol table was stripped, so that only its exported functions have names. This is false
+    /// for a Go program, which keeps all names in its line table.
     pub(crate) fn is_stripped(&self) -> bool {
         self.go.is_none() && self.debug.is_stripped()
     }
@@ -133,7 +134,8 @@ impl<'a> Symbols<'a> {
         let mut locations = Vec::new();
         while let Some(frame) = frames.next().ok()? {
             let (name, place) = (frame.function, frame.location?);
-            // If the innermost function is a static one of C++, binutils does not name it, and known bugs rely on that.
+            // Leave the innermost function unnamed if it is a static C++ function, as binutils does. The signatures of
+            // users' known bugs contain hashes of the frames' names, so those names must not change.
             let name =
                 name.filter(|it| !locations.is_empty() || !is_cpp(it.language) || it.name.starts_with(b"_Z"));
             locations.push(Location {

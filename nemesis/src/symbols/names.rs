@@ -43,7 +43,8 @@ pub(crate) fn is_shell(program: &str) -> bool {
     SHELL.is_match(base_name(program))
 }
 
-/// Whether it acts for a script, so that its stack is the same for each line of that script.
+/// Whether the program runs scripts or is called by them: a shell, a shell utility, or an interpreter other than
+/// CPython. Its native stack does not show which line of the script is running.
 pub fn is_tool(program: &str) -> bool {
     is_shell(program) || INTERPRETER.is_match(base_name(program))
 }
@@ -61,8 +62,9 @@ pub fn is_standard(function: Option<&str>, file: Option<&str>) -> bool {
     function.is_some_and(|name| RUNTIME_FUNCTION.is_match(name)) || file.is_some_and(is_standard_file)
 }
 
-/// Like [`is_standard`] for a function with this symbol. A store's own are the implementations of its traits for standard
-/// types, and its C++ namespaces that are named like Rust's standard crates.
+/// Like [`is_standard`], but also uses the mangled symbol. Two kinds of names look standard, but count as the code of
+/// the system under test: implementations of its own Rust traits for standard types, and functions in its C++
+/// namespaces that are named like Rust's standard crates, such as `core`.
 pub(crate) fn is_standard_symbol(mangled: &str, name: &str, file: Option<&str>) -> bool {
     let is_standard_name = |name: &str| is_standard(Some(name), None);
     let by_name = match mangled.starts_with("_Z") && !is_rust(mangled) {
@@ -72,7 +74,8 @@ pub(crate) fn is_standard_symbol(mangled: &str, name: &str, file: Option<&str>) 
     by_name || is_standard(None, file)
 }
 
-/// The older symbols of Rust look like those of C++, but end with a hash.
+/// Whether a mangled name comes from Rust. Rust's legacy mangling starts with `_ZN` like that of C++, but ends with
+/// `17h` and a hash.
 fn is_rust(mangled: &str) -> bool {
     mangled.starts_with("_R") || mangled.starts_with("_ZN") && mangled.contains("17h")
 }
@@ -82,8 +85,8 @@ pub(crate) fn demangle(name: &str) -> String {
     demangle_with(name, DemangleOptions::new().no_params().no_return_type())
 }
 
-/// Like [`demangle`], but a C++ template keeps its return type, as in binutils. Users' known bugs have hashes of these
-/// names.
+/// Like [`demangle`], but a C++ template keeps its return type, as in binutils. The signatures of users' known bugs
+/// contain hashes of these names, so the format must not change.
 pub(super) fn frame_name(name: &str) -> String {
     let name = demangle_with(name, DemangleOptions::new().no_params());
     name.trim_end_matches(" const").to_owned()

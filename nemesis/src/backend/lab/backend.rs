@@ -316,7 +316,7 @@ impl Backend for LabBackend {
         };
         let (latches, trap) = match self.network() {
             Network::Switch { switch, .. } => (&*switch.latches, switch.wake_on_drop()),
-            // The proxies poll for the release.
+            // The proxies poll the latch to notice its release, so nothing has to wake them.
             Network::Loopback(loopback) => (&loopback.links().latches, DiskTrap::new(|| ())),
             Network::Bridge(_) => {
                 let why = Unsupported::new("only the lab's switch can hold a connection", "use --net switch");

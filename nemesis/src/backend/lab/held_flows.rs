@@ -1,11 +1,13 @@
 //! Holds one direction of a TCP connection at the receiving end of its link in the lab's switch.
 //!
-//! A sender whose packets just waited would back off, and would lose its unsent bytes if it gave up on the connection.
-//! So the switch acknowledges the bytes in the receiver's name, and becomes responsible for them: after the release, it
-//! sends them until the receiver acknowledges them. It forges no acknowledgement before the receiver has confirmed all
-//! earlier bytes, because the sender would otherwise never fill that gap.
+//! If the switch only delayed the packets, the sender would back off, and would lose its unsent bytes if it gave up on
+//! the connection. So the switch acknowledges the bytes in the receiver's name, and becomes responsible for them: after
+//! the release, it sends them until the receiver acknowledges them. It forges no acknowledgement before the receiver
+//! has acknowledged all earlier bytes. TCP acknowledgements are cumulative, so the sender would otherwise never
+//! retransmit an earlier segment that was lost.
 //!
-//! The forged segments have no options. A receiver would refuse old bytes with an old timestamp.
+//! The forged segments have no TCP options, because the receiver would discard held bytes that carried their original
+//! timestamp, which is outdated by then.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,7 +15,8 @@ use std::time::{Duration, Instant};
 use super::tcp::{ACK, FIN, RST, SYN, Segment};
 use crate::backend::latch::{ConnectionLatches, Latch};
 
-/// The most bytes that are held. A sender of more must retransmit them.
+/// The limit on the bytes that are held for one connection. Further bytes are dropped without an acknowledgement, so
+/// the sender must retransmit them.
 const MOST_BYTES: usize = 4 << 20;
 /// The most bytes in one segment to the receiver.
 const CHUNK: usize = 8192;
@@ -25,7 +28,8 @@ const WINDOW: u16 = 512;
 /// A packet that the switch must send.
 #[derive(Debug)]
 pub(super) enum Forged {
-    /// For the receiver of a link, past its faults. It has the time at which its bytes were caught, if it has any.
+    /// A packet to deliver straight to the receiver of this link, bypassing the link's faults. If the packet carries
+    /// data, the last field is the time at which the hold caught the connection.
     ToReceiver((usize, usize), Vec<u8>, Option<Instant>),
     /// To be switched as if this node had sent it.
     From(usize, Vec<u8>),
@@ -43,8 +47,8 @@ pub(super) struct HeldFlows {
 struct Flow {
     latch: Arc<Latch>,
     link: (usize, usize),
-    /// An empty segment for the receiver. It has the sequence number of the first byte that the receiver lacks, and the
-    /// sender's latest acknowledgement and window.
+    /// The template of the segments that are forged for the receiver. It has no data, the sequence number of the first
+    /// byte that the receiver lacks, and the sender's latest acknowledgement and window.
     head: Segment<'static>,
     bytes: Vec<u8>,
     has_fin: bool,
@@ -83,7 +87,8 @@ impl Flow {
         Forged::From(self.link.1, segment.packet())
     }
 
-    /// Whether it has something to send to the receiver once it is due.
+    /// Whether the switch must send a segment to the receiver at `due`. After the release, that is the held bytes or a
+    /// reset. Before it, that is a probe, until the receiver has acknowledged everything before `bytes`.
     fn is_sending(&self) -> bool {
         self.latch.is_released() || !self.is_confirmed
     }
@@ -121,7 +126,8 @@ impl HeldFlows {
         let Some(flow) = self.flows.iter_mut().find(|flow| is_own(flow)) else {
             return false;
         };
-        // A sender that has given up resets the connection again when the receiver acknowledges the held bytes.
+        // Drop the sender's reset, so that the held bytes can still be delivered. The receiver still learns that the
+        // sender has given up: when it acknowledges those bytes, the sender responds with another reset.
         if segment.flags & RST != 0 {
             return true;
         }
@@ -141,7 +147,8 @@ impl HeldFlows {
             flow.bytes.extend(new);
             flow.has_fin |= segment.flags & FIN != 0;
         }
-        // The other direction goes on, so it needs the acknowledgement in this segment.
+        // The opposite direction is not held, so the receiver still needs this segment's acknowledgement and window.
+        // Pass them on without the data.
         self.forged.extend(has_news.then(|| flow.to_receiver(flow.head)));
         if flow.is_confirmed && !segment.data.is_empty() {
             self.forged.push(flow.to_sender(flow.acknowledgement()));
@@ -171,7 +178,7 @@ impl HeldFlows {
         }
     }
 
-    /// Forges the segments that are due, and returns when the next one is.
+    /// Queues the segments that are due in `forged`, and returns the time at which the next segment is due.
     pub(super) fn advance(&mut self, now: Instant) -> Option<Instant> {
         self.flows.retain_mut(|flow| {
             if !flow.is_sending() || now < flow.due {
@@ -180,7 +187,8 @@ impl HeldFlows {
             flow.due = now + RETRY;
             let mut segment: Segment<'_> = flow.head;
             if !flow.latch.is_released() {
-                // The receiver answers an old sequence number with an acknowledgement, as it does a keep-alive.
+                // Probe which bytes the receiver has. It responds to an old sequence number with an acknowledgement, as
+                // it does to a keep-alive.
                 segment.sequence = segment.sequence.wrapping_sub(1);
             } else if flow.latch.resets {
                 self.forged.push(flow.to_receiver(segment.reset()));

@@ -91,7 +91,8 @@ pub fn run_in_data(extras: &mut NodeExtras) {
     extras.runs_in_data = true;
 }
 
-/// Lets a hold stop a node's rename or deletion without stopping the other calls in that folder.
+/// Makes the lab intercept the node's renames and deletions, so that a hold can block one of them without blocking the
+/// other calls in the same folder.
 pub fn expect_holds(extras: &mut NodeExtras) {
     extras.expects_holds = true;
 }
@@ -192,7 +193,7 @@ pub fn observe_maps(lab: &Lab) {
     each_disk(lab, Disk::observe_maps);
 }
 
-/// Shows the changes to a node's files to `observer` from now on. Returns `None` if the node has no simulated disk.
+/// Calls `observer` for each change to a node's files from now on. Returns `None` if the node has no simulated disk.
 pub fn watch_files(lab: &Lab, node: &NodeId, observer: OnFileEvent) -> Option<()> {
     lab.machine(node)
         .ok()?

@@ -114,7 +114,7 @@ pub(crate) struct Machine {
 /// One of a node's processes.
 struct Started {
     child: Child,
-    /// Its status, if a tracer reaps it.
+    /// Receives the exit status if the process is traced, because the tracer then reaps it.
     traced: Option<Receiver<ExitStatus>>,
 }
 
@@ -411,7 +411,7 @@ impl Machine {
         self.namespace.as_ref().ok_or_else(missing)
     }
 
-    /// The entries of `/proc` for its processes.
+    /// Returns the pids under which `/proc` lists the node's processes.
     pub(super) fn processes(&self) -> Vec<Pid> {
         self.tree.shown(self.pid().map(Pid::as_raw))
     }
@@ -433,7 +433,8 @@ impl Machine {
         }
     }
 
-    /// The kernel reports the stop of a traced process to its tracer only.
+    /// Whether the node is paused. The kernel reports the stop of a traced process only to its tracer, so for a traced
+    /// node this asks the tracer instead of calling `waitid`.
     fn is_paused(&self, leader: i32) -> bool {
         match self.tracer.as_ref().and_then(|it| it.has_paused_thread()) {
             Some(has_paused_thread) => has_paused_thread && self.tree.is_stopped(leader),

@@ -92,7 +92,7 @@ pub(crate) fn configure(device: &str, address: Ipv4Addr, more: libc::c_int) -> R
 /// the namespace sent, and each write delivers one packet to it.
 pub(crate) fn tun(tun_device: &File, address: Ipv4Addr) -> Result<(), Errno> {
     let mut request = request(DEVICE);
-    // Without segmentation offload, because packet loss and other faults would then apply to whole 64 kB segments.
+    // Segmentation offload stays off. With it, packet loss and other faults would apply to whole 64 kB segments.
     let flags = libc::IFF_TUN | libc::IFF_NO_PI;
     request.ifr_ifru.ifru_flags = i16::try_from(flags).expect("these flags fit");
     // SAFETY: the request outlives the call, which reads its name and flags.

@@ -87,7 +87,7 @@ impl Replies {
     }
 
     /// Examines an IPv4 packet that the node `from` sends to another node. Returns the reset that replaces it, if any.
-    /// The receiver then resets the sender in turn.
+    /// Only the receiver gets that reset. Its kernel then resets the sender, in response to the sender's next segment.
     pub(super) fn intercept(&self, from: usize, packet: &[u8]) -> Option<Vec<u8>> {
         let (segment, data) = split_tcp(packet)?;
         let server = (from, [segment[0], segment[1]]);

@@ -34,7 +34,8 @@ pub(super) struct NodeSockets {
 
 pub(super) fn of_node(machine: &Machine) -> NodeSockets {
     let (mut all, processes) = (NodeSockets::default(), machine.processes());
-    // With the mount option `hidepid`, such a process is not even listed.
+    // If `/proc` is mounted with `hidepid`, a process that forbids reading its descriptors is not even listed, so a
+    // running node seems to have no processes.
     all.is_partial = processes.is_empty() && machine.pid().is_some();
     for process in processes {
         match sockets_of(process) {
@@ -81,7 +82,7 @@ pub(super) fn inode(local: SocketAddrV4, remote: SocketAddrV4) -> Option<u64> {
     }
     request.extend([0; 4].into_iter().chain([0xff; 8]));
     let response = exchange(SockProtocol::NetlinkSockDiag, SOCK_DIAG_BY_FAMILY, 0, &request);
-    // This fails if the process has run out of descriptors.
+    // The request fails if this process has run out of descriptors, which counts as an overload.
     let response = response.inspect_err(|_| overload::report()).ok()?;
     // After the header comes a `struct inet_diag_msg`, which ends with the inode, or else an error.
     let inode = u32::from_ne_bytes(response.get(84..88)?.try_into().ok()?);

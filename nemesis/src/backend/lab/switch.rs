@@ -326,7 +326,8 @@ impl Works {
         }
     }
 
-    /// Delivers a packet that has crossed its link, unless its connection is held. A corrupted one has no `fate`.
+    /// Delivers a packet that has crossed its link, unless its connection is held. `fate` is `None` for a corrupted
+    /// packet, which is never held.
     fn write(&mut self, from: usize, to: usize, packet: &[u8], fate: Option<Fate>, sent: Option<Instant>) {
         if fate.is_none() || !self.flows.withholds((from, to), packet) {
             self.deliver(from, to, packet, fate, sent);

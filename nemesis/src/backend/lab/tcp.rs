@@ -16,7 +16,7 @@ pub fn split_tcp(packet: &[u8]) -> Option<(&[u8], &[u8])> {
     segment.split_at_checked((usize::from(*segment.get(12)? >> 4) * 4).max(HEADER))
 }
 
-/// The addresses and the ports of a segment, the source of each first.
+/// A segment's source and destination address, followed by its source and destination port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Ends([u8; 8], [u8; 4]);
 
@@ -52,7 +52,7 @@ impl<'a> Segment<'a> {
         })
     }
 
-    /// A reset in the place of this segment.
+    /// Returns a reset with this segment's addresses, ports and sequence number.
     pub(super) fn reset(self) -> Segment<'static> {
         Segment {
             acknowledged: 0,
@@ -64,7 +64,7 @@ impl<'a> Segment<'a> {
         }
     }
 
-    /// The IPv4 packet that carries it.
+    /// Builds the IPv4 packet that carries this segment, including the checksums.
     pub(super) fn packet(&self) -> Vec<u8> {
         let mut packet = [&[0; 2 * HEADER], self.data].concat();
         let length = packet.len() as u16;

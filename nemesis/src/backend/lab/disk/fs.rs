@@ -933,7 +933,8 @@ impl Filesystem for Fs {
         let _caller = Caller::enter(request.pid());
         let mut state = self.0.state.lock();
         let is_mapped = write_flags.contains(WriteFlags::FUSE_WRITE_CACHE);
-        // A hold catches a single call, so this thread can wait while the others serve the disk.
+        // A hold may block this FUSE thread. It catches only one call, so the remaining FUSE threads keep serving the
+        // disk.
         let is_watched = !is_mapped && !state.gate.latches.is_empty();
         let paths = &Vec::from_iter(is_watched.then(|| state.model.live().path_of(inode.0)).flatten());
         let step = |side| CallStep {

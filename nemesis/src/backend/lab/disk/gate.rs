@@ -35,10 +35,11 @@ pub(super) struct Gate {
     pub(super) interrupt: Option<Interrupt>,
     traps: Vec<Trap>,
     traps_set: u64,
-    /// The holds that watch this disk, each with the name of its node.
+    /// The latches of the holds that watch this disk, each with the name of the disk's node.
     pub(super) latches: Vec<(NodeId, Arc<Latch>)>,
-    /// The threads whose latest rename or deletion entered the kernel before any hold watched this disk. Such a call has
-    /// already locked its folder, so a hold waits for the next one.
+    /// The threads whose latest rename or deletion entered the kernel before any hold watched this disk. The kernel has
+    /// already locked the folder for such a call, so holding it would block other calls in that folder too. A hold
+    /// therefore skips it, and waits for a later call.
     pub(super) too_early: BTreeSet<u32>,
 }
 

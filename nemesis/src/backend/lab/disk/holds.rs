@@ -1,7 +1,8 @@
-//! Makes one file call wait for a [`Latch`], while the disk serves the others.
+//! Makes one file call wait until a [`Latch`] is released, while the disk keeps serving all other calls.
 //!
-//! The kernel locks a folder while FUSE renames or deletes in it, which stops other calls in that folder too. So
-//! `syscalls.rs` offers those two calls before they reach the kernel's file system, where it can.
+//! The kernel locks a folder while FUSE renames or deletes in it, so holding such a call in FUSE would block other
+//! calls in that folder too. Where it can, `syscalls.rs` therefore intercepts renames and deletions with seccomp, and
+//! holds them before the kernel takes that lock.
 
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use crate::backend::latch::Latch;
 use crate::fault::node::NodeId;
 use crate::fault::{HoldPoint, Side};
 
-/// Shows the disk's calls to `latch` until the result is dropped.
+/// Lets `latch` count the disk's calls and catch one of them, until the returned guard is dropped.
 pub(super) fn watch(shared: &Arc<Shared>, node: &NodeId, latch: &Arc<Latch>) -> DiskTrap {
     let (shared, latch) = (Arc::clone(shared), Arc::clone(latch));
     (shared.state.lock().gate.latches).push((node.clone(), Arc::clone(&latch)));
@@ -25,7 +26,8 @@ pub(super) fn watch(shared: &Arc<Shared>, node: &NodeId, latch: &Arc<Latch>) -> 
     })
 }
 
-/// Shows a call to each latch, and returns the one that catches it.
+/// Returns the latch that catches this step of a call, if any. Also counts a completed call in the latches that it
+/// checks.
 pub(super) fn catch(state: &State, step: CallStep<'_>) -> Option<Arc<Latch>> {
     let path = step
         .paths
@@ -63,7 +65,7 @@ pub(super) fn await_release(
     }
 }
 
-/// Shows a call to each latch, and waits if one catches it.
+/// Blocks the call if a latch catches it at this step. The wait ends as described for [`await_release`].
 pub(super) fn offer(
     shared: &Shared,
     state: &mut MutexGuard<'_, State>,

@@ -193,7 +193,7 @@ impl State {
         }
     }
 
-    /// Changes the contents of files behind the node's back.
+    /// Applies `change`, which damages files without any call from the node, and reports the damage to the watcher.
     fn corrupt<T>(&mut self, change: impl FnOnce(&mut Model, &mut ChaCha8Rng) -> T) -> T {
         let before = self.model.live().clone();
         let result = change(&mut self.model, &mut self.rng);
@@ -445,7 +445,7 @@ impl Disk {
         gate::catch_calls(&self.shared, catches)
     }
 
-    /// Shows the calls to a hold's latch.
+    /// Lets a hold's `latch` count this disk's calls and catch one of them, until the returned guard is dropped.
     pub(crate) fn watch_for_hold(&self, node: &NodeId, latch: &Arc<Latch>) -> DiskTrap {
         holds::watch(&self.shared, node, latch)
     }

@@ -9,7 +9,7 @@ use crate::fault::{FileCall as Call, Side};
 pub struct CallStep<'a> {
     /// The kind of call.
     pub call: Call,
-    /// Whether the disk has performed it.
+    /// Whether this step is before or after the disk performs the call.
     pub side: Side,
     /// Its file, or the old and the new name of a rename.
     pub paths: &'a [PathBuf],

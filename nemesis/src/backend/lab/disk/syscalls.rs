@@ -41,7 +41,8 @@ const ARCHITECTURE: Option<u32> = if cfg!(target_arch = "x86_64") {
 const SYNC_FILE_RANGE: libc::c_long = if cfg!(target_arch = "x86_64") { 277 } else { 84 };
 /// The number of `open`, which musl uses. Other architectures have only `openat`.
 const OPEN: libc::c_long = if cfg!(target_arch = "x86_64") { 2 } else { -1 };
-/// The numbers of `rename`, `unlink` and `renameat`, which other architectures lack or the `libc` crate does.
+/// The system call numbers of `rename`, `unlink` and `renameat`. AArch64 lacks the first two, so they get negative
+/// numbers that match no call. It has `renameat`, but the `libc` crate does not define that number for every target.
 const RENAME: libc::c_long = if cfg!(target_arch = "x86_64") { 82 } else { -2 };
 const UNLINK: libc::c_long = if cfg!(target_arch = "x86_64") { 87 } else { -3 };
 const RENAMEAT: libc::c_long = if cfg!(target_arch = "x86_64") { 264 } else { 38 };
@@ -71,7 +72,8 @@ fn install_filter(expects_holds: bool) -> io::Result<OwnedFd> {
     let equals = |value: libc::c_long, yes, no| step(libc::BPF_JMP | libc::BPF_JEQ, value as u32, yes, no);
     let has = |bit: i32, yes, no| step(libc::BPF_JMP | libc::BPF_JSET, bit as u32, yes, no);
     // The offsets are those of `seccomp_data`: the number, the architecture, and the second and third arguments.
-    // A signal can interrupt an intercepted call, so these are left alone unless they may have to be held.
+    // Interception lets a signal interrupt a call, so renames and deletions are intercepted only if a hold may need to
+    // catch one.
     let held = [RENAME, RENAMEAT, libc::SYS_renameat2, UNLINK, libc::SYS_unlinkat];
     let count = if expects_holds { held.len() as u8 } else { 0 };
     let mut steps = vec![load(4), equals(architecture.into(), 0, 14 + count), load(0)];
@@ -148,7 +150,7 @@ fn reply(listener: &OwnedFd, id: u64, result: Option<Result<i64, Errno>>) {
     let _ = unsafe { respond(listener.as_raw_fd(), &raw mut response) };
 }
 
-/// The path at `address` in the memory of `process`, which is its folder in /proc.
+/// Reads the NUL-terminated path at `address` in a process's memory. `process` is that process's folder in /proc.
 fn read_path(process: &Path, address: u64) -> Option<PathBuf> {
     let mut bytes = [0; libc::PATH_MAX as usize];
     let length = File::open(process.join("mem"))
@@ -158,7 +160,8 @@ fn read_path(process: &Path, address: u64) -> Option<PathBuf> {
     Some(std::ffi::OsStr::from_bytes(bytes[..length].split(|byte| *byte == 0).next()?).into())
 }
 
-/// The link in /proc to the folder that the first argument of a call such as `openat` stands for.
+/// Returns the link in /proc to the folder that `descriptor` refers to. `descriptor` is the `dirfd` argument of a call
+/// such as `openat`, and may be `AT_FDCWD`.
 fn base_of(process: &Path, descriptor: u64) -> PathBuf {
     match descriptor as i32 {
         libc::AT_FDCWD => process.join("cwd"),
@@ -246,7 +249,8 @@ impl Interceptor {
         }
     }
 
-    /// Shows a rename or a deletion to the holds, and returns the latch that catches it.
+    /// Returns the latch that catches this intercepted call, if the call is a rename or a deletion that a hold waits
+    /// for.
     fn catch(&self, request: &libc::seccomp_notif, process: &Path) -> Option<Arc<Latch>> {
         let ([first, second, third, fourth, ..], here) = (request.data.args, libc::AT_FDCWD as u64);
         let (call, names) = match libc::c_long::from(request.data.nr) {
@@ -263,7 +267,8 @@ impl Interceptor {
         }
         state.gate.too_early.remove(&request.pid);
         drop(state);
-        // A path that leads through a symbolic link is not recognised here. FUSE then offers the call.
+        // A path that reaches the disk through a symbolic link is not recognised here. A hold can still catch that call
+        // later, when it arrives through FUSE.
         let on_disk = |(base, address): (u64, u64)| {
             let path = fs::read_link(base_of(process, base))
                 .ok()?

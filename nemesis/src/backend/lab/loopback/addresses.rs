@@ -17,11 +17,13 @@ const TRIES: usize = 50;
 /// Which address a node uses for another node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Routing {
-    /// The one at which that node listens. Link faults have no effect.
+    /// The address at which the receiver itself listens. This bypasses the proxies, so link faults have no effect.
     Direct,
-    /// An entrance of that node's proxy that only this sender uses. Each node thus has different addresses for its peers.
+    /// An address of the receiver's proxy that only this sender uses, and that thus identifies the sender. Each node
+    /// therefore has different addresses for its peers.
     PerSender,
-    /// That node's public address. Its proxy tells the senders apart by the process that connects.
+    /// The receiver's public address, which is the same for all senders. The receiver's proxy identifies the sender by
+    /// looking up which process owns the connecting socket.
     Advertised,
 }
 

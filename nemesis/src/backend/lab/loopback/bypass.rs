@@ -34,7 +34,8 @@ impl Detector {
         }
     }
 
-    /// A failed probe, if a node has been seen to bypass the proxies, none has used them, or one hides its connections.
+    /// Returns a failed probe if link faults may miss traffic between the nodes: a node has been seen to bypass the
+    /// proxies, no node has used them, or a node forbids reading which sockets it has open.
     pub(super) fn check(&mut self, shared: &Shared) -> Option<Probe> {
         let failed = |node: usize, seen: &str| Probe::trial(&shared.machines[node].spec.id, seen, false);
         if self.found.is_none() && self.searched.is_none_or(|at| at.elapsed() >= INTERVAL) {

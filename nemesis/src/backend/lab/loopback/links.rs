@@ -33,7 +33,8 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(in crate::backend::lab) struct Links {
     matrix: RwLock<LinkMatrix>,
-    /// The mutex of `parking_lot` is fair, so it would release the waiting connections only one at a time.
+    /// Wakes the connections that wait for a cut to end, whenever `matrix` changes. It uses the types of `std`, because
+    /// the fair mutex of `parking_lot` would let the waiting connections continue only one at a time.
     changed: (std::sync::Mutex<()>, Condvar),
     random: Mutex<ChaCha8Rng>,
     pub(in crate::backend::lab) latches: ConnectionLatches,
@@ -59,7 +60,7 @@ impl Links {
         self.matrix.read().clone()
     }
 
-    /// Whether all links are alike, and no hold waits for a connection on one of them.
+    /// Whether no link has a fault, and no hold is waiting to catch a connection.
     pub(super) fn are_good(&self) -> bool {
         self.matrix.read().is_good() && !self.latches.is_active()
     }
@@ -121,7 +122,7 @@ impl Links {
         // The results of reads, each with its time of arrival. The end of the stream is delayed like its bytes.
         let mut in_flight: VecDeque<(Instant, io::Result<Vec<u8>>)> = VecDeque::new();
         let mut has_ended = false;
-        // While it is held, the stream is still read, so that its sender does not back off.
+        // The latch that holds this stream, if any. A held stream is still read, so that its sender does not back off.
         let mut hold: Option<Arc<Latch>> = None;
         loop {
             if hold.take_if(|it| it.is_released()).is_some_and(|it| it.resets) {
@@ -161,8 +162,9 @@ impl Links {
     }
 }
 
-/// Waits until the receiver has acknowledged all bytes that were written to `sink`. A reset would discard the others,
-/// although their sender has already seen the proxy acknowledge them.
+/// Waits until the receiver has acknowledged all bytes that were written to `sink`, or has hung up, for at most
+/// [`DELIVERY_TIMEOUT`]. Resetting `sink` earlier would discard the unacknowledged bytes, although the proxy has
+/// already acknowledged them to their sender.
 fn await_delivery(sink: &TcpStream) {
     let (deadline, mut unacknowledged) = (Instant::now() + DELIVERY_TIMEOUT, 0);
     loop {
@@ -215,7 +217,7 @@ mod tests {
             await_delivery(&sender);
             reset_on_close(&sender);
             drop(sender);
-            // The receiver is busy meanwhile, unless it is reset.
+            // Simulate a slow receiver: read nothing for 200 ms, or until a reset arrives.
             is_ready(&receiver, PollFlags::POLLHUP, Duration::from_millis(200));
             receiver.read_to_end(&mut received).unwrap_err();
         });

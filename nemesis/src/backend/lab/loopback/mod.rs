@@ -74,7 +74,8 @@ impl Loopback {
         }
     }
 
-    /// The inodes of the listeners to which a node's proxies last led.
+    /// Returns, for each of a node's proxies, the inode of the listening socket that it last accepted as the node's
+    /// own. The inode is 0 if there has been none.
     pub(super) fn listeners(&self, node: &NodeId) -> impl Iterator<Item = u64> {
         let own = (self.proxies.iter()).filter(|it| self.shared.machines[it.node].spec.id == *node);
         own.map(|it| it.verified.load(Ordering::Relaxed))

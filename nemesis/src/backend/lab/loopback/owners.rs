@@ -1,11 +1,12 @@
 //! Finds the node that owns a socket.
 //!
-//! The kernel has no index for that, so the descriptors in `/proc` must be read. A lookup first tries a few descriptors
-//! beside each process's last connection, because a new socket gets the lowest free one. Otherwise it needs a scan of
-//! them all. Only one scan runs at a time, and it serves every connection that was open when it began.
+//! The kernel has no index from sockets to processes, so the descriptors in `/proc` must be read. A lookup first tries
+//! a few descriptor numbers around that of each process's last connection, because a new socket gets the lowest free
+//! number. If that fails, it scans all descriptors. Only one scan runs at a time, and its result is shared by the
+//! lookups of all connections that were open when it began.
 //!
-//! No lock is held while `/proc` is read. When CPU is short, the threads that wait for a lock get it at a rate of one
-//! for each turn of the scheduler, which is slower than connections arrive.
+//! The state's mutex is never held while `/proc` is read. On an overloaded machine, a contended lock passes to only one
+//! waiting thread per turn of the scheduler, which is slower than new connections arrive.
 
 use std::collections::HashMap;
 use std::os::fd::RawFd;
@@ -19,7 +20,7 @@ use crate::os::process_tree::{socket_at, sockets_of};
 /// How many descriptors are tried on each side of a process's last connection.
 const NEARBY: RawFd = 8;
 
-/// A process, and the index of its node. The runner has no node.
+/// A process, and the index of its node. The index is `None` for the runner, which is this process.
 pub(super) type Process = (Pid, Option<usize>);
 
 #[derive(Debug, Default)]
@@ -29,21 +30,23 @@ pub(super) struct Owners(Mutex<State>);
 struct State {
     /// The latest scan, which may still be running.
     scan: Arc<OnceLock<Scan>>,
-    /// The descriptor of the last connection of each process in the latest listing, or 0 if it has made none.
+    /// The known processes, as of the last time that they were listed. Each has the descriptor of its last connection
+    /// that was looked up, or 0 if there has been none.
     latest: HashMap<Process, RawFd>,
 }
 
 #[derive(Debug)]
 struct Scan {
-    /// When it began, if it listed the processes afresh.
+    /// The time at which this scan listed the nodes' processes. `None` if it only read the processes that were already
+    /// known, and so may have missed a new one.
     listed: Option<Instant>,
     /// The process and the descriptor of each socket, by inode.
     sockets: HashMap<u64, (Process, RawFd)>,
 }
 
 impl Owners {
-    /// The node that has the socket `inode`, which was opened before `since`. `None` for a client's socket. `list`
-    /// returns the processes of all nodes.
+    /// Returns the index of the node that owns the socket `inode`, or `None` if no node does, as for a client's socket.
+    /// The socket must have been opened before `since`. `list` returns the processes of all nodes.
     pub(super) fn find(&self, inode: u64, since: Instant, list: impl Fn() -> Vec<Process>) -> Option<usize> {
         let (process, descriptor) = self.nearby(inode).or_else(|| self.scanned(inode, since, list))?;
         self.state()
@@ -86,7 +89,8 @@ impl Owners {
         }
     }
 
-    /// Reads the sockets of the known processes. A listing is slow, so it makes one only if none of them has `inode`.
+    /// Reads the sockets of the known processes. If `inode` is not among them, lists the processes again and reads the
+    /// sockets of all of them. `list` is slow, so it is called only in that case.
     fn scan(&self, inode: u64, list: impl Fn() -> Vec<Process>) -> Scan {
         let known = self.state().latest.clone();
         let sockets = read(known.keys().copied());
@@ -113,7 +117,8 @@ impl Owners {
 
 fn read(processes: impl IntoIterator<Item = Process>) -> HashMap<u64, (Process, RawFd)> {
     let mut processes = Vec::from_iter(processes);
-    // The runner's entries replace the others, because a starting node briefly has copies of its sockets.
+    // Read the runner last, so that it counts as the owner of a shared socket. Between fork and exec, a starting node
+    // has copies of the runner's sockets.
     processes.sort_by_key(|(_, node)| node.is_none());
     let mut all = HashMap::new();
     for process in processes {

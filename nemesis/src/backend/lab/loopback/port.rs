@@ -24,7 +24,8 @@ pub(super) struct PortProxy {
     pub(super) node: usize,
     /// Where the node listens.
     pub(super) address: SocketAddrV4,
-    /// The inodes of the last listeners at `address` that were found to be the node's, and another program's.
+    /// `verified` is the inode of the last listening socket at `address` that was found to belong to the node.
+    /// `foreign` is that of the last one that was found to belong to another program.
     pub(super) verified: AtomicU64,
     pub(super) foreign: AtomicU64,
 }
@@ -38,7 +39,8 @@ impl Upstream for PortProxy {
         if self.verified.load(Ordering::Relaxed) == inode {
             return true;
         }
-        // If the node hides its sockets, the listener counts as its own, unless it was there while the node was down.
+        // If the node's descriptors cannot be read, assume that the listener is the node's. The exception is a listener
+        // that is already known to be another program's, because it was seen while the node was down.
         let open = sockets::of_node(&self.shared.machines[self.node]);
         let is_own =
             open.inodes.contains(&inode) || open.is_partial && self.foreign.load(Ordering::Relaxed) != inode;
@@ -52,12 +54,15 @@ impl Upstream for PortProxy {
         let sender = |client: &TcpStream| match self.shared.addresses.routing {
             Routing::Direct => Ok(self.node),
             Routing::PerSender => Ok(entrance),
-            // All links are alike, so the lookup can wait for the next fault.
+            // Without a link fault or a hold, the sender makes no difference, so the slow lookup is put off until there
+            // is one. Lookups still run until a connection between two nodes has been seen, which the bypass check
+            // requires.
             Routing::Advertised if links.are_good() && !self.shared.is_unused() => Ok(self.node),
             Routing::Advertised => match *owner.get_or_init(|| self.sender_of(client, accepted)) {
                 Some(sender) => Ok(sender),
                 None if links.laid().pairs().all(|(.., link)| !link.cut) => Ok(self.node),
-                // An unknown sender might be behind a cut, and losing its message is always allowed.
+                // The unknown sender might be on a link that is cut. Resetting is safe either way, because a network
+                // may always lose a message.
                 None => Err(io::Error::from(io::ErrorKind::ConnectionReset)),
             },
         };

@@ -1,8 +1,8 @@
 //! Traces a node's processes with ptrace(2), to see which functions run and to hold a thread in one.
 //!
-//! A breakpoint removes itself at its first hit, so a function costs nothing once it has run. A hold sets the
-//! breakpoints of its functions again. The tracer is a thread of this process, and the kernel kills the traced
-//! processes if that thread ends, so none runs on with breakpoints in it.
+//! The tracer removes a breakpoint at its first hit, so a function costs nothing once it has run. A hold sets the
+//! breakpoints of its functions again. The tracer is a thread of this process. If that thread ends, the kernel kills
+//! the traced processes, so that no process keeps running with breakpoints that nothing handles.
 
 mod points;
 mod process;
@@ -48,14 +48,15 @@ pub(super) struct Tracer {
 
 #[derive(Debug, Default)]
 struct State {
-    /// By their entries in `/proc`.
+    /// The traced processes, by the pids under which `/proc` lists them.
     processes: BTreeMap<Pid, Process>,
-    /// The matching functions of all programs so far, by name, and whether each has run.
+    /// The functions that match the pattern in any program that the node has run so far, by name, each with whether it
+    /// has run.
     functions: BTreeMap<String, (Function, bool)>,
     latches: Vec<Arc<Latch>>,
     /// The threads that a signal such as SIGSTOP has stopped.
     paused: BTreeSet<Tracee>,
-    /// Why the node runs without a tracer.
+    /// The reason why tracing could not start, if the node runs untraced.
     refusal: Option<String>,
 }
 
@@ -65,8 +66,9 @@ impl Tracer {
         Arc::new(Self { node, pattern, state })
     }
 
-    /// Makes the process of `command` traced from its first instruction, with all its descendants. The tracer then reaps
-    /// it, and sends its status. If the channel closes without one, the process was not traced.
+    /// Arranges for the process of `command` and all its descendants to be traced from their first instruction. The
+    /// tracer reaps that process, and sends its exit status on the returned channel. If the channel closes without a
+    /// status, the process was not traced, and the caller must reap it.
     pub(super) fn follow(self: &Arc<Self>, command: &mut Command) -> io::Result<Receiver<ExitStatus>> {
         let (mut ours, theirs) = UnixStream::pair()?;
         let await_tracer = move || {
@@ -102,7 +104,8 @@ impl Tracer {
         Ok(status)
     }
 
-    /// Shows `latch` the next thread that enters each of its functions, until the result is dropped.
+    /// Sets the breakpoints that `latch` needs, and lets it catch a thread that enters one of its functions, until the
+    /// returned guard is dropped.
     pub(super) fn watch(self: &Arc<Self>, latch: &Arc<Latch>) -> DiskTrap {
         let mut state = self.state.lock();
         state.latches.push(Arc::clone(latch));
@@ -113,7 +116,7 @@ impl Tracer {
         DiskTrap::new(move || tracer.state.lock().latches.retain(|it| !Arc::ptr_eq(it, &latch)))
     }
 
-    /// Releases the held threads, which could not otherwise take a signal.
+    /// Releases this node's held threads, because a thread cannot handle a signal while the tracer keeps it stopped.
     pub(super) fn interrupt(&self) {
         let state = self.state.lock();
         let holds_here = |latch: &&Arc<Latch>| latch.caught.get().is_some_and(|it| it.node == self.node);
@@ -131,7 +134,8 @@ impl Tracer {
     }
 }
 
-/// The matching functions of all nodes and whether each has run, or the reason why there are none.
+/// Returns the functions that match the tracers' pattern, each with whether it has run on any node. If there are none,
+/// returns the reason as an error.
 pub(super) fn functions<'a>(
     tracers: impl Iterator<Item = &'a Arc<Tracer>>,
 ) -> Result<Vec<(Function, bool)>, String> {
@@ -160,7 +164,9 @@ pub(super) fn functions<'a>(
     }
 }
 
-/// Whether a latch needs a breakpoint in the function `name`. One without functions of its own only notes which run.
+/// Whether `latch` needs a breakpoint in the function `name`. A latch needs one in each of its functions until it has
+/// caught a thread. An `EachFunction` latch with no functions catches nothing and only records which functions run, so
+/// it needs a breakpoint in all of them.
 fn is_watched(latch: &Latch, name: &str) -> bool {
     let is_survey = latch.point == HoldPoint::EachFunction && latch.functions.is_empty();
     is_survey || latch.caught.get().is_none() && latch.functions.contains(name)

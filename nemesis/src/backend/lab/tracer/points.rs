@@ -19,15 +19,17 @@ const LOADER_HOOK: &str = "_dl_debug_state";
 /// The place of one breakpoint.
 #[derive(Debug)]
 pub(super) struct Point {
-    /// The bytes that the file has there.
+    /// The original machine code at this place, as it is in the file.
     pub(super) code: [u8; 8],
-    /// A linker gives functions with equal code one address. The loader's hook has none.
+    /// The functions that this breakpoint belongs to. There can be several, because a linker may merge functions with
+    /// identical code. The list is empty for [`LOADER_HOOK`].
     pub(super) functions: Vec<Function>,
-    /// In Go, the breakpoint is on the jump of this check. Elsewhere it is on a function's first instruction.
+    /// The stack check of a Go function, whose conditional jump gets the breakpoint. `None` in other languages, where
+    /// the breakpoint is on the function's first instruction.
     pub(super) check: Option<StackCheck>,
 }
 
-/// The points of one file.
+/// The places for breakpoints in one program or library.
 #[derive(Debug, Default)]
 pub(super) struct Module {
     /// By their offsets in the file.
@@ -36,7 +38,8 @@ pub(super) struct Module {
 }
 
 impl Module {
-    /// The points of the functions that match `pattern`. All nodes share the result, as reading a large program is slow.
+    /// Returns the points of the functions that match `pattern` in the mapped file. The result is cached for all nodes,
+    /// because reading a large program is slow.
     pub(super) fn of(mapping: &Mapping, pattern: &str) -> Arc<Self> {
         type Key = (String, u64, String);
         static CACHE: Mutex<BTreeMap<Key, Arc<Module>>> = Mutex::new(BTreeMap::new());
@@ -56,7 +59,8 @@ impl Module {
         Arc::clone(CACHE.lock().entry(key).or_insert_with(read))
     }
 
-    /// Without a pattern, the only point is the loader's hook.
+    /// Finds the points of the functions that match `pattern`, and that of [`LOADER_HOOK`] if the file has it. The
+    /// dynamic loader is read without a pattern, so that the hook is its only point.
     fn read(symbols: &Symbols<'_>, pattern: Option<&str>) -> Self {
         let mut module = Self {
             points: BTreeMap::new(),
@@ -91,13 +95,14 @@ impl Module {
     }
 }
 
-/// The function of a symbol, if it matches the pattern and is the store's own.
+/// Returns the function that `symbol` names, if it matches `pattern` and is not part of a standard library.
 fn matching(symbols: &Symbols<'_>, symbol: &Symbol<'_>, pattern: &str) -> Option<Function> {
-    // A pattern with `::` is not a path, and each of its words is also in a mangled name. That rules out most symbols
-    // without demangling them or reading their lines.
+    // A pattern with `::` is meant for a function's name and not its source file, and mangling keeps each word of a
+    // name. So a symbol that lacks one of the pattern's words cannot match. That rules out most symbols without
+    // demangling them or reading their debug information.
     let mut words = pattern.split(|c: char| !c.is_ascii_alphabetic());
     let is_unrelated = pattern.contains("::") && !words.all(|word| symbol.mangled.contains(word));
-    // The rarely run part of a function has a symbol of its own.
+    // A compiler may move the rarely run part of a function to a `.cold` symbol, which is not an entry to it.
     if is_unrelated || !symbol.is_go && symbol.mangled.contains(".cold") {
         return None;
     }

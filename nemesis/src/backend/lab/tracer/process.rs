@@ -22,7 +22,8 @@ pub(super) struct Process {
 }
 
 impl Process {
-    /// Reads which points the process has. `shown` is the entry in `/proc` of one of its threads. `None` if it has exited.
+    /// Opens the process's memory, and finds the places for breakpoints in the files that it has mapped. `shown` is the
+    /// id under which `/proc` lists one of its threads. Returns `None` if the process has exited.
     pub(super) fn read(shown: Pid, id: i32, pattern: &str) -> Option<Self> {
         let memory = File::options()
             .read(true)
@@ -46,7 +47,8 @@ impl Process {
         symbols::is_tool(&self.program) || symbols::is_python(&self.program)
     }
 
-    /// Why no function of this process matches. `None` for a shell, which only starts the store.
+    /// Returns the explanation to give if no function of this process matches `pattern`. Returns `None` for a shell or
+    /// a shell utility, which is assumed to only start the system under test.
     pub(super) fn why_no_points(&self, pattern: &str) -> Option<String> {
         let name = symbols::base_name(&self.program);
         let is_stripped =
@@ -93,7 +95,8 @@ impl Process {
             .get(&(address - mapping.addresses.start + mapping.offset))
     }
 
-    /// Sets the breakpoints of the functions whose names are `wanted`, and that of the loader.
+    /// Sets the breakpoints of the functions whose names are `wanted`, and the one in the dynamic loader's hook, which
+    /// reports newly loaded libraries.
     pub(super) fn set_breakpoints(&self, wanted: impl Fn(&str) -> bool) {
         for (address, point) in self.points() {
             if point.functions.is_empty() || point.functions.iter().any(|it| wanted(&it.name)) {
@@ -102,7 +105,8 @@ impl Process {
         }
     }
 
-    /// Does nothing if the memory no longer holds the point's code, as after a library was unloaded.
+    /// Writes a breakpoint at `address`, unless the memory no longer holds the point's code, as after a library was
+    /// unloaded.
     fn set_breakpoint(&self, address: u64, point: &Point) {
         let is_intact = |word: u64| {
             let mut pairs = word.to_le_bytes().into_iter().zip(point.code);
@@ -119,7 +123,7 @@ impl Process {
         Some(u64::from_le_bytes(bytes))
     }
 
-    /// A process that has exited needs no change, so errors are ignored.
+    /// Writes one byte to the process's memory. Errors are ignored, because a process that has exited needs no change.
     pub(super) fn write(&self, address: u64, byte: u8) {
         let _ = self.memory.write_at(&[byte], address);
     }

@@ -1,4 +1,5 @@
-//! The thread that serves the stops of one command's processes, until the last of them has exited.
+//! The tracer's thread for one command. It handles the ptrace stops of the command's processes, until the last of them
+//! has exited.
 
 use std::collections::BTreeMap;
 use std::os::unix::process::ExitStatusExt;
@@ -19,13 +20,13 @@ use crate::backend::latch::Latch;
 use crate::os::process_tree::process_of;
 use crate::os::ptrace::{self, Registers, Tracee};
 
-/// Places in x86-64's `user_regs_struct`.
+/// The indices of registers in x86-64's `user_regs_struct`.
 const R14: usize = 1;
 const RCX: usize = 11;
 const RIP: usize = 16;
 const FLAGS: usize = 18;
 const RSP: usize = 19;
-/// The flags of which either makes `jbe` jump: carry and zero.
+/// The carry flag and the zero flag. `jbe` jumps if either is set.
 const BELOW_OR_EQUAL: u64 = 0x41;
 
 /// How often the tracer looks for stops and releases while it holds a thread.
@@ -40,13 +41,14 @@ struct Held {
     address: u64,
     /// The address of the goroutine, which may move from one thread to another.
     goroutine: Option<u64>,
-    /// The thread that is stopped, and since when. `None` while a goroutine repeats its check or is preempted.
+    /// The thread that is stopped, and since when. `None` while a held goroutine repeats its stack check or is
+    /// preempted.
     stopped: Option<(Tracee, Instant)>,
 }
 
 pub(super) struct Session<'a> {
     tracer: &'a Tracer,
-    /// The process of each thread that has needed it, as an entry of `/proc`.
+    /// A cache of each thread's process, as the pid under which `/proc` lists it.
     processes: BTreeMap<Tracee, Pid>,
     held: Vec<Held>,
 }
@@ -81,7 +83,8 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Lets a thread go on as it would have without a tracer, unless it has hit a breakpoint.
+    /// Handles a ptrace stop. Unless the thread has hit one of the tracer's breakpoints, it continues as it would have
+    /// without a tracer.
     fn serve_stop(&mut self, thread: Tracee, status: c_int) {
         let signal = libc::WSTOPSIG(status);
         match status >> 16 {
@@ -102,7 +105,8 @@ impl<'a> Session<'a> {
         thread.resume(0);
     }
 
-    /// Forgets a thread, and its process if it is the first thread. That one is the last to exit.
+    /// Forgets a thread that has exited or called `exec`. For a main thread, also forgets its process, because the
+    /// kernel reports the main thread's exit after those of all other threads.
     fn forget(&mut self, thread: Tracee) {
         let mut state = self.tracer.state.lock();
         state.paused.remove(&thread);
@@ -112,7 +116,8 @@ impl<'a> Session<'a> {
             .retain(|held| state.processes.contains_key(&held.process));
     }
 
-    /// The process of a thread. Reads its points if it is new.
+    /// Returns the pid under which `/proc` lists a thread's process. If that process is new, sets its breakpoints
+    /// first.
     fn process_of(&mut self, thread: Tracee) -> Option<Pid> {
         let known = self.processes.get(&thread).copied();
         let process = known.or_else(|| Some(process_of(Pid::from_raw(thread.0))?.shown_process))?;
@@ -123,7 +128,8 @@ impl<'a> Session<'a> {
         Some(process)
     }
 
-    /// Reads the points of a thread's process, and sets the breakpoints that are still of use.
+    /// Reads the points of a thread's process, and sets breakpoints in the functions that have not run yet or that a
+    /// latch watches.
     fn load(&self, thread: Tracee) -> Option<()> {
         let ids = process_of(Pid::from_raw(thread.0))?;
         let process = Process::read(ids.shown_thread, ids.process.as_raw(), &self.tracer.pattern)?;
@@ -143,7 +149,8 @@ impl<'a> Session<'a> {
         Some(())
     }
 
-    /// Handles a SIGTRAP. `None` if it is the program's own.
+    /// Handles a SIGTRAP from one of the tracer's breakpoints. Returns `None` if the signal has another cause, and so
+    /// must be delivered to the program.
     fn serve_breakpoint(&mut self, thread: Tracee) -> Option<()> {
         let mut registers = thread.registers().filter(|_| thread.has_signal_from_kernel())?;
         let (address, id) = (registers[RIP].checked_sub(1)?, self.process_of(thread)?);
@@ -157,7 +164,8 @@ impl<'a> Session<'a> {
         let process = processes.get(&id)?;
         let point = process.point_at(address)?;
         if point.functions.is_empty() {
-            // The loader's hook does nothing, so return from it, and keep the breakpoint.
+            // This is the loader's hook, so the mapped libraries may have changed. The hook is an empty function, so
+            // emulate its `ret`, which lets the breakpoint stay in place.
             (registers[RIP], registers[RSP]) = (process.word_at(registers[RSP])?, registers[RSP] + 8);
             drop(state);
             self.load(thread);
@@ -184,7 +192,7 @@ impl<'a> Session<'a> {
             stopped: None,
         }));
         let is_here = |held: &Held| (held.process, held.address) == (id, address);
-        // A held goroutine comes back to its breakpoint, so that must stay.
+        // A held goroutine keeps repeating its stack check, so the breakpoint must stay to stop it each time.
         let stays = goroutine.is_some() && self.held.iter().any(is_here);
         let own = (self.held.iter_mut())
             .find(|it| is_here(it) && it.goroutine == goroutine && it.stopped.is_none());
@@ -206,7 +214,8 @@ impl<'a> Session<'a> {
 }
 
 impl Held {
-    /// Lets the thread run if it is released, or if its goroutine is due for a check. Returns false once it is released.
+    /// Resumes the stopped thread if the latch is released, or if the held goroutine is due to repeat its stack check.
+    /// Returns whether the hold continues.
     fn goes_on(&mut self) -> bool {
         let is_released = self.latch.is_released();
         let is_due = |since: Instant| is_released || self.goroutine.is_some() && since.elapsed() >= RECHECK;
@@ -217,8 +226,9 @@ impl Held {
     }
 }
 
-/// Performs the jump at `address` that a breakpoint has replaced. A goroutine that `is_held` returns to the start of its
-/// function instead of entering the body, and the result is then true.
+/// Emulates the stack check's conditional jump at `address`, which a breakpoint has replaced. If the check passes and
+/// the goroutine `is_held`, sends it back to the start of its function instead of into the body. Returns true in that
+/// case only, and the caller must then keep the thread stopped.
 fn pass_stack_check(registers: &mut Registers, address: u64, point: &Point, is_held: bool) -> Option<bool> {
     let check = point.check?;
     let needs_runtime = registers[FLAGS] & BELOW_OR_EQUAL != 0;
@@ -231,8 +241,8 @@ fn pass_stack_check(registers: &mut Registers, address: u64, point: &Point, is_h
     Some(is_held && !needs_runtime)
 }
 
-/// Waits for the first stop of a child, and leaves its report in place. If its `exec` fails, the child exits instead,
-/// and the standard library must be the one to reap it.
+/// Waits for the first stop of a child, without consuming that event. Returns false if the child exits instead, as it
+/// does when its `exec` fails. The child is not reaped here, because `Command::spawn` expects to reap it then.
 fn has_started(child: Tracee) -> bool {
     let flags = WaitPidFlag::WEXITED | WaitPidFlag::WSTOPPED | WaitPidFlag::WNOWAIT;
     loop {

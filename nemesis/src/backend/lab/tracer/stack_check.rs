@@ -1,26 +1,28 @@
-//! The check of the stack's limit, with which a Go function starts on x86-64.
+//! Decodes the check for stack overflow with which a Go function starts on x86-64.
 //!
-//! Go's runtime also uses this check to preempt a goroutine. A thread that is simply stopped would block the next garbage
-//! collection, and so the whole program. A held goroutine therefore repeats the check again and again.
+//! Go's runtime also uses this check to preempt a goroutine. A thread that is simply stopped would block the next
+//! garbage collection, and so the whole program. The tracer therefore makes a held goroutine repeat the check, which
+//! lets the runtime preempt it without it ever entering the function's body.
 
-/// The offsets are from the start of the function.
+/// The layout of one function's stack check. The offsets are from the start of the function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct StackCheck {
     /// The `jbe` that ends the check. The instructions before it can be repeated.
     pub(super) jump: u64,
-    /// The instruction after it.
+    /// The instruction after the `jbe`, where the function's body starts.
     pub(super) body: u64,
-    /// Its target, which calls the runtime and then starts the function again.
+    /// The target of the `jbe`, which calls the runtime and then starts the function again.
     pub(super) slow_path: u64,
     /// Whether `rcx` points to the goroutine, as before Go 1.17. Otherwise `r14` does.
     pub(super) uses_rcx: bool,
 }
 
 impl StackCheck {
-    /// `None` if the function has no check, because it is small and calls no other.
+    /// Decodes the stack check at the start of a function's machine code. Returns `None` if there is no known form of
+    /// it, as in a small function that calls no other function.
     pub(super) fn of(function: &[u8]) -> Option<Self> {
         let (code, uses_rcx) = match function {
-            // mov rcx, fs:[N], or that in two steps.
+            // `mov rcx, fs:[N]`, or the same load in two instructions.
             [0x64, 0x48, 0x8b, 0x0c, 0x25, _, _, _, _, rest @ ..]
             | [0x48, 0xc7, 0xc1, _, _, _, _, 0x64, 0x48, 0x8b, 0x09, rest @ ..]
             | [0x48, 0x8b, 0x0d, _, _, _, _, 0x64, 0x48, 0x8b, 0x09, rest @ ..] => (rest, true),

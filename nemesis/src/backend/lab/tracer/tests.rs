@@ -209,7 +209,7 @@ fn paused_program_stays_paused_until_it_is_continued() {
     kill(id, Signal::SIGSTOP).unwrap();
     until("the pause", || traced.tracer.has_paused_thread() == Some(true));
     traced.send();
-    // Nothing marks that a thread has not run, so it gets time to do so.
+    // No event shows that a thread has not run, so wait long enough that it would have run without the pause.
     std::thread::sleep(Duration::from_millis(200));
     assert_eq!(traced.has_run("store_append"), Some(false));
     kill(id, Signal::SIGCONT).unwrap();
